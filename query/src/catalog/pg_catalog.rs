@@ -62,7 +62,8 @@ pub(crate) struct SystemCatalog {
 struct Kept {
     version: Option<u64>,
     objects: Option<Arc<Objects>>,
-    tables: HashMap<String, Arc<MemTable>>,
+    /// Behind the trait, because a `MemTable` in a session is slow to compile (docs/building.md).
+    tables: HashMap<String, Arc<dyn TableProvider>>,
 }
 
 impl SystemCatalog {
@@ -120,12 +121,13 @@ impl SystemCatalog {
         self.name == name || own.is_some_and(|own| own.name == name)
     }
 
-    fn table_of(&self, name: &str) -> Result<Option<Arc<MemTable>>, Error> {
+    fn table_of(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, Error> {
         let exported = exported()?;
         let Some(table) = exported.table(PG_CATALOG_OID, name) else { return Ok(None) };
         let batches = |own: Option<RecordBatch>, made: RecordBatch| {
             let partition = own.into_iter().chain([made]).collect();
-            Ok(Arc::new(MemTable::try_new(Arc::clone(&table.schema), vec![partition])?))
+            let rows = MemTable::try_new(Arc::clone(&table.schema), vec![partition])?;
+            Ok(Arc::new(rows) as Arc<dyn TableProvider>)
         };
         let mut rows = Rows::new(table);
         if server::add(&mut rows, name, self, exported) {
@@ -158,7 +160,7 @@ impl SchemaProvider for SystemCatalog {
     }
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        Ok(self.table_of(name)?.map(|table| table as Arc<dyn TableProvider>))
+        Ok(self.table_of(name)?)
     }
 
     fn table_exist(&self, name: &str) -> bool {
