@@ -204,6 +204,12 @@ impl From<Error> for DataFusionError {
     }
 }
 
+impl From<intake::Error> for Error {
+    fn from(error: intake::Error) -> Self {
+        Self { hint: error.hint, ..Self::new(error.sqlstate, error.message) }
+    }
+}
+
 impl From<ArrowError> for Error {
     fn from(error: ArrowError) -> Self {
         arrow(&error)

@@ -3,7 +3,6 @@
 pub mod array;
 pub mod bytes;
 pub mod date_time;
-pub mod encoding;
 pub mod geometry;
 pub mod interval;
 pub mod json;

@@ -80,7 +80,7 @@ impl Inbox {
                 Err(error) => {
                     let is_extended = self.buffer[0] == b'P';
                     self.buffer.advance(end);
-                    return Ok(Some(Incoming::Unreadable(error, is_extended)));
+                    return Ok(Some(Incoming::Unreadable(error.into(), is_extended)));
                 }
             }
         }

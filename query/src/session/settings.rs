@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use cluster::{Consistency, ReadFrom};
 use expressions::error::{Error, Result};
-use expressions::value::encoding::Encoding;
 use expressions::value::time_zone::Zone;
+use intake::encoding::Encoding;
 use sql::statement::{Access, READ_ONLY, READ_ONLY_DEFAULT};
 
 use crate::session::settings::definition::{Definition, unrecognized};

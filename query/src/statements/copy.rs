@@ -5,7 +5,7 @@ use std::sync::Arc;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use expressions::error::{Error, Result};
-use expressions::value::encoding::Encoding;
+use intake::encoding::Encoding;
 use sql::statement::{Copy, CopyOption, Statement};
 
 use crate::access::Need;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SendableRecordBatchStream;
 use expressions::error::{Error, Result};
-use expressions::value::encoding::Encoding;
 use futures::future::BoxFuture;
+use intake::encoding::Encoding;
 use tokio::task::JoinHandle;
 
 use crate::database::Database;

@@ -9,17 +9,21 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crate → the crates of ours it may name (dev-dependencies too).
-const ARROWS: [(&str, &[&str]); 17] = [
+const ARROWS: [(&str, &[&str]); 18] = [
     ("model", &[]),
     ("tskv", &["model"]),
     ("replication", &["model"]),
     ("meta", &["model", "replication"]),
     ("cluster", &["model", "tskv", "replication", "meta"]),
     ("objects", &["model"]),
-    ("expressions", &["model"]),
+    ("intake", &["model"]),
+    ("expressions", &["model", "intake"]),
     ("sql", &["model", "meta", "expressions"]),
     ("execution", &["model", "meta", "cluster", "expressions"]),
-    ("query", &["model", "meta", "cluster", "expressions", "sql", "execution", "objects"]),
+    (
+        "query",
+        &["model", "meta", "cluster", "expressions", "sql", "execution", "objects", "intake"],
+    ),
     ("pg", &["model", "query"]),
     ("cnosdb-http", &["model", "query"]),
     ("cnosdb", &["model", "tskv", "replication", "meta", "cluster", "query", "pg", "cnosdb-http"]),

@@ -1,8 +1,8 @@
 //! The values that settings take, and how they are shown.
 
 use expressions::error::{Error, Result};
-use expressions::value::encoding::Encoding;
 use expressions::value::time_zone::Zone;
+use intake::encoding::Encoding;
 
 use crate::session::settings::definition::Definition;
 

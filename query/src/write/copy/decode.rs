@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use expressions::error::{Error, Result};
-use expressions::value::encoding::{Encoding, utf8};
+use intake::encoding::{Encoding, utf8};
 use memchr::{memchr, memchr_iter, memchr2};
 use model::{Column, ColumnKind, ValueType};
 
@@ -388,7 +388,7 @@ fn binary_cell<'a>(bytes: &'a [u8], column: &Column) -> Result<Cell<'a>> {
             let ns = micros.checked_add(EPOCH_2000_US).and_then(|us| us.checked_mul(1_000));
             ns.map(Cell::Time).ok_or_else(|| Error::new("22008", "timestamp out of range"))
         }
-        ColumnKind::Tag | ColumnKind::Field(ValueType::Str) => utf8(bytes).map(Cell::Text),
+        ColumnKind::Tag | ColumnKind::Field(ValueType::Str) => Ok(Cell::Text(utf8(bytes)?)),
         ColumnKind::Field(ValueType::I64 | ValueType::U64) => {
             integer().map(Cell::I64).ok_or_else(wrong)
         }
@@ -523,7 +523,7 @@ pub(crate) fn header_names(line: &[u8], delimiter: u8) -> Result<Vec<String>> {
     let (mut text, mut fields) = (Vec::new(), Vec::new());
     split_csv(line, (delimiter, b'"', b'"'), b"", (&mut text, &mut fields));
     let names = fields.iter().map(|field| utf8(&text[field.start..field.end]).map(str::to_owned));
-    names.collect()
+    Ok(names.collect::<intake::Result<_>>()?)
 }
 
 fn split_csv(
