@@ -1,5 +1,6 @@
 //! The write path below the query layer: make buckets, wait for memory, split, propose.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,6 +40,14 @@ pub enum Consistency {
     Any,
 }
 
+/// The rows of one command: for one replica set, of tables with a key or of tables without.
+struct SetWrite {
+    bucket: Arc<Bucket>,
+    replica_set: ReplicaSet,
+    keyless: bool,
+    batches: Vec<Points>,
+}
+
 impl Cluster {
     /// Stores a batch: every row is as durable as asked for when this returns.
     ///
@@ -51,11 +60,21 @@ impl Cluster {
         points: Points,
         consistency: Consistency,
     ) -> BoxFuture<'_, Result<()>> {
+        self.write_tables(database, vec![points], consistency)
+    }
+
+    /// Stores batches of several tables, in their order, with one log entry for each replica set.
+    ///
+    /// # Errors
+    /// As [`Cluster::write`].
+    pub fn write_tables(
+        self: &Arc<Self>,
+        database: DatabaseId,
+        batches: Vec<Points>,
+        consistency: Consistency,
+    ) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            if points.rows() == 0 {
-                return Ok(());
-            }
-            let parts = self.place(database, points).await?;
+            let parts = self.place_all(database, batches).await?;
             let count = parts.len();
             let refused = self.write_parts(parts, consistency).await?;
             let Some(bucket) = refused.first().map(|part| part.bucket.id) else { return Ok(()) };
@@ -96,7 +115,7 @@ impl Cluster {
     async fn write_again(
         self: &Arc<Self>,
         database: DatabaseId,
-        mut refused: Vec<Part>,
+        mut refused: Vec<SetWrite>,
         consistency: Consistency,
     ) -> Result<()> {
         let mut ends = 0;
@@ -108,7 +127,7 @@ impl Cluster {
             let mut parts = Vec::new();
             for part in refused {
                 self.wait_for_end(&part.bucket).await?;
-                parts.extend(self.place(database, part.points).await?);
+                parts.extend(self.place_all(database, part.batches).await?);
             }
             refused = self.write_parts(parts, consistency).await?;
         }
@@ -118,9 +137,9 @@ impl Cluster {
     /// Writes parts of a batch. Returns those that were refused, for their bucket has ended.
     async fn write_parts(
         self: &Arc<Self>,
-        mut parts: Vec<Part>,
+        mut parts: Vec<SetWrite>,
         consistency: Consistency,
-    ) -> Result<Vec<Part>> {
+    ) -> Result<Vec<SetWrite>> {
         if parts.len() == 1
             && let Some(part) = parts.pop()
         {
@@ -157,8 +176,22 @@ impl Cluster {
     }
 
     /// Returns whether a part was not taken because its bucket has ended, or is gone.
-    fn was_ended(&self, part: &Part, error: &Error) -> bool {
+    fn was_ended(&self, part: &SetWrite, error: &Error) -> bool {
         matches!(error, Error::Ended { .. }) || self.meta.catalog().bucket(part.bucket.id).is_none()
+    }
+
+    /// Splits batches, and joins what goes to one replica set.
+    async fn place_all(&self, database: DatabaseId, batches: Vec<Points>) -> Result<Vec<SetWrite>> {
+        let mut writes = BTreeMap::new();
+        for points in batches.into_iter().filter(|points| points.rows() > 0) {
+            for Part { bucket, replica_set, points } in self.place(database, points).await? {
+                let keyless = points.keyless;
+                let write = writes.entry((replica_set.id, keyless));
+                let empty = SetWrite { bucket, replica_set, keyless, batches: Vec::new() };
+                write.or_insert(empty).batches.push(points);
+            }
+        }
+        Ok(writes.into_values().collect())
     }
 
     /// Splits a batch, making the buckets it needs.
@@ -205,9 +238,9 @@ impl Cluster {
         })
     }
 
-    async fn write_part(&self, part: &Part, consistency: Consistency) -> Result<()> {
+    async fn write_part(&self, part: &SetWrite, consistency: Consistency) -> Result<()> {
         let id = self.vnodes.next_write(part.replica_set.id);
-        let command = encode_write(id, self.clock.now_ns(), std::slice::from_ref(&part.points));
+        let command = encode_write(id, self.clock.now_ns(), &part.batches);
         let set = (&*part.bucket, &part.replica_set);
         if consistency == Consistency::Any {
             return self.write_or_hand_off(set, command).await;
@@ -216,7 +249,7 @@ impl Cluster {
         let proposed = self.propose_until(set, command, only_durable).await;
         let index = proposed.map_err(|error| match error {
             // Who repeats it would store such rows again.
-            Error::Unanswered(first) if part.points.keyless => Error::Partial {
+            Error::Unanswered(first) if part.keyless => Error::Partial {
                 parts: format!("bucket {}", part.bucket.id),
                 first,
                 kind: ErrorKind::Unavailable,

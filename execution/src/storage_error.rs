@@ -27,7 +27,10 @@ pub fn storage_error(error: impl Into<cluster::Error>) -> Error {
         other => of_kind(other.kind()),
     };
     let told = Error::new(sqlstate, error.to_string());
-    if matches!(error, cluster::Error::SeriesLimit { .. }) { told.of_series() } else { told }
+    // From another node, or from one of several replica sets, only kind and text arrive.
+    let of_series =
+        error.kind() == ErrorKind::LimitReached && told.message.contains("(max_series)");
+    if of_series { told.of_series() } else { told }
 }
 
 fn catalog_error(error: &meta::Error) -> Error {
