@@ -189,7 +189,7 @@ fn check_limit(limit: &str, most: Option<u32>, wanted: usize) -> Result<()> {
 fn check_name(what: &str, name: &str) -> Result<()> {
     let wrong = if name.trim().is_empty() {
         "must not be blank"
-    } else if name.contains('/') {
+    } else if name.contains('/') && !["table", "column"].contains(&what) {
         "must not contain \"/\""
     } else if name.contains('\0') {
         "must not contain a zero byte"

@@ -15,7 +15,7 @@ use crate::limits::{ObjectLimits, Rates};
 
 const VERSION: u8 = 1;
 /// The most commands that are done together.
-pub(crate) const COMMANDS_MAX: usize = 10_000;
+pub const COMMANDS_MAX: usize = 10_000;
 
 /// A command of the catalog's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -45,8 +45,8 @@ pub use catalog::{
 };
 pub use client::MetaClient;
 pub use command::{
-    AlterTable, Command, DatabaseChange, Formats, GrantChange, NewColumn, NewNode, NewUser,
-    NodeChange, Reply, TenantChange, UserChange,
+    AlterTable, COMMANDS_MAX, Command, DatabaseChange, Formats, GrantChange, NewColumn, NewNode,
+    NewUser, NodeChange, Reply, TenantChange, UserChange,
 };
 pub use error::{Error, Result};
 pub use limits::{ObjectLimits, Rate, RateGroup, Rates};
