@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::{HeaderMap, StatusCode, header::AUTHORIZATION};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header::AUTHORIZATION};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use query::{Database, PublicKey, Remembered, Session, user_of};
@@ -38,7 +38,9 @@ pub(crate) struct Parameters {
     /// The unit of times written as numbers.
     precision: Option<String>,
     /// All lines or none, as far as that can be told before writing.
-    pub(crate) strict: Option<bool>,
+    strict: Option<bool>,
+    /// InfluxDB 3's name for the opposite of `strict`.
+    accept_partial: Option<bool>,
     /// What writes wait for: one, quorum or all members of a replica set.
     consistency: Option<String>,
     /// OpenTSDB's wishes to be told what became of the points.
@@ -47,6 +49,16 @@ pub(crate) struct Parameters {
 }
 
 impl Parameters {
+    /// Returns whether nothing is to be stored if a line cannot be read.
+    pub(crate) fn is_strict(&self) -> bool {
+        self.strict == Some(true) || self.accept_partial == Some(false)
+    }
+
+    /// Returns the database that is named. A bucket may be `database/retention policy`.
+    fn database(&self) -> Option<&str> {
+        self.db.as_deref().or_else(|| self.bucket.as_deref()?.split('/').next())
+    }
+
     /// Returns the unit of times, where it is said.
     ///
     /// # Errors
@@ -54,7 +66,9 @@ impl Parameters {
     pub(crate) fn precision(&self) -> Result<Option<Precision>, Failure> {
         let Some(named) = &self.precision else { return Ok(None) };
         let precision = Precision::named(named).ok_or_else(|| {
-            Failure::bad_request(format!("precision \"{named}\" is none of ns, us, ms, s"))
+            Failure::bad_request(format!(
+                "precision \"{named}\" is none of ns, us, ms, s, m, h, auto"
+            ))
         });
         precision.map(Some)
     }
@@ -82,13 +96,14 @@ impl Doorkeeper {
         let user = self.user(headers, parameters, peer).await?;
         let tenant = parameters.tenant.as_deref().unwrap_or("cnosdb");
         let session = self.database.connect(&user, tenant, None)?;
-        if let Some(database) = parameters.db.as_deref().or(parameters.bucket.as_deref()) {
+        if let Some(database) = parameters.database() {
             if database.is_empty() {
                 return Err(Failure::bad_request("the request names a database without a name"));
             }
             session.set("search_path", Some(database))?;
         }
-        if let Some(consistency) = &parameters.consistency {
+        if let Some(consistency) = parameters.consistency.as_deref().filter(|name| !name.is_empty())
+        {
             session.set("consistency", Some(consistency))?;
         }
         Ok(Arc::new(session))
@@ -190,18 +205,25 @@ fn unreadable() -> Failure {
     Failure::new(StatusCode::UNAUTHORIZED, "28000", "the Authorization header is not readable")
 }
 
-/// Returns the token of `Authorization: Bearer`.
+/// Returns the signed token of `Authorization: Bearer`; `user:password` is none.
 fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+    (scheme.eq_ignore_ascii_case("bearer") && !token.contains(':')).then(|| token.trim())
 }
 
 fn credentials(
     headers: &HeaderMap,
     parameters: &Parameters,
 ) -> Result<(String, Option<String>), Failure> {
-    let Some(header) = headers.get(AUTHORIZATION) else {
-        let user = parameters.u.clone().unwrap_or_else(|| "root".to_owned());
+    // Vector sends an empty token beside `u` and `p`.
+    let has_token =
+        |header: &&HeaderValue| !header.as_bytes().trim_ascii().eq_ignore_ascii_case(b"token");
+    let Some(header) = headers.get(AUTHORIZATION).filter(has_token) else {
+        let user = parameters
+            .u
+            .clone()
+            .filter(|user| !user.is_empty())
+            .unwrap_or_else(|| "root".to_owned());
         return Ok((user, parameters.p.clone()));
     };
     let (scheme, rest) =
@@ -211,7 +233,7 @@ fn credentials(
             let bytes = BASE64.decode(rest.trim()).map_err(|_| unreadable())?;
             String::from_utf8(bytes).map_err(|_| unreadable())?
         }
-        "token" => rest.trim().to_owned(),
+        "token" | "bearer" => rest.trim().to_owned(),
         _ => return Err(unreadable()),
     };
     let (user, password) = pair.split_once(':').ok_or_else(unreadable)?;

@@ -5,12 +5,12 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, HttpBody};
+use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::http::{HeaderMap, StatusCode, header::CONTENT_ENCODING};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::failure::Failure;
 
@@ -26,6 +26,9 @@ const RATIO_FREE_BYTES: usize = 1 << 20;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The bytes that must come in a second from then on.
 const PACE: usize = 1 << 10;
+/// How long a refused body is read on, and how long it may pause.
+const DISCARD_TIME_MAX: Duration = Duration::from_secs(30);
+const DISCARD_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// The least that is unpacked at once.
 const PIECE_BYTES: usize = 64 << 10;
 /// Bytes a permit of the budget stands for.
@@ -81,11 +84,24 @@ impl Bodies {
     /// # Errors
     /// 408 for one that comes too slowly, 413 for too many bytes, 503 while others hold the budget.
     pub(crate) async fn read(&self, body: Body) -> Result<(Bytes, Held), Failure> {
-        if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
+        let announced = body.size_hint().lower();
+        let mut chunks = body.into_data_stream();
+        let read = self.collect(&mut chunks, announced).await;
+        if read.as_ref().is_err_and(|failure| failure.status() != StatusCode::REQUEST_TIMEOUT) {
+            discard(chunks);
+        }
+        read
+    }
+
+    async fn collect(
+        &self,
+        chunks: &mut BodyDataStream,
+        announced: u64,
+    ) -> Result<(Bytes, Held), Failure> {
+        if announced > BODY_BYTES_MAX as u64 {
             return Err(too_large());
         }
         let (begun, mut last) = (Instant::now(), Instant::now());
-        let mut chunks = body.into_data_stream();
         let mut held = Held { free: Arc::clone(&self.free), permit: None };
         let mut bytes = BytesMut::new();
         loop {
@@ -107,6 +123,17 @@ impl Bodies {
             bytes.extend_from_slice(&chunk);
         }
     }
+}
+
+/// Reads a refused body to its end while the answer is sent. Closing a connection with unread bytes resets it, and
+/// the sender would see a network error instead of the refusal.
+pub(crate) fn discard(mut chunks: BodyDataStream) {
+    let end = Instant::now() + DISCARD_TIME_MAX;
+    tokio::spawn(async move {
+        while Instant::now() < end {
+            let Ok(Some(Ok(_))) = timeout(DISCARD_PAUSE_MAX, chunks.next()).await else { break };
+        }
+    });
 }
 
 /// Unpacks a body as its headers say.

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use axum::extract::{FromRequest, Query, Request};
 use axum::http::HeaderMap;
+use axum::http::request::Parts;
 use bytes::Bytes;
 use query::{Database, Session};
 
 use crate::auth::{Doorkeeper, Parameters};
-use crate::body::{Bodies, Held, unpacked};
+use crate::body::{Bodies, Held, discard, unpacked};
 use crate::failure::Failure;
 use crate::metrics::Metrics;
 use crate::route::Route;
@@ -45,11 +46,13 @@ impl FromRequest<Arc<Shared>> for Call {
     /// Lets nobody in before the body is read, so that strangers fill no memory.
     async fn from_request(request: Request, shared: &Arc<Shared>) -> Result<Self, Failure> {
         let (head, body) = request.into_parts();
-        let peer = head.extensions.get::<PeerAddr>().copied();
-        let peer = peer.ok_or_else(|| Failure::bad_request("a request from nowhere"))?;
-        let Query(parameters) = Query::<Parameters>::try_from_uri(&head.uri)
-            .map_err(|error| Failure::bad_request(error.body_text()))?;
-        let session = shared.doorkeeper.enter(&head.headers, &parameters, peer.0).await?;
+        let (peer, parameters, session) = match enter(&head, shared).await {
+            Ok(entered) => entered,
+            Err(failure) => {
+                discard(body.into_data_stream());
+                return Err(failure);
+            }
+        };
         let (packed, held) = shared.bodies.read(body).await?;
         if let Some(route) = head.extensions.get::<Route>() {
             shared.metrics.bytes_in(route.path, packed.len());
@@ -59,6 +62,19 @@ impl FromRequest<Arc<Shared>> for Call {
         let (shared, headers) = (Arc::clone(shared), head.headers);
         Ok(Self { shared, session, peer, parameters, headers, body, _held: held })
     }
+}
+
+/// Reads the head of a request, and opens a session for its user.
+async fn enter(
+    head: &Parts,
+    shared: &Shared,
+) -> Result<(PeerAddr, Parameters, Arc<Session>), Failure> {
+    let peer = head.extensions.get::<PeerAddr>().copied();
+    let peer = peer.ok_or_else(|| Failure::bad_request("a request from nowhere"))?;
+    let Query(parameters) = Query::<Parameters>::try_from_uri(&head.uri)
+        .map_err(|error| Failure::bad_request(error.body_text()))?;
+    let session = shared.doorkeeper.enter(&head.headers, &parameters, peer.0).await?;
+    Ok((peer, parameters, session))
 }
 
 impl Call {

@@ -1,13 +1,27 @@
 //! Errors as HTTP gives them: a status by kind, and JSON with SQLSTATE and message.
 
-use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use query::Error;
 use serde_json::json;
 
+use crate::form::json_response;
+
+/// The most bytes of a message that a header repeats.
+const HEADER_BYTES_MAX: usize = 1_024;
+
+/// Whose clients a route serves: they decide by status and body whether to send rows again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    Own,
+    Influx1,
+    Influx2,
+    OpenTsdb,
+}
+
 /// What a route failed with.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Failure {
     status: StatusCode,
     sqlstate: &'static str,
@@ -30,7 +44,6 @@ impl Failure {
         self
     }
 
-    #[cfg(test)]
     pub(crate) fn status(&self) -> StatusCode {
         self.status
     }
@@ -40,12 +53,18 @@ impl Failure {
         self.sqlstate == "42501"
     }
 
-    /// Says by 503 instead of 429 that it is to be asked again later.
-    pub(crate) fn repeatable(mut self) -> Self {
-        if self.status == StatusCode::TOO_MANY_REQUESTS {
-            self.status = StatusCode::SERVICE_UNAVAILABLE;
+    /// Says why rows were refused. Series over the quota are not worth sending again, unlike rows over a rate.
+    pub(crate) fn of_rows(error: &Error) -> Self {
+        let failure = Self::from(error.clone());
+        if failure.is_temporary() {
+            Self { status: StatusCode::BAD_REQUEST, ..failure }
+        } else {
+            failure
         }
-        self
+    }
+
+    fn is_temporary(&self) -> bool {
+        matches!(self.status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE)
     }
 
     pub(crate) fn bad_request(message: impl Into<String>) -> Self {
@@ -85,7 +104,16 @@ fn status_of(sqlstate: &str) -> StatusCode {
 }
 
 impl IntoResponse for Failure {
+    /// Keeps the failure in the response, for [`Dialect::translate`].
     fn into_response(self) -> Response {
+        let mut response = self.response(&self.body());
+        response.extensions_mut().insert(self);
+        response
+    }
+}
+
+impl Failure {
+    fn body(&self) -> serde_json::Value {
         // "error" is where InfluxDB's clients look.
         let mut body = json!({
             "code": self.status.as_u16(),
@@ -94,18 +122,81 @@ impl IntoResponse for Failure {
             "error": self.message,
         });
         if !self.lines.is_empty() {
-            body["lines"] = self.lines.into();
+            body["lines"] = self.lines.clone().into();
         }
-        let mut response = (self.status, body.to_string()).into_response();
+        body
+    }
+
+    fn response(&self, body: &serde_json::Value) -> Response {
+        let mut response = (self.status, json_response(body)).into_response();
         let headers = response.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         if self.status == StatusCode::UNAUTHORIZED {
             let challenge = HeaderValue::from_static("Basic realm=\"cnosdb\", charset=\"UTF-8\"");
             headers.insert(WWW_AUTHENTICATE, challenge);
         }
-        if matches!(self.status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
+        if self.is_temporary() {
             headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
         response
+    }
+}
+
+impl Dialect {
+    /// Gives a response the form that the clients of the dialect expect.
+    pub(crate) fn translate(self, mut response: Response) -> Response {
+        let mut response = match (self, response.extensions_mut().remove::<Failure>()) {
+            (Self::Own, _) | (_, None) => response,
+            (Self::Influx1 | Self::Influx2, Some(failure)) => self.influx_failure(failure),
+            (Self::OpenTsdb, Some(failure)) => {
+                let mut body = failure.body();
+                body["error"] =
+                    json!({ "code": failure.status.as_u16(), "message": failure.message });
+                failure.response(&body)
+            }
+        };
+        if matches!(self, Self::Influx1 | Self::Influx2) {
+            response
+                .headers_mut()
+                .insert("x-influxdb-version", HeaderValue::from_static(crate::VERSION));
+        }
+        response
+    }
+
+    fn influx_failure(self, mut failure: Failure) -> Response {
+        // Telegraf creates a database after these very words.
+        if failure.sqlstate == "3F000" {
+            failure.message = format!("database not found: {}", failure.message);
+        }
+        // Clients of InfluxDB 1 drop their rows after any 4xx.
+        if self == Self::Influx1 && matches!(failure.status.as_u16(), 408 | 429) {
+            failure.status = StatusCode::SERVICE_UNAVAILABLE;
+        }
+        let mut body = failure.body();
+        if self == Self::Influx2 {
+            body["code"] = influx2_code(failure.status).into();
+        }
+        let mut response = failure.response(&body);
+        let printable = |letter: char| if matches!(letter, ' '..='~') { letter } else { '?' };
+        let message: String =
+            failure.message.chars().take(HEADER_BYTES_MAX).map(printable).collect();
+        if let Ok(message) = HeaderValue::try_from(message) {
+            response.headers_mut().insert("x-influxdb-error", message);
+        }
+        response
+    }
+}
+
+fn influx2_code(status: StatusCode) -> &'static str {
+    match status.as_u16() {
+        401 => "unauthorized",
+        403 => "forbidden",
+        404 => "not found",
+        413 => "request too large",
+        415 => "unsupported media type",
+        422 => "unprocessable entity",
+        429 => "too many requests",
+        500 => "internal error",
+        503 => "unavailable",
+        _ => "invalid",
     }
 }

@@ -9,10 +9,12 @@
 //! | `call`    | a request as the routes take it                                       |
 //! | `auth`    | who asks: basic, token or parameters, against the SCRAM verifier      |
 //! | `origin`  | refuses pages of other sites, where no password is asked for          |
+//! | `cors`    | OPTIONS, and the origins whose pages may read answers                 |
 //! | `body`    | request bodies, read at a pace and unpacked within limits             |
 //! | `pack`    | answers, packed as their reader accepts                               |
 //! | `lines`   | line protocol: bytes to columns                                       |
 //! | `write`   | the write routes of line protocol                                     |
+//! | `databases` | InfluxDB's statements that list and create databases                |
 //! | `samples` | samples of metrics, gathered into batches                             |
 //! | `prometheus` | remote write and remote read                                       |
 //! | `opentsdb` | OpenTSDB's lines and JSON                                            |
@@ -23,13 +25,15 @@
 //! | `ping`    | says that the server is there                                         |
 //! | `sql`     | the SQL route                                                         |
 //! | `form`    | the forms that rows are given in, as HTTP names them                  |
-//! | `failure` | errors as status and JSON                                             |
+//! | `failure` | errors as status and JSON, in the dialect of the route                |
 //!
 //! Change a route: also touch docs/http.md and tests/clients.
 
 mod auth;
 mod body;
 mod call;
+mod cors;
+mod databases;
 mod failure;
 mod form;
 mod lines;
@@ -52,3 +56,6 @@ mod write;
 pub use lines::{BadLine, Parsed, Precision, parse};
 pub use server::{HttpConfig, HttpServer};
 pub use telnet::{TelnetConfig, TelnetServer};
+
+/// What clients of other systems are told when they ask for the version.
+const VERSION: &str = concat!("CnosDB ", env!("CARGO_PKG_VERSION"));

@@ -5,7 +5,9 @@
 //! wrong is reported with its number, and the others are kept.
 #![deny(clippy::indexing_slicing)]
 
+mod order;
 mod pieces;
+mod precision;
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -15,11 +17,12 @@ use arrow::array::{
     ArrayRef, BooleanBuilder, Float64Builder, Int64Builder, StringBuilder, UInt64Builder,
 };
 use foldhash::fast::RandomState;
-use memchr::{memchr, memchr_iter};
+use memchr::{memchr, memchr_iter, memmem};
 use query::RowBatch;
 
 use pieces::Piece;
 pub use pieces::parse;
+pub use precision::Precision;
 
 /// The most lines that are reported one by one.
 const REPORTED_MAX: usize = 100;
@@ -28,20 +31,6 @@ const GROUPS_MAX: usize = 10_000;
 /// The most tags of a series, and fields of a line.
 const TAGS_MAX: usize = 256;
 const FIELDS_MAX: usize = 4_096;
-
-/// The unit of times that are written as numbers.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Precision {
-    /// Nanoseconds.
-    #[default]
-    Ns,
-    /// Microseconds.
-    Us,
-    /// Milliseconds.
-    Ms,
-    /// Seconds.
-    S,
-}
 
 /// A line that was not taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,28 +54,6 @@ pub struct Parsed {
     pub good_count: usize,
 }
 
-impl Precision {
-    /// Reads a precision by its name, in capitals or not.
-    pub fn named(name: &str) -> Option<Self> {
-        Some(match name.to_lowercase().as_str() {
-            "" | "ns" | "n" => Self::Ns,
-            "us" | "u" | "µ" => Self::Us,
-            "ms" => Self::Ms,
-            "s" => Self::S,
-            _ => return None,
-        })
-    }
-
-    pub(crate) fn ns(self) -> i64 {
-        match self {
-            Self::Ns => 1,
-            Self::Us => 1_000,
-            Self::Ms => 1_000_000,
-            Self::S => 1_000_000_000,
-        }
-    }
-}
-
 /// Reads some of a body's lines.
 fn parse_piece(piece: Piece<'_>, precision: Precision, now_ns: i64) -> Parsed {
     let mut reading = Reading::default();
@@ -97,7 +64,12 @@ fn parse_piece(piece: Piece<'_>, precision: Precision, now_ns: i64) -> Parsed {
         if line.is_empty() || line.starts_with(b"#") {
             continue;
         }
-        match reading.line(line, precision, now_ns, number) {
+        let mut read = |split| reading.line(line, split, (precision, now_ns), number);
+        let taken = read(split_unescaped).or_else(|reason| match memmem::find(line, br"\\") {
+            Some(_) => read(split_as_influx1).map_err(|_| reason),
+            None => Err(reason),
+        });
+        match taken {
             Ok(()) => parsed.good_count += 1,
             Err(reason) => {
                 parsed.bad_count += 1;
@@ -163,13 +135,15 @@ fn fields_with_quotes(line: &[u8]) -> Option<usize> {
 
 /// Returns where fields with quotes end, and their line; `None` where the last of them never does.
 fn quoted_end(bytes: &[u8]) -> Option<usize> {
-    let (mut quoted, mut escaped) = (false, false);
+    // A quote begins a text only at the start of a value: in a name it is a letter.
+    let (mut quoted, mut escaped, mut value_at) = (false, false, None);
     for (at, byte) in bytes.iter().enumerate() {
         match byte {
             b'\n' if !quoted => return Some(at),
             _ if escaped => escaped = false,
             b'\\' => escaped = true,
-            b'"' => quoted = !quoted,
+            b'=' if !quoted => value_at = Some(at + 1),
+            b'"' => quoted = value_at == Some(at),
             _ => {}
         }
     }
@@ -234,16 +208,16 @@ impl<'a> Reading<'a> {
     fn line(
         &mut self,
         line: &'a [u8],
-        precision: Precision,
-        now_ns: i64,
+        split: Split,
+        (precision, now_ns): (Precision, i64),
         number: usize,
     ) -> Result<(), String> {
-        let (written, rest) = split_unescaped(line, b' ').ok_or("no fields")?;
+        let (written, rest) = split(line, b' ').ok_or("no fields")?;
         let head = match self.places.get(written) {
             Some(place) => *place,
             None => {
                 let place = u32::try_from(self.heads.len()).map_err(|_| "too many series")?;
-                self.heads.push(parse_head(written)?);
+                self.heads.push(parse_head(written, split)?);
                 self.places.insert(written, place);
                 place
             }
@@ -304,8 +278,11 @@ impl<'a> Reading<'a> {
     }
 
     fn finish(self) -> Vec<(RowBatch, Vec<u32>)> {
-        let heads = self.heads;
-        self.groups.into_iter().map(|group| group.finish(&heads)).collect()
+        let places: Vec<_> = self.groups.iter().map(|group| group.series.clone()).collect();
+        let mut batches: Vec<_> =
+            self.groups.into_iter().map(|group| group.finish(&self.heads)).collect();
+        order::let_last_lines_win(&mut batches, &places, self.heads.len());
+        batches
     }
 }
 
@@ -315,9 +292,6 @@ impl Group {
         for (name, value) in fields {
             let name = unescape(name)?;
             check_name(&name, "field")?;
-            if columns.iter().any(|(other, _)| *other == name) {
-                return Err(format!("field \"{name}\" twice"));
-            }
             columns.push((name, Column::of(*value)));
         }
         Ok(Self {
@@ -410,7 +384,18 @@ impl Column {
     }
 }
 
-/// Splits at the first `wanted` that no backslash stands before.
+/// Splits at the first byte of a value that is not escaped.
+type Split = fn(&[u8], u8) -> Option<(&[u8], &[u8])>;
+
+/// Splits as InfluxDB 1 does, where a backslash does not escape another. Its clients write `C:\\ ,` for a tag that
+/// ends in a backslash. Lines that cannot be read otherwise are read this way.
+fn split_as_influx1(bytes: &[u8], wanted: u8) -> Option<(&[u8], &[u8])> {
+    let mut parts =
+        memchr_iter(wanted, bytes).filter_map(|at| Some((bytes.get(..at)?, bytes.get(at + 1..)?)));
+    parts.find(|(before, _)| !before.ends_with(b"\\"))
+}
+
+/// Splits at the first `wanted` that is not escaped by a backslash.
 fn split_unescaped(bytes: &[u8], wanted: u8) -> Option<(&[u8], &[u8])> {
     let mut from = 0;
     loop {
@@ -442,14 +427,11 @@ fn check_name(name: &str, what: &str) -> Result<(), String> {
     if name.len() > model::schema::NAME_BYTES_MAX {
         return Err(format!("{what} name longer than {} bytes", model::schema::NAME_BYTES_MAX));
     }
-    if name == "time" {
-        return Err(format!("a {what} may not be called \"time\""));
-    }
     Ok(())
 }
 
-fn parse_head(head: &[u8]) -> Result<Head, String> {
-    let (table, mut rest) = match split_unescaped(head, b',') {
+fn parse_head(head: &[u8], split: Split) -> Result<Head, String> {
+    let (table, mut rest) = match split(head, b',') {
         Some((table, rest)) => (table, Some(rest)),
         None => (head, None),
     };
@@ -457,12 +439,12 @@ fn parse_head(head: &[u8]) -> Result<Head, String> {
     check_name(&table, "measurement")?;
     let mut tags: Vec<(String, String)> = Vec::new();
     while let Some(all) = rest {
-        let (pair, after) = match split_unescaped(all, b',') {
+        let (pair, after) = match split(all, b',') {
             Some((pair, after)) => (pair, Some(after)),
             None => (all, None),
         };
         rest = after;
-        let (name, value) = split_unescaped(pair, b'=').ok_or("a tag without a value")?;
+        let (name, value) = split(pair, b'=').ok_or("a tag without a value")?;
         let (name, value) = (unescape(name)?, unescape(value)?);
         check_name(&name, "tag")?;
         if value.is_empty() {
@@ -531,7 +513,7 @@ fn parse_value(bytes: &[u8]) -> Result<(Value<'_>, &[u8]), String> {
 fn parse_time(bytes: &[u8], precision: Precision) -> Result<i64, String> {
     let wrong = || format!("not a time: {}", String::from_utf8_lossy(bytes));
     let number = lexical_core::parse::<i64>(bytes).map_err(|_| wrong())?;
-    number.checked_mul(precision.ns()).ok_or_else(wrong)
+    number.checked_mul(precision.unit_ns(number)).ok_or_else(wrong)
 }
 
 #[cfg(test)]

@@ -11,6 +11,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 
+use crate::form::weighted;
+
 /// Answers of fewer bytes are sent as they are.
 const PACKED_FROM: u64 = 1 << 10;
 /// Levels that keep up with the rows they pack.
@@ -50,23 +52,18 @@ impl Coding {
 
     /// Returns the coding a reader likes best; of those it likes equally, the one we do.
     fn accepted(headers: &HeaderMap) -> Option<Self> {
-        let text = headers.get(ACCEPT_ENCODING)?.to_str().ok()?.to_ascii_lowercase();
-        let liked = |coding: Self| {
-            let mut ranges = text.split(',').filter_map(|range| {
-                let (name, weight) = range.split_once(';').unwrap_or((range, "q=1"));
-                let weight = weight.trim().strip_prefix("q=").unwrap_or("1");
-                (name.trim() == coding.name()).then(|| weight.trim().parse::<f32>().unwrap_or(0.0))
-            });
-            ranges.next_back().filter(|weight| *weight > 0.0)
-        };
-        let mut best: Option<(Self, f32)> = None;
-        for coding in Self::ALL {
-            let Some(weight) = liked(coding) else { continue };
-            if best.is_none_or(|(_, other)| weight > other) {
-                best = Some((coding, weight));
-            }
-        }
-        best.map(|(coding, _)| coding)
+        let ranges = weighted(headers, ACCEPT_ENCODING);
+        let weight =
+            |name: &str| ranges.iter().rfind(|(range, _)| range == name).map(|(_, weight)| *weight);
+        let plain = weight("identity").unwrap_or(0);
+        let named =
+            Self::ALL.into_iter().rev().filter_map(|coding| Some((coding, weight(coding.name())?)));
+        let best =
+            named.max_by_key(|(_, weight)| *weight).filter(|(_, weight)| *weight >= plain.max(1));
+        // A wildcard is taken up only where plain bytes are refused.
+        let needs_any =
+            weight("identity") == Some(0) && weight("*") > Some(0) && weight("gzip").is_none();
+        best.map(|(coding, _)| coding).or(needs_any.then_some(Self::Gzip))
     }
 }
 

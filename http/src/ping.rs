@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use axum::extract::FromRequestParts;
+use axum::extract::{FromRequestParts, RawQuery};
 use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
+use crate::VERSION;
 use crate::call::{PeerAddr, Shared};
 use crate::failure::Failure;
+use crate::form::json_response;
 
 /// Somebody who need not say who they are; no page of another site on this machine.
 pub(crate) struct Anybody;
@@ -28,16 +29,32 @@ impl FromRequestParts<Arc<Shared>> for Anybody {
 }
 
 pub(crate) async fn ours(_: Anybody) -> Response {
-    let body = json!({ "status": "healthy", "version": env!("CARGO_PKG_VERSION") });
-    ([(CONTENT_TYPE, "application/json")], body.to_string()).into_response()
+    json_response(&json!({ "status": "healthy", "version": env!("CARGO_PKG_VERSION") }))
 }
 
-pub(crate) async fn influxdb(_: Anybody) -> Response {
-    let version = concat!("CnosDB ", env!("CARGO_PKG_VERSION"));
-    (StatusCode::NO_CONTENT, [("X-Influxdb-Version", version)]).into_response()
+/// Answers 204, or 200 with `verbose`: some load balancers accept nothing else.
+pub(crate) async fn influxdb(_: Anybody, RawQuery(parameters): RawQuery) -> Response {
+    let parameters = parameters.unwrap_or_default();
+    match parameters.split('&').find_map(|pair| pair.strip_prefix("verbose=")) {
+        None | Some("" | "0" | "false") => StatusCode::NO_CONTENT.into_response(),
+        Some(_) => json_response(&json!({ "version": VERSION })),
+    }
+}
+
+pub(crate) async fn health(_: Anybody) -> Response {
+    json_response(&json!({
+        "name": "cnosdb",
+        "status": "pass",
+        "message": "ready for queries and writes",
+        "checks": [],
+        "version": VERSION,
+    }))
+}
+
+pub(crate) async fn ready(_: Anybody) -> Response {
+    json_response(&json!({ "status": "ready" }))
 }
 
 pub(crate) async fn opentsdb(_: Anybody) -> Response {
-    let body = json!({ "version": concat!("CnosDB ", env!("CARGO_PKG_VERSION")) });
-    ([(CONTENT_TYPE, "application/json")], body.to_string()).into_response()
+    json_response(&json!({ "version": VERSION }))
 }

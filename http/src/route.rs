@@ -11,7 +11,7 @@ use futures::StreamExt;
 use query::{Admission, RouteUsage};
 use tokio::time::Instant;
 
-use crate::failure::Failure;
+use crate::failure::{Dialect, Failure};
 use crate::metrics::Metrics;
 
 /// What a route is for.
@@ -70,23 +70,23 @@ impl Route {
 /// What counting needs.
 #[derive(Clone)]
 pub(crate) struct Routes {
-    pub(crate) known: Arc<[(&'static str, Purpose)]>,
+    pub(crate) known: Arc<[(&'static str, Purpose, Dialect)]>,
     pub(crate) metrics: Metrics,
 }
 
-/// Counts a request and its answer.
+/// Counts a request and its answer, which gets the dialect of its route.
 pub(crate) async fn count(
     State(routes): State<Routes>,
     mut request: Request,
     next: Next,
 ) -> Response {
     let asked = request.uri().path();
-    let known = routes.known.iter().find(|(path, _)| *path == asked);
-    let (path, purpose) = known.copied().unwrap_or((OTHER, Purpose::Watch));
+    let known = routes.known.iter().find(|(path, ..)| *path == asked);
+    let (path, purpose, dialect) = known.copied().unwrap_or((OTHER, Purpose::Watch, Dialect::Own));
     let route = Route { path, purpose, asking: Arc::default() };
     request.extensions_mut().insert(route.clone());
     let begun = Instant::now();
-    let response = next.run(request).await;
+    let response = dialect.translate(next.run(request).await);
     routes.metrics.answered(path, response.status(), begun.elapsed());
     match route.asking.get() {
         Some(asking) => counted(response, asking.clone()),

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Float64Array};
-use query::{RowBatch, Session};
+use foldhash::fast::RandomState;
+use query::{Error, RowBatch, Session, Written};
 
 /// The field that holds a sample.
 pub(crate) const VALUE: &str = "value";
@@ -14,24 +15,20 @@ const TAKEN: [&str; 2] = ["time", VALUE];
 /// Samples of several metrics.
 #[derive(Debug, Default)]
 pub(crate) struct Samples {
-    tables: HashMap<String, Table>,
+    tables: HashMap<String, Table, RandomState>,
 }
 
 /// What became of samples.
 pub(crate) struct Stored {
-    pub(crate) rows: usize,
-    pub(crate) rows_failed: usize,
-    /// What the first that was not taken failed with. One that may be taken another time goes before others,
-    /// so that senders repeat.
-    pub(crate) failed: Option<query::Error>,
+    pub(crate) batches: Vec<RowBatch>,
+    pub(crate) written: Written,
 }
 
 type Tags = Vec<(String, String)>;
 
 #[derive(Debug, Default)]
 struct Table {
-    series: Vec<Tags>,
-    numbers: HashMap<Tags, u32>,
+    numbers: HashMap<Tags, u32, RandomState>,
     row_series: Vec<u32>,
     times: Vec<i64>,
     /// `None` where a series ends.
@@ -39,11 +36,11 @@ struct Table {
 }
 
 /// Returns the tag a label is kept as.
-pub(crate) fn tag_of(label: &str) -> String {
+pub(crate) fn tag_of(label: String) -> String {
     if TAKEN.contains(&label.trim_start_matches('_')) {
         return format!("_{label}");
     }
-    label.to_owned()
+    label
 }
 
 /// Returns the label a tag was.
@@ -60,23 +57,19 @@ impl Samples {
         &mut self,
         metric: &str,
         mut tags: Tags,
-        samples: impl Iterator<Item = (i64, Option<f64>)>,
+        samples: impl ExactSizeIterator<Item = (i64, Option<f64>)>,
     ) {
+        if samples.len() == 0 {
+            return;
+        }
         tags.retain(|(_, value)| !value.is_empty());
         tags.sort();
         let table = match self.tables.get_mut(metric) {
             Some(table) => table,
             None => self.tables.entry(metric.to_owned()).or_default(),
         };
-        let number = match table.numbers.get(&tags) {
-            Some(number) => *number,
-            None => {
-                let number = table.series.len() as u32;
-                table.series.push(tags.clone());
-                table.numbers.insert(tags, number);
-                number
-            }
-        };
+        let next = table.numbers.len() as u32;
+        let number = *table.numbers.entry(tags).or_insert(next);
         for (time, value) in samples {
             table.row_series.push(number);
             table.times.push(time);
@@ -84,32 +77,24 @@ impl Samples {
         }
     }
 
-    /// Stores all samples, each metric by itself.
-    pub(crate) async fn store(self, session: &Session) -> Stored {
-        let (mut rows_stored, mut rows_failed, mut failed) = (0, 0, None::<query::Error>);
-        for (name, table) in self.tables {
-            if table.times.is_empty() {
-                continue;
-            }
-            let rows = table.times.len();
-            let values: ArrayRef = Arc::new(Float64Array::from(table.values));
-            let batch = RowBatch {
-                table: name,
-                series: table.series,
-                row_series: table.row_series,
-                times: table.times,
-                fields: vec![(VALUE.to_owned(), values)],
-            };
-            let written = session.write_rows(&batch).await;
-            rows_stored += written.kept;
-            rows_failed += rows - written.kept;
-            for (_, error) in written.refused {
-                if failed.is_none() || error.sqlstate.starts_with('5') {
-                    failed = Some(error);
-                }
-            }
+    /// Stores all samples that can be stored.
+    pub(crate) async fn store(self, session: &Session) -> Result<Stored, Error> {
+        let batches: Vec<_> =
+            self.tables.into_iter().map(|(name, table)| table.finish(name)).collect();
+        let written = session.write_batches(&batches).await?;
+        Ok(Stored { batches, written })
+    }
+}
+
+impl Table {
+    fn finish(self, table: String) -> RowBatch {
+        let mut series = vec![Tags::new(); self.numbers.len()];
+        for (tags, number) in self.numbers {
+            series[number as usize] = tags;
         }
-        Stored { rows: rows_stored, rows_failed, failed }
+        let values: ArrayRef = Arc::new(Float64Array::from(self.values));
+        let fields = vec![(VALUE.to_owned(), values)];
+        RowBatch { table, series, row_series: self.row_series, times: self.times, fields }
     }
 }
 
@@ -120,8 +105,8 @@ mod tests {
     #[test]
     fn labels_that_are_columns_come_back_as_they_were() {
         for label in ["value", "time", "_value", "le", "__name"] {
-            assert_eq!(label_of(&tag_of(label)), label);
-            assert!(!TAKEN.contains(&tag_of(label).as_str()));
+            assert_eq!(label_of(&tag_of(label.to_owned())), label);
+            assert!(!TAKEN.contains(&tag_of(label.to_owned()).as_str()));
         }
     }
 }

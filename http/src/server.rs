@@ -23,11 +23,15 @@ use tower::ServiceExt;
 use crate::auth::Doorkeeper;
 use crate::body::Bodies;
 use crate::call::{PeerAddr, Shared};
+use crate::failure::Dialect;
 use crate::metrics::Metrics;
 use crate::origin::OwnNames;
 use crate::route::{Purpose, Routes};
 use crate::sockets::{Port, accept};
-use crate::{metrics, opentsdb, pack, ping, profile, prometheus, request_id, route, sql, write};
+use crate::{
+    cors, databases, metrics, opentsdb, pack, ping, profile, prometheus, request_id, route, sql,
+    write,
+};
 
 /// How long a TLS handshake may take.
 const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(10);
@@ -47,27 +51,35 @@ pub struct HttpConfig {
     pub tls: Option<TlsAcceptor>,
     /// The names by which this machine is reached, beside `localhost` and addresses.
     pub own_names: Vec<String>,
+    /// The origins of web pages that may read answers; `*` stands for all.
+    pub cors_origins: Vec<String>,
 }
 
-/// Returns all paths that are served, what for, and by what.
-fn routes() -> Vec<(&'static str, Purpose, MethodRouter<Arc<Shared>>)> {
+/// Returns all paths that are served: what for, for whose clients, and by what.
+fn routes() -> Vec<(&'static str, Purpose, Dialect, MethodRouter<Arc<Shared>>)> {
+    use Dialect::{Influx1, Influx2, OpenTsdb, Own};
     use Purpose::{Query, Watch, Write};
     vec![
-        ("/api/v1/write", Write, post(write::write)),
-        ("/write", Write, post(write::influx_write)),
-        ("/api/v2/write", Write, post(write::influx2_write)),
-        ("/api/v1/prom/write", Write, post(prometheus::write)),
-        ("/api/v1/prom/read", Query, post(prometheus::read)),
-        ("/api/v1/opentsdb/write", Write, post(opentsdb::lines)),
-        ("/api/v1/opentsdb/put", Write, post(opentsdb::put)),
-        ("/api/put", Write, post(opentsdb::put)),
-        ("/api/version", Watch, get(ping::opentsdb)),
-        ("/api/v1/sql", Query, post(sql::run)),
-        ("/api/v1/dump/sql/ddl", Query, get(sql::dump_ddl)),
-        ("/metrics", Watch, get(metrics::scrape)),
-        ("/debug/pprof/profile", Watch, get(profile::cpu)),
-        ("/api/v1/ping", Watch, get(ping::ours)),
-        ("/ping", Watch, get(ping::influxdb)),
+        ("/api/v1/write", Write, Own, post(write::own)),
+        ("/write", Write, Influx1, post(write::influx)),
+        ("/api/v2/write", Write, Influx2, post(write::influx)),
+        ("/api/v3/write_lp", Write, Influx2, post(write::influx3)),
+        ("/query", Query, Influx1, post(databases::change).get(databases::show)),
+        ("/api/v1/prom/write", Write, Own, post(prometheus::write)),
+        ("/api/v1/prom/read", Query, Own, post(prometheus::read)),
+        ("/api/v1/read", Query, Own, post(prometheus::read)),
+        ("/api/v1/opentsdb/write", Write, Own, post(opentsdb::lines)),
+        ("/api/v1/opentsdb/put", Write, Own, post(opentsdb::put)),
+        ("/api/put", Write, OpenTsdb, post(opentsdb::put)),
+        ("/api/version", Watch, OpenTsdb, get(ping::opentsdb)),
+        ("/api/v1/sql", Query, Own, post(sql::run)),
+        ("/api/v1/dump/sql/ddl", Query, Own, get(sql::dump_ddl)),
+        ("/metrics", Watch, Own, get(metrics::scrape)),
+        ("/debug/pprof/profile", Watch, Own, get(profile::cpu)),
+        ("/api/v1/ping", Watch, Own, get(ping::ours)),
+        ("/ping", Watch, Influx1, get(ping::influxdb)),
+        ("/health", Watch, Influx2, get(ping::health)),
+        ("/ready", Watch, Influx2, get(ping::ready)),
     ]
 }
 
@@ -78,7 +90,8 @@ impl HttpServer {
     /// Serves clients of `listener` until it is closed.
     pub fn start(listener: TcpListener, database: Arc<Database>, config: HttpConfig) -> Self {
         let routes = routes();
-        let known = routes.iter().map(|(path, purpose, _)| (*path, *purpose)).collect();
+        let known =
+            routes.iter().map(|(path, purpose, dialect, _)| (*path, *purpose, *dialect)).collect();
         let metrics = Metrics::default();
         let own_names = OwnNames::new(config.own_names.clone());
         let doorkeeper = Doorkeeper::new(Arc::clone(&database), own_names);
@@ -86,9 +99,10 @@ impl HttpServer {
         let bodies = Bodies::new(config.bodies_bytes_max);
         let routes = routes
             .into_iter()
-            .fold(Router::new(), |all, (path, _, route)| all.route(path, route))
+            .fold(Router::new(), |all, (path, .., route)| all.route(path, route))
             .layer(from_fn(pack::answers))
             .layer(from_fn_with_state(counted, route::count))
+            .layer(from_fn_with_state(config.cors_origins.as_slice().into(), cors::allow))
             .layer(from_fn(request_id::name))
             .with_state(Arc::new(Shared { doorkeeper, database, metrics, bodies }));
         Self(Port::open(|stop| serve(listener, routes, config, stop)))

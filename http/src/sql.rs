@@ -1,5 +1,7 @@
 //! The SQL route: one statement in, rows out as they are computed.
 
+use std::sync::Arc;
+
 use arrow::array::AsArray;
 use arrow::record_batch::RecordBatch;
 use axum::body::Body;
@@ -9,11 +11,11 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
-use query::{Error, Output, RowWriter, Statement, quoting};
+use query::{Error, Output, RowWriter, Session, Statement, quoting};
 
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::form::{accepted, content_type};
+use crate::form::{accepted, content_type, json_response};
 
 /// Rows as they are computed.
 type Rows = BoxStream<'static, Result<RecordBatch, Error>>;
@@ -46,10 +48,7 @@ pub(crate) async fn run(call: Call) -> Result<Response, Failure> {
             let body = stream(writer, rows).await?;
             Ok(([(CONTENT_TYPE, content_type(format))], body).into_response())
         }
-        Output::Affected(_, count) => {
-            let done = serde_json::json!({ "rows": count }).to_string();
-            Ok(([(CONTENT_TYPE, "application/json")], done).into_response())
-        }
+        Output::Affected(_, count) => Ok(json_response(&serde_json::json!({ "rows": count }))),
         _ => Ok(StatusCode::OK.into_response()),
     }
 }
@@ -99,4 +98,37 @@ fn written(writer: RowWriter, rows: Rows) -> impl Stream<Item = Result<Bytes, Er
         let rest = writer.take().map(RowWriter::end).transpose()?;
         Ok(Some((Bytes::from(rest.unwrap_or_default()), (None, rows))))
     })
+}
+
+/// Runs a query and gives its rows to `visit`.
+pub(crate) async fn rows(
+    session: &Arc<Session>,
+    sql: &str,
+    visit: &mut (dyn FnMut(&RecordBatch) -> Result<(), Failure> + Send),
+) -> Result<(), Failure> {
+    let mut statements = query::parse(sql)?;
+    let statement = statements.pop().ok_or_else(|| Failure::bad_request("no statement"))?;
+    let output = session.execute(&statement, &[]).await?;
+    let (Output::Rows(mut rows) | Output::Fetched(mut rows)) = output else { return Ok(()) };
+    while let Some(batch) = rows.next().await {
+        visit(&batch.map_err(Error::from)?)?;
+    }
+    Ok(())
+}
+
+/// Returns the texts of the first columns of a query.
+pub(crate) async fn texts<const N: usize>(
+    session: &Arc<Session>,
+    sql: &str,
+) -> Result<Vec<[String; N]>, Failure> {
+    let mut found = Vec::new();
+    rows(session, sql, &mut |batch| {
+        for row in 0..batch.num_rows() {
+            let column = |at: usize| batch.column(at).as_string::<i32>().value(row).to_owned();
+            found.push(std::array::from_fn(column));
+        }
+        Ok(())
+    })
+    .await?;
+    Ok(found)
 }

@@ -136,7 +136,7 @@ async fn take(session: &Session, lines: &[u8]) -> Answer {
             text.push_str("put: not UTF-8\n");
             continue;
         };
-        let line = line.trim();
+        let line = line.trim_start_matches('\u{feff}').trim();
         match line.split_ascii_whitespace().next() {
             None => {}
             Some("put") => {
@@ -153,7 +153,11 @@ async fn take(session: &Session, lines: &[u8]) -> Answer {
             break;
         }
     }
-    if let Some(error) = samples.store(session).await.failed {
+    let failed = match samples.store(session).await {
+        Ok(stored) => stored.written.refused.into_iter().next().map(|(_, error)| error),
+        Err(error) => Some(error),
+    };
+    if let Some(error) = failed {
         text.push_str(&format!("put: {}\n", error.message));
     }
     Answer { text, ends }

@@ -1,105 +1,92 @@
 //! The write routes: line protocol to a session, line by line in the answer where something is wrong.
 
-use std::sync::Arc;
-
-use axum::extract::{FromRequest, Request};
 use axum::http::StatusCode;
-use query::Error;
+use axum::response::{IntoResponse, Response};
+use query::{RowBatch, Written};
 use serde_json::json;
 
-use crate::call::{Call, Shared};
+use crate::call::Call;
 use crate::failure::Failure;
-use crate::lines::{Parsed, parse};
+use crate::form::json_response;
+use crate::lines::{BadLine, Parsed, Precision, parse};
+use crate::prometheus;
 
 /// The most threads that read one body.
 const THREADS_MAX: usize = 8;
 /// The most lines the answer names one by one.
 const REPORTED_MAX: usize = 100;
+/// Seconds, milliseconds and microseconds of our time fall into this range when they are taken for nanoseconds.
+const YEAR_1970_NS: std::ops::Range<i64> = 0..365 * 86_400 * 1_000_000_000;
 
-/// A call as InfluxDB 1 answers it: its clients drop the rows that 429 refuses, and send again those that 503 does.
-pub(crate) struct InfluxCall(Call);
+/// Takes lines as InfluxDB 1 and 2 do.
+pub(crate) async fn influx(call: Call) -> Result<StatusCode, Failure> {
+    write(&call, Precision::Ns).await.map(|_| StatusCode::NO_CONTENT)
+}
 
-impl FromRequest<Arc<Shared>> for InfluxCall {
-    type Rejection = Failure;
+/// Takes lines as InfluxDB 3 does.
+pub(crate) async fn influx3(call: Call) -> Result<StatusCode, Failure> {
+    write(&call, Precision::Auto).await.map(|_| StatusCode::NO_CONTENT)
+}
 
-    async fn from_request(request: Request, shared: &Arc<Shared>) -> Result<Self, Failure> {
-        Call::from_request(request, shared).await.map(Self).map_err(Failure::repeatable)
+/// Serves `/api/v1/write`, which is our path for lines and Prometheus' for remote write.
+pub(crate) async fn own(call: Call) -> Result<Response, Failure> {
+    if prometheus::is_remote_write(&call.headers) {
+        return prometheus::write(call).await;
     }
+    let batches = write(&call, Precision::Ns).await?;
+    let in_1970 =
+        batches.iter().flat_map(|batch| &batch.times).all(|time| YEAR_1970_NS.contains(time));
+    if in_1970 && !batches.is_empty() && call.parameters.precision()?.is_none() {
+        let warning = "all times lie in 1970: they were read as nanoseconds; name their unit with precision=s, ms or us";
+        return Ok(json_response(&json!({ "warning": warning })));
+    }
+    Ok(StatusCode::OK.into_response())
 }
 
-/// Takes lines the way of InfluxDB 1, which answers 204.
-pub(crate) async fn influx_write(InfluxCall(call): InfluxCall) -> Result<StatusCode, Failure> {
-    influx2_write(call).await.map_err(Failure::repeatable)
-}
-
-/// Takes lines the way of InfluxDB 2, whose clients know 429.
-pub(crate) async fn influx2_write(call: Call) -> Result<StatusCode, Failure> {
-    write(call).await.map(|()| StatusCode::NO_CONTENT)
-}
-
-/// Takes lines the way of `POST /api/v1/write`.
-pub(crate) async fn write(call: Call) -> Result<(), Failure> {
-    let precision = call.parameters.precision()?.unwrap_or_default();
-    let Call { shared, session, parameters, body, .. } = &call;
-    let (body, now) = (body.clone(), session.now_ns());
+/// Stores the lines of a request, and returns their rows if all are stored.
+async fn write(call: &Call, default: Precision) -> Result<Vec<RowBatch>, Failure> {
+    let precision = call.parameters.precision()?.unwrap_or(default);
+    let (body, now) = (call.body.clone(), call.session.now_ns());
     let parsed = tokio::task::spawn_blocking(move || {
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
         parse(&body, precision, now, threads.min(THREADS_MAX))
     })
     .await;
-    let parsed = parsed.map_err(|_| Failure::bad_request("the lines could not be read"))?;
-    if parameters.strict == Some(true) && parsed.bad_count > 0 {
-        return Err(refused(&parsed, &[], 0));
+    let Parsed { batches, mut bad, mut bad_count, .. } =
+        parsed.map_err(|_| Failure::bad_request("the lines could not be read"))?;
+    if call.parameters.is_strict() && bad_count > 0 {
+        return Err(partial_write(bad, bad_count, 0));
     }
-    let (mut failed, mut kept): (Vec<(Error, Vec<u32>)>, _) = (Vec::new(), 0);
-    let Parsed { batches, bad, bad_count, good_count } = parsed;
-    for (batch, lines) in batches {
-        if lines.is_empty() {
-            continue;
-        }
-        let written = session.write_rows(&batch).await;
-        for (rows, error) in written.refused {
-            // Nobody asked for these lines alone: who may not write, or where there is no database, all
-            // fail alike.
-            if kept + written.kept == 0 && failed.is_empty() && !error.is_of_rows() {
-                return Err(error.into());
-            }
-            // What may be taken another time is to be sent once more, wrong lines and all.
-            let later = error.sqlstate.starts_with('5') || error.sqlstate.starts_with("40");
-            if later && !error.is_of_rows() {
-                return Err(error.into());
-            }
-            failed.push((error, lines.get(rows).unwrap_or_default().to_vec()));
-        }
-        kept += written.kept;
-    }
-    shared.metrics.rows_in("lines", kept);
-    let parsed = Parsed { batches: Vec::new(), bad, bad_count, good_count };
-    if parsed.bad_count == 0 && failed.is_empty() {
-        return Ok(());
-    }
-    // Where a limit lets in none of the lines, it says so by its own status.
-    if let [(error, _), ..] = failed.as_slice()
-        && kept == 0
-        && error.sqlstate == "53400"
+    let (batches, lines): (Vec<_>, Vec<_>) = batches.into_iter().unzip();
+    let Written { kept, refused } = call.session.write_batches(&batches).await?;
+    call.shared.metrics.rows_in("lines", kept);
+    // Whoever may not write at all is told by the status.
+    if let Some((_, error)) = refused.first().filter(|(_, error)| kept == 0 && !error.is_of_rows())
     {
         return Err(error.clone().into());
     }
-    Err(refused(&parsed, &failed, kept))
+    let mut unwritten = Vec::new();
+    for (part, error) in &refused {
+        bad_count += part.rows.len();
+        let rows = part.rows.iter().take(REPORTED_MAX);
+        unwritten
+            .extend(rows.map(|row| (lines[part.batch][*row as usize] as usize, &error.message)));
+    }
+    unwritten.sort_unstable();
+    let first = unwritten.into_iter().take(REPORTED_MAX);
+    bad.extend(first.map(|(number, reason)| BadLine { number, reason: reason.clone() }));
+    if bad_count == 0 { Ok(batches) } else { Err(partial_write(bad, bad_count, kept)) }
 }
 
-/// Names the lines that were not taken.
-fn refused(parsed: &Parsed, failed: &[(Error, Vec<u32>)], kept: usize) -> Failure {
-    let unreadable = parsed.bad.iter().map(|bad| (bad.number, bad.reason.clone()));
-    let unwritten = failed.iter().flat_map(|(error, lines)| {
-        let lines = lines.iter().take(REPORTED_MAX);
-        lines.map(move |line| (*line as usize, error.message.clone()))
-    });
-    let mut all: Vec<(usize, String)> = unreadable.chain(unwritten).collect();
-    all.sort();
-    let count = parsed.bad_count + failed.iter().map(|(_, lines)| lines.len()).sum::<usize>();
-    let lines = all.into_iter().take(REPORTED_MAX);
-    let lines = lines.map(|(number, reason)| json!({ "line": number, "reason": reason }));
-    let message = format!("partial write: {count} lines were not taken, {kept} were");
+/// Names the lines that were not taken. Agents log only the message, so it has the first reason.
+fn partial_write(mut bad: Vec<BadLine>, count: usize, kept: usize) -> Failure {
+    bad.sort_by_key(|line| line.number);
+    bad.truncate(REPORTED_MAX);
+    let first = bad.first().map(|line| format!("; line {}: {}", line.number, line.reason));
+    let message = format!(
+        "partial write: {count} lines were not taken, {kept} were{}",
+        first.unwrap_or_default()
+    );
+    let lines = bad.iter().map(|line| json!({ "line": line.number, "reason": line.reason }));
     Failure::new(StatusCode::BAD_REQUEST, "22P02", message).with_lines(lines.collect())
 }

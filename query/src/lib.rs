@@ -63,4 +63,4 @@ pub use sql::statement::{FetchCount, Savepoint, Statement};
 pub use statements::output::Output;
 pub use write::copy::decode::CopyRow;
 pub use write::copy::{CopyFormat, CopyIn, CopyOut};
-pub use write::lines::{RowBatch, Written};
+pub use write::lines::{BatchRows, RowBatch, Written};

@@ -93,6 +93,7 @@ pub(crate) struct Http {
     pub(crate) addr: String,
     pub(crate) connections_max: usize,
     pub(crate) hosts: Vec<String>,
+    pub(crate) cors_origins: Vec<String>,
 }
 
 /// The port of OpenTSDB's lines.

@@ -170,8 +170,14 @@ impl FrontEnds {
         let Listeners { pg: (listener, addr), http: (http_listener, http_addr), telnet } =
             listeners;
         let connections_max = config.http.connections_max;
-        let own_names = own_names(config);
-        let http = HttpConfig { connections_max, bodies_bytes_max, tls: http_tls, own_names };
+        let (own_names, cors_origins) = (own_names(config), config.http.cors_origins.clone());
+        let http = HttpConfig {
+            connections_max,
+            bodies_bytes_max,
+            tls: http_tls,
+            own_names,
+            cors_origins,
+        };
         let http = HttpServer::start(http_listener, Arc::clone(&database), http);
         let end_point = pg_tls.as_ref().and(pg::end_point(Path::new(&config.security.certificate)));
         let sessions_max = config.pg.connections_max;

@@ -86,10 +86,10 @@ fn a_body_in_pieces_says_what_it_says_whole() {
 #[test]
 fn bad_lines_are_named_and_the_others_kept() {
     let text = "m\nm f\nm f=\nm f=1x\nm,a f=1\nm,a= f=1\nm f=1 x\nm f=1 9223372036854775808\n\
-                m f=\"open\nm,a=1,a=2 f=1\nm f=1,f=2\n,a=1 f=1\nm time=1\nm f=NaN\nm f=1,,g=2\nm good=1 1\n";
+                m f=\"open\nm,a=1,a=2 f=1\n,a=1 f=1\nm f=NaN\nm f=1,,g=2\nm good=1 1\n";
     let bad = reasons(text);
     let numbers: Vec<usize> = bad.iter().map(|(number, _)| *number).collect();
-    assert_eq!(numbers, (1..=15).collect::<Vec<_>>(), "{bad:?}");
+    assert_eq!(numbers, (1..=13).collect::<Vec<_>>(), "{bad:?}");
     assert_eq!(parse(text.as_bytes(), Precision::Ns, 0, 1).good_count, 1);
     let late = parse(b"m f=1 9300000000", Precision::S, 0, 1);
     assert_eq!(late.bad_count, 1, "a time beyond the range of nanoseconds");
@@ -228,7 +228,7 @@ fn theirs(line: &str) -> Result<Row, String> {
 #[test]
 fn what_another_parser_takes_is_taken_alike_or_refused_for_a_reason_of_ours() {
     // What a table cannot hold, and names with a comma or a blank that nothing escapes.
-    let reasons = ["twice", "may not be called \"time\"", "without a value"];
+    let reasons = ["twice", "without a value"];
     let mut random = StdRng::seed_from_u64(7);
     let mut both = 0;
     for _ in 0..50_000 {
@@ -249,4 +249,18 @@ fn what_another_parser_takes_is_taken_alike_or_refused_for_a_reason_of_ours() {
         }
     }
     assert!(both > 3_000, "{both}");
+}
+
+#[test]
+fn a_quote_in_the_name_of_a_field_is_a_letter() {
+    let batches = ok("m 5\"=1 1\nm 5\"=2 2");
+    assert_eq!((batches[0].fields[0].0.as_str(), &batches[0].times), ("5\"", &vec![1, 2]));
+}
+
+#[test]
+fn tags_that_end_in_a_backslash_are_read_in_both_spellings() {
+    let first_tag = |line: &str| ok(line)[0].series[0][0].1.clone();
+    assert_eq!(first_tag(r"m,p=C:\\,q=1 f=1"), r"C:\");
+    assert_eq!(first_tag(r"m,p=C:\\ ,q=1 f=1"), r"C:\ ");
+    assert_eq!(first_tag(r"m,p=a\\ b f=1"), r"a\ b");
 }

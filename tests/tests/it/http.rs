@@ -102,7 +102,7 @@ fn every_refusal_has_its_status() {
     assert_eq!(write("POST /api/v1/write?db=nowhere"), 404);
     assert_eq!(write("POST /api/v1/write?tenant=nowhere"), 404);
     assert_eq!(write("POST /write?db="), 400);
-    assert_eq!(write("POST /api/v1/write?precision=h"), 400);
+    assert_eq!(write("POST /api/v1/write?precision=d"), 400);
     assert_eq!(write("GET /api/v1/write"), 405);
     assert_eq!(write("POST /nowhere"), 404);
     assert_eq!(http(server.http_port, "HEAD /api/v1/ping", &[], b"").unwrap().status, 200);
@@ -373,7 +373,7 @@ fn a_tenant_has_no_more_series_than_it_may() {
     assert_eq!(send(&server, "POST /api/v1/write?db=public", "m,host=q f=1 1").status, 200);
     sql(&server, "ALTER TENANT small SET object_config max_series = 4");
     assert_eq!(write("m,host=d f=1 1").status, 200);
-    assert_eq!(write("m,host=e f=1 1").status, 429);
+    assert_eq!(write("m,host=e f=1 1").status, 400);
 }
 
 #[test]

@@ -10,6 +10,7 @@
 )]
 
 mod access;
+mod agents;
 mod cancel;
 mod clients;
 mod clocks;

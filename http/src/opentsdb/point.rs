@@ -1,0 +1,128 @@
+//! A point of OpenTSDB, read from a line or from JSON.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::lines::Precision;
+use crate::samples::{Samples, tag_of};
+
+/// A time of this and more is in milliseconds, unless a precision is named.
+const MILLISECONDS_FROM: i64 = 10_000_000_000;
+/// The most digits of a fraction of a time.
+const FRACTION_DIGITS_MAX: usize = 9;
+
+/// Adds the point of a line `metric time value tag=value …`; `put` before it is passed over.
+pub(crate) fn add_line(
+    samples: &mut Samples,
+    line: &str,
+    unit: Option<Precision>,
+) -> Result<(), String> {
+    let mut words = line.split_ascii_whitespace().peekable();
+    words.next_if_eq(&"put");
+    let (Some(metric), Some(time), Some(value)) = (words.next(), words.next(), words.next()) else {
+        return Err("a line is: metric time value tag=value …".to_owned());
+    };
+    let sample = (nanoseconds(time, unit)?, Some(double(value)?));
+    let tag = |word: &str| match word.split_once('=') {
+        Some((tag, value)) if !tag.is_empty() => Ok((tag_of(tag.to_owned()), value.to_owned())),
+        _ => Err(format!("\"{word}\" is no tag=value")),
+    };
+    let tags: BTreeMap<_, _> = words.map(tag).collect::<Result<_, _>>()?;
+    samples.add(metric, tags.into_iter().collect(), std::iter::once(sample));
+    Ok(())
+}
+
+/// Adds a point of JSON, in which numbers may be in quotes.
+pub(super) fn add_json(
+    samples: &mut Samples,
+    point: &Value,
+    unit: Option<Precision>,
+) -> Result<(), String> {
+    let part = |name: &str| {
+        let found = text(&point[name]).filter(|text| !text.is_empty());
+        found.ok_or_else(|| format!("a point without a {name}"))
+    };
+    let metric = part("metric")?;
+    let sample = (nanoseconds(&part("timestamp")?, unit)?, Some(double(&part("value")?)?));
+    let tag = |(tag, value): (&String, &Value)| match text(value) {
+        Some(value) => Ok((tag_of(tag.clone()), value.into_owned())),
+        None => Err(format!("tag \"{tag}\" is neither a text nor a number")),
+    };
+    let tags = match &point["tags"] {
+        Value::Object(tags) => tags.iter().map(tag).collect::<Result<_, _>>()?,
+        Value::Null => Vec::new(),
+        _ => return Err("\"tags\" is not an object".to_owned()),
+    };
+    samples.add(&metric, tags, std::iter::once(sample));
+    Ok(())
+}
+
+fn text(value: &Value) -> Option<Cow<'_, str>> {
+    match value {
+        Value::String(text) => Some(Cow::Borrowed(text)),
+        Value::Number(_) | Value::Bool(_) => Some(Cow::Owned(value.to_string())),
+        _ => None,
+    }
+}
+
+fn nanoseconds(text: &str, unit: Option<Precision>) -> Result<i64, String> {
+    let (whole, digits) = text.split_once('.').unwrap_or((text, "0"));
+    let fits = digits.len() <= FRACTION_DIGITS_MAX && !digits.starts_with('+');
+    let (Ok(whole), Ok(fraction), true) = (whole.parse::<i64>(), digits.parse::<u32>(), fits)
+    else {
+        return Err(format!("\"{text}\" is no time"));
+    };
+    let by_size = if whole < MILLISECONDS_FROM { Precision::S } else { Precision::Ms };
+    let unit_ns = i128::from(unit.unwrap_or(by_size).unit_ns(whole));
+    let sign = if text.starts_with('-') { -1 } else { 1 };
+    let fraction = sign * i128::from(fraction) * unit_ns / 10_i128.pow(digits.len() as u32);
+    i64::try_from(i128::from(whole) * unit_ns + fraction)
+        .map_err(|_| format!("time {text} is out of range"))
+}
+
+/// Returns a value as it is stored.
+fn double(text: &str) -> Result<f64, String> {
+    match (text.parse::<i64>(), text.parse::<f64>()) {
+        (Ok(whole), Ok(number)) if number as i128 != i128::from(whole) => {
+            Err(format!("{whole} would lose digits: values are double precision"))
+        }
+        (_, Ok(number)) if number.is_finite() => Ok(number),
+        _ => Err(format!("\"{text}\" is no number")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_read_with_and_without_put() {
+        let is_read = |line| add_line(&mut Samples::default(), line, None).is_ok();
+        assert!(is_read("put sys.cpu 1700000000 1.5 host=a dc=x=y") && is_read("sys.cpu 1 1"));
+        for refused in ["sys.cpu 1700000000", "sys.cpu now 1", "sys.cpu 1 1 host"] {
+            assert!(!is_read(refused), "{refused}");
+        }
+    }
+
+    #[test]
+    fn times_are_seconds_or_milliseconds_and_may_have_a_fraction() {
+        assert_eq!(nanoseconds("1700000000.25", None), Ok(1_700_000_000_250_000_000));
+        assert_eq!(nanoseconds("1700000000250", None), Ok(1_700_000_000_250_000_000));
+        assert_eq!(nanoseconds("-0.5", Some(Precision::Ms)), Ok(-500_000));
+        for refused in ["1.", "1.-5", "1.+5", "1.0000000001", "9999999999"] {
+            assert!(nanoseconds(refused, None).is_err(), "{refused}");
+        }
+    }
+
+    #[test]
+    fn values_are_finite_and_lose_no_digits() {
+        assert_eq!(double("9007199254740992"), Ok(9_007_199_254_740_992.0));
+        assert_eq!(double("9007199254740994"), Ok(9_007_199_254_740_994.0));
+        assert_eq!(double("1e3"), Ok(1000.0));
+        for refused in ["9007199254740993", "NaN", "inf", "1e999", "x"] {
+            assert!(double(refused).is_err(), "{refused}");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Remote write 1.0 and 2.0. A series that is refused costs no other.
+
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+
+use super::messages::{Label, Sample, TimeSeries, TimeSeries2, WriteRequest, WriteRequest2};
+use super::{MS_NS, NAME, STALE, message};
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::samples::{Samples, tag_of};
+
+/// The most bytes of a write once unpacked; Prometheus sends some hundred KiB.
+const WRITE_BYTES_MAX: usize = 16 << 20;
+/// The most bytes of memory for the labels of a write of version 2, in which a long text can be named many times.
+const LABELS_BYTES_MAX: usize = 64 << 20;
+/// The most series an answer says of what is wrong with them.
+const REPORTED_MAX: usize = 10;
+const VERSION_1: &str = "prometheus.WriteRequest";
+const VERSION_2: &str = "io.prometheus.write.v2.Request";
+
+/// Returns whether a request has a protocol buffer rather than text.
+pub(crate) fn is_remote_write(headers: &HeaderMap) -> bool {
+    content_type(headers)
+        .next()
+        .is_some_and(|name| name.eq_ignore_ascii_case("application/x-protobuf"))
+}
+
+/// Returns the media type of a request, then its parameters.
+fn content_type(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let text = headers.get(CONTENT_TYPE).and_then(|text| text.to_str().ok());
+    text.unwrap_or_default().split(';').map(str::trim)
+}
+
+/// Takes a remote write.
+pub(crate) async fn write(call: Call) -> Result<Response, Failure> {
+    // Large messages take a while: other requests of this thread go elsewhere meanwhile.
+    let (samples, refused) = tokio::task::block_in_place(|| samples_of(&call))?;
+    let written = samples.store(&call.session).await?.written;
+    call.shared.metrics.rows_in("prometheus", written.kept);
+    let outcome = match written.refused.first() {
+        Some((_, error)) => Err(Failure::of_rows(error)),
+        None if refused.count > 0 => Err(refused.failure(written.kept)),
+        None => Ok(StatusCode::NO_CONTENT),
+    };
+    let statistics = [
+        ("x-prometheus-remote-write-samples-written", written.kept),
+        ("x-prometheus-remote-write-histograms-written", 0),
+        ("x-prometheus-remote-write-exemplars-written", 0),
+    ];
+    Ok((statistics, outcome).into_response())
+}
+
+/// Reads the series of the message that the content type names.
+fn series_of(call: &Call) -> Result<Vec<TimeSeries>, Failure> {
+    let mut parameters = content_type(&call.headers).filter_map(|pair| pair.split_once('='));
+    let proto = parameters.find(|(name, _)| name.eq_ignore_ascii_case("proto"));
+    match proto.map_or(VERSION_1, |(_, name)| name.trim_matches('"')) {
+        VERSION_1 => Ok(message::<WriteRequest>(call, WRITE_BYTES_MAX)?.timeseries),
+        VERSION_2 => with_labels(message(call, WRITE_BYTES_MAX)?),
+        other => {
+            let message = format!("message \"{other}\" is neither {VERSION_1} nor {VERSION_2}");
+            Err(Failure::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "0A000", message))
+        }
+    }
+}
+
+/// Looks up the labels of a write of version 2.
+fn with_labels(request: WriteRequest2) -> Result<Vec<TimeSeries>, Failure> {
+    let mut bytes = 0;
+    let mut symbol = |index: Option<&u32>| {
+        let text = index.and_then(|index| request.symbols.get(*index as usize));
+        let text = text.ok_or_else(|| Failure::bad_request("a label refers to no symbol"))?;
+        bytes += text.len() + size_of::<String>();
+        if bytes > LABELS_BYTES_MAX {
+            let message = format!("the labels take more than {LABELS_BYTES_MAX} bytes");
+            return Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "54000", message));
+        }
+        Ok(text.clone())
+    };
+    let series = |TimeSeries2 { labels_refs, samples, histograms }| {
+        let label =
+            |pair: &[u32]| Ok(Label { name: symbol(pair.first())?, value: symbol(pair.get(1))? });
+        let labels = labels_refs.chunks(2).map(label).collect::<Result<_, Failure>>()?;
+        Ok(TimeSeries { labels, samples, histograms })
+    };
+    request.timeseries.into_iter().map(series).collect()
+}
+
+/// Series that cost no others of their request.
+#[derive(Debug, Default)]
+struct Refused {
+    count: usize,
+    /// Why, of the first.
+    reasons: Vec<String>,
+}
+
+impl Refused {
+    fn push(&mut self, reason: String) {
+        self.count += 1;
+        if self.reasons.len() < REPORTED_MAX {
+            self.reasons.push(reason);
+        }
+    }
+
+    /// Says what was not taken, by a status after which Prometheus does not repeat.
+    fn failure(&self, stored: usize) -> Failure {
+        let (count, reasons) = (self.count, self.reasons.join("; "));
+        let message = format!("{stored} samples were taken, {count} series were not: {reasons}");
+        Failure::new(StatusCode::BAD_REQUEST, "22P02", message)
+    }
+}
+
+/// Returns the samples of a request, and what is wrong with the others.
+fn samples_of(call: &Call) -> Result<(Samples, Refused), Failure> {
+    let (mut samples, mut refused) = (Samples::default(), Refused::default());
+    for series in series_of(call)? {
+        if let Err(reason) = add_series(&mut samples, series) {
+            refused.push(reason);
+        }
+    }
+    Ok((samples, refused))
+}
+
+fn add_series(samples: &mut Samples, series: TimeSeries) -> Result<(), String> {
+    let TimeSeries { mut labels, samples: values, histograms } = series;
+    labels.sort_by(|one, other| one.name.cmp(&other.name));
+    if let Some(pair) = labels.windows(2).find(|pair| pair[0].name == pair[1].name) {
+        return Err(format!("label \"{}\" stands twice", pair[0].name));
+    }
+    let (mut metric, mut tags) = (String::new(), Vec::with_capacity(labels.len()));
+    for label in labels {
+        if label.name == NAME {
+            metric = label.value;
+        } else {
+            tags.push((tag_of(label.name), label.value));
+        }
+    }
+    if metric.is_empty() {
+        return Err(format!("a series without {NAME}"));
+    }
+    let nanoseconds = |sample: &Sample| {
+        let time = sample.timestamp.checked_mul(MS_NS);
+        let out = || format!("time {} of \"{metric}\" is out of range", sample.timestamp);
+        let value = (sample.value.to_bits() != STALE).then_some(sample.value);
+        Ok::<_, String>((time.ok_or_else(out)?, value))
+    };
+    let all = values.iter().map(nanoseconds).collect::<Result<Vec<_>, _>>()?;
+    samples.add(&metric, tags, all.into_iter());
+    match histograms.len() {
+        0 => Ok(()),
+        count => Err(format!("{count} native histograms of \"{metric}\" are not supported")),
+    }
+}

@@ -1,0 +1,171 @@
+//! Rows that name their columns, and the points that they become.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, ArrayRef, UInt32Array};
+use datafusion::arrow::compute::take;
+use datafusion::arrow::datatypes::DataType;
+use expressions::error::{Error, Result};
+use model::points::{PointsColumn, SeriesDictionary, array_bytes};
+use model::series_key::TAG_VALUE_BYTES_MAX;
+use model::{Column, ColumnKind, Points, SeriesKey, TableSchema, ValueType};
+
+use crate::write::defaults::Defaults;
+use crate::write::points::{Target, null_value};
+
+const TAG_SUFFIX: &str = "::tag";
+const FIELD_SUFFIX: &str = "::field";
+
+/// Rows of one table that have the same fields.
+#[derive(Clone, Debug)]
+pub struct RowBatch {
+    /// The table, in the session's database.
+    pub table: String,
+    /// The distinct tag sets: names and values.
+    pub series: Vec<Vec<(String, String)>>,
+    /// For each row, its index in `series`.
+    pub row_series: Vec<u32>,
+    /// For each row, nanoseconds since the epoch.
+    pub times: Vec<i64>,
+    /// Names and values of the fields.
+    pub fields: Vec<(String, ArrayRef)>,
+}
+
+impl RowBatch {
+    /// Returns some of the rows, given in ascending order, and their series.
+    pub(super) fn select(&self, rows: &[u32]) -> Result<Cow<'_, Self>> {
+        if rows.len() == self.times.len() {
+            return Ok(Cow::Borrowed(self));
+        }
+        let mut numbers: HashMap<u32, u32> = HashMap::new();
+        let mut series = Vec::new();
+        let number = |row: &u32| {
+            let old = self.row_series[*row as usize];
+            *numbers.entry(old).or_insert_with(|| {
+                series.push(self.series[old as usize].clone());
+                series.len() as u32 - 1
+            })
+        };
+        let row_series = rows.iter().map(number).collect();
+        let indexes = UInt32Array::from(rows.to_vec());
+        let field = |(name, values): &(String, ArrayRef)| {
+            Ok((name.clone(), take(values, &indexes, None).map_err(Error::internal)?))
+        };
+        Ok(Cow::Owned(Self {
+            table: self.table.clone(),
+            row_series,
+            times: rows.iter().map(|row| self.times[*row as usize]).collect(),
+            fields: self.fields.iter().map(field).collect::<Result<_>>()?,
+            series,
+        }))
+    }
+
+    /// Returns about how many bytes the rows take in the log.
+    pub(super) fn bytes(&self) -> usize {
+        let tags = self.series.iter().flatten().map(|(_, value)| value.len() + size_of::<u32>());
+        let fields = self.fields.iter().map(|(_, values)| array_bytes(values));
+        tags.chain(fields).sum::<usize>() + size_of_val(self.times.as_slice())
+    }
+}
+
+/// Returns the column of a tag or field. Senders have separate names for tags, fields and the time: a name that
+/// another of these has gets a suffix.
+pub(super) fn column_name(
+    name: &str,
+    kind: ColumnKind,
+    kind_of: impl Fn(&str) -> Option<ColumnKind>,
+) -> Cow<'_, str> {
+    let found = if name == "time" { Some(ColumnKind::Time) } else { kind_of(name) };
+    let suffix = match (kind, found) {
+        (ColumnKind::Tag, Some(ColumnKind::Tag))
+        | (ColumnKind::Field(_), Some(ColumnKind::Field(_))) => return Cow::Borrowed(name),
+        (ColumnKind::Tag, _) => TAG_SUFFIX,
+        _ => FIELD_SUFFIX,
+    };
+    let longer = format!("{name}{suffix}");
+    // The longer name stays in use after the other column is dropped.
+    if found.is_some() || kind_of(&longer).is_some() {
+        Cow::Owned(longer)
+    } else {
+        Cow::Borrowed(name)
+    }
+}
+
+/// Returns the name that senders have for a tag: the inverse of [`column_name`].
+fn sent_name<'a>(table: &TableSchema, tag: &'a Column) -> &'a str {
+    let is_no_tag = |name: &&str| table.tags().all(|other| other.name != *name);
+    tag.name.strip_suffix(TAG_SUFFIX).filter(is_no_tag).unwrap_or(&tag.name)
+}
+
+pub(super) fn value_type(data_type: &DataType) -> Result<ValueType> {
+    [ValueType::I64, ValueType::U64, ValueType::F64, ValueType::Bool, ValueType::Str]
+        .into_iter()
+        .find(|value_type| value_type.arrow() == *data_type)
+        .ok_or_else(|| Error::internal("a field of another type than fields have"))
+}
+
+/// Turns rows into points of a table that has all their columns.
+pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> Result<Points> {
+    let table = &target.table;
+    let mut dictionary = SeriesDictionary::default();
+    let mut numbers = Vec::with_capacity(batch.series.len());
+    let mut key = Vec::new();
+    let mut tags: Vec<_> = table.tags().map(|tag| (tag, sent_name(table, tag))).collect();
+    tags.sort_by_key(|(tag, _)| tag.id);
+    for series in &batch.series {
+        let mut values = Vec::with_capacity(series.len());
+        for (tag, sent) in &tags {
+            let value = series.iter().find(|(name, _)| name == sent || *name == tag.name);
+            let value = match value {
+                Some((_, value)) => Some(Cow::Borrowed(value.as_str())),
+                None => defaults.text(tag, target)?.map(Cow::Owned),
+            };
+            if value.is_none() && tag.not_null {
+                return Err(null_value(&tag.name, &table.name));
+            }
+            if value.as_ref().is_some_and(|value| value.len() > TAG_VALUE_BYTES_MAX) {
+                let message = format!("a value of tag \"{}\" is longer than 16 KiB", tag.name);
+                return Err(Error::new("22001", message));
+            }
+            values.push((tag.id, value));
+        }
+        key.clear();
+        let texts = values.iter().map(|(id, value)| (*id, value.as_deref()));
+        SeriesKey::encode_into(&mut key, table.id, texts);
+        numbers.push(dictionary.number(&key));
+    }
+    let fields = batch.fields.iter().map(|(name, values)| {
+        let value_type = value_type(values.data_type())?;
+        let kind_of = |name: &str| table.column(name).map(|column| column.kind);
+        let column = table.column(&column_name(name, ColumnKind::Field(value_type), kind_of));
+        let column = column.ok_or_else(|| Error::internal("a column was just made"))?;
+        Ok(PointsColumn { id: column.id, value_type, values: Arc::clone(values) })
+    });
+    let mut fields = fields.collect::<Result<Vec<_>>>()?;
+    // Of two values for one column the later counts.
+    fields.reverse();
+    fields.sort_by_key(|field| field.id);
+    fields.dedup_by_key(|field| field.id);
+    for (column, value_type) in
+        table.fields().filter(|(one, _)| one.not_null || one.default.is_some())
+    {
+        if fields.iter().any(|field| field.id == column.id) {
+            continue;
+        }
+        match defaults.values(column, batch.times.len(), target)? {
+            Some(values) => fields.push(PointsColumn { id: column.id, value_type, values }),
+            None if column.not_null => return Err(null_value(&column.name, &table.name)),
+            None => {}
+        }
+    }
+    Ok(Points {
+        table: table.id,
+        keyless: table.keyless,
+        series: dictionary.into_keys(),
+        row_series: batch.row_series.iter().map(|number| numbers[*number as usize]).collect(),
+        times: batch.times.clone(),
+        fields,
+    })
+}
