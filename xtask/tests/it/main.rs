@@ -171,16 +171,26 @@ fn files_that_the_docs_name_are_there() {
     assert!(seen > 20, "{seen} names were found");
 }
 
+fn has_heading(page: &std::path::Path, anchor: &str) -> bool {
+    let text = std::fs::read_to_string(page).unwrap();
+    text.lines().filter(|line| line.starts_with('#')).any(|heading| {
+        let words = heading.trim_start_matches(['#', ' ']).to_lowercase().replace(' ', "-");
+        words.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).eq(anchor.chars())
+    })
+}
+
 #[test]
 fn links_of_the_docs_lead_somewhere() {
     let mut seen = 0;
     for (page, text) in pages() {
-        for link in text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next()) {
-            if !link.is_empty() && !link.contains("://") {
-                let target = page.parent().unwrap().join(link);
-                assert!(std::fs::metadata(&target).is_ok(), "{} links to {link}", page.display());
-                seen += 1;
-            }
+        let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.contains("://")) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
+            let is_there = std::fs::metadata(&target).is_ok()
+                && (anchor.is_empty() || has_heading(&target, anchor));
+            assert!(is_there, "{} links to {link}", page.display());
+            seen += 1;
         }
     }
     assert!(seen > 100, "{seen} links were found");
