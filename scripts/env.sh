@@ -8,7 +8,11 @@ export ROCKSDB_LIB_DIR="$HOME/.cache/cnosdb/rocksdb-$_version-$(uname -m)-linux-
 export ROCKSDB_STATIC=1
 
 # bindgen reads RocksDB's header with libclang.
-if ! ls /usr/lib/llvm-*/lib/libclang*.so* 2>/dev/null | grep -qv -- '-cpp'; then
+if command -v apt-get >/dev/null && ! ls /usr/lib/llvm-*/lib/libclang*.so* 2>/dev/null | grep -qv -- '-cpp'; then
+  if [ "$(id -u)" != 0 ]; then
+    echo "RocksDB's bindings need libclang: sudo apt install libclang-dev" >&2
+    return 1
+  fi
   echo "Installing libclang (RocksDB's bindings need it)…"
   apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq libclang-dev >/dev/null
 fi

@@ -3,6 +3,8 @@
 # ports from 5432 (PostgreSQL) and 8902 (HTTP) on.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+echo "Building CnosDB, then starting it with its data in ${CNOSDB_DATA_DIR:-./data}."
+echo "The first build takes about an hour on two cores; later ones compile only what has changed."
 . scripts/env.sh
 cargo build --release --locked --workspace --bins
 # Sets `port` to the first free one from $1 on.

@@ -10,7 +10,7 @@ use std::process::{Command, ExitCode};
 const USAGE: &str = "usage: cargo xtask ci | long | package [BINARIES]\n\
   ci        what CI runs\n\
   long      crash enumeration, kill -9 and power cuts in their long forms\n\
-  package   builds for packages, or takes the binaries of a folder; makes a Debian package and an archive\n\
+  package   builds the release binaries, or takes the binaries of a folder; makes a Debian package and an archive\n\
   \u{20}         in target/package, installs them in a copy of this system and tries them (as root)";
 
 fn run(program: &str, arguments: &[&str], envs: &[(&str, &str)]) -> bool {
@@ -22,15 +22,16 @@ fn run(program: &str, arguments: &[&str], envs: &[(&str, &str)]) -> bool {
 /// Makes the packages and tries them.
 fn package(binaries: Option<String>) -> bool {
     let binaries = binaries.or_else(|| {
-        let build = ["build", "--profile", "dist", "--locked", "--workspace", "--bins"];
+        let build = ["build", "--release", "--locked", "--workspace", "--bins"];
         let target = std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned());
-        run("cargo", &build, &[]).then(|| format!("{target}/dist"))
+        run("cargo", &build, &[]).then(|| format!("{target}/release"))
     });
     let Some(binaries) = binaries else { return false };
     match package::make(Path::new(&binaries), Path::new("target/package")) {
         Ok([deb, archive]) => {
             let (deb, archive) = (deb.to_string_lossy(), archive.to_string_lossy());
             run("packaging/try.sh", &[&deb, &archive], &[])
+                && run("packaging/try-container.sh", &[&archive], &[])
         }
         Err(message) => {
             eprintln!("{message}");

@@ -24,12 +24,18 @@ Description: time-series SQL database that speaks PostgreSQL
 /// Makes both packages of the binaries in a folder; returns where they are.
 pub(crate) fn make(binaries: &Path, out: &Path) -> Result<[PathBuf; 2], String> {
     let version = env!("CARGO_PKG_VERSION");
+    let stripped = out.join("bin");
+    fs::create_dir_all(&stripped).map_err(|error| format!("{}: {error}", stripped.display()))?;
     for binary in BINARIES {
         check_glibc(&binaries.join(binary))?;
+        let [built, symbols, small] =
+            [binaries.join(binary), out.join(format!("{binary}.debug")), stripped.join(binary)]
+                .map(|path| path.to_string_lossy().into_owned());
+        run("objcopy", &["--only-keep-debug", &built, &symbols])?;
+        run("objcopy", &["--strip-all", "--add-gnu-debuglink", &symbols, &built, &small])?;
     }
-    fs::create_dir_all(out).map_err(|error| format!("{}: {error}", out.display()))?;
-    let deb = debian(binaries, out, version)?;
-    let archive = archive(binaries, out, version)?;
+    let deb = debian(&stripped, out, version)?;
+    let archive = archive(&stripped, out, version)?;
     Ok([deb, archive])
 }
 
@@ -56,6 +62,7 @@ fn debian(binaries: &Path, out: &Path, version: &str) -> Result<PathBuf, String>
         &root.join("usr/lib/systemd/system/cnosdb.service"),
     )?;
     copy(Path::new("LICENSE"), &root.join("usr/share/doc/cnosdb/copyright"))?;
+    copy(Path::new("NOTICE"), &root.join("usr/share/doc/cnosdb/NOTICE"))?;
     let settings = output(&binaries.join("cnosdb"), &["config"])?;
     let settings = settings.replace("\"./data\"", "\"/var/lib/cnosdb\"");
     write(&root.join("etc/cnosdb/cnosdb.toml"), &settings)?;
@@ -87,7 +94,7 @@ fn archive(binaries: &Path, out: &Path, version: &str) -> Result<PathBuf, String
         }
     }
     write(&root.join("cnosdb.toml"), &output(&binaries.join("cnosdb"), &["config"])?)?;
-    for file in ["LICENSE", "README.md", "packaging/cnosdb.service"] {
+    for file in ["LICENSE", "NOTICE", "README.md", "packaging/cnosdb.service"] {
         let name = Path::new(file).file_name().unwrap_or_default();
         copy(Path::new(file), &root.join(name))?;
     }
