@@ -78,11 +78,19 @@ async fn enter(
 }
 
 impl Call {
-    /// Returns the body as text.
+    /// Returns the body as text, without a byte-order mark.
     ///
     /// # Errors
     /// 400 where it is not UTF-8.
     pub(crate) fn text(&self) -> Result<&str, Failure> {
-        std::str::from_utf8(&self.body).map_err(|_| Failure::bad_request("the body is not UTF-8"))
+        let text = std::str::from_utf8(&self.body).map_err(|_| {
+            let is_utf16 = matches!(self.body[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+            Failure::bad_request(if is_utf16 {
+                "the body is UTF-16: send UTF-8"
+            } else {
+                "the body is not UTF-8"
+            })
+        })?;
+        Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
     }
 }

@@ -63,7 +63,7 @@ pub(crate) async fn lines(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn put(call: Call) -> Result<Response, Failure> {
     let mut points = Points { unit: call.parameters.precision()?, ..Points::default() };
     let text = call.text()?;
-    let read = tokio::task::block_in_place(|| points.read_json(&text));
+    let read = tokio::task::block_in_place(|| points.read_json(text));
     read.map_err(|error| Failure::bad_request(format!("the points are not OpenTSDB's: {error}")))?;
     finish(&call, points).await
 }

@@ -49,11 +49,12 @@ async fn write(call: &Call, default: Precision) -> Result<Vec<RowBatch>, Failure
     let (body, now) = (call.body.clone(), call.session.now_ns());
     let parsed = tokio::task::spawn_blocking(move || {
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
-        parse(&body, precision, now, threads.min(THREADS_MAX))
+        let body = query::clean_text(&body)?;
+        Ok::<_, query::Error>(parse(&body, precision, now, threads.min(THREADS_MAX)))
     })
     .await;
     let Parsed { batches, mut bad, mut bad_count, .. } =
-        parsed.map_err(|_| Failure::bad_request("the lines could not be read"))?;
+        parsed.map_err(|_| Failure::bad_request("the lines could not be read"))??;
     if call.parameters.is_strict() && bad_count > 0 {
         return Err(partial_write(bad, bad_count, 0));
     }
