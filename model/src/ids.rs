@@ -66,6 +66,17 @@ id!(
     SeriesId(u32)
 );
 
+/// One attempt to commit a transaction in two phases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct TransactionId {
+    /// The coordinator.
+    pub node: NodeId,
+    /// The coordinator's writer session, which is new after each start.
+    pub session: u64,
+    /// Counts the attempts of that session.
+    pub number: u64,
+}
+
 impl ColumnId {
     /// The column id of `time` in every table.
     pub const TIME: Self = Self(0);

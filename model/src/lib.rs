@@ -41,7 +41,7 @@ pub use codec::Codec;
 pub use error::ErrorKind;
 pub use ids::{
     BucketId, ColumnId, DatabaseId, NodeId, PolicyId, ReplicaSetId, SeriesId, TableId, TenantId,
-    UserId, VnodeId,
+    TransactionId, UserId, VnodeId,
 };
 pub use points::Points;
 pub use schema::{Column, ColumnKind, TableSchema, ValueType};

@@ -1,12 +1,15 @@
 //! The commands of a replica set's log: versioned bytes, encoded once by the writer.
 #![deny(clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
+mod transaction;
+
 use bytes::Bytes;
 use model::wire::{Decoded, Reader, Write, malformed};
 use model::{ColumnId, Points, TableId, TimeRange};
 
 use crate::index::SeriesFilter;
 use crate::sessions::WriteId;
+pub use transaction::{Prepare, Resolve, encode_prepare, encode_resolve, encode_transaction};
 
 const VERSION: u8 = 1;
 const WRITE: u8 = 1;
@@ -15,9 +18,14 @@ const DELETE_MATCHING: u8 = 3;
 const MOVE: u8 = 4;
 const CHECKSUM: u8 = 5;
 const END: u8 = 6;
+const TRANSACTION: u8 = 11;
+const PREPARE: u8 = 12;
+const RESOLVE: u8 = 13;
 /// As `WRITE` and `MOVE`, of tables without a key; nodes of package version 0.1.0 do not read them.
 const WRITE_KEYLESS: u8 = 14;
 const MOVE_KEYLESS: u8 = 15;
+/// Version, kind, session, sequence and time.
+const HEAD_BYTES: usize = 26;
 
 /// A command as apply sees it.
 #[derive(Debug)]
@@ -42,6 +50,33 @@ pub(crate) enum Change {
     Checksum,
     /// No rows later than this are taken any more.
     End { until: i64 },
+    /// Writes and deletes take effect together.
+    Transaction { catalog_version: u64, changes: Vec<Self> },
+    /// Writes and deletes are kept invisible until they are resolved.
+    Prepare { part: Prepare, changes: Vec<Self> },
+    /// Prepared changes take effect or are dropped.
+    Resolve(Resolve),
+}
+
+/// The role of a command in a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CommitStep {
+    /// The whole transaction.
+    Whole,
+    /// The first phase.
+    Prepare,
+    /// The second phase.
+    Resolve,
+}
+
+/// Returns the role of a command in a commit, if it has one.
+pub fn commit_step(command: &[u8]) -> Option<CommitStep> {
+    match *command.get(1)? {
+        TRANSACTION => Some(CommitStep::Whole),
+        PREPARE => Some(CommitStep::Prepare),
+        RESOLVE => Some(CommitStep::Resolve),
+        _ => None,
+    }
 }
 
 /// Rows that change their series: which are deleted, and what is written.
@@ -64,6 +99,8 @@ pub enum Outcome {
     Unknown,
     /// It has rows later than the vnode takes any more; nothing of it was applied.
     Ended,
+    /// It conflicts with a prepared transaction; nothing of it was applied.
+    Busy,
 }
 
 /// Encodes a write of rows; `time_ns` is the writer's clock.
@@ -141,20 +178,16 @@ pub fn encode_end(id: WriteId, time_ns: i64, until: i64) -> Bytes {
 /// # Errors
 /// What is no command of this version.
 pub fn rows_written(command: &[u8]) -> Decoded<Vec<Points>> {
-    Ok(match Command::decode(command)?.change {
-        Change::Write(batches) => batches,
-        Change::Move { written, .. } => vec![written],
-        Change::DeleteRows(_)
-        | Change::DeleteMatching { .. }
-        | Change::Checksum
-        | Change::End { .. } => Vec::new(),
-    })
+    Ok(Command::decode(command)?.change.written().into_iter().cloned().collect())
 }
 
 /// Returns whether a command adds rows, so that it needs more of the disk than its place in the log.
 pub fn adds_rows(command: &[u8]) -> bool {
-    let kinds = [WRITE, MOVE, WRITE_KEYLESS, MOVE_KEYLESS];
-    command.get(1).is_some_and(|kind| kinds.contains(kind))
+    match command.get(1).copied() {
+        Some(WRITE | MOVE | WRITE_KEYLESS | MOVE_KEYLESS) => true,
+        Some(TRANSACTION | PREPARE) => transaction::any_adds_rows(command),
+        _ => false,
+    }
 }
 
 /// Returns a command under another id and time: another write of the same rows.
@@ -212,6 +245,9 @@ impl Command {
             }
             CHECKSUM => Change::Checksum,
             END => Change::End { until: reader.i64()? },
+            TRANSACTION => transaction::take_transaction(&mut reader)?,
+            PREPARE => transaction::take_prepare(&mut reader)?,
+            RESOLVE => transaction::take_resolve(&mut reader)?,
             other => return malformed(format!("command kind {other}")),
         };
         reader.finish()?;
@@ -245,7 +281,11 @@ impl Change {
         match self {
             Self::Write(batches) => batches.iter().collect(),
             Self::Move { written, .. } => vec![written],
+            Self::Transaction { changes, .. } | Self::Prepare { changes, .. } => {
+                changes.iter().flat_map(Self::written).collect()
+            }
             Self::DeleteRows(_)
+            | Self::Resolve(_)
             | Self::DeleteMatching { .. }
             | Self::Checksum
             | Self::End { .. } => Vec::new(),
@@ -263,7 +303,12 @@ impl Change {
             Self::Write(batches) => batches.iter().collect(),
             Self::DeleteRows(points) => vec![points],
             Self::Move { deleted, written } => vec![deleted, written],
-            Self::DeleteMatching { .. } | Self::Checksum | Self::End { .. } => Vec::new(),
+            Self::Transaction { changes, .. } | Self::Prepare { changes, .. } => {
+                changes.iter().flat_map(Self::batches).collect()
+            }
+            Self::DeleteMatching { .. } | Self::Checksum | Self::Resolve(_) | Self::End { .. } => {
+                Vec::new()
+            }
         }
     }
 }
@@ -276,12 +321,13 @@ impl Outcome {
             Self::AppliedBefore => 1,
             Self::Unknown => 2,
             Self::Ended => 3,
+            Self::Busy => 4,
         }
     }
 
     /// Returns the outcome a byte stands for.
     pub fn from_code(code: u8) -> Option<Self> {
-        let all = [Self::Applied, Self::AppliedBefore, Self::Unknown, Self::Ended];
+        let all = [Self::Applied, Self::AppliedBefore, Self::Unknown, Self::Ended, Self::Busy];
         all.into_iter().find(|outcome| outcome.code() == code)
     }
 }

@@ -170,6 +170,8 @@ impl Vnode {
             raft_state: whole.raft_state.clone(),
             sessions: whole.sessions.clone(),
             until: whole.until,
+            catalog_version: whole.catalog_version,
+            prepared: whole.prepared,
             ..VersionEdit::default()
         }
     }
@@ -183,7 +185,7 @@ impl Vnode {
 
     /// Removes files that no version has any more. Those who read them read on: the name goes, the file
     /// stays until they close it.
-    fn remove_merged(&self, paths: impl Iterator<Item = PathBuf>) {
+    pub(crate) fn remove_merged(&self, paths: impl Iterator<Item = PathBuf>) {
         for path in paths {
             if let Err(error) = self.disk.remove(&path) {
                 tracing::warn!(%error, path = %path.display(), "a merged file is left behind");
@@ -237,7 +239,7 @@ impl Vnode {
         for one in &version.files {
             for (table, count) in one.file.rows_by_table() {
                 rows += count;
-                if matches!(self.schemas.table(table), TableFate::Dropped) {
+                if matches!(self.schemas.table(table), TableFate::Dropped { .. }) {
                     dropped += count;
                 }
             }
@@ -297,7 +299,7 @@ impl Vnode {
             SuperVersion { version: Arc::new(pinned), runs: Vec::new(), tombstones: Vec::new() };
         for table in tables {
             let fate = self.schemas.table(table);
-            if matches!(fate, TableFate::Dropped) {
+            if matches!(fate, TableFate::Dropped { .. }) {
                 continue;
             }
             let mut fields = columns(&pinned.version, table);

@@ -6,17 +6,20 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
+
 use crate::error::{Context, Error, Result};
 use crate::index::{Segment, segment_path, write_segment};
 use crate::memcache::{Memcache, TableRows};
 use crate::merge::{Columns, merge};
+use crate::prepared;
 use crate::reader::survivors;
 use crate::run::Run;
 use crate::sessions::Sessions;
 use crate::summary::{FileEntry, VersionEdit};
 use crate::tombstone::{self, Tombstone};
 use crate::tsm::{Effort, TsmFile, TsmWriter};
-use crate::version::{Version, VersionFile, file_path, tombstone_path};
+use crate::version::{Version, VersionFile, file_path, prepared_path, tombstone_path};
 use crate::vnode::{Progress, Vnode};
 
 /// Rows with more bytes of text are merged in parts: an Arrow array holds 2 GiB of it.
@@ -31,6 +34,8 @@ struct Frozen {
     progress: Progress,
     sessions: Sessions,
     until: Option<i64>,
+    /// The commands of prepared transactions.
+    prepared: Vec<Bytes>,
     /// The id of the first series that no segment holds, and the keys from there on.
     series: (u32, Vec<Arc<[u8]>>),
 }
@@ -64,11 +69,14 @@ impl Vnode {
             raft_state: frozen.progress.raft_state.clone(),
             sessions: frozen.sessions.clone(),
             until: frozen.until,
+            catalog_version: self.schemas.committed_version(),
             ..VersionEdit::default()
         };
         let added = self.write_files(&frozen, &mut edit)?;
         edit.next_file = self.next_file.load(Ordering::Acquire);
+        let replaced = summary.whole().prepared;
         summary.append(edit)?;
+        self.remove_merged(replaced.iter().map(|number| prepared_path(&self.folder, *number)));
         let mut state = self.state.lock();
         let mut version = state.version.as_ref().clone();
         version.files.extend(added.files);
@@ -99,7 +107,8 @@ impl Vnode {
         state.frozen = Some(Arc::clone(&memcache));
         let version = Arc::clone(&state.version);
         let (sessions, until) = (state.sessions.clone(), state.until);
-        Ok(Some(Frozen { memcache, version, progress, sessions, until, series }))
+        let prepared = state.prepared.commands();
+        Ok(Some(Frozen { memcache, version, progress, sessions, until, prepared, series }))
     }
 
     /// Takes a number for a file.
@@ -127,6 +136,11 @@ impl Vnode {
             tombstone::write(&*self.disk, &tombstone_path(&self.folder, number), &kept)?;
             edit.tombstones.push(number);
             added.tombstones = kept.into_iter().map(|one| (number, Arc::new(one))).collect();
+        }
+        if !frozen.prepared.is_empty() {
+            let number = self.file_number();
+            prepared::write(&*self.disk, &prepared_path(&self.folder, number), &frozen.prepared)?;
+            edit.prepared = Some(number);
         }
         Ok(added)
     }

@@ -246,6 +246,25 @@ fn commands_under_mutation() {
 }
 
 #[test]
+fn transactions_under_mutation() {
+    let commands: [&[u8]; 3] = [
+        include_bytes!("../tests/fixtures/transaction.bin"),
+        include_bytes!("../tests/fixtures/prepare.bin"),
+        include_bytes!("../tests/fixtures/resolve.bin"),
+    ];
+    fuzz(&commands.map(<[u8]>::to_vec), |bytes| {
+        let adds_rows = crate::adds_rows(bytes);
+        if let Ok(command) = Command::decode(bytes) {
+            assert!(adds_rows || command.change.written().is_empty());
+        }
+    });
+    let file = include_bytes!("../tests/fixtures/one.prepared");
+    fuzz(&[file[..file.len() - 4].to_vec()], |body| {
+        drop(crate::prepared::decode(&crate::sealed::seal(body.to_vec())));
+    });
+}
+
+#[test]
 fn version_edits_under_mutation() {
     let mut sessions = Sessions::default();
     for sequence in 1..40 {
@@ -261,6 +280,8 @@ fn version_edits_under_mutation() {
         raft_state: bytes::Bytes::from_static(b"state"),
         sessions,
         until: Some(8),
+        catalog_version: 12,
+        prepared: Some(0),
     };
     let bytes = summary::encode(&edit);
     assert_eq!(summary::decode(&bytes).unwrap(), edit);

@@ -14,14 +14,16 @@ use bytes::Bytes;
 use model::wire::{Decoded, Reader, Write, malformed};
 use tokio::time::Instant;
 
+use crate::commit_times::CommitTimes;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Context, Error, Result};
 use crate::index::{Segment, SeriesCache, SeriesIndex, segment_path};
 use crate::memcache::Memcache;
+use crate::prepared::{self, Prepared};
 use crate::summary::{self, FileEntry, VersionEdit};
 use crate::tombstone;
 use crate::tsm::TsmFile;
-use crate::version::{Version, VersionFile, file_path, tombstone_path};
+use crate::version::{Version, VersionFile, file_path, prepared_path, tombstone_path};
 use crate::vnode::{Progress, Vnode};
 
 const VERSION: u8 = 1;
@@ -36,6 +38,7 @@ enum Kind {
     Rows,
     Tombstones,
     Series,
+    Prepared,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +82,7 @@ impl Kind {
             Self::Rows => file_path(folder, number),
             Self::Tombstones => tombstone_path(folder, number),
             Self::Series => segment_path(folder, number),
+            Self::Prepared => prepared_path(folder, number),
         }
     }
 }
@@ -100,6 +104,7 @@ fn encode(manifest: &Manifest) -> Bytes {
             Kind::Rows => 0,
             Kind::Tombstones => 1,
             Kind::Series => 2,
+            Kind::Prepared => 3,
         });
         out.put_u64(file.number);
         out.put_u64(file.bytes);
@@ -122,6 +127,7 @@ fn decode(bytes: &[u8]) -> Decoded<Manifest> {
             0 => Kind::Rows,
             1 => Kind::Tombstones,
             2 => Kind::Series,
+            3 => Kind::Prepared,
             other => return malformed(format!("file kind {other}")),
         };
         files.push(ImageFile { kind, number: reader.u64()?, bytes: reader.u64()? });
@@ -150,10 +156,11 @@ impl Vnode {
         let rows = whole.files.iter().map(|entry| (Kind::Rows, entry.number));
         let tombstones = whole.tombstones.iter().map(|number| (Kind::Tombstones, *number));
         let series = whole.segments.iter().map(|number| (Kind::Series, *number));
+        let prepared = whole.prepared.map(|number| (Kind::Prepared, number));
         let mut manifest =
             Manifest { origin: self.id().0, whole: whole.clone(), files: Vec::new() };
         let mut files = Vec::new();
-        for (kind, number) in rows.chain(tombstones).chain(series) {
+        for (kind, number) in rows.chain(tombstones).chain(series).chain(prepared) {
             let path = kind.path(&self.folder, number);
             let open = self.disk.open(&path).context("open", &path)?;
             let bytes = open.size().context("measure", &path)?;
@@ -300,6 +307,7 @@ impl Vnode {
             raft_state: raft_state.clone(),
             sessions: manifest.whole.sessions.clone(),
             until: manifest.whole.until,
+            catalog_version: manifest.whole.catalog_version,
             ..VersionEdit::default()
         };
         for entry in &manifest.whole.files {
@@ -311,11 +319,15 @@ impl Vnode {
         for number in &manifest.whole.segments {
             edit.segments.push(number_of(Kind::Series, *number)?);
         }
+        if let Some(number) = manifest.whole.prepared {
+            edit.prepared = Some(number_of(Kind::Prepared, number)?);
+        }
+        let prepared = Prepared::load(&*self.disk, &self.folder, &edit)?;
         let (version, series) = load(&*self.disk, &self.folder, &edit, &self.cache)?;
         edit.removed = old.files.iter().map(|entry| entry.number).collect();
         edit.removed.extend(old.tombstones.iter().chain(&old.segments));
         summary.append(edit)?;
-        self.replace_state(&manifest, raft_state, (version, series));
+        self.replace_state(&manifest, raft_state, (version, series), prepared);
         drop(summary);
         self.remove_replaced(&old);
         Ok(())
@@ -333,6 +345,7 @@ impl Vnode {
             let checked = match file.kind {
                 Kind::Rows => TsmFile::open(&*self.disk, &path).and_then(|file| file.verify()),
                 Kind::Tombstones => tombstone::read(&*self.disk, &path).map(|_| ()),
+                Kind::Prepared => prepared::read(&*self.disk, &path).map(drop),
                 Kind::Series => Segment::open(&*self.disk, &path, file.number)
                     .and_then(|segment| segment.verify()),
             };
@@ -372,6 +385,7 @@ impl Vnode {
         manifest: &Manifest,
         raft_state: Bytes,
         (version, series): (Version, SeriesIndex),
+        prepared: Prepared,
     ) {
         let held = self.memcache_bytes();
         let mut state = self.state.lock();
@@ -381,6 +395,10 @@ impl Vnode {
         state.version = Arc::new(version);
         state.sessions = manifest.whole.sessions.clone();
         state.until = manifest.whole.until;
+        state.prepared = prepared;
+        state.commits = CommitTimes::new(&manifest.whole);
+        self.schemas.note_commit(manifest.whole.catalog_version);
+        self.resolved.notify_waiters();
         state.progress = Some(Progress { applied: manifest.whole.applied, raft_state });
         self.gauge.0.fetch_sub(held, Ordering::AcqRel);
     }
@@ -390,7 +408,8 @@ impl Vnode {
         let rows = old.files.iter().map(|entry| file_path(&self.folder, entry.number));
         let tombstones = old.tombstones.iter().map(|number| tombstone_path(&self.folder, *number));
         let series = old.segments.iter().map(|number| segment_path(&self.folder, *number));
-        for path in rows.chain(tombstones).chain(series) {
+        let prepared = old.prepared.map(|number| prepared_path(&self.folder, number));
+        for path in rows.chain(tombstones).chain(series).chain(prepared) {
             if let Err(error) = self.disk.remove(&path) {
                 tracing::warn!(%error, path = %path.display(), "a replaced file is left behind");
             }

@@ -16,6 +16,7 @@ mod membership;
 mod merge;
 mod postings;
 mod segment;
+mod view;
 mod write;
 
 use std::path::{Path, PathBuf};
@@ -30,6 +31,7 @@ pub use filter::{SeriesFilter, TagTest};
 use fresh::FreshSeries;
 pub(crate) use merge::{merge, segments_due};
 pub(crate) use segment::{Segment, salvage_keys};
+pub(crate) use view::SeriesView;
 pub(crate) use write::write_segment;
 
 use crate::disk::Disk;

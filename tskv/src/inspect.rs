@@ -9,10 +9,11 @@ use model::{VnodeId, series_key};
 use crate::disk::{Disk, read_file};
 use crate::error::{Context, Error, Result};
 use crate::index::{Segment, segment_path};
+use crate::prepared;
 use crate::summary::{self, VersionEdit};
 use crate::tombstone::{self, Deleted};
 use crate::tsm::{TsmFile, encodings};
-use crate::version::{file_path, tombstone_path};
+use crate::version::{file_path, prepared_path, tombstone_path};
 use crate::vnode::Progress;
 use crate::wal::{self, LogDamage};
 
@@ -328,6 +329,10 @@ pub(crate) fn damages_of(disk: &dyn Disk, vnode: &Path) -> Result<Vec<Damage>> {
     for number in &whole.segments {
         let path = segment_path(vnode, *number);
         check(&path, Segment::open(disk, &path, *number).and_then(|segment| segment.verify()))?;
+    }
+    if let Some(number) = whole.prepared {
+        let path = prepared_path(vnode, number);
+        check(&path, prepared::read(disk, &path).map(drop))?;
     }
     for number in &whole.tombstones {
         let path = tombstone_path(vnode, *number);

@@ -13,6 +13,9 @@
 //! | `tombstone`  | recorded deletes                                                          |
 //! | `index`      | series key to id and back, tag values to ids: its own segments            |
 //! | `sessions`   | which writes were applied already                                         |
+//! | `prepared`   | transactions that wait for their outcome                                  |
+//! | `held`       | uncommitted changes, shown to the scans of their transaction              |
+//! | `commit_times` | when transactions last changed each table                               |
 //! | `tsm`        | column files                                                              |
 //! | `sealed`     | small files with a checksum at their end                                  |
 //! | `version`    | the files and tombstones valid together                                   |
@@ -37,6 +40,7 @@
 
 mod checksum;
 mod command;
+mod commit_times;
 mod compaction;
 mod damage;
 mod decoded;
@@ -45,12 +49,14 @@ mod error;
 mod flush;
 #[cfg(test)]
 mod fuzz;
+mod held;
 mod image;
 mod index;
 pub mod inspect;
 mod memcache;
 mod merge;
 mod ordered;
+mod prepared;
 mod reader;
 pub mod repair;
 mod run;
@@ -68,9 +74,11 @@ pub mod wal;
 
 pub use checksum::VnodeChecksum;
 pub use command::{
-    Move, Outcome, adds_rows, encode_checksum, encode_delete_matching, encode_delete_rows,
-    encode_end, encode_move, encode_write, renumber, rows_written,
+    CommitStep, Move, Outcome, Prepare, Resolve, adds_rows, commit_step, encode_checksum,
+    encode_delete_matching, encode_delete_rows, encode_end, encode_move, encode_prepare,
+    encode_resolve, encode_transaction, encode_write, renumber, rows_written,
 };
+pub use commit_times::SeenCommits;
 pub use compaction::{CompactionReport, CompactionTotals, CompactionWish};
 pub use decoded::DecodedCache;
 pub use error::{Error, Result};

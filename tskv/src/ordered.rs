@@ -10,7 +10,7 @@ use model::series_key::tags;
 use model::{ColumnId, TableId};
 
 use crate::error::Result;
-use crate::index::{Salt, SeriesIndex};
+use crate::index::{Salt, SeriesView};
 
 /// Fewer series are put in order anew each time.
 const KEPT_MIN: usize = 64;
@@ -42,7 +42,7 @@ pub(crate) struct OrderedSeries {
 impl SeriesAsked {
     /// Asks for series of a table, in ascending order of their ids.
     pub(crate) fn new(
-        index: &SeriesIndex,
+        index: &SeriesView,
         table: TableId,
         ids: &[u32],
         (order, wanted): (Vec<ColumnId>, Vec<ColumnId>),
@@ -59,7 +59,7 @@ impl SeriesAsked {
 
 impl OrderedSeries {
     /// Reads the keys of series and puts them in order, NULLs last.
-    pub(crate) fn read(index: &SeriesIndex, ids: Vec<u32>, asked: &SeriesAsked) -> Result<Self> {
+    pub(crate) fn read(index: &SeriesView, ids: Vec<u32>, asked: &SeriesAsked) -> Result<Self> {
         let keys = index.keys(&ids)?;
         let (order, wanted) = (&asked.order, &asked.wanted);
         let mut columns = order.clone();

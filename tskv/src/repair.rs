@@ -89,6 +89,8 @@ fn mend(disk: &Arc<dyn Disk>, vnode: &Path, path: &Path, dry: bool) -> Result<Ac
         raft_state: whole.raft_state.clone(),
         sessions: whole.sessions.clone(),
         until: whole.until,
+        catalog_version: whole.catalog_version,
+        prepared: whole.prepared,
         next_file: whole.next_file,
         ..VersionEdit::default()
     };

@@ -11,10 +11,11 @@ use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use model::{ColumnId, TableId, TimeRange, ValueType};
 use serde::{Deserialize, Serialize};
 
+use crate::commit_times::{LastCommits, SeenCommits};
 use crate::damage::Damage;
 use crate::decoded::DecodedCache;
 use crate::error::{Error, Result};
-use crate::index::{SeriesFilter, SeriesIndex};
+use crate::index::{SeriesFilter, SeriesView};
 use crate::ordered::{OrderedSeries, SeriesAsked};
 use crate::reader::known::KnownGroup;
 use crate::reader::{ExactCounts, RowReader, RowRequest, ScanCounts};
@@ -83,6 +84,7 @@ pub struct VnodeScan {
     /// What is left of the last run.
     open: Option<OpenRun>,
     damage: Damage,
+    commits: LastCommits,
 }
 
 /// The tags of the series.
@@ -91,7 +93,7 @@ enum Tags {
     /// All of them, in visiting order.
     Known(Arc<OrderedSeries>),
     /// Where they are looked up as rows come.
-    Within(Arc<SeriesIndex>),
+    Within(Arc<SeriesView>),
 }
 
 impl std::fmt::Debug for VnodeScan {
@@ -122,9 +124,10 @@ impl OpenRun {
 impl VnodeScan {
     pub(crate) fn new(
         pinned: &SuperVersion,
-        (mut ids, index): (Vec<u32>, &Arc<SeriesIndex>),
+        (mut ids, index): (Vec<u32>, SeriesView),
         request: ScanRequest,
         (decoded, damage): (&Arc<DecodedCache>, Damage),
+        commits: LastCommits,
     ) -> Result<Self> {
         let rows_about = rows_about(pinned, &request);
         let keeps_keys = ids.len() <= ORDERED_SERIES_MAX || rows_about / ids.len() >= ROWS_LONG;
@@ -133,12 +136,12 @@ impl VnodeScan {
         let ordered = keeps_keys && first.is_none_or(|first| request.columns.contains(&first));
         let tags = if ordered || (keeps_keys && !request.tags().is_empty()) {
             let order = if ordered { request.order.clone() } else { Vec::new() };
-            let asked = SeriesAsked::new(index, request.table, &ids, (order, request.tags()));
-            let series = ordered_series(index, ids, asked, decoded)?;
+            let asked = SeriesAsked::new(&index, request.table, &ids, (order, request.tags()));
+            let series = ordered_series(&index, ids, asked, decoded)?;
             ids = series.ids.clone();
             Tags::Known(series)
         } else {
-            Tags::Within(Arc::clone(index))
+            Tags::Within(Arc::new(index))
         };
         let fields = request.columns.iter().filter_map(|column| match column {
             ScanColumn::Field(id, value_type) => Some((*id, *value_type)),
@@ -160,7 +163,13 @@ impl VnodeScan {
             open: None,
             request,
             damage,
+            commits,
         })
+    }
+
+    /// Returns how long ago the newest transactions that the scan sees were applied.
+    pub fn seen_commits(&self) -> SeenCommits {
+        self.commits.seen_now()
     }
 
     /// Has the answer come in a schema that differs in which tags are dictionaries.
@@ -338,7 +347,7 @@ impl VnodeScan {
 
     fn series_within(
         &self,
-        index: &SeriesIndex,
+        index: &SeriesView,
         ids: Vec<u32>,
         wanted: Vec<ColumnId>,
     ) -> Result<Arc<OrderedSeries>> {
@@ -349,17 +358,18 @@ impl VnodeScan {
 
 /// Returns series in the order of their tags, those that were asked for lately where they are the same.
 fn ordered_series(
-    index: &SeriesIndex,
+    index: &SeriesView,
     ids: Vec<u32>,
     asked: SeriesAsked,
     decoded: &DecodedCache,
 ) -> Result<Arc<OrderedSeries>> {
-    let kept = if asked.are_many() { decoded.series(&asked) } else { None };
+    let is_cached = asked.are_many() && index.is_shared();
+    let kept = if is_cached { decoded.series(&asked) } else { None };
     if let Some(kept) = kept.filter(|kept| kept.are(&ids)) {
         return Ok(kept);
     }
     let series = Arc::new(OrderedSeries::read(index, ids, &asked)?);
-    if asked.are_many() {
+    if is_cached {
         decoded.put_series(asked, &series);
     }
     Ok(series)

@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::{Codec, ColumnId, TableId, TableSchema};
 
@@ -13,8 +14,11 @@ use model::{Codec, ColumnId, TableId, TableSchema};
 pub enum TableFate {
     /// It is there.
     Live(Arc<TableSchema>),
-    /// It was there; its rows are wanted no more.
-    Dropped,
+    /// Its id was handed out, and the catalog does not have it: its rows are not wanted.
+    Dropped {
+        /// The version of that catalog.
+        catalog_version: u64,
+    },
     /// The catalog at hand may be older than the table.
     Unknown,
 }
@@ -23,12 +27,16 @@ type Lookup = dyn Fn(TableId) -> TableFate + Send + Sync;
 
 /// Asks the catalog about tables.
 #[derive(Clone)]
-pub struct Schemas(Arc<Lookup>);
+pub struct Schemas {
+    lookup: Arc<Lookup>,
+    /// The newest version of the catalog that a transaction of the vnode names; 0 without transactions.
+    committed: Arc<AtomicU64>,
+}
 
 impl Schemas {
     /// Asks through `lookup`.
     pub fn new(lookup: impl Fn(TableId) -> TableFate + Send + Sync + 'static) -> Self {
-        Self(Arc::new(lookup))
+        Self { lookup: Arc::new(lookup), committed: Arc::default() }
     }
 
     /// Knows nothing, so that everything is kept.
@@ -37,7 +45,24 @@ impl Schemas {
     }
 
     pub(crate) fn table(&self, table: TableId) -> TableFate {
-        (self.0)(table)
+        match (self.lookup)(table) {
+            // A transaction reserves the id before it creates the table, and its rows may arrive before the catalog does.
+            TableFate::Dropped { catalog_version }
+                if catalog_version < self.committed_version() =>
+            {
+                TableFate::Unknown
+            }
+            fate => fate,
+        }
+    }
+
+    pub(crate) fn committed_version(&self) -> u64 {
+        self.committed.load(Ordering::Acquire)
+    }
+
+    /// Must be called before the rows of a transaction can be flushed or compacted.
+    pub(crate) fn note_commit(&self, catalog_version: u64) {
+        self.committed.fetch_max(catalog_version, Ordering::AcqRel);
     }
 }
 
@@ -49,7 +74,7 @@ impl TableFate {
                 column.0 >= schema.next_column
                     || schema.columns.iter().any(|known| known.id == column)
             }
-            Self::Dropped => false,
+            Self::Dropped { .. } => false,
             Self::Unknown => true,
         }
     }

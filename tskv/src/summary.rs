@@ -51,6 +51,10 @@ pub(crate) struct VersionEdit {
     pub(crate) sessions: Sessions,
     /// No row is later, where the vnode was ended.
     pub(crate) until: Option<i64>,
+    /// The newest version of the catalog that a committed transaction names; 0 without transactions.
+    pub(crate) catalog_version: u64,
+    /// The file of the transactions that were prepared at `applied`.
+    pub(crate) prepared: Option<u64>,
 }
 
 /// The open summary.
@@ -184,6 +188,8 @@ impl VersionEdit {
         self.raft_state = later.raft_state;
         self.sessions = later.sessions;
         self.until = later.until;
+        self.catalog_version = later.catalog_version;
+        self.prepared = later.prepared;
     }
 }
 
@@ -243,6 +249,10 @@ pub(crate) fn encode(edit: &VersionEdit) -> Vec<u8> {
     out.put_u64(edit.applied);
     out.put_bytes(&edit.raft_state);
     edit.sessions.encode(&mut out);
+    if edit.catalog_version > 0 || edit.prepared.is_some() {
+        out.put_u64(edit.catalog_version);
+        out.put_u64(edit.prepared.map_or(0, |number| number + 1));
+    }
     if let Some(until) = edit.until {
         out.put_i64(until);
     }
@@ -267,6 +277,11 @@ pub(crate) fn decode(bytes: &[u8]) -> Decoded<VersionEdit> {
     let (next_file, applied) = (reader.u64()?, reader.u64()?);
     let raft_state = Bytes::copy_from_slice(reader.bytes()?);
     let sessions = Sessions::decode(&mut reader)?;
+    let (catalog_version, prepared) = if reader.remaining() > size_of::<i64>() {
+        (reader.u64()?, reader.u64()?.checked_sub(1))
+    } else {
+        (0, None)
+    };
     let until = (reader.remaining() > 0).then(|| reader.i64()).transpose()?;
     if reader.remaining() > 0 {
         return malformed("edit too long");
@@ -281,5 +296,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Decoded<VersionEdit> {
         raft_state,
         sessions,
         until,
+        catalog_version,
+        prepared,
     })
 }

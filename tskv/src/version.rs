@@ -69,6 +69,11 @@ pub(crate) fn tombstone_path(folder: &Path, number: u64) -> PathBuf {
     folder.join("tsm").join(format!("{number:016x}.tombstones"))
 }
 
+/// Returns the path of a file of prepared transactions.
+pub(crate) fn prepared_path(folder: &Path, number: u64) -> PathBuf {
+    folder.join("tsm").join(format!("{number:016x}.prepared"))
+}
+
 /// Removes what a flush or compaction left behind that never reached the summary, or no longer is
 /// in it. `known` are the names that stay.
 pub(crate) fn remove_orphans(disk: &dyn Disk, folder: &Path, known: &[PathBuf]) -> Result<()> {

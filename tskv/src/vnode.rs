@@ -14,17 +14,21 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use model::{Points, TableId, VnodeId};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::checksum::PinnedRows;
-use crate::command::{Change, Command, Outcome};
+use crate::command::{Change, Command, CommitStep, Outcome, Resolve};
+use crate::commit_times::CommitTimes;
 use crate::compaction::CompactionTotals;
 use crate::damage::Damage;
 use crate::decoded::DecodedCache;
 use crate::disk::{Disk, FewOpen};
 use crate::error::{Context, Error, Result};
+use crate::held;
 use crate::image::{self, PinnedImage};
-use crate::index::{SeriesCache, SeriesIndex, segment_path};
+use crate::index::{SeriesCache, SeriesIndex, SeriesView, segment_path};
 use crate::memcache::Memcache;
+use crate::prepared::{self, Prepared};
 use crate::reader::survivors;
 use crate::run::Run;
 use crate::scan::{ScanRequest, VnodeScan};
@@ -33,7 +37,9 @@ use crate::sessions::{Seen, Sessions};
 use crate::summary::{self, Summary, VersionEdit};
 use crate::tombstone::{Deleted, Masks, Tombstone};
 use crate::tsm::{RowGroup, TsmFile};
-use crate::version::{SuperVersion, Version, file_path, remove_orphans, tombstone_path};
+use crate::version::{
+    SuperVersion, Version, file_path, prepared_path, remove_orphans, tombstone_path,
+};
 
 /// A change of rows without a key looks through so many times as many rows in memory for those that it replaces.
 const REWRITTEN_SHARE: usize = 8;
@@ -94,6 +100,8 @@ pub struct Vnode {
     pub(crate) pinned_images: Mutex<Vec<PinnedImage>>,
     pub(crate) pinned_rows: Mutex<Option<PinnedRows>>,
     pub(crate) damage: Damage,
+    /// Wakes those who wait for prepared transactions.
+    pub(crate) resolved: Notify,
 }
 
 #[derive(Debug)]
@@ -102,6 +110,8 @@ pub(crate) struct State {
     pub(crate) frozen: Option<Arc<Memcache>>,
     pub(crate) version: Arc<Version>,
     pub(crate) sessions: Sessions,
+    pub(crate) prepared: Prepared,
+    pub(crate) commits: CommitTimes,
     /// No row is later, where the vnode was ended.
     pub(crate) until: Option<i64>,
     pub(crate) progress: Option<Progress>,
@@ -154,6 +164,9 @@ impl Vnode {
         let summary = Summary::open(Arc::clone(&disk), &folder.join(summary::NAME))?;
         let whole = summary.whole().clone();
         let (version, series) = image::load(&*disk, &folder, &whole, &cache)?;
+        let prepared = Prepared::load(&*disk, &folder, &whole)?;
+        let commits = CommitTimes::new(&whole);
+        schemas.note_commit(whole.catalog_version);
         let progress = (!whole.raft_state.is_empty())
             .then_some(Progress { applied: whole.applied, raft_state: whole.raft_state });
         let state = State {
@@ -161,6 +174,8 @@ impl Vnode {
             frozen: None,
             version: Arc::new(version),
             sessions: whole.sessions,
+            prepared,
+            commits,
             until: whole.until,
             progress,
             is_halfway: false,
@@ -184,6 +199,7 @@ impl Vnode {
             pinned_images: Mutex::default(),
             pinned_rows: Mutex::default(),
             damage: Damage::default(),
+            resolved: Notify::new(),
         })
     }
 
@@ -246,10 +262,13 @@ impl Vnode {
         let mut outcomes = Vec::with_capacity(decoded.len());
         let mut state = self.state.lock();
         let held = state.mutable.bytes();
-        for command in decoded {
+        for (command, bytes) in decoded.into_iter().zip(commands) {
             outcomes.push(match state.note(&command) {
                 Some(outcome) => outcome,
                 None => {
+                    if let Change::Prepare { part, changes } = &command.change {
+                        state.prepared.add(*part, changes, bytes);
+                    }
                     let applied = self.apply_change(&mut state, progress.applied, command.change);
                     if let Err(error) = applied {
                         state.is_halfway = true;
@@ -273,7 +292,7 @@ impl Vnode {
             Change::Write(batches) => {
                 for points in batches {
                     let (table, run, of_series) = self.run_of(points)?;
-                    let order = state.arrive();
+                    let order = state.arrive(table, index);
                     state.mutable.push(table, order, run);
                     state.mutable.hold(of_series);
                 }
@@ -291,6 +310,12 @@ impl Vnode {
                 }
                 self.apply_change(state, index, Change::Write(vec![written]))?;
             }
+            Change::Transaction { catalog_version, changes } => {
+                self.commit(state, index, changes, (CommitStep::Whole, catalog_version))?;
+            }
+            // `apply` has kept its bytes.
+            Change::Prepare { .. } => {}
+            Change::Resolve(resolve) => self.resolve(state, index, resolve)?,
             Change::Checksum => {
                 self.pin_for_checksum(state, index);
             }
@@ -303,10 +328,37 @@ impl Vnode {
                 } else {
                     Deleted::Series(self.series.matching(table, &filter)?, times)
                 };
-                let order = state.arrive();
+                let order = state.arrive(table, index);
                 state.mutable.delete(order, Arc::new(Tombstone { index, table, rows }));
             }
         }
+        Ok(())
+    }
+
+    fn commit(
+        &self,
+        state: &mut State,
+        index: u64,
+        changes: Vec<Change>,
+        (step, catalog_version): (CommitStep, u64),
+    ) -> Result<()> {
+        self.schemas.note_commit(catalog_version);
+        for change in changes {
+            state.commits.note(&change, step, catalog_version);
+            self.apply_change(state, index, change)?;
+        }
+        Ok(())
+    }
+
+    fn resolve(&self, state: &mut State, index: u64, resolve: Resolve) -> Result<()> {
+        let parts = state.prepared.take(resolve.transaction);
+        if resolve.is_committed {
+            for part in parts {
+                let (_, changes) = prepared::decode_part(&part).map_err(Error::Command)?;
+                self.commit(state, index, changes, (CommitStep::Resolve, resolve.catalog_version))?;
+            }
+        }
+        self.resolved.notify_waiters();
         Ok(())
     }
 
@@ -318,7 +370,7 @@ impl Vnode {
     ) -> Result<Arc<Tombstone>> {
         let rows = Deleted::Rows(self.known_rows(points)?);
         let tombstone = Arc::new(Tombstone { index, table: points.table, rows });
-        let order = state.arrive();
+        let order = state.arrive(points.table, index);
         state.mutable.delete(order, Arc::clone(&tombstone));
         Ok(tombstone)
     }
@@ -356,7 +408,7 @@ impl Vnode {
         let in_files = in_files.map(|group| group.times.max);
         let memcaches = [state.frozen.as_deref(), Some(&state.mutable)];
         let in_memory = memcaches.into_iter().flatten().filter_map(Memcache::last_time);
-        in_files.chain(in_memory).chain(state.until).max()
+        in_files.chain(in_memory).chain(state.prepared.last_time()).chain(state.until).max()
     }
 
     /// Returns the number of series.
@@ -409,12 +461,25 @@ impl Vnode {
     /// # Errors
     /// A damaged segment of the index, what the disk says.
     pub fn scan(&self, request: ScanRequest) -> Result<VnodeScan> {
-        let pinned = self.pin(request.table);
+        self.scan_with(request, &[])
+    }
+
+    /// Like [`Self::scan`], as if the encoded writes and deletes in `held` had just been applied.
+    ///
+    /// # Errors
+    /// Also bytes that are not such commands.
+    pub fn scan_with(&self, request: ScanRequest, held: &[Bytes]) -> Result<VnodeScan> {
+        let (mut pinned, commits) = {
+            let state = self.state.lock();
+            let applied = state.progress.as_ref().map_or(0, |progress| progress.applied);
+            (state.pin(request.table), state.commits.of(request.table, applied))
+        };
         // After the pin: rows pinned have their series already.
-        let series = self.series.matching(request.table, &request.filter);
-        let series = self.damage.note(series)?;
+        let mut series = SeriesView::new(&self.series);
+        held::overlay(&mut pinned, &mut series, request.table, held)?;
+        let ids = self.damage.note(series.matching(request.table, &request.filter))?;
         let damage = self.damage.clone();
-        VnodeScan::new(&pinned, (series, &self.series), request, (&self.decoded, damage))
+        VnodeScan::new(&pinned, (ids, series), request, (&self.decoded, damage), commits)
     }
 
     pub(crate) fn pin(&self, table: TableId) -> SuperVersion {
@@ -440,6 +505,9 @@ impl State {
         {
             return Some(Outcome::Ended);
         }
+        if self.prepared.blocks(&command.change) && self.sessions.seen(command.id) == Seen::Never {
+            return Some(Outcome::Busy);
+        }
         match self.sessions.note(command.id, command.time_ns) {
             Seen::Before => Some(Outcome::AppliedBefore),
             Seen::TooLongAgo => Some(Outcome::Unknown),
@@ -457,7 +525,8 @@ impl State {
         }
     }
 
-    fn arrive(&mut self) -> u64 {
+    fn arrive(&mut self, table: TableId, index: u64) -> u64 {
+        self.commits.note_change(table, index);
         self.arrivals += 1;
         self.arrivals
     }
@@ -474,7 +543,8 @@ impl Drop for Vnode {
 fn remove_strangers(disk: &dyn Disk, folder: &Path, whole: &VersionEdit) -> Result<()> {
     let files = whole.files.iter().map(|entry| file_path(folder, entry.number));
     let tombstones = whole.tombstones.iter().map(|number| tombstone_path(folder, *number));
-    let known: Vec<PathBuf> = files.chain(tombstones).collect();
+    let prepared = whole.prepared.map(|number| prepared_path(folder, number));
+    let known: Vec<PathBuf> = files.chain(tombstones).chain(prepared).collect();
     remove_orphans(disk, &folder.join("tsm"), &known)?;
     let incoming = folder.join("incoming");
     disk.remove_folder(&incoming).context("remove", &incoming)?;

@@ -18,5 +18,6 @@ mod keyless;
 mod ordered;
 mod store;
 mod tools;
+mod transactions;
 mod upserts;
 mod vectors;

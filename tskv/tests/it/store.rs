@@ -60,6 +60,14 @@ impl TestVnode {
 
     /// As [`TestVnode::open`], with flushes that write several files at once.
     pub(crate) fn open_partitioned(disk: &SimDisk, partitions: usize) -> Result<Self, Error> {
+        Self::open_with(disk, partitions, Schemas::unknown())
+    }
+
+    pub(crate) fn open_with(
+        disk: &SimDisk,
+        partitions: usize,
+        schemas: Schemas,
+    ) -> Result<Self, Error> {
         let disk = Arc::new(disk.clone());
         let config =
             WalConfig { segment_bytes: 2_048, writer: WalWriter::Caller, on_failure: |_| {} };
@@ -68,7 +76,6 @@ impl TestVnode {
         let folder = Path::new("vnode").to_path_buf();
         let cache = Arc::new(SeriesCache::default());
         let decoded = Arc::new(DecodedCache::default());
-        let schemas = Schemas::unknown();
         let readers_max = Some(2);
         let config =
             VnodeConfig { disk, folder, gauge, cache, decoded, schemas, partitions, readers_max };
@@ -92,22 +99,7 @@ impl TestVnode {
 
     /// Logs and applies a delete; it is acknowledged when this returns.
     pub(crate) fn delete(&mut self, id: WriteId, delete: &TestDelete) -> Result<Outcome, Error> {
-        self.propose(match delete {
-            TestDelete::Rows(rows) => {
-                let rows = rows.iter().map(|(tag, time)| (tag.clone(), *time, Vec::new()));
-                let rows = TestWrite { columns: Vec::new(), rows: rows.collect() };
-                encode_delete_rows(id, 0, &rows.points())
-            }
-            TestDelete::Matching(tag, times) => {
-                let terms = tag.iter().map(|tag| (TAG, vec![tag.clone()])).collect();
-                encode_delete_matching(
-                    id,
-                    0,
-                    TABLE,
-                    (&SeriesFilter { terms, ..SeriesFilter::default() }, *times),
-                )
-            }
-        })
+        self.propose(delete.command(id))
     }
 
     /// Logs and applies an end: no later rows are taken.
@@ -200,7 +192,7 @@ impl TestVnode {
         self.vnode.scan(request).ok()?.exact().map(|exact| exact.rows)
     }
 
-    fn request(times: TimeRange, filter: SeriesFilter) -> ScanRequest {
+    pub(crate) fn request(times: TimeRange, filter: SeriesFilter) -> ScanRequest {
         let mut columns = vec![ScanColumn::Time, ScanColumn::Tag(TAG)];
         let mut fields = vec![
             Field::new("time", model::schema::time_type(), false),
@@ -236,7 +228,7 @@ impl TestVnode {
         Self::list(self.vnode.scan(Self::request(times, SeriesFilter::default()))?)
     }
 
-    fn list(mut scan: VnodeScan) -> Result<Vec<Listed>, Error> {
+    pub(crate) fn list(mut scan: VnodeScan) -> Result<Vec<Listed>, Error> {
         let mut rows = Vec::new();
         let mut last = None;
         while let Some(batch) = scan.next_batch()? {
@@ -326,6 +318,25 @@ impl TestWrite {
 }
 
 impl TestDelete {
+    pub(crate) fn command(&self, id: WriteId) -> Bytes {
+        match self {
+            Self::Rows(rows) => {
+                let rows = rows.iter().map(|(tag, time)| (tag.clone(), *time, Vec::new()));
+                let rows = TestWrite { columns: Vec::new(), rows: rows.collect() };
+                encode_delete_rows(id, 0, &rows.points())
+            }
+            Self::Matching(tag, times) => {
+                let terms = tag.iter().map(|tag| (TAG, vec![tag.clone()])).collect();
+                encode_delete_matching(
+                    id,
+                    0,
+                    TABLE,
+                    (&SeriesFilter { terms, ..SeriesFilter::default() }, *times),
+                )
+            }
+        }
+    }
+
     /// Makes up a delete that meets rows of [`TestWrite::random`].
     pub(crate) fn random(random: &mut StdRng) -> Self {
         let tag = |random: &mut StdRng| {
