@@ -9,6 +9,7 @@ mod policies;
 mod roles;
 mod tables;
 mod tenants;
+mod transactions;
 mod users;
 mod views;
 
@@ -17,7 +18,7 @@ use std::collections::BTreeMap;
 use model::ErrorKind;
 use model::schema::NAME_BYTES_MAX;
 
-use crate::catalog::{Catalog, Change, Counters, Entity, GrantObject, Key};
+use crate::catalog::{Catalog, Change, Counters, Entity, Key};
 use crate::command::{COMMANDS_MAX, Command, NewUser, Reply};
 use crate::error::{Error, Result};
 use crate::limits::{ObjectLimits, Rates};
@@ -31,9 +32,9 @@ use nodes::{
     remove_node, remove_vnode, vnode_joined,
 };
 use policies::define_policy;
-use roles::forget_object;
-use tables::{alter_table, create_table, table_of};
+use tables::{alter_table, create_table, drop_table};
 use tenants::{define_tenant, new_tenant};
+use transactions::{create_with_id, expect_table, reserve_table};
 use users::{alter_user, create_user, drop_user};
 use views::{NewView, create_view};
 
@@ -82,8 +83,7 @@ fn apply_all(catalog: &Catalog, commands: Vec<Command>) -> Result<(Vec<Change>, 
     let (mut copy, mut last) = (catalog.clone(), BTreeMap::new());
     for command in commands {
         if matches!(command, Command::All(_)) {
-            let message = "commands that are done together are single ones";
-            return Err(Error::refused(ErrorKind::InvalidInput, message));
+            return Err(nested());
         }
         let (changes, _) = apply(&copy, command)?;
         changes.iter().for_each(|change| copy.absorb(change));
@@ -93,10 +93,17 @@ fn apply_all(catalog: &Catalog, commands: Vec<Command>) -> Result<(Vec<Change>, 
     Ok((last.into_values().collect(), Reply::Done))
 }
 
+fn nested() -> Error {
+    Error::refused(ErrorKind::InvalidInput, "this command cannot be part of another")
+}
+
 fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Result<Reply> {
     match command {
-        // Taken apart before.
-        Command::All(_) => {}
+        Command::All(_) | Command::Commit(_) | Command::Settle(_) => return Err(nested()),
+        Command::EnableTransactions => changes.counters.transactions = true,
+        Command::ReserveTable => return Ok(reserve_table(changes)),
+        Command::WithId { id, create } => create_with_id(catalog, id, *create, changes)?,
+        Command::ExpectTable { table, version } => expect_table(catalog, table, version)?,
         Command::Bootstrap { verifier } => bootstrap(catalog, verifier, changes)?,
         Command::NewSession => {
             changes.counters.session += 1;
@@ -121,11 +128,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
             create_table(catalog, (database, name), (&columns, keyless), changes)?;
         }
         Command::AlterTable { table, change } => alter_table(catalog, table, change, changes)?,
-        Command::DropTable { table } => {
-            let table = table_of(catalog, table)?;
-            changes.delete(Key::Table(table.id));
-            forget_object(catalog, GrantObject::Table(table.id), changes);
-        }
+        Command::DropTable { table } => drop_table(catalog, table, changes)?,
         Command::CreateView { database, name, columns, definition, replace, external } => {
             let view = NewView { database, name, columns, definition, external };
             create_view(catalog, view, replace, changes)?;

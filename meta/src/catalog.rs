@@ -1,6 +1,7 @@
 //! The whole catalog, in memory. A reader holds an immutable snapshot of it.
 
 mod nodes;
+mod rows;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{ObjectLimits, Rates};
 pub use nodes::{Node, NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms};
+pub(crate) use rows::{Change, Entity, Key};
 
 /// A tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -365,6 +367,9 @@ pub(crate) struct Counters {
     /// Ids of vnodes, from before the first to the last, that a restored catalog leaves out: others may have been given them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) vnodes_skipped: Option<(u64, u64)>,
+    /// Whether the formats of transactions are in use.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) transactions: bool,
 }
 
 impl Counters {
@@ -384,6 +389,7 @@ impl Counters {
             node: other(self.node),
             version: other(self.version),
             cluster: self.cluster,
+            transactions: self.transactions,
             policy: one(self.policy),
             vnodes_skipped: Some((
                 self.vnodes_skipped.map_or(self.vnode, |(first, _)| first),
@@ -391,41 +397,6 @@ impl Counters {
             )),
         }
     }
-}
-
-/// One stored row of the catalog.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Entity {
-    Tenant(Tenant),
-    User(User),
-    Database(Database),
-    Table(Table),
-    Bucket(Bucket),
-    Counters(Counters),
-    Node(Node),
-    View(View),
-    Policy(PlacementPolicy),
-}
-
-/// The key of a row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Key {
-    Counters,
-    Tenant(TenantId),
-    User(UserId),
-    Database(DatabaseId),
-    Table(TableId),
-    Bucket(BucketId),
-    Node(NodeId),
-    View(TableId),
-    Policy(PolicyId),
-}
-
-/// A change of the catalog.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
-    Put(Box<Entity>),
-    Delete(Key),
 }
 
 /// Everything there is, at one version.
@@ -457,6 +428,11 @@ impl Catalog {
     /// Returns the number that tells this cluster from others; 0 where it has not begun.
     pub fn cluster(&self) -> u64 {
         self.counters.cluster
+    }
+
+    /// Returns whether the formats of transactions are in use: all nodes read them.
+    pub fn has_transactions(&self) -> bool {
+        self.counters.transactions
     }
 
     /// Returns a tenant by name.
@@ -665,6 +641,7 @@ impl Catalog {
         self.delete(entity.key());
         match entity {
             Entity::Counters(counters) => self.counters = counters,
+            Entity::Commits(_) => {}
             Entity::Tenant(tenant) => {
                 self.tenants.insert(tenant.id, Arc::new(tenant));
             }
@@ -701,17 +678,24 @@ impl Catalog {
 
     fn delete(&mut self, key: Key) {
         match key {
-            Key::Counters => {}
+            Key::Counters | Key::Commits(_) => {}
             Key::Tenant(id) => drop(self.tenants.remove(&id)),
             Key::User(id) => drop(self.users.remove(&id)),
             Key::Database(id) => {
                 if let Some(old) = self.databases.remove(&id) {
-                    self.database_names.remove(&(old.tenant, old.name.clone()));
+                    let name = (old.tenant, old.name.clone());
+                    if self.database_names.get(&name) == Some(&id) {
+                        self.database_names.remove(&name);
+                    }
                 }
             }
             Key::Table(id) => {
                 if let Some(old) = self.tables.remove(&id) {
-                    self.table_names.remove(&(old.database, old.name.clone()));
+                    // Changes made together come in order of id: another table may have taken the name already.
+                    let name = (old.database, old.name.clone());
+                    if self.table_names.get(&name) == Some(&id) {
+                        self.table_names.remove(&name);
+                    }
                 }
             }
             Key::Bucket(id) => {
@@ -729,70 +713,5 @@ impl Catalog {
             Key::View(id) => drop(self.views.remove(&id)),
             Key::Policy(id) => drop(self.policies.remove(&id)),
         }
-    }
-}
-
-impl Change {
-    /// Returns the row it changes.
-    pub(crate) fn key(&self) -> Key {
-        match self {
-            Self::Put(entity) => entity.key(),
-            Self::Delete(key) => *key,
-        }
-    }
-}
-
-impl Entity {
-    pub(crate) fn key(&self) -> Key {
-        match self {
-            Self::Counters(_) => Key::Counters,
-            Self::Tenant(tenant) => Key::Tenant(tenant.id),
-            Self::User(user) => Key::User(user.id),
-            Self::Database(database) => Key::Database(database.id),
-            Self::Table(table) => Key::Table(table.id),
-            Self::Bucket(bucket) => Key::Bucket(bucket.id),
-            Self::Node(node) => Key::Node(node.id),
-            Self::View(view) => Key::View(view.id),
-            Self::Policy(policy) => Key::Policy(policy.id),
-        }
-    }
-}
-
-impl Key {
-    /// Returns the bytes the row is stored under: kind, then id, big-endian.
-    // FORMAT: docs/formats/meta.md, v1
-    pub(crate) fn bytes(self) -> Vec<u8> {
-        let (kind, id) = match self {
-            Self::Counters => (0, 0),
-            Self::Tenant(id) => (1, id.0),
-            Self::User(id) => (2, id.0),
-            Self::Database(id) => (3, id.0),
-            Self::Table(id) => (4, id.0),
-            Self::Bucket(id) => (5, id.0),
-            Self::Node(id) => (6, u32::try_from(id.0).unwrap_or(u32::MAX)),
-            Self::View(id) => (7, id.0),
-            Self::Policy(id) => (8, id.0),
-        };
-        let mut bytes = vec![kind];
-        bytes.extend_from_slice(&u32::to_be_bytes(id));
-        bytes
-    }
-
-    /// Reads what [`Self::bytes`] wrote.
-    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (kind, id) = bytes.split_first()?;
-        let id = u32::from_be_bytes(id.try_into().ok()?);
-        Some(match kind {
-            0 => Self::Counters,
-            1 => Self::Tenant(TenantId(id)),
-            2 => Self::User(UserId(id)),
-            3 => Self::Database(DatabaseId(id)),
-            4 => Self::Table(TableId(id)),
-            5 => Self::Bucket(BucketId(id)),
-            6 => Self::Node(NodeId(u64::from(id))),
-            7 => Self::View(TableId(id)),
-            8 => Self::Policy(PolicyId(id)),
-            _ => return None,
-        })
     }
 }

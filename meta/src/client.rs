@@ -95,6 +95,25 @@ impl MetaClient {
         })
     }
 
+    /// Waits until a majority of the members follows a leader.
+    ///
+    /// # Errors
+    /// `Unavailable` if none does in time.
+    pub fn wait_for_majority(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let led = async {
+                while !matches!(
+                    self.ask(Request::Version { passed_on: false }).await,
+                    Ok(Response::Version(_))
+                ) {
+                    tokio::time::sleep(PAUSE).await;
+                }
+            };
+            let led = tokio::time::timeout(COMMAND_PATIENCE, led).await;
+            led.map_err(|_| Error::Unavailable("no meta member leads".to_owned()))
+        })
+    }
+
     /// Takes tokens out of the bucket that all nodes share for a tenant. Returns how many there were.
     ///
     /// # Errors

@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use model::{
     BucketId, Codec, ColumnKind, DatabaseId, NodeId, PolicyId, ReplicaSetId, Shape, TableId,
-    TenantId, UserId, VnodeId,
+    TenantId, TransactionId, UserId, VnodeId,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{
     DatabaseOptions, GrantObject, Level, NodeRoles, NodeState, PlacementTerms, Role, SystemRole,
 };
+use crate::commits::Commit;
 use crate::error::{Error, Result};
 use crate::limits::{ObjectLimits, Rates};
 
@@ -29,6 +30,28 @@ pub enum Command {
     },
     /// Hands out a number that no other session of writers has or will have.
     NewSession,
+    /// Allows the formats of transactions, and refuses nodes that do not read them from now on.
+    EnableTransactions,
+    /// Commits a prepared transaction, unless it was aborted.
+    Commit(Commit),
+    /// Returns the outcome of a transaction, aborting it if it has none yet.
+    Settle(TransactionId),
+    /// Hands out the id of a table or view that a transaction will create.
+    ReserveTable,
+    /// Creates a table or a view with a reserved id.
+    WithId {
+        /// The id.
+        id: TableId,
+        /// `CreateTable` or `CreateView`.
+        create: Box<Self>,
+    },
+    /// Changes nothing; refused if the table was changed or dropped.
+    ExpectTable {
+        /// The table.
+        table: TableId,
+        /// The version it must have.
+        version: u32,
+    },
     /// Makes a tenant.
     CreateTenant {
         /// Its name.
@@ -296,6 +319,10 @@ pub enum Command {
 impl Command {
     /// Returns whether it makes room on disks.
     pub(crate) fn frees_space(&self) -> bool {
+        // The transaction may be a DELETE, and its replica sets wait for the outcome.
+        if let Self::Commit(commit) = self {
+            return commit.catalog.iter().all(Self::frees_space);
+        }
         matches!(
             self,
             Self::DropTenant { .. }
@@ -305,6 +332,9 @@ impl Command {
                 | Self::HideDatabase { .. }
                 | Self::DropHiddenDatabase { .. }
                 | Self::DropTable { .. }
+                | Self::EnableTransactions
+                | Self::Settle(_)
+                | Self::ExpectTable { .. }
                 | Self::DropBucket { .. }
                 | Self::RemoveVnode { .. }
         )
@@ -338,17 +368,19 @@ pub struct NewNode {
 #[serde(default)]
 pub struct Formats {
     /// Commands of the catalog. 1: CREATE TABLE says where `time` stands. 2: it makes tables without a key; who reads
-    /// that reads their rows. 3: columns have defaults, and fields refuse NULL.
+    /// that reads their rows. 3: columns have defaults, and fields refuse NULL. 4: transactions, here and in vnodes.
     pub catalog: u32,
 }
 
 impl Formats {
     /// What this version reads.
-    pub const OWN: Self = Self { catalog: Self::CONSTRAINTS };
+    pub const OWN: Self = Self { catalog: Self::TRANSACTIONS };
     /// Since which version of the catalog there are tables without a key.
     pub const KEYLESS: u32 = 2;
     /// Since which version of the catalog columns have defaults and fields refuse NULL.
     pub const CONSTRAINTS: u32 = 3;
+    /// The first version with transactions.
+    pub const TRANSACTIONS: u32 = 4;
 }
 
 /// A change of a node.
@@ -531,6 +563,12 @@ pub enum Reply {
     Node(NodeId),
     /// A vnode that was added.
     Vnode(VnodeId),
+    /// A reserved id.
+    Table(TableId),
+    /// The transaction is committed.
+    Committed,
+    /// The transaction is aborted, or finished and forgotten.
+    Aborted,
 }
 
 impl Command {
@@ -540,6 +578,10 @@ impl Command {
             self,
             Self::Bootstrap { .. }
                 | Self::NewSession
+                | Self::EnableTransactions
+                | Self::Commit(_)
+                | Self::Settle(_)
+                | Self::ReserveTable
                 | Self::CreateBucket { .. }
                 | Self::DropBucket { .. }
                 | Self::BeginEnd { .. }

@@ -5,6 +5,7 @@
 //! | `catalog` | tenants, users, databases, tables, buckets: the whole state, in memory  |
 //! | `command` | what may be asked to change, as versioned bytes                         |
 //! | `apply`   | the pure state machine: (catalog, command) → changes and a reply        |
+//! | `commits` | the outcomes of two-phase commits                                       |
 //! | `store`   | RocksDB: column families, log, state                                    |
 //! | `rocks_log` | finds damage that RocksDB would pass over                            |
 //! | `verify`  | checks and reads the catalog of a stopped node                          |
@@ -25,6 +26,7 @@ mod backup;
 mod catalog;
 mod client;
 mod command;
+mod commits;
 mod error;
 mod limits;
 mod machine;
@@ -48,6 +50,7 @@ pub use command::{
     AlterTable, COMMANDS_MAX, Command, DatabaseChange, Formats, GrantChange, NewColumn, NewNode,
     NewUser, NodeChange, Reply, TenantChange, UserChange,
 };
+pub use commits::Commit;
 pub use error::{Error, Result};
 pub use limits::{ObjectLimits, Rate, RateGroup, Rates};
 pub use machine::MetaMachine;

@@ -1,5 +1,6 @@
 //! The catalog's state machine over its store: applies commands, keeps the cache, makes images.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -10,9 +11,9 @@ use replication::{Image, Machine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{broadcast, watch};
 
-use crate::apply::apply;
 use crate::catalog::{Catalog, Change, Counters, Entity, Key};
 use crate::command::{self, Reply};
+use crate::commits::Commits;
 use crate::error::{Error, Result};
 use crate::store::MetaStore;
 
@@ -37,7 +38,7 @@ pub struct MetaMachine {
     catalog: watch::Sender<Arc<Catalog>>,
     changes: broadcast::Sender<CatalogChange>,
     /// Held while rows change, so that an image is of one moment.
-    applying: Mutex<()>,
+    applying: Mutex<Commits>,
 }
 
 fn damaged(error: impl std::fmt::Display) -> io::Error {
@@ -51,10 +52,10 @@ impl MetaMachine {
     /// Rows that cannot be read.
     pub fn open(store: MetaStore) -> Result<Self> {
         let damaged = |error: io::Error| Error::Corrupt(error.to_string());
-        let catalog = catalog_of(&store.rows().map_err(damaged)?).map_err(damaged)?;
+        let (catalog, commits) = state_of(&store.rows().map_err(damaged)?).map_err(damaged)?;
         let (catalog, _) = watch::channel(Arc::new(catalog));
         let (changes, _) = broadcast::channel(CHANGES_KEPT);
-        Ok(Self { store, catalog, changes, applying: Mutex::new(()) })
+        Ok(Self { store, catalog, changes, applying: Mutex::new(commits) })
     }
 
     /// Returns all rows, and what changes from then on.
@@ -85,15 +86,22 @@ impl MetaMachine {
     }
 
     fn apply_all(&self, raft_state: &[u8], commands: &[Bytes]) -> io::Result<Vec<Bytes>> {
-        let _guard = self.applying.lock();
-        let mut catalog = Catalog::clone(&self.catalog.borrow());
-        let mut rows = Vec::new();
+        let mut commits = self.applying.lock();
+        let mut catalog = Arc::clone(&self.catalog.borrow());
+        let (mut rows, mut records) = (Vec::new(), BTreeMap::new());
         let mut outcomes = Vec::with_capacity(commands.len());
         for command in commands {
             let command = command::decode(command).map_err(damaged)?;
-            outcomes.push(apply(&catalog, command).map(|(changes, reply)| {
-                changes.iter().for_each(|change| catalog.absorb(change));
-                rows.extend(changes.iter().map(row_of));
+            outcomes.push(commits.apply(&catalog, command).map(|(changes, reply)| {
+                for change in changes {
+                    if let (Key::Commits(session), Change::Put(entity)) = (change.key(), &change) {
+                        commits.put(entity);
+                        records.insert(session, change);
+                    } else {
+                        Arc::make_mut(&mut catalog).absorb(&change);
+                        rows.push(row_of(&change));
+                    }
+                }
                 reply
             }));
         }
@@ -101,14 +109,16 @@ impl MetaMachine {
             let version = catalog.counters.version + 1;
             let counters = Counters { version, ..catalog.counters };
             let change = Change::Put(Box::new(Entity::Counters(counters)));
-            catalog.absorb(&change);
+            Arc::make_mut(&mut catalog).absorb(&change);
             rows.push(row_of(&change));
         }
-        let rows = rows.into_iter().collect::<io::Result<Vec<_>>>()?;
+        let rows = rows.into_iter().chain(records.values().map(row_of));
+        let mut rows = rows.collect::<io::Result<Vec<_>>>()?;
         self.store.apply(&rows, raft_state)?;
+        rows.truncate(rows.len() - records.len());
         let version = catalog.version();
         if !rows.is_empty() {
-            self.catalog.send_replace(Arc::new(catalog));
+            self.catalog.send_replace(catalog);
             // Nobody may follow at the moment.
             let _followers = self.changes.send(Arc::new(rows));
         }
@@ -121,11 +131,17 @@ pub(crate) type Row = (Vec<u8>, Option<Vec<u8>>);
 
 /// Makes a catalog of its rows.
 pub(crate) fn catalog_of(rows: &[Bytes]) -> io::Result<Catalog> {
-    let mut catalog = Catalog::default();
+    Ok(state_of(rows)?.0)
+}
+
+fn state_of(rows: &[Bytes]) -> io::Result<(Catalog, Commits)> {
+    let (mut catalog, mut commits) = (Catalog::default(), Commits::default());
     for row in rows {
-        catalog.put(decode_row(row)?);
+        let entity = decode_row(row)?;
+        commits.put(&entity);
+        catalog.put(entity);
     }
-    Ok(catalog)
+    Ok((catalog, commits))
 }
 
 /// Returns a catalog with some rows changed.
@@ -219,12 +235,13 @@ impl Machine for MetaMachine {
     }
 
     async fn install(&self, image: Image) -> io::Result<()> {
-        let _guard = self.applying.lock();
+        let mut commits = self.applying.lock();
         let (_, rows) = decode_image(&image.data).map_err(damaged)?;
-        let catalog = catalog_of(&rows)?;
+        let (catalog, installed) = state_of(&rows)?;
         let raft_state = image.raft_state.unwrap_or_default();
         let data = encode_image(Some(&raft_state), &rows);
         self.store.replace(&keyed(rows)?, (&raft_state, &data))?;
+        *commits = installed;
         self.catalog.send_replace(Arc::new(catalog));
         // Who follows by changes has missed some: an empty change tells them to begin anew.
         let changes: Vec<Row> = Vec::new();

@@ -203,7 +203,8 @@ async fn keep_addresses(transport: Arc<dyn Transport>, mut catalog: watch::Recei
 
 /// Purges the log of a member when it has become long.
 async fn keep_log_short(group: Arc<Group>, mut catalog: watch::Receiver<Arc<Catalog>>) {
-    while catalog.changed().await.is_ok() {
+    // Commit records lengthen the log without changing the catalog.
+    while !matches!(tokio::time::timeout(ROUND, catalog.changed()).await, Ok(Err(_))) {
         if group.uncovered() >= LOG_ENTRIES
             && let Err(error) = group.snapshot(Purge::Replicated).await
         {

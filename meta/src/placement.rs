@@ -198,6 +198,7 @@ mod tests {
                 zone: (*zone).to_owned(),
                 roles: NodeRoles { meta: true, data: true, query: true },
                 state: NodeState::Ready,
+                reads: Formats::OWN,
             }));
         }
         catalog

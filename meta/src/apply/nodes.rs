@@ -38,6 +38,10 @@ pub(super) fn register_node(
             format!("node \"{name}\" is of a version that does not read table \"{}\"", table.name);
         return refuse(ErrorKind::Conflict, message);
     }
+    if catalog.has_transactions() && reads.catalog < Formats::TRANSACTIONS {
+        let message = format!("node \"{name}\" is of a version without transactions: upgrade it");
+        return refuse(ErrorKind::Conflict, message);
+    }
     // Whoever listens there now is the node that asks: one with an empty directory, say.
     let others = catalog.nodes().filter(|node| node.identity != identity);
     for other in others.filter(|node| !addr.is_empty() && node.addr == addr) {
@@ -64,7 +68,7 @@ pub(super) fn register_node(
             (NodeId(changes.counters.node), NodeState::Ready)
         }
     };
-    let node = Node { id, identity, addr, name, zone, roles, state };
+    let node = Node { id, identity, addr, name, zone, roles, state, reads };
     if known.is_none_or(|known| **known != node) {
         changes.put(Entity::Node(node));
     }

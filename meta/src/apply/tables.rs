@@ -5,11 +5,12 @@ use model::{
     Codec, Column, ColumnId, ColumnKind, DatabaseId, ErrorKind, TableId, TableSchema, ValueType,
 };
 
-use crate::catalog::{Catalog, Entity};
+use crate::catalog::{Catalog, Entity, GrantObject, Key};
 use crate::command::{AlterTable, NewColumn};
 use crate::error::{Error, Result};
 
 use super::databases::database_of;
+use super::roles::forget_object;
 use super::{Changes, check_name};
 
 /// Refuses a name that a table or a view has.
@@ -123,6 +124,13 @@ fn check_codec(name: &str, kind: ColumnKind, codec: Codec) -> Result<()> {
 pub(super) fn table_of(catalog: &Catalog, id: TableId) -> Result<&TableSchema> {
     let table = catalog.table_by_id(id);
     table.map(AsRef::as_ref).ok_or_else(|| Error::not_found("table", &id.to_string()))
+}
+
+pub(super) fn drop_table(catalog: &Catalog, id: TableId, changes: &mut Changes) -> Result<()> {
+    table_of(catalog, id)?;
+    changes.delete(Key::Table(id));
+    forget_object(catalog, GrantObject::Table(id), changes);
+    Ok(())
 }
 
 pub(super) fn alter_table(

@@ -3,6 +3,8 @@
 use model::{NodeId, PolicyId};
 use serde::{Deserialize, Serialize};
 
+use crate::command::Formats;
+
 /// A machine of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
@@ -20,6 +22,9 @@ pub struct Node {
     pub roles: NodeRoles,
     /// Whether it may get vnodes and keep them.
     pub state: NodeState,
+    /// What it could read when it last registered. Older meta members drop this, so apply decides nothing by it.
+    #[serde(default)]
+    pub reads: Formats,
 }
 
 impl Node {

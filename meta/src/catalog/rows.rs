@@ -1,0 +1,112 @@
+//! The stored rows of the catalog, their keys, and changes to them.
+
+use model::{BucketId, DatabaseId, NodeId, PolicyId, TableId, TenantId, UserId};
+use serde::{Deserialize, Serialize};
+
+use super::{Bucket, Counters, Database, Node, PlacementPolicy, Table, Tenant, User, View};
+use crate::commits::SessionCommits;
+
+/// One stored row of the catalog.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Entity {
+    Tenant(Tenant),
+    User(User),
+    Database(Database),
+    Table(Table),
+    Bucket(Bucket),
+    Counters(Counters),
+    Node(Node),
+    View(View),
+    Policy(PlacementPolicy),
+    /// Stored with the catalog, but not part of `Catalog`.
+    Commits(SessionCommits),
+}
+
+/// The key of a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Key {
+    Counters,
+    Tenant(TenantId),
+    User(UserId),
+    Database(DatabaseId),
+    Table(TableId),
+    Bucket(BucketId),
+    Node(NodeId),
+    View(TableId),
+    Policy(PolicyId),
+    Commits(u64),
+}
+
+/// A change of the catalog.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    Put(Box<Entity>),
+    Delete(Key),
+}
+
+impl Change {
+    /// Returns the row it changes.
+    pub(crate) fn key(&self) -> Key {
+        match self {
+            Self::Put(entity) => entity.key(),
+            Self::Delete(key) => *key,
+        }
+    }
+}
+
+impl Entity {
+    pub(crate) fn key(&self) -> Key {
+        match self {
+            Self::Counters(_) => Key::Counters,
+            Self::Tenant(tenant) => Key::Tenant(tenant.id),
+            Self::User(user) => Key::User(user.id),
+            Self::Database(database) => Key::Database(database.id),
+            Self::Table(table) => Key::Table(table.id),
+            Self::Bucket(bucket) => Key::Bucket(bucket.id),
+            Self::Node(node) => Key::Node(node.id),
+            Self::View(view) => Key::View(view.id),
+            Self::Policy(policy) => Key::Policy(policy.id),
+            Self::Commits(commits) => Key::Commits(commits.session),
+        }
+    }
+}
+
+impl Key {
+    /// Returns the bytes the row is stored under: kind, then id, big-endian.
+    // FORMAT: docs/formats/meta.md, v1
+    pub(crate) fn bytes(self) -> Vec<u8> {
+        let (kind, id) = match self {
+            Self::Counters => (0, 0),
+            Self::Tenant(id) => (1, id.0),
+            Self::User(id) => (2, id.0),
+            Self::Database(id) => (3, id.0),
+            Self::Table(id) => (4, id.0),
+            Self::Bucket(id) => (5, id.0),
+            Self::Node(id) => (6, u32::try_from(id.0).unwrap_or(u32::MAX)),
+            Self::View(id) => (7, id.0),
+            Self::Policy(id) => (8, id.0),
+            Self::Commits(session) => return [&[9][..], &session.to_be_bytes()].concat(),
+        };
+        let mut bytes = vec![kind];
+        bytes.extend_from_slice(&u32::to_be_bytes(id));
+        bytes
+    }
+
+    /// Reads what [`Self::bytes`] wrote for a row that can be deleted.
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let (kind, id) = bytes.split_first()?;
+        let id = u32::from_be_bytes(id.try_into().ok()?);
+        Some(match kind {
+            0 => Self::Counters,
+            1 => Self::Tenant(TenantId(id)),
+            2 => Self::User(UserId(id)),
+            3 => Self::Database(DatabaseId(id)),
+            4 => Self::Table(TableId(id)),
+            5 => Self::Bucket(BucketId(id)),
+            6 => Self::Node(NodeId(u64::from(id))),
+            7 => Self::View(TableId(id)),
+            8 => Self::Policy(PolicyId(id)),
+            _ => return None,
+        })
+    }
+}
