@@ -1,61 +1,59 @@
-//! Deletes and updates: changes of rows that were read first.
+//! Change locks, as their owner sees them.
 //!
 //! Whoever reads rows to change them holds the replica sets' change locks from before the reading
 //! until the change is applied, so that nothing written in between is lost. Writers wait meanwhile.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use meta::{Bucket, ReplicaSet};
-use model::{DatabaseId, ErrorKind, NodeId, Points, TableId, TimeRange, VnodeId};
+use futures::future::{BoxFuture, try_join_all};
+use meta::{Bucket, Catalog, ReplicaSet};
+use model::{DatabaseId, NodeId, Points, ReplicaSetId, TableId, TimeRange, VnodeId};
 use replication::transport::CallError;
 use tokio::task::JoinHandle;
-use tskv::{
-    Move, SeriesFilter, encode_delete_matching, encode_delete_rows, encode_move, encode_write,
-};
+use tskv::SeriesFilter;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::peers::{LockId, Request, Response, done, not_answered};
-use crate::router::{Part, split};
+use crate::held::{HeldChange, Placed, RowChange, SetChanges};
+use crate::peers::{LockId, Request, Response, done, failed, not_answered};
+use crate::service::LOCK_PATIENCE;
 use crate::vnodes::HostedVnode;
 use crate::write::{applied, fits_an_entry};
 
-/// How often a lock is renewed while its statement runs.
-const RENEWAL: Duration = Duration::from_secs(10);
+/// A lock whose owner is gone ends after this long.
+const LEASE: Duration = Duration::from_secs(5);
+/// How often a lock is renewed.
+const RENEWAL: Duration = Duration::from_secs(1);
 /// How long the node that leads may take to apply a change.
 const PROPOSE_PATIENCE: Duration = Duration::from_secs(20);
 /// How long a node may take to say that it keeps a lock, or lets go of it.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The right to change rows of some buckets; writers wait until it is dropped.
+/// The right to change rows of some replica sets; writers wait until it is dropped.
 #[derive(Debug)]
 pub struct ChangeLock {
-    database: DatabaseId,
-    sets: Vec<LockedSet>,
-    renewal: Option<JoinHandle<()>>,
-    cluster: Arc<Cluster>,
-    /// Whether a command was, or may have been, applied under it.
-    used: AtomicBool,
+    /// The times that are read under it.
+    read: Vec<(DatabaseId, TimeRange)>,
+    sets: BTreeMap<ReplicaSetId, LockedSet>,
 }
 
-/// A lock, held by the node that leads a replica set.
-#[derive(Clone, Debug)]
+/// The lock of one replica set, renewed until it is dropped.
+#[derive(Debug)]
 struct LockedSet {
-    bucket: Arc<Bucket>,
-    shard: usize,
+    holder: Holder,
+    renewal: JoinHandle<()>,
+}
+
+/// The leader that granted a lock.
+#[derive(Clone, Debug)]
+struct Holder {
+    cluster: Arc<Cluster>,
     node: NodeId,
     vnode: VnodeId,
     lock: LockId,
-}
-
-impl LockedSet {
-    fn set(&self) -> &ReplicaSet {
-        &self.bucket.replica_sets[self.shard]
-    }
 }
 
 impl Cluster {
@@ -68,230 +66,168 @@ impl Cluster {
         database: DatabaseId,
         times: TimeRange,
     ) -> BoxFuture<'_, Result<ChangeLock>> {
+        Box::pin(async move { self.lock_sets(&[(database, times)], &Placed::new(), None).await })
+    }
+
+    /// Locks the replica sets that may have rows of the times in `read`, and those that `held` changes.
+    ///
+    /// # Errors
+    /// `Locked` if one of them is not free within `timeout`.
+    pub fn lock_for_commit<'a>(
+        self: &'a Arc<Self>,
+        read: &'a [(DatabaseId, TimeRange)],
+        held: &'a [HeldChange],
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<ChangeLock>> {
         Box::pin(async move {
-            let cluster = Arc::clone(self);
-            let used = AtomicBool::new(false);
-            let mut lock = ChangeLock { database, sets: Vec::new(), renewal: None, cluster, used };
-            // In one order everywhere, so that two changes never wait for each other.
-            for bucket in self.meta.catalog().buckets(database, times) {
-                for (shard, set) in bucket.replica_sets.iter().enumerate() {
-                    let number = self.held.lock_id(self.vnodes.session());
-                    let here = |hosted: Arc<HostedVnode>| async move {
-                        self.lock_here(hosted, number).await?;
-                        Ok((Response::Done, Bytes::new()))
-                    };
-                    let request = |vnode| Request::Lock { vnode, lock: number };
-                    let asked = self.ask_leader((&bucket, set), request, &[], here).await?;
-                    let (node, response, _) = asked;
-                    done(response)?;
-                    let place = set.vnodes.iter().find(|place| place.node == node);
-                    let vnode = place.map(|place| place.id);
-                    let vnode = vnode.ok_or_else(|| Error::internal("the leader is no member"))?;
-                    let bucket = Arc::clone(&bucket);
-                    lock.sets.push(LockedSet { bucket, shard, node, vnode, lock: number });
-                }
-            }
-            let (cluster, sets) = (Arc::clone(self), lock.sets.clone());
-            lock.renewal = Some(tokio::spawn(async move { cluster.renew(sets).await }));
-            Ok(lock)
+            let (_, written) = self.place_changes(held).await?;
+            self.lock_sets(read, &written, Some(timeout)).await
         })
     }
 
-    /// Keeps locks until told to stop. One that is lost shows itself when it is used.
-    async fn renew(&self, sets: Vec<LockedSet>) {
-        loop {
-            tokio::time::sleep(RENEWAL).await;
-            for set in &sets {
-                let request = Request::Renew { lock: set.lock };
-                if let Err(error) = self.ask_holder(set, &request).await {
-                    tracing::warn!(%error, "a lock was not renewed");
+    pub(crate) async fn lock_sets(
+        self: &Arc<Self>,
+        read: &[(DatabaseId, TimeRange)],
+        written: &Placed,
+        timeout: Option<Duration>,
+    ) -> Result<ChangeLock> {
+        let mut sets = sets_of(&self.meta.catalog(), read);
+        sets.extend(written.values().map(|one| (Arc::clone(&one.bucket), one.set.clone())));
+        // In one order everywhere, so that two changes never wait for each other.
+        sets.sort_by_key(|(bucket, set)| {
+            let shard = bucket.replica_sets.iter().position(|other| other.id == set.id);
+            (bucket.database, bucket.times.min, shard, set.id)
+        });
+        sets.dedup_by_key(|(_, set)| set.id);
+        let mut lock = ChangeLock { read: read.to_vec(), sets: BTreeMap::new() };
+        for (bucket, set) in sets {
+            let locked = async {
+                loop {
+                    // In a task, so that a lock granted after the caller gave up is released at once.
+                    let asked = Arc::clone(self).lock_set(Arc::clone(&bucket), set.clone());
+                    match tokio::spawn(asked).await.map_err(Error::internal)? {
+                        Err(Error::Locked { .. }) if timeout.is_some() => {}
+                        locked => return locked,
+                    }
                 }
-            }
-        }
-    }
-
-    async fn ask_holder(&self, set: &LockedSet, request: &Request) -> Result<()> {
-        if set.node == self.config.node {
-            return match request {
-                Request::Unlock { lock } => {
-                    self.held.unlock(*lock);
-                    Ok(())
-                }
-                _ => self.held.renew(set.lock),
             };
+            let limit = timeout.unwrap_or(Duration::MAX);
+            let locked = tokio::time::timeout(limit, locked).await;
+            lock.sets
+                .insert(set.id, locked.map_err(|_| Error::Locked { seconds: limit.as_secs() })??);
         }
-        let peers = self.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
-        let asked = peers.ask(set.node, request, &[], PATIENCE).await;
-        done(asked.map_err(|error| not_answered(&error))?.0)
+        Ok(lock)
     }
 
-    /// Proposes a command under a lock, where the lock is held: elsewhere others may have written.
-    async fn propose_locked(
+    async fn lock_set(self: Arc<Self>, bucket: Arc<Bucket>, set: ReplicaSet) -> Result<LockedSet> {
+        let (cluster, lock) = (&self, self.held.lock_id(self.vnodes.session()));
+        let here = |hosted: Arc<HostedVnode>| async move {
+            Ok((cluster.lock_here(hosted, lock, None).await?, Bytes::new()))
+        };
+        let request = |vnode| Request::Lock { vnode, lock, lease: Some(LEASE) };
+        let (node, response, _) = self.ask_leader((&bucket, &set), request, &[], here).await?;
+        if matches!(response, Response::Busy) {
+            return Err(Error::Locked { seconds: LOCK_PATIENCE.as_secs() });
+        }
+        done(response)?;
+        let place = set.vnodes.iter().find(|place| place.node == node);
+        let vnode = place.ok_or_else(|| Error::internal("the leader is no member"))?.id;
+        let holder = Holder { cluster: self, node, vnode, lock };
+        Ok(LockedSet { renewal: tokio::spawn(holder.clone().renew()), holder })
+    }
+
+    /// Proposes a command. If its replica set is locked, only where the lock is held: elsewhere others may have written.
+    ///
+    /// # Errors
+    /// After `Unanswered` and `Partial` it may have been applied.
+    pub(crate) async fn propose_under(
         &self,
-        lock: &ChangeLock,
-        set: &LockedSet,
+        lock: Option<&ChangeLock>,
+        SetChanges { bucket, set, .. }: &SetChanges,
         command: Bytes,
-    ) -> Result<()> {
-        fits_an_entry(&command)?;
-        let was_used = lock.used.load(Ordering::Relaxed);
-        let proposed = self.propose_where_locked(set, command).await;
-        let Err(refused) = proposed else {
-            lock.used.store(true, Ordering::Relaxed);
-            return Ok(());
+    ) -> Result<u64> {
+        let Some(LockedSet { holder, .. }) = lock.and_then(|lock| lock.sets.get(&set.id)) else {
+            return Box::pin(self.propose((bucket, set), command)).await;
         };
-        match refused {
-            refused @ Error::Partial { .. } => {
-                lock.used.store(true, Ordering::Relaxed);
-                Err(refused)
+        fits_an_entry(&command)?;
+        let lock = Some(holder.lock);
+        let response = if holder.is_here() {
+            let hosted = self.vnode(bucket, set).await?;
+            match self.propose_here(&hosted, (bucket.id, lock, false), command).await {
+                Ok((outcome, index)) => Response::Proposed { outcome, index },
+                Err(error @ Error::Replication(_)) => failed(&error),
+                Err(error) => return Err(error),
             }
-            // The first commands of the statement are in, so that repeating it could do them twice.
-            refused if was_used => Err(Error::Partial {
-                parts: format!("bucket {}", set.bucket.id),
-                first: refused.to_string(),
-                kind: ErrorKind::Unavailable,
-            }),
-            refused => Err(refused),
+        } else {
+            let peers = self.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
+            let request = Request::Propose {
+                vnode: holder.vnode,
+                bucket: bucket.id,
+                lock,
+                only_durable: false,
+            };
+            match peers.ask(holder.node, &request, &command, PROPOSE_PATIENCE).await {
+                Ok((response, _)) => response,
+                // It was not sent, and the lock is with a node that is away.
+                Err(CallError::Unreachable { .. }) => Response::LockLost,
+                Err(error) => Response::Unknown { reason: error.to_string() },
+            }
+        };
+        match response {
+            Response::Unknown { reason } => Err(Error::Unanswered(reason)),
+            response => applied(bucket.id, response),
         }
     }
 
-    async fn propose_where_locked(&self, set: &LockedSet, command: Bytes) -> Result<()> {
-        let bucket = set.bucket.id;
-        if set.node == self.config.node {
-            let hosted = self.vnode(&set.bucket, set.set()).await?;
-            let (outcome, index) =
-                self.propose_here(&hosted, (bucket, Some(set.lock), false), command).await?;
-            return applied(bucket, Response::Proposed { outcome, index }).map(|_| ());
-        }
-        let peers = self.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
-        let request = Request::Propose {
-            vnode: set.vnode,
-            bucket,
-            lock: Some(set.lock),
-            only_durable: false,
-        };
-        match peers.ask(set.node, &request, &command, PROPOSE_PATIENCE).await {
-            Ok((response, _)) => applied(bucket, response).map(|_| ()),
-            // It was not sent, and the lock is with a node that is away.
-            Err(CallError::Unreachable { .. }) => Err(Error::LockLost),
-            Err(error) => Err(Error::Partial {
-                parts: format!("bucket {bucket}"),
-                first: error.to_string(),
-                kind: error.kind(),
-            }),
-        }
+    async fn change_locked(&self, lock: &ChangeLock, changes: Vec<RowChange>) -> Result<()> {
+        let (database, _) = *lock.read.first().ok_or(Error::LockLost)?;
+        let changes: Vec<_> =
+            changes.into_iter().map(|change| HeldChange { database, change }).collect();
+        self.apply_in_turn(&self.place_changes(&changes).await?.1, Some(lock)).await
     }
 
     /// Deletes the rows of some series within some times.
-    ///
-    /// # Errors
-    /// A replica set that does not take the delete.
     pub fn delete_matching<'a>(
         &'a self,
         lock: &'a ChangeLock,
         table: TableId,
         (filter, times): (&'a SeriesFilter, TimeRange),
     ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            for set in lock.sets.iter().filter(|set| set.bucket.times.overlaps(&times)) {
-                let id = self.vnodes.next_write(set.set().id);
-                let now = self.clock.now_ns();
-                let command = encode_delete_matching(id, now, table, (filter, times));
-                self.propose_locked(lock, set, command).await?;
-            }
-            Ok(())
-        })
+        Box::pin(self.change_locked(
+            lock,
+            vec![RowChange::DeleteMatching { table, filter: filter.clone(), times }],
+        ))
     }
 
     /// Deletes the rows a batch names by series and time.
-    ///
-    /// # Errors
-    /// A replica set that does not take the delete.
     pub fn delete_rows<'a>(
         &'a self,
         lock: &'a ChangeLock,
         rows: Points,
     ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            for part in split(&self.meta.catalog(), lock.database, rows)? {
-                let set = lock.set(&part)?;
-                let id = self.vnodes.next_write(part.replica_set.id);
-                let command = encode_delete_rows(id, self.clock.now_ns(), &part.points);
-                self.propose_locked(lock, set, command).await?;
-            }
-            Ok(())
-        })
+        Box::pin(self.change_locked(lock, vec![RowChange::DeleteRows(rows.into())]))
     }
 
     /// Writes values into rows that were read under the lock.
-    ///
-    /// # Errors
-    /// A replica set that does not take the rows.
     pub fn write_locked<'a>(
         &'a self,
         lock: &'a ChangeLock,
         points: Points,
     ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            for part in split(&self.meta.catalog(), lock.database, points)? {
-                self.write_part_locked(lock, &part).await?;
-            }
-            Ok(())
-        })
+        Box::pin(self.change_locked(lock, vec![RowChange::Write(points.into())]))
     }
 
-    async fn write_part_locked(&self, lock: &ChangeLock, part: &Part) -> Result<()> {
-        let id = self.vnodes.next_write(part.replica_set.id);
-        let command = encode_write(id, self.clock.now_ns(), std::slice::from_ref(&part.points));
-        self.propose_locked(lock, lock.set(part)?, command).await
-    }
-
-    /// Moves rows of one replica set to other series, in one command; rows that change their replica
-    /// set are written there before they are deleted here. `moved` is row by row where `old` goes, or, where the
-    /// table has no key, all that is left of their times. Where several replica sets are locked, or rows are moved by
-    /// several calls, no row may move to where another of them was: it would be deleted with that one.
-    ///
-    /// # Errors
-    /// A replica set that does not take the change.
+    /// Moves rows to other series.
     pub fn move_rows<'a>(
         &'a self,
         lock: &'a ChangeLock,
         old: Points,
         moved: Points,
     ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            let catalog = self.meta.catalog();
-            let mut written = match moved.rows() {
-                0 => Vec::new(),
-                _ => split(&catalog, lock.database, moved)?,
-            };
-            let deleted = split(&catalog, lock.database, old)?;
-            let (mut alone, mut together) = (Vec::new(), Vec::new());
-            for part in deleted {
-                let same =
-                    written.iter().position(|other| other.replica_set.id == part.replica_set.id);
-                match same {
-                    Some(at) => together.push((part, written.swap_remove(at))),
-                    None => alone.push(part),
-                }
-            }
-            for part in written {
-                self.write_part_locked(lock, &part).await?;
-            }
-            for (part, written) in together {
-                let set = lock.set(&part)?;
-                let id = self.vnodes.next_write(part.replica_set.id);
-                let moved = Move { deleted: &part.points, written: &written.points };
-                let command = encode_move(id, self.clock.now_ns(), &moved);
-                self.propose_locked(lock, set, command).await?;
-            }
-            for part in alone {
-                let set = lock.set(&part)?;
-                let id = self.vnodes.next_write(part.replica_set.id);
-                let command = encode_delete_rows(id, self.clock.now_ns(), &part.points);
-                self.propose_locked(lock, set, command).await?;
-            }
-            Ok(())
-        })
+        Box::pin(self.change_locked(
+            lock,
+            vec![RowChange::DeleteRows(old.into()), RowChange::Write(moved.into())],
+        ))
     }
 }
 
@@ -301,30 +237,76 @@ impl ChangeLock {
         self.sets.len()
     }
 
-    fn set(&self, part: &Part) -> Result<&LockedSet> {
-        let mut sets = self.sets.iter();
-        let found = sets.find(|locked| locked.set().id == part.replica_set.id);
-        found.ok_or_else(|| Error::internal("a row outside of the locked buckets"))
+    pub(crate) fn holds(&self, set: ReplicaSetId) -> bool {
+        self.sets.contains_key(&set)
+    }
+
+    /// Returns whether no replica set was added to the times that were read.
+    pub(crate) fn covers(&self, catalog: &Catalog) -> bool {
+        sets_of(catalog, &self.read).iter().all(|(_, set)| self.holds(set.id))
+    }
+
+    /// Confirms the locks of replica sets that were only read. A proposal confirms the others.
+    pub(crate) async fn check_unwritten(&self, written: &Placed) -> Result<()> {
+        let unwritten = self.sets.iter().filter(|(id, _)| !written.contains_key(id));
+        let checks: Vec<_> = unwritten.map(|(_, set)| set.holder.check()).collect();
+        try_join_all(checks).await.map(drop).map_err(|_| Error::LockLost)
     }
 }
 
-impl Drop for ChangeLock {
-    fn drop(&mut self) {
-        if let Some(renewal) = self.renewal.take() {
-            renewal.abort();
+impl Holder {
+    fn is_here(&self) -> bool {
+        self.node == self.cluster.config.node
+    }
+
+    async fn ask(&self, request: Request) -> Result<()> {
+        let peers = self.cluster.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
+        let asked = peers.ask(self.node, &request, &[], PATIENCE).await;
+        done(asked.map_err(|error| not_answered(&error))?.0)
+    }
+
+    async fn check(&self) -> Result<()> {
+        if self.is_here() {
+            return self.cluster.check_lock_here(self.lock).await;
         }
-        for set in std::mem::take(&mut self.sets) {
-            if set.node == self.cluster.config.node {
-                self.cluster.held.unlock(set.lock);
-                continue;
+        self.ask(Request::CheckLock { lock: self.lock }).await
+    }
+
+    /// Keeps the lock until told to stop. One that is lost shows itself when it is used.
+    async fn renew(self) {
+        loop {
+            tokio::time::sleep(RENEWAL).await;
+            let renewed = if self.is_here() {
+                self.cluster.held.renew(self.lock)
+            } else {
+                self.ask(Request::Renew { lock: self.lock }).await
+            };
+            if let Err(error) = renewed {
+                tracing::debug!(%error, "a lock was not renewed");
             }
-            let cluster = Arc::clone(&self.cluster);
-            tokio::spawn(async move {
-                let request = Request::Unlock { lock: set.lock };
-                if let Err(error) = cluster.ask_holder(&set, &request).await {
-                    tracing::warn!(%error, "a lock ends by itself, later");
-                }
-            });
         }
     }
+}
+
+impl Drop for LockedSet {
+    fn drop(&mut self) {
+        self.renewal.abort();
+        if self.holder.is_here() {
+            return self.holder.cluster.held.unlock(self.holder.lock);
+        }
+        let holder = self.holder.clone();
+        tokio::spawn(async move {
+            if let Err(error) = holder.ask(Request::Unlock { lock: holder.lock }).await {
+                tracing::warn!(%error, "a lock ends by itself, later");
+            }
+        });
+    }
+}
+
+fn sets_of(catalog: &Catalog, read: &[(DatabaseId, TimeRange)]) -> Vec<(Arc<Bucket>, ReplicaSet)> {
+    let mut sets = Vec::new();
+    for bucket in read.iter().flat_map(|(database, times)| catalog.buckets(*database, *times)) {
+        sets.extend(bucket.replica_sets.iter().map(|set| (Arc::clone(&bucket), set.clone())));
+    }
+    sets
 }

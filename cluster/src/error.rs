@@ -80,6 +80,22 @@ pub enum Error {
     /// The rows to be changed were read under a lock that is held no more: repeat the statement.
     #[error("the lock on the rows to be changed was lost: another node leads them now")]
     LockLost,
+    /// The transaction is applied as a whole or not at all, but this node cannot tell which.
+    #[error("the outcome of the commit is unknown: {0}")]
+    CommitUnknown(String),
+    /// A transaction has too many changes for one replica set.
+    #[error(
+        "a transaction can {action} at most {max_mib} MiB of its changes to one shard of a bucket: commit more often"
+    )]
+    TransactionTooLarge {
+        /// What was tried.
+        action: &'static str,
+        /// The limit.
+        max_mib: usize,
+    },
+    /// A prepared transaction or a lock is in the way. Nothing was stored.
+    #[error("the rows are held by a transaction whose commit has not finished: try again")]
+    Busy,
     /// A fault of ours.
     #[error("internal error: {0}")]
     Internal(String),
@@ -96,11 +112,16 @@ impl Error {
             Self::Storage(error) => error.kind(),
             Self::Replication(error) => error.kind(),
             Self::Overloaded { .. } | Self::Locked { .. } => ErrorKind::Unavailable,
-            Self::TooLarge { .. } | Self::SeriesLimit { .. } | Self::DiskFull { .. } => {
-                ErrorKind::LimitReached
-            }
+            Self::TooLarge { .. }
+            | Self::TransactionTooLarge { .. }
+            | Self::SeriesLimit { .. }
+            | Self::DiskFull { .. } => ErrorKind::LimitReached,
             Self::Partial { kind, .. } | Self::Remote { kind, .. } => *kind,
-            Self::LockLost | Self::Ended { .. } | Self::Unanswered(_) => ErrorKind::Unavailable,
+            Self::LockLost
+            | Self::Busy
+            | Self::CommitUnknown(_)
+            | Self::Ended { .. }
+            | Self::Unanswered(_) => ErrorKind::Unavailable,
             Self::Internal(_) => ErrorKind::Internal,
         }
     }

@@ -11,6 +11,7 @@ use meta::{Bucket, ReplicaSet, VnodePlace};
 use model::{ErrorKind, NodeId, VnodeId};
 use replication::transport::CallError;
 use tokio::time::Instant;
+use tskv::{CommitStep, commit_step};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -91,6 +92,14 @@ impl<'a> Search<'a> {
             drop(hosted);
             self.not_leader(leader.map(|(_, node)| node)).await;
         }
+    }
+
+    /// A transaction must not be reported as failed if only its repetition was refused.
+    fn refusal(&self, error: Error, command: &[u8]) -> Error {
+        if self.may_be_done && commit_step(command) == Some(CommitStep::Whole) {
+            return Error::Unanswered(error.to_string());
+        }
+        error
     }
 
     fn place(&mut self) -> Result<VnodePlace> {
@@ -222,7 +231,7 @@ impl Cluster {
     {
         let mut search = Search::new(self, bucket, set);
         loop {
-            match Box::pin(search.next()).await? {
+            match Box::pin(search.next()).await.map_err(|error| search.refusal(error, payload))? {
                 Leader::Here(hosted) => match Box::pin(here(hosted)).await {
                     Ok((response, payload)) => return Ok((self.config.node, response, payload)),
                     Err(Error::Replication(replication::Error::NotLeader { leader })) => {
@@ -236,11 +245,12 @@ impl Cluster {
                         search.may_be_done = true;
                         search.no_answer(error).await;
                     }
-                    Err(error) => return Err(error),
+                    Err(error) => return Err(search.refusal(error, payload)),
                 },
                 Leader::There(place) => {
+                    let answer = search.ask(place, &request(place.id), payload).await;
                     if let Some((response, payload)) =
-                        search.ask(place, &request(place.id), payload).await?
+                        answer.map_err(|error| search.refusal(error, payload))?
                     {
                         return Ok((place.node, response, payload));
                     }

@@ -16,7 +16,12 @@
 //! | `hand_off`    | writes that no majority could take                                      |
 //! | `write`       | a batch to its replica sets, with backpressure                          |
 //! | `end`         | buckets that end before their time                                      |
-//! | `change`      | deletes and updates, under a lock                                       |
+//! | `change`      | change locks                                                            |
+//! | `held`        | uncommitted changes, split by replica set                               |
+//! | `commit`      | one entry or two phases; recovery                                       |
+//! | `read_mark`   | whether a table was written since it was read                           |
+//! | `read_view`   | scans of a statement that see the same transactions                     |
+//! | `commit_gate` | commits paused for such scans                                           |
 //! | `read`        | the scans that a query needs                                            |
 //! | `read_any`    | the scans of any replica, the first that answers                        |
 //! | `compaction`  | compactions, one at a time                                              |
@@ -34,11 +39,14 @@
 
 mod balance;
 mod change;
+mod commit;
+mod commit_gate;
 mod compaction;
 mod disk_space;
 mod end;
 mod error;
 mod hand_off;
+mod held;
 mod known_time;
 mod leader;
 mod lost_entries;
@@ -49,6 +57,8 @@ mod peers;
 mod quarantine;
 mod read;
 mod read_any;
+mod read_mark;
+mod read_view;
 mod remote_scan;
 mod repair;
 mod replica_set;
@@ -64,7 +74,7 @@ mod write;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -79,17 +89,21 @@ use tskv::wal::{Wal, WalConfig};
 use tskv::{DecodedCache, MemcacheGauge, SeriesCache};
 
 pub use change::ChangeLock;
+pub use commit::Transaction;
 use disk_space::DiskSpace;
 pub use end::EndedBucket;
 pub use error::{Error, Result};
 use hand_off::HandOff;
+pub use held::{HeldChange, RowChange};
 use known_time::KnownTime;
 pub use measures::{GroupTotals, StorageMemory};
 pub use members::ReplicaChecksum;
 pub use peers::{GroupReport, PinnedScan};
 pub use peers::{HandedOff, VnodeFiles};
 use peers::{Peers, ROWS};
-pub use read::{ReadFrom, Scan, ScanPart, Scans};
+pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
+pub use read_mark::ReadMark;
+pub use read_view::ReadView;
 pub use replica_set::{VnodeLogStore, VnodeMachine};
 use series_limit::KnownSeries;
 use service::{Held, RowsService, VnodeMembers};
@@ -160,6 +174,9 @@ pub struct Cluster {
     /// The way to the rows of other nodes; `None` where there are none.
     pub(crate) peers: Option<Peers>,
     pub(crate) held: Held,
+    pub(crate) coordinator: commit::Coordinator,
+    pub(crate) gate: commit_gate::CommitGate,
+    pub(crate) this: Weak<Self>,
     pub(crate) known_series: KnownSeries,
     pub(crate) compared: repair::Compared,
     pub(crate) open_times: Arc<read_any::OpenTimes>,
@@ -210,6 +227,7 @@ impl ClusterNode {
             let files = Arc::clone(&disk);
             let lost = move || lost_entries::closed(&*files, &data, (&catalog, config.node));
             let lost = tokio::task::spawn_blocking(lost).await.map_err(Error::internal)?;
+            let lost_entries = lost.map_err(Error::internal)?;
             let gauge = Arc::new(MemcacheGauge::default());
             let way = network
                 .as_ref()
@@ -222,17 +240,20 @@ impl ClusterNode {
                 Arc::clone(&disk),
                 config.reserve_bytes_max,
             );
-            let cluster = Arc::new(Cluster {
+            let cluster = Arc::new_cyclic(|this| Cluster {
+                this: Weak::clone(this),
+                coordinator: commit::Coordinator::default(),
+                gate: commit_gate::CommitGate::default(),
                 vnodes: Vnodes::new(session, groups),
                 peers: network.as_ref().map(|network| Peers(Arc::clone(&network.transport))),
-                held: Held::default(),
+                held: Held::new(session),
                 known_series: KnownSeries::default(),
                 compared: repair::Compared::default(),
                 open_times: Arc::default(),
                 hand_off: Arc::new(hand_off),
                 known_time,
                 space,
-                lost_entries: lost.map_err(Error::internal)?,
+                lost_entries,
                 signals: upkeep::Signals::default(),
                 compactions: compaction::Compactions::default(),
                 config,

@@ -8,10 +8,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::wire::{Reader, Write};
-use model::{BucketId, DatabaseId, ErrorKind, NodeId, ReplicaSetId, TableId, TimeRange, VnodeId};
+use model::{
+    BucketId, DatabaseId, ErrorKind, NodeId, ReplicaSetId, TableId, TimeRange, TransactionId,
+    VnodeId,
+};
 use replication::transport::{Answers, CallError, Transport};
 use serde::{Deserialize, Serialize};
-use tskv::{ExactCounts, ScanColumn, ScanCounts, SeriesFilter, ValueTest, VnodeChecksum};
+use tskv::{
+    ExactCounts, ScanColumn, ScanCounts, SeenCommits, SeriesFilter, ValueTest, VnodeChecksum,
+};
 
 use crate::error::{Error, Result};
 
@@ -69,7 +74,21 @@ pub(crate) enum Request {
     /// The index that holds all that was acknowledged before, by a vnode that leads.
     ReadIndex { vnode: VnodeId },
     /// Hold back the writers of a vnode's replica set.
-    Lock { vnode: VnodeId, lock: LockId },
+    Lock {
+        vnode: VnodeId,
+        lock: LockId,
+        /// Missing from older nodes, which do not understand `Busy` either.
+        #[serde(default)]
+        lease: Option<Duration>,
+    },
+    /// Confirm that a lock is still held, and that its vnode has led all the time.
+    CheckLock { lock: LockId },
+    /// Answer `Busy` if this node is still committing the transaction.
+    Committing { transaction: TransactionId },
+    /// Delay new commits to some tables, and answer once earlier ones are done.
+    PauseCommits { pause: LockId, tables: Vec<TableId>, lease: Duration },
+    /// End that pause.
+    ResumeCommits { pause: LockId },
     /// Keep a lock.
     Renew { lock: LockId },
     /// Let writers on.
@@ -131,6 +150,8 @@ pub(crate) enum Response {
         index: u64,
     },
     Done,
+    /// Not yet: ask again.
+    Busy,
     Scan(ScanInfo),
     Files(Vec<VnodeFiles>),
     HandedOff(Vec<HandedOff>),
@@ -154,7 +175,7 @@ pub(crate) enum Response {
     },
 }
 
-/// A scan request on its way; the schema is the payload.
+/// A scan request on its way; the payload is the held changes, then the schema.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WireScan {
     pub(crate) table: TableId,
@@ -164,6 +185,9 @@ pub(crate) struct WireScan {
     #[serde(default)]
     pub(crate) values: Vec<ValueTest>,
     pub(crate) order: Vec<model::ColumnId>,
+    /// The number of held changes.
+    #[serde(default)]
+    pub(crate) held: usize,
 }
 
 /// What is known of a pinned scan.
@@ -174,6 +198,8 @@ pub(crate) struct ScanInfo {
     pub(crate) rows_about: usize,
     pub(crate) ordered: bool,
     pub(crate) exact: Option<ExactCounts>,
+    #[serde(default)]
+    pub(crate) commits: SeenCommits,
 }
 
 /// A vnode's group, as the vnode sees it.

@@ -7,16 +7,21 @@ use arrow::array::ArrayRef;
 use arrow::datatypes::SchemaRef;
 use arrow::ipc::writer::StreamWriter;
 use arrow::record_batch::RecordBatch;
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use meta::{Bucket, ReplicaSet};
+use model::wire::Write;
 use model::{DatabaseId, ErrorKind, NodeId, TimeRange};
-use tskv::{ExactCounts, KnownGroup, ScanCounts, ScanRequest, VnodeScan};
+use tskv::{ExactCounts, KnownGroup, ScanCounts, ScanRequest, SeenCommits, VnodeScan};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::held::{HeldChange, Placed};
 use crate::leader::{Leader, Search};
 use crate::peers::{PinnedScan, Request, Response, WireScan};
+use crate::read_mark::ReadMark;
+use crate::read_view::ReadView;
 use crate::remote_scan::RemoteScan;
 
 /// Replica sets whose scans are opened at once.
@@ -40,6 +45,8 @@ pub struct Scans {
     pub buckets_all: usize,
     /// Buckets that are read.
     pub buckets: usize,
+    /// What the scans see.
+    pub mark: ReadMark,
 }
 
 /// A scan of a vnode, wherever it is. A clone begins where it was pinned.
@@ -52,6 +59,13 @@ pub enum Scan {
 }
 
 impl Scan {
+    fn seen_commits(&self) -> SeenCommits {
+        match self {
+            Self::Here(scan) => scan.seen_commits(),
+            Self::There(scan) => scan.seen_commits(),
+        }
+    }
+
     /// Splits the scan by series into about `parts` scans; read one after another they yield what this
     /// one would.
     pub fn split(self, parts: usize) -> Vec<Self> {
@@ -215,6 +229,25 @@ impl ReadFrom {
     pub const UNCONFIRMED: Self = Self::Any { stale: UNCONFIRMED };
 }
 
+/// How a statement reads.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReadOptions<'a> {
+    /// Which members are read.
+    pub from: ReadFrom,
+    /// The uncommitted changes of its transaction, to any table.
+    pub held: &'a [HeldChange],
+    /// Shared by scans that must see the same transactions.
+    pub view: Option<&'a ReadView>,
+}
+
+/// What one replica set is asked to read.
+#[derive(Clone, Copy)]
+pub(crate) struct SetScan<'a> {
+    pub(crate) request: &'a ScanRequest,
+    /// Encoded changes that only this scan sees.
+    pub(crate) held: &'a [Bytes],
+}
+
 impl Cluster {
     /// Opens the scans of a table's rows.
     ///
@@ -226,37 +259,87 @@ impl Cluster {
         request: &'a ScanRequest,
         from: ReadFrom,
     ) -> BoxFuture<'a, Result<Scans>> {
+        self.scan_with(database, request, ReadOptions { from, ..ReadOptions::default() })
+    }
+
+    /// Opens the scans of a table's rows. Together they see each transaction as a whole or not at all.
+    ///
+    /// # Errors
+    /// As [`Self::scan`]; a prepared transaction whose outcome cannot be found out; too many held changes.
+    pub fn scan_with<'a>(
+        &'a self,
+        database: DatabaseId,
+        request: &'a ScanRequest,
+        options: ReadOptions<'a>,
+    ) -> BoxFuture<'a, Result<Scans>> {
         Box::pin(async move {
-            let catalog = self.meta.catalog();
-            let buckets = catalog.buckets(database, request.times);
-            let sets = buckets.iter().flat_map(|bucket| {
-                bucket.replica_sets.iter().map(move |replica_set| (bucket, replica_set))
-            });
-            let scans = sets.map(|(bucket, replica_set)| async move {
-                let scan = match from {
-                    ReadFrom::Leader => None,
-                    ReadFrom::Any { stale } => {
-                        self.scan_any((bucket, replica_set), request, stale).await?
-                    }
-                };
-                let scan = match scan {
-                    Some(scan) => scan,
-                    None if from == ReadFrom::UNCONFIRMED => {
-                        let message =
-                            format!("no replica of replica set {} answers", replica_set.id);
-                        return Err(Error::Remote { kind: ErrorKind::Unavailable, message });
-                    }
-                    None => self.scan_replica_set(bucket, replica_set, request).await?,
-                };
-                Ok::<_, Error>(ScanPart { times: bucket.times, scan })
-            });
-            // On the heap, as they are many.
-            let scans =
-                stream::iter(scans.map(Box::pin).collect::<Vec<_>>()).buffered(OPENED_AT_ONCE);
-            let parts = scans.try_collect().await?;
-            let buckets_all = catalog.buckets(database, TimeRange::ALL).len();
-            Ok(Scans { parts, buckets_all, buckets: buckets.len() })
+            if let Some(view) = options.view.filter(|view| !view.is_confirmed()) {
+                return self.open_scans(database, request, options, view).await;
+            }
+            let view = self.read_view();
+            loop {
+                let scans = self.open_scans(database, request, options, &view).await?;
+                if view.confirm().await? {
+                    return Ok(scans);
+                }
+            }
         })
+    }
+
+    async fn open_scans(
+        &self,
+        database: DatabaseId,
+        request: &ScanRequest,
+        ReadOptions { from, held, .. }: ReadOptions<'_>,
+        view: &ReadView,
+    ) -> Result<Scans> {
+        let (catalog, held) = match held {
+            [] => (self.meta.catalog(), Placed::new()),
+            held => Box::pin(self.place_for_scan(held, request)).await?,
+        };
+        let buckets = catalog.buckets(database, request.times);
+        let sets = buckets.iter().flat_map(|bucket| {
+            bucket.replica_sets.iter().map(move |replica_set| (bucket, replica_set))
+        });
+        view.note_table(request.table);
+        let held = &held;
+
+        let scans = sets.map(|(bucket, replica_set)| async move {
+            let held = held.get(&replica_set.id).map_or(&[][..], |changes| &changes.commands);
+            let scan =
+                self.open_scan((bucket, replica_set), SetScan { request, held }, from).await?;
+            // A replica that may lag cannot be waited for.
+            if !matches!(from, ReadFrom::Any { stale } if !stale.is_zero()) {
+                view.note_scan(scan.seen_commits());
+            }
+            Ok::<_, Error>(ScanPart { times: bucket.times, scan })
+        });
+        // On the heap, as they are many.
+        let scans = stream::iter(scans.map(Box::pin).collect::<Vec<_>>()).buffered(OPENED_AT_ONCE);
+        let parts: Vec<ScanPart> = scans.try_collect().await?;
+        let ids = buckets.iter().flat_map(|bucket| &bucket.replica_sets).map(|set| set.id);
+        let sets = ids.zip(parts.iter().map(|part| part.scan.seen_commits())).collect();
+        let mark = ReadMark { database, table: request.table, times: request.times, sets };
+        let buckets_all = catalog.buckets(database, TimeRange::ALL).len();
+        Ok(Scans { parts, buckets_all, buckets: buckets.len(), mark })
+    }
+
+    async fn open_scan(
+        &self,
+        (bucket, set): (&Bucket, &ReplicaSet),
+        request: SetScan<'_>,
+        from: ReadFrom,
+    ) -> Result<Scan> {
+        if let ReadFrom::Any { stale } = from
+            && let Some(scan) = self.scan_any((bucket, set), request, stale).await?
+        {
+            return Ok(scan);
+        }
+        if from == ReadFrom::UNCONFIRMED {
+            let message = format!("no replica of replica set {} answers", set.id);
+            return Err(Error::Remote { kind: ErrorKind::Unavailable, message });
+        }
+        self.scan_replica_set(bucket, set, request).await
     }
 
     /// Pins a scan where the replica set is led: all that was acknowledged is there.
@@ -264,7 +347,7 @@ impl Cluster {
         &self,
         bucket: &Bucket,
         set: &ReplicaSet,
-        request: &ScanRequest,
+        request: SetScan<'_>,
     ) -> Result<Scan> {
         let mut search = Search::new(self, bucket, set);
         loop {
@@ -293,7 +376,7 @@ impl Cluster {
     }
 }
 
-pub(crate) fn wire(request: &ScanRequest) -> Result<(WireScan, Vec<u8>)> {
+pub(crate) fn wire(SetScan { request, held }: SetScan<'_>) -> Result<(WireScan, Vec<u8>)> {
     let scan = WireScan {
         table: request.table,
         columns: request.columns.clone(),
@@ -301,8 +384,11 @@ pub(crate) fn wire(request: &ScanRequest) -> Result<(WireScan, Vec<u8>)> {
         filter: request.filter.clone(),
         values: request.values.clone(),
         order: request.order.clone(),
+        held: held.len(),
     };
     let schema = Arc::clone(&request.schema);
-    let writer = StreamWriter::try_new(Vec::new(), &schema).map_err(Error::internal)?;
+    let mut payload = Vec::new();
+    held.iter().for_each(|change| payload.put_bytes(change));
+    let writer = StreamWriter::try_new(payload, &schema).map_err(Error::internal)?;
     Ok((scan, writer.into_inner().map_err(Error::internal)?))
 }

@@ -11,12 +11,11 @@ use model::NodeId;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use tskv::ScanRequest;
 
 use crate::Cluster;
 use crate::error::Result;
 use crate::peers::{Request, Response};
-use crate::read::{Scan, UNCONFIRMED, wire};
+use crate::read::{Scan, SetScan, UNCONFIRMED, wire};
 use crate::remote_scan::RemoteScan;
 
 /// How long members that follow may take to open a scan, before who leads is asked.
@@ -61,7 +60,7 @@ impl Cluster {
     pub(crate) async fn scan_any(
         &self,
         (bucket, set): (&Bucket, &ReplicaSet),
-        request: &ScanRequest,
+        request: SetScan<'_>,
         stale: Duration,
     ) -> Result<Option<Scan>> {
         // One that leaves may get no log any more.
@@ -92,7 +91,7 @@ impl Cluster {
     async fn first_to_open(
         &self,
         places: &[&VnodePlace],
-        request: &ScanRequest,
+        request: SetScan<'_>,
         stale: Duration,
     ) -> Result<Option<Scan>> {
         let (mut rest, mut asked) = (places.iter(), FuturesUnordered::new());
@@ -119,7 +118,7 @@ impl Cluster {
     fn open_there(
         &self,
         place: &VnodePlace,
-        request: &ScanRequest,
+        request: SetScan<'_>,
         stale: Duration,
     ) -> Result<JoinHandle<Option<Scan>>> {
         let (peers, times, node) = (self.peers.clone(), Arc::clone(&self.open_times), place.node);

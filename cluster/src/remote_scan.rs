@@ -10,7 +10,7 @@ use model::NodeId;
 use parking_lot::Mutex;
 use replication::transport::Answers;
 use tokio::runtime::Handle;
-use tskv::{ExactCounts, ScanCounts};
+use tskv::{ExactCounts, ScanCounts, SeenCommits};
 
 use crate::error::{Error, Result};
 use crate::peers::{Peers, PinnedScan, Request, ScanInfo, not_answered};
@@ -99,6 +99,10 @@ impl RemoteScan {
     pub(crate) fn split(&self, parts: usize) -> Vec<Self> {
         let parts = parts.clamp(1, self.pinned.info.counts.series.max(1));
         (0..parts).map(|part| self.part_of(part, parts)).collect()
+    }
+
+    pub(crate) fn seen_commits(&self) -> SeenCommits {
+        self.pinned.info.commits
     }
 
     pub(crate) fn is_ordered(&self) -> bool {

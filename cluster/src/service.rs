@@ -10,26 +10,29 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, StreamExt};
 use meta::{Bucket, ReplicaSet};
-use model::{BucketId, ErrorKind, VnodeId};
+use model::wire::Reader;
+use model::{BucketId, ErrorKind, TransactionId, VnodeId};
 use parking_lot::Mutex;
 use replication::transport::{Answer, Answers, CallError, Service};
 use replication::{Bounds, HoldsGroup, Members, told};
 use tokio::sync::{OwnedRwLockWriteGuard, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-use tskv::{Outcome, ScanRequest, VnodeScan};
+use tskv::{CommitStep, Outcome, ScanRequest, VnodeScan, commit_step};
 
 use crate::Cluster;
 use crate::end::last_time;
 use crate::error::{Error, Result};
 use crate::peers::{self, LockId, PinnedScan, Request, Response, ScanInfo, WireScan, failed};
-use crate::read::{Scan, UNCONFIRMED};
+use crate::read::{Scan, SetScan, UNCONFIRMED};
 use crate::vnodes::HostedVnode;
 use crate::wire_batch;
 
 /// How long one waits for writes and other changes to end.
 pub(crate) const LOCK_PATIENCE: Duration = Duration::from_secs(10);
-/// A lock nobody renews is let go of after so long.
+/// How long a `prepare` waits for a lock. Not long: the holder may be waiting for it in another replica set.
+const PREPARE_PATIENCE: Duration = Duration::from_millis(20);
+/// The lease of a lock whose request names none.
 const LOCK_LEASE: Duration = Duration::from_secs(30);
 /// A scan nobody reads is let go of after so long.
 const SCAN_LEASE: Duration = Duration::from_secs(120);
@@ -45,6 +48,8 @@ pub(crate) const APPLY_PATIENCE: Duration = Duration::from_secs(10);
 const BATCHES_AHEAD: usize = 4;
 /// So few series are found sooner than another thread begins.
 const SERIES_FEW: usize = 10_000;
+/// The same for decoding held changes.
+const HELD_BYTES_FEW: usize = 16 << 10;
 
 /// What is held for others, and for statements of this node.
 #[derive(Debug, Default)]
@@ -54,12 +59,13 @@ pub(crate) struct Held {
     scans: Mutex<HashMap<u64, HeldScan>>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct HeldLock {
     hosted: Arc<HostedVnode>,
     /// The term in which the rows were read: in another one others may have written.
     term: u64,
-    _guard: OwnedRwLockWriteGuard<()>,
+    guard: Arc<OwnedRwLockWriteGuard<()>>,
+    lease: Duration,
     until: Instant,
 }
 
@@ -93,6 +99,11 @@ impl Drop for BrokenOff {
 }
 
 impl Held {
+    /// Numbers differ by session: after a restart, an old scan's number must not name a new scan.
+    pub(crate) fn new(session: u64) -> Self {
+        Self { next: AtomicU64::new(session << 40), ..Self::default() }
+    }
+
     fn number(&self) -> u64 {
         self.next.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -127,34 +138,35 @@ impl Held {
     pub(crate) fn renew(&self, lock: LockId) -> Result<()> {
         let mut locks = self.locks.lock();
         let held = locks.get_mut(&lock).ok_or(Error::LockLost)?;
-        held.until = Instant::now() + LOCK_LEASE;
+        held.until = Instant::now() + held.lease;
         Ok(())
     }
 
-    /// Returns the vnode a lock is on, and the term it holds in.
-    fn locked(&self, lock: LockId) -> Result<(VnodeId, u64)> {
+    /// Renews a lock and returns it.
+    fn locked(&self, lock: LockId) -> Result<HeldLock> {
         self.renew(lock)?;
-        let locks = self.locks.lock();
-        let held = locks.get(&lock).ok_or(Error::LockLost)?;
-        Ok((held.hosted.beside.vnode.id(), held.term))
+        self.locks.lock().get(&lock).cloned().ok_or(Error::LockLost)
     }
 }
 
 impl Cluster {
     /// Holds back the writers of a vnode's replica set, which it leads. A repetition finds the lock
     /// that is held already.
-    pub(crate) async fn lock_here(&self, hosted: Arc<HostedVnode>, lock: LockId) -> Result<()> {
+    pub(crate) async fn lock_here(
+        &self,
+        hosted: Arc<HostedVnode>,
+        lock: LockId,
+        lease: Option<Duration>,
+    ) -> Result<Response> {
         if self.held.renew(lock).is_ok() {
-            return Ok(());
+            return Ok(Response::Done);
         }
-        let waiting = Arc::clone(&hosted.beside.changes).write_owned();
-        let guard = tokio::time::timeout(LOCK_PATIENCE, waiting).await;
-        let seconds = LOCK_PATIENCE.as_secs();
-        let guard = guard.map_err(|_| Error::Locked { seconds })?;
-        // Before the barrier: a term that begins later is another one.
-        let term = hosted.group.status().term;
-        hosted.group.read_barrier().await?;
-        let until = Instant::now() + LOCK_LEASE;
+        let (guard, term) = match exclude_writers(&hosted).await {
+            Err(Error::Locked { .. }) if lease.is_some() => return Ok(Response::Busy),
+            excluded => excluded?,
+        };
+        let lease = lease.unwrap_or(LOCK_LEASE);
+        let until = Instant::now() + lease;
         let mut locks = self.held.locks.lock();
         if locks.len() >= LOCKS_MAX {
             return Err(Error::Remote {
@@ -162,8 +174,15 @@ impl Cluster {
                 message: format!("{LOCKS_MAX} replica sets are locked"),
             });
         }
-        locks.insert(lock, HeldLock { hosted, term, _guard: guard, until });
-        Ok(())
+        locks.insert(lock, HeldLock { hosted, term, guard: Arc::new(guard), lease, until });
+        Ok(Response::Done)
+    }
+
+    /// Confirms that nobody else has written to a replica set since it was locked.
+    pub(crate) async fn check_lock_here(&self, lock: LockId) -> Result<()> {
+        let HeldLock { hosted, term, .. } = self.held.locked(lock)?;
+        let leads = hosted.group.read_barrier().await.is_ok();
+        if leads && hosted.group.status().term == term { Ok(()) } else { Err(Error::LockLost) }
     }
 
     /// Proposes a command to a replica set that a vnode here leads. Returns the outcome's code and the index
@@ -181,29 +200,61 @@ impl Cluster {
             self.make_room();
         }
         self.wal.admit()?;
+        let step = commit_step(&command);
+        // Readers and writers wait for a `resolve`, so it waits for nothing. Its rows are in memory already.
+        if step == Some(CommitStep::Resolve) {
+            return self.propose_bounded(hosted, (bucket, false), Bounds::default(), command).await;
+        }
         self.wait_for_memory().await?;
         // On the heap: few tenants have this limit, and its state would make every write's future large.
         let series = Box::pin(self.reserve_series(hosted, &command)).await?;
-        let mut bounds = match lock {
-            // Whoever has a lock holds back the others already.
-            Some(lock) => {
-                let (vnode, term) = self.held.locked(lock)?;
-                if vnode != hosted.beside.vnode.id() {
-                    return Err(Error::LockLost);
+        if let Some(lock) = lock {
+            let HeldLock { hosted: locked, term, guard, .. } = self.held.locked(lock)?;
+            if locked.beside.vnode.id() != hosted.beside.vnode.id() {
+                return Err(Error::LockLost);
+            }
+            let bounds =
+                Bounds { term: Some(term), guard: Some(Box::new((guard, series))), durable: None };
+            return match self.propose_bounded(hosted, (bucket, false), bounds, command).await {
+                Err(Error::Replication(replication::Error::NotLeader { .. })) => {
+                    Err(Error::LockLost)
                 }
-                Bounds { term: Some(term), guard: Some(Box::new(series)), ..Bounds::default() }
-            }
-            // Kept until the command is applied, even where the writer waits no longer: who changes
-            // rows must see it.
-            None => {
-                let shared = Arc::clone(&hosted.beside.changes).read_owned().await;
-                Bounds { guard: Some(Box::new((shared, series))), ..Bounds::default() }
-            }
+                proposed => proposed,
+            };
+        }
+        // Kept until the command is applied, even where the writer waits no longer: who changes rows must see it.
+        let shared = Arc::clone(&hosted.beside.changes).read_owned();
+        let is_prepare = step == Some(CommitStep::Prepare);
+        let shared = if is_prepare {
+            tokio::time::timeout(PREPARE_PATIENCE, shared).await.ok()
+        } else {
+            Some(shared.await)
         };
+        let Some(shared) = shared else { return Ok((Outcome::Busy.code(), 0)) };
+        let bounds = Bounds { guard: Some(Box::new((shared, series))), ..Bounds::default() };
+        let proposed =
+            self.propose_bounded(hosted, (bucket, only_durable), bounds, command.clone()).await?;
+        if proposed.0 != Outcome::Busy.code() || is_prepare {
+            return Ok(proposed);
+        }
+        // Alone this time, so that a stream of transactions cannot starve it.
+        let (guard, term) = Box::pin(exclude_writers(hosted)).await?;
+        let bounds = Bounds { term: Some(term), guard: Some(Box::new(guard)), durable: None };
+        self.propose_bounded(hosted, (bucket, false), bounds, command).await
+    }
+
+    async fn propose_bounded(
+        &self,
+        hosted: &Arc<HostedVnode>,
+        (bucket, only_durable): (BucketId, bool),
+        mut bounds: Bounds,
+        command: Bytes,
+    ) -> Result<(u8, u64)> {
         // Where its bucket is ending nobody knows yet whether it will be taken.
         let is_ending =
             || self.meta.catalog().bucket(bucket).is_some_and(|bucket| bucket.ending.is_some());
-        let proposed = if only_durable && !is_ending() {
+        let may_be_busy = || !hosted.beside.vnode.prepared(Duration::ZERO).is_empty();
+        let proposed = if only_durable && !is_ending() && !may_be_busy() {
             let (told_durable, durable) = oneshot::channel();
             bounds.durable = Some(told_durable);
             let Apart { mut proposed, task } = self.propose_apart(hosted, bounds, command);
@@ -231,10 +282,7 @@ impl Cluster {
             let message = format!("bucket {bucket}: no quorum answered within {seconds} s");
             replication::Error::NotReady(message)
         };
-        let (reply, index) = match (proposed.map_err(late)?, lock) {
-            (Err(replication::Error::NotLeader { .. }), Some(_)) => return Err(Error::LockLost),
-            (reply, _) => reply?,
-        };
+        let (reply, index) = proposed.map_err(late)??;
         self.flush_if_full(hosted);
         Ok((reply.first().copied().unwrap_or(u8::MAX), index))
     }
@@ -252,7 +300,8 @@ impl Cluster {
             let outcome = hosted.group.propose_within(command.clone(), bounds).await;
             // Who waits for it is told; whoever was told before hears no more.
             let Err(Ok((reply, _))) = tell.send(outcome) else { return };
-            if reply.first() != Some(&Outcome::Ended.code()) {
+            let outcome = reply.first().copied().and_then(Outcome::from_code);
+            if !matches!(outcome, Some(Outcome::Ended | Outcome::Busy)) {
                 return;
             }
             let vnode = hosted.beside.vnode.id();
@@ -268,12 +317,14 @@ impl Cluster {
     pub(crate) async fn open_scan_here(
         &self,
         hosted: &HostedVnode,
-        request: &ScanRequest,
+        request: SetScan<'_>,
     ) -> Result<VnodeScan> {
         hosted.group.read_barrier().await?;
         let vnode = &hosted.beside.vnode;
-        if vnode.series() <= SERIES_FEW {
-            return Ok(vnode.scan(request.clone())?);
+        wait_for_commits(hosted, request).await?;
+        let held_bytes: usize = request.held.iter().map(Bytes::len).sum();
+        if vnode.series() <= SERIES_FEW && held_bytes <= HELD_BYTES_FEW {
+            return Ok(vnode.scan_with(request.request.clone(), request.held)?);
         }
         Self::pin(hosted, request).await
     }
@@ -284,7 +335,7 @@ impl Cluster {
         &self,
         (bucket, set): (&Bucket, &ReplicaSet),
         stale: Duration,
-        request: &ScanRequest,
+        request: SetScan<'_>,
     ) -> Result<VnodeScan> {
         if stale == UNCONFIRMED {
             return Self::pin(&*self.called_vnode(bucket, set).await?, request).await;
@@ -302,6 +353,9 @@ impl Cluster {
             }
         };
         hosted.group.wait_for_applied(index, APPLY_PATIENCE).await?;
+        if stale.is_zero() {
+            wait_for_commits(&hosted, request).await?;
+        }
         Self::pin(&hosted, request).await
     }
 
@@ -309,11 +363,15 @@ impl Cluster {
         &self,
         vnode: VnodeId,
         stale_ms: Option<u64>,
-        request: &ScanRequest,
+        scan: WireScan,
+        payload: &Bytes,
     ) -> Result<VnodeScan> {
+        let (request, held) = request_of(scan, payload)?;
+        let request = SetScan { request: &request, held: &held };
         let Some(ms) = stale_ms else {
             let hosted = self.vnode_by_id(vnode).await?;
             hosted.group.read_barrier().await?;
+            wait_for_commits(&hosted, request).await?;
             return Self::pin(&hosted, request).await;
         };
         let (bucket, set) = self.set_here(vnode)?;
@@ -332,9 +390,10 @@ impl Cluster {
         }
     }
 
-    async fn pin(hosted: &HostedVnode, request: &ScanRequest) -> Result<VnodeScan> {
-        let (vnode, request) = (Arc::clone(&hosted.beside.vnode), request.clone());
-        let scan = tokio::task::spawn_blocking(move || vnode.scan(request));
+    async fn pin(hosted: &HostedVnode, request: SetScan<'_>) -> Result<VnodeScan> {
+        let vnode = Arc::clone(&hosted.beside.vnode);
+        let (request, held) = (request.request.clone(), request.held.to_vec());
+        let scan = tokio::task::spawn_blocking(move || vnode.scan_with(request, &held));
         Ok(scan.await.map_err(Error::internal)??)
     }
 
@@ -346,6 +405,7 @@ impl Cluster {
             rows_about: scan.rows_about(),
             ordered: scan.is_ordered(),
             exact: scan.exact(),
+            commits: scan.seen_commits(),
         };
         let mut scans = self.held.scans.lock();
         if scans.len() >= SCANS_MAX {
@@ -391,6 +451,7 @@ impl Cluster {
     }
 
     async fn answer(self: &Arc<Self>, request: Request, payload: Bytes) -> Result<Response> {
+        let done = |result: Result<()>| result.map(|()| Response::Done);
         Ok(match request {
             Request::Propose { vnode, bucket, lock, only_durable } => {
                 let hosted = self.vnode_by_id(vnode).await?;
@@ -398,8 +459,20 @@ impl Cluster {
                 let (outcome, index) = self.propose_here(&hosted, how, payload).await?;
                 Response::Proposed { outcome, index }
             }
-            Request::Lock { vnode, lock } => {
-                self.lock_here(self.vnode_by_id(vnode).await?, lock).await?;
+            Request::Lock { vnode, lock, lease } => {
+                self.lock_here(self.vnode_by_id(vnode).await?, lock, lease).await?
+            }
+            Request::CheckLock { lock } => done(self.check_lock_here(lock).await)?,
+            Request::Committing { transaction } if self.is_committing(transaction) => {
+                Response::Busy
+            }
+            Request::Committing { .. } => Response::Done,
+            Request::PauseCommits { pause, tables, lease } => {
+                self.gate.pause(pause, tables, lease).await;
+                Response::Done
+            }
+            Request::ResumeCommits { pause } => {
+                self.gate.leave(pause);
                 Response::Done
             }
             Request::Applied { vnode, index } => {
@@ -418,14 +491,13 @@ impl Cluster {
                 self.vnode_by_id(vnode).await?.group.read_barrier().await?;
                 Response::Done
             }
-            Request::Renew { lock } => self.held.renew(lock).map(|()| Response::Done)?,
+            Request::Renew { lock } => done(self.held.renew(lock))?,
             Request::Unlock { lock } => {
                 self.held.unlock(lock);
                 Response::Done
             }
             Request::OpenScan { vnode, scan, stale_ms } => {
-                let request = request_of(scan, &payload)?;
-                let scan = self.open_scan_for_others(vnode, stale_ms, &request).await?;
+                let scan = self.open_scan_for_others(vnode, stale_ms, scan, &payload).await?;
                 Response::Scan(self.hold_scan(scan)?)
             }
             Request::CloseScan { scan } => {
@@ -433,8 +505,7 @@ impl Cluster {
                 Response::Done
             }
             Request::Compact { vnode } => {
-                self.compact_whole(&*self.vnode_by_id(vnode).await?).await?;
-                Response::Done
+                done(self.compact_whole(&*self.vnode_by_id(vnode).await?).await.map(drop))?
             }
             Request::Files => Response::Files(self.files_here().await),
             Request::HandedOff => Response::HandedOff(self.handed_off_here()),
@@ -445,17 +516,11 @@ impl Cluster {
                 Response::NotLeader { leader: status.leader.map(|(_, node)| node) }
             }
             Request::Sleep { vnode, term, index } => {
-                let cluster = Arc::clone(self);
-                // To its end, whether or not who asked still waits.
-                let slept =
-                    tokio::spawn(async move { cluster.sleep_here(vnode, (term, index)).await });
-                slept.await.map_err(Error::internal)??;
-                Response::Done
+                done(self.sleep_apart(vnode, (term, index)).await)?
             }
             Request::HandOver { vnode, to } => {
                 let hosted = self.vnode_by_id(vnode).await?;
-                self.hand_over_here(&hosted, to, LOCK_PATIENCE).await?;
-                Response::Done
+                done(self.hand_over_here(&hosted, to, LOCK_PATIENCE).await)?
             }
         })
     }
@@ -511,10 +576,40 @@ async fn read_index(hosted: &HostedVnode) -> Result<u64> {
     Ok(hosted.group.status().applied.unwrap_or(0))
 }
 
-fn request_of(scan: WireScan, schema: &[u8]) -> Result<ScanRequest> {
-    let reader = StreamReader::try_new(schema, None).map_err(Error::internal)?;
-    let WireScan { table, columns, times, filter, values, order } = scan;
-    Ok(ScanRequest { table, columns, schema: reader.schema(), times, filter, values, order })
+/// Takes the change lock of a vnode that leads, and waits until nothing is prepared there. Also returns the term.
+async fn exclude_writers(hosted: &HostedVnode) -> Result<(OwnedRwLockWriteGuard<()>, u64)> {
+    let excluded = async {
+        let guard = Arc::clone(&hosted.beside.changes).write_owned().await;
+        // Before the barrier: a term that begins later is another one.
+        let term = hosted.group.status().term;
+        hosted.group.read_barrier().await?;
+        let vnode = &hosted.beside.vnode;
+        vnode.wait_for_resolved(&vnode.prepared(Duration::ZERO)).await;
+        Ok((guard, term))
+    };
+    let excluded = tokio::time::timeout(LOCK_PATIENCE, excluded).await;
+    excluded.map_err(|_| Error::Locked { seconds: LOCK_PATIENCE.as_secs() })?
+}
+
+/// Waits for the transactions that may have committed before a scan arrived.
+async fn wait_for_commits(hosted: &HostedVnode, scan: SetScan<'_>) -> Result<()> {
+    let in_doubt: Vec<TransactionId> = hosted.beside.vnode.in_doubt(scan.request.table);
+    if in_doubt.is_empty() {
+        return Ok(());
+    }
+    let resolved = hosted.beside.vnode.wait_for_resolved(&in_doubt);
+    tokio::time::timeout(LOCK_PATIENCE, resolved).await.map_err(|_| Error::Busy)
+}
+
+/// Returns a request and its held changes.
+fn request_of(scan: WireScan, payload: &Bytes) -> Result<(ScanRequest, Vec<Bytes>)> {
+    let WireScan { table, columns, times, filter, values, order, held } = scan;
+    let mut reader = Reader::new(payload);
+    let held = (0..held).map(|_| Ok(payload.slice_ref(reader.bytes().map_err(Error::internal)?)));
+    let held = held.collect::<Result<_>>()?;
+    let schema = StreamReader::try_new(&payload[reader.position()..], None);
+    let schema = schema.map_err(Error::internal)?.schema();
+    Ok((ScanRequest { table, columns, schema, times, filter, values, order }, held))
 }
 
 /// The cluster as a service. It does not keep the cluster alive.

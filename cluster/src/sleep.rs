@@ -68,6 +68,9 @@ impl Cluster {
 
     async fn sleep_now(&self, vnode: VnodeId, several: Option<&ReplicaSet>) -> Result<()> {
         let Some(hosted) = self.vnodes.open_one(vnode).await else { return Ok(()) };
+        if !hosted.beside.vnode.prepared(Duration::ZERO).is_empty() {
+            return Err(busy(vnode, "has prepared transactions").into());
+        }
         let bytes = hosted.beside.vnode.memcache_bytes();
         self.check_room_to_flush(vnode, bytes)?;
         let flush = bytes > 0;
@@ -105,9 +108,20 @@ impl Cluster {
         join_all(asked).await.into_iter().collect()
     }
 
+    /// Runs [`Self::sleep_here`] to its end, whether or not the caller still waits.
+    pub(crate) async fn sleep_apart(
+        self: &Arc<Self>,
+        vnode: VnodeId,
+        at: (u64, u64),
+    ) -> Result<()> {
+        let cluster = Arc::clone(self);
+        let slept = tokio::spawn(async move { cluster.sleep_here(vnode, at).await });
+        slept.await.map_err(Error::internal)?
+    }
+
     /// Closes a member of a group that another leads, at the end of its log. One that has rows in memory
     /// flushes them first, and sleeps when it is asked again.
-    pub(crate) async fn sleep_here(&self, vnode: VnodeId, at: (u64, u64)) -> Result<()> {
+    async fn sleep_here(&self, vnode: VnodeId, at: (u64, u64)) -> Result<()> {
         let Some(hosted) = self.vnodes.open_one(vnode).await else { return Ok(()) };
         let status = hosted.group.status();
         let end = (status.term, status.last_index.unwrap_or(0));

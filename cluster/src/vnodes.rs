@@ -251,7 +251,9 @@ impl Cluster {
             let catalog = meta.catalog();
             match catalog.table_by_id(table) {
                 Some(schema) => TableFate::Live(Arc::clone(schema)),
-                None if catalog.table_was_dropped(table) => TableFate::Dropped,
+                None if catalog.table_was_dropped(table) => {
+                    TableFate::Dropped { catalog_version: catalog.version() }
+                }
                 None => TableFate::Unknown,
             }
         })

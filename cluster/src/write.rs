@@ -201,7 +201,11 @@ impl Cluster {
     }
 
     /// Makes the buckets that a batch needs. Returns the catalog that has them all.
-    async fn make_missing(&self, database: DatabaseId, points: &Points) -> Result<Arc<Catalog>> {
+    pub(crate) async fn make_missing(
+        &self,
+        database: DatabaseId,
+        points: &Points,
+    ) -> Result<Arc<Catalog>> {
         loop {
             let catalog = self.meta.catalog();
             let Some(time) = missing_bucket(&catalog, database, points) else {
@@ -263,7 +267,11 @@ impl Cluster {
     }
 
     /// Waits until all members of a replica set have applied an index.
-    async fn wait_for_all(&self, (bucket, set): (&Bucket, &ReplicaSet), index: u64) -> Result<()> {
+    pub(crate) async fn wait_for_all(
+        &self,
+        (bucket, set): (&Bucket, &ReplicaSet),
+        index: u64,
+    ) -> Result<()> {
         let members = set.vnodes.iter().filter(|place| place.state.counts());
         let applied = members.map(|place| async move {
             let applied = self.wait_for_one((bucket, set), place, index).await;
@@ -358,6 +366,7 @@ pub(crate) fn applied(bucket: BucketId, response: Response) -> Result<u64> {
     match Outcome::from_code(outcome) {
         Some(Outcome::Applied | Outcome::AppliedBefore) => Ok(index),
         Some(Outcome::Ended) => Err(Error::Ended { bucket }),
+        Some(Outcome::Busy) => Err(Error::Busy),
         Some(Outcome::Unknown) | None => Err(Error::Partial {
             parts: format!("bucket {bucket}"),
             first: "the outcome is unknown".to_owned(),

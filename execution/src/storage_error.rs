@@ -11,11 +11,11 @@ pub fn storage_error(error: impl Into<cluster::Error>) -> Error {
     let error = error.into();
     let sqlstate = match &error {
         cluster::Error::Meta(meta) => return catalog_error(meta),
-        cluster::Error::Partial { .. } => "40003",
+        cluster::Error::Partial { .. } | cluster::Error::CommitUnknown(_) => "40003",
         cluster::Error::Overloaded { .. } => "53200",
         cluster::Error::Locked { .. } => "55P03",
         cluster::Error::LockLost => LOCK_LOST,
-        cluster::Error::TooLarge { .. } => "54000",
+        cluster::Error::TooLarge { .. } | cluster::Error::TransactionTooLarge { .. } => "54000",
         cluster::Error::DiskFull { .. } => "53100",
         // Another node's disk.
         cluster::Error::Remote { kind: ErrorKind::LimitReached, message }

@@ -13,3 +13,4 @@ mod flips;
 mod groups;
 mod node;
 mod raft_log;
+mod transactions;

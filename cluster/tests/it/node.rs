@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use arrow::array::{AsArray, Int64Array};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, TimestampNanosecondType};
-use cluster::{Cluster, ClusterConfig, ClusterNode, Consistency, ReadFrom};
+use cluster::{Cluster, ClusterConfig, ClusterNode, Consistency, ReadOptions, Scans};
 use meta::{Command, DatabaseChange, Formats, MetaNode, NewNode, NodeRoles};
 use model::clock::SetClock;
 use model::points::{PointsColumn, SeriesDictionary};
@@ -23,7 +23,7 @@ const TAG: ColumnId = ColumnId(1);
 const FIELD: ColumnId = ColumnId(2);
 const DAY: i64 = 86_400_000_000_000;
 
-fn new_node() -> NewNode {
+pub(crate) fn new_node() -> NewNode {
     NewNode {
         identity: "test".to_owned(),
         known_as: None,
@@ -109,6 +109,10 @@ impl TestNode {
 
     /// Returns how often each time and value is there.
     pub(crate) async fn rows(&self) -> Result<BTreeMap<(i64, i64), usize>, String> {
+        count_rows(self.scans(ReadOptions::default()).await?)
+    }
+
+    pub(crate) async fn scans(&self, options: ReadOptions<'_>) -> Result<Scans, String> {
         let schema = Schema::new(vec![
             Field::new("time", model::schema::time_type(), false),
             Field::new("f", DataType::Int64, true),
@@ -122,19 +126,22 @@ impl TestNode {
             values: Vec::new(),
             order: vec![TAG],
         };
-        let mut rows = BTreeMap::new();
-        let scans = self.cluster().scan(self.database(), &request, ReadFrom::Leader).await;
-        for mut part in scans.map_err(text)?.parts {
-            while let Some(batch) = part.scan.next_batch().map_err(text)? {
-                let times = batch.column(0).as_primitive::<TimestampNanosecondType>();
-                let values = batch.column(1).as_primitive::<Int64Type>();
-                for row in 0..batch.num_rows() {
-                    *rows.entry((times.value(row), values.value(row))).or_default() += 1;
-                }
+        self.cluster().scan_with(self.database(), &request, options).await.map_err(text)
+    }
+}
+
+pub(crate) fn count_rows(scans: Scans) -> Result<BTreeMap<(i64, i64), usize>, String> {
+    let mut rows = BTreeMap::new();
+    for mut part in scans.parts {
+        while let Some(batch) = part.scan.next_batch().map_err(text)? {
+            let times = batch.column(0).as_primitive::<TimestampNanosecondType>();
+            let values = batch.column(1).as_primitive::<Int64Type>();
+            for row in 0..batch.num_rows() {
+                *rows.entry((times.value(row), values.value(row))).or_default() += 1;
             }
         }
-        Ok(rows)
     }
+    Ok(rows)
 }
 
 fn text(error: impl std::fmt::Display) -> String {

@@ -13,6 +13,7 @@
     reason = "tests say what they want, and stop where they do not get it"
 )]
 
+mod bank;
 mod clients;
 mod entropy;
 mod faults;

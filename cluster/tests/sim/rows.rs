@@ -9,11 +9,11 @@ use bytes::Bytes;
 use model::points::{PointsColumn, SeriesDictionary};
 use model::{ColumnId, Points, SeriesKey, TableId, TimeRange, ValueType};
 use tskv::{
-    ScanColumn, ScanRequest, SeriesFilter, Vnode, WriteId, encode_delete_matching,
+    ScanColumn, ScanRequest, SeriesFilter, Vnode, VnodeScan, WriteId, encode_delete_matching,
     encode_delete_rows, encode_end, encode_write,
 };
 
-const TABLE: TableId = TableId(9);
+pub(crate) const TABLE: TableId = TableId(9);
 const TAG: ColumnId = ColumnId(1);
 const FIELD: ColumnId = ColumnId(2);
 /// The series with a row of every value that was put.
@@ -67,7 +67,7 @@ impl Change {
     }
 }
 
-fn points(rows: &[(&str, i64)], value: Option<i64>) -> Points {
+pub(crate) fn points(rows: &[(&str, i64)], value: Option<i64>) -> Points {
     let mut series = SeriesDictionary::default();
     let number = |(tag, _): &(&str, i64)| {
         series.number(SeriesKey::encode(TABLE, [(TAG, Some(*tag))].into_iter()).as_bytes())
@@ -88,8 +88,8 @@ fn points(rows: &[(&str, i64)], value: Option<i64>) -> Points {
     }
 }
 
-/// Reads all rows of a vnode.
-pub(crate) fn read(vnode: &Vnode) -> tskv::Result<Rows> {
+/// Asks for all rows.
+pub(crate) fn request() -> ScanRequest {
     let schema = Arc::new(Schema::new(vec![
         Field::new("time", model::schema::time_type(), false),
         Field::new("tag", DataType::Utf8, true),
@@ -98,7 +98,7 @@ pub(crate) fn read(vnode: &Vnode) -> tskv::Result<Rows> {
     let columns =
         vec![ScanColumn::Time, ScanColumn::Tag(TAG), ScanColumn::Field(FIELD, ValueType::I64)];
     let (filter, times) = (SeriesFilter::default(), TimeRange::ALL);
-    let request = ScanRequest {
+    ScanRequest {
         table: TABLE,
         columns,
         schema,
@@ -106,8 +106,15 @@ pub(crate) fn read(vnode: &Vnode) -> tskv::Result<Rows> {
         filter,
         values: Vec::new(),
         order: vec![TAG],
-    };
-    let mut scan = vnode.scan(request)?;
+    }
+}
+
+/// Reads all rows of a vnode.
+pub(crate) fn read(vnode: &Vnode) -> tskv::Result<Rows> {
+    collect(vnode.scan(request())?)
+}
+
+pub(crate) fn collect(mut scan: VnodeScan) -> tskv::Result<Rows> {
     let mut rows = Rows::new();
     while let Some(batch) = scan.next_batch()? {
         let times = batch.column(0).as_primitive::<TimestampNanosecondType>();

@@ -39,7 +39,7 @@ impl Power {
     }
 
     /// Returns some time after the power went off: what was asked then is never answered.
-    async fn is_off(&self) {
+    pub(crate) async fn is_off(&self) {
         while self.is_on() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }

@@ -1,0 +1,216 @@
+//! Commits a transaction: with one log entry if it is small and changes one replica set, else in two phases.
+//!
+//! Transactions without locks commit side by side. One that meets a conflict is aborted and tried again, at last under
+//! the change locks. Invariant: after any error but `CommitUnknown` and `Partial`, nothing was applied.
+
+mod recovery;
+mod two_phase;
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use meta::{Command, Formats};
+use model::{ErrorKind, ReplicaSetId};
+use tskv::{adds_rows, encode_transaction, renumber};
+
+use crate::Cluster;
+use crate::change::ChangeLock;
+use crate::error::{Error, Result};
+use crate::held::{HeldChange, Placed, SetChanges, check_size};
+use crate::write::Consistency;
+pub(crate) use two_phase::Coordinator;
+
+/// The most changes to one replica set.
+const COMMITTED_MIB_MAX: usize = 256;
+/// Changes are packed into commands of about this size, which replicate within a heartbeat.
+const PART_BYTES: usize = 1 << 20;
+/// Attempts before the change locks are taken.
+const UNLOCKED_ATTEMPTS: u32 = 2;
+const ATTEMPTS_MAX: u32 = 8;
+
+/// What is committed together.
+#[derive(Debug, Default)]
+pub struct Transaction {
+    /// Changes to rows, in order.
+    pub changes: Vec<HeldChange>,
+    /// The lock under which rows were read for them.
+    pub lock: Option<ChangeLock>,
+    /// Changes to the catalog, in order.
+    pub catalog: Vec<Command>,
+    /// Anything less than `All` means `Quorum`.
+    pub consistency: Consistency,
+}
+
+/// The log index at which each replica set applied a transaction; missing if it has not confirmed that yet.
+type Applied = Vec<(ReplicaSetId, u64)>;
+
+impl Cluster {
+    /// Returns whether all nodes read the formats of transactions. Once it is true, older nodes cannot join.
+    pub fn has_transactions(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let catalog = self.meta.catalog();
+            if catalog.has_transactions() {
+                return true;
+            }
+            let reads = |formats: Formats| formats.catalog >= Formats::TRANSACTIONS;
+            let reports = self.meta.nodes().await.map(|(_, reports)| reports).unwrap_or_default();
+            let all_read = catalog.nodes().all(|node| {
+                node.id == self.config.node
+                    || reads(node.reads)
+                    || reports.iter().any(|one| one.node == node.id && reads(one.load.reads))
+            });
+            all_read && self.meta.submit(&Command::EnableTransactions).await.is_ok()
+        })
+    }
+
+    /// Applies all of a transaction or nothing, and releases its lock. It runs to its end even if the future is dropped.
+    /// Without [`Self::has_transactions`], the changes are applied one after another.
+    ///
+    /// # Errors
+    /// `LockLost`: lock, read and commit again. `CommitUnknown`: it may have committed.
+    pub fn commit(self: &Arc<Self>, transaction: Transaction) -> BoxFuture<'static, Result<()>> {
+        let task = tokio::spawn(Arc::clone(self).run_commit(transaction));
+        Box::pin(
+            async move { task.await.map_err(|error| Error::CommitUnknown(error.to_string()))? },
+        )
+    }
+
+    async fn run_commit(self: Arc<Self>, transaction: Transaction) -> Result<()> {
+        let Transaction { changes, mut lock, catalog, consistency } = transaction;
+        let (ddl, has_read) = (flatten(catalog), lock.is_some());
+        if changes.is_empty() && ddl.is_empty() {
+            return Ok(());
+        }
+        if lock.as_ref().is_some_and(|lock| !lock.covers(&self.meta.catalog())) {
+            return Err(Error::LockLost);
+        }
+        if !self.has_transactions().await {
+            if !ddl.is_empty() {
+                self.meta.submit(&Command::All(ddl)).await?;
+            }
+            return self.apply_in_turn(&self.place_changes(&changes).await?.1, lock.as_ref()).await;
+        }
+        for attempt in 1..=ATTEMPTS_MAX {
+            let (_, placed) = self.place_changes(&changes).await?;
+            check_size(&placed, "commit", COMMITTED_MIB_MAX)?;
+            if attempt > UNLOCKED_ATTEMPTS {
+                lock = Some(self.lock_sets(&[], &placed, None).await?);
+            }
+            match Box::pin(self.attempt(&changes, &placed, &ddl, lock.take())).await {
+                Ok(applied) if consistency == Consistency::All => {
+                    return self.wait_for_replicas(&placed, applied).await;
+                }
+                Ok(_) => return Ok(()),
+                Err(Error::Ended { bucket }) => {
+                    if let Some(refused) = placed.values().find(|one| one.bucket.id == bucket) {
+                        self.wait_for_end(&refused.bucket).await?;
+                    }
+                }
+                Err(Error::Busy | Error::LockLost) => {}
+                Err(error) => return Err(error),
+            }
+            if has_read {
+                break;
+            }
+        }
+        Err(Error::LockLost)
+    }
+
+    async fn attempt(
+        &self,
+        changes: &[HeldChange],
+        placed: &Placed,
+        ddl: &[Command],
+        lock: Option<ChangeLock>,
+    ) -> Result<Applied> {
+        if let Some(lock) = &lock {
+            lock.check_unwritten(placed).await?;
+        }
+        let tables = changes.iter().map(HeldChange::table).collect();
+        let _turn = self.gate.enter(self.held.lock_id(self.vnodes.session()), tables).await;
+        // Waiting for one lock while holding others could deadlock; a `prepare` does not wait.
+        let is_one_entry = |only: &SetChanges| {
+            (only.commands.len() == 1 || only.bytes() <= PART_BYTES)
+                && lock.as_ref().is_none_or(|lock| lock.holds(only.set.id))
+        };
+        match placed.values().next() {
+            None if ddl.is_empty() => Ok(Applied::new()),
+            Some(only) if ddl.is_empty() && placed.len() == 1 && is_one_entry(only) => {
+                self.commit_one_entry(only, lock.as_ref()).await
+            }
+            _ => self.commit_two_phases(placed, ddl, lock.as_ref()).await,
+        }
+    }
+
+    async fn commit_one_entry(
+        &self,
+        changes: &SetChanges,
+        lock: Option<&ChangeLock>,
+    ) -> Result<Applied> {
+        let (id, version) = (self.vnodes.next_write(changes.set.id), self.meta.catalog().version());
+        let command = encode_transaction(id, self.clock.now_ns(), version, &changes.commands);
+        match self.propose_under(lock, changes, command).await {
+            Ok(index) => Ok(vec![(changes.set.id, index)]),
+            Err(Error::Unanswered(first) | Error::Partial { first, .. }) => {
+                Err(Error::CommitUnknown(first))
+            }
+            Err(error) => Err(self.ended_if_gone(changes, error)),
+        }
+    }
+
+    /// A bucket without rows is removed when it ends.
+    fn ended_if_gone(&self, changes: &SetChanges, error: Error) -> Error {
+        let bucket = changes.bucket.id;
+        if self.meta.catalog().bucket(bucket).is_none() { Error::Ended { bucket } } else { error }
+    }
+
+    async fn wait_for_replicas(&self, placed: &Placed, applied: Applied) -> Result<()> {
+        for changes in placed.values() {
+            let Some((_, index)) = applied.iter().find(|(set, _)| *set == changes.set.id) else {
+                return Err(partial(changes, "committed, but not applied there yet".to_owned()));
+            };
+            self.wait_for_all((&changes.bucket, &changes.set), *index).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies changes as ordinary commands, which older nodes read.
+    pub(crate) async fn apply_in_turn(
+        &self,
+        placed: &Placed,
+        lock: Option<&ChangeLock>,
+    ) -> Result<()> {
+        let mut sets: Vec<&SetChanges> = placed.values().collect();
+        // Rows that move are written before they are deleted, as far as the order within each set allows.
+        sets.sort_by_key(|changes| !changes.commands.iter().any(|command| adds_rows(command)));
+        let mut some_applied = false;
+        for changes in sets {
+            for command in &changes.commands {
+                let id = self.vnodes.next_write(changes.set.id);
+                let command =
+                    renumber(command, id, self.clock.now_ns()).map_err(Error::internal)?;
+                match self.propose_under(lock, changes, command).await {
+                    Ok(_) => some_applied = true,
+                    Err(error) if some_applied || matches!(error, Error::Unanswered(_)) => {
+                        return Err(partial(changes, error.to_string()));
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn partial(changes: &SetChanges, first: String) -> Error {
+    let parts = format!("bucket {}", changes.bucket.id);
+    Error::Partial { parts, first, kind: ErrorKind::Unavailable }
+}
+
+fn flatten(commands: Vec<Command>) -> Vec<Command> {
+    let single = commands.into_iter().flat_map(|command| match command {
+        Command::All(commands) => flatten(commands),
+        command => vec![command],
+    });
+    single.collect()
+}

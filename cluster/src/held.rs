@@ -1,0 +1,198 @@
+//! The changes that a transaction holds, split by replica set and encoded when they are read or committed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use meta::{Bucket, Catalog, ReplicaSet};
+use model::{DatabaseId, Points, ReplicaSetId, TableId, TimeRange};
+use tskv::{
+    Move, ScanRequest, SeriesFilter, WriteId, encode_delete_matching, encode_delete_rows,
+    encode_move, encode_write,
+};
+
+use crate::Cluster;
+use crate::error::{Error, Result};
+use crate::router::{missing_bucket, split};
+
+/// The most held changes that a scan takes to one replica set.
+const SCANNED_MIB_MAX: usize = 32;
+/// After a batch of this many rows, other tasks get their turn.
+const ROWS_MANY: usize = 1_024;
+/// The command that contains a change has the id.
+const NO_ID: WriteId = WriteId { session: 0, sequence: 0 };
+
+/// An uncommitted change.
+#[derive(Clone, Debug)]
+pub struct HeldChange {
+    /// The database of its table.
+    pub database: DatabaseId,
+    /// What it does.
+    pub change: RowChange,
+}
+
+/// A change to the rows of one table.
+#[derive(Clone, Debug)]
+pub enum RowChange {
+    /// Writes rows.
+    Write(Arc<Points>),
+    /// Deletes the rows that a batch without fields names by series and time.
+    DeleteRows(Arc<Points>),
+    /// Deletes the rows of some series within some times.
+    DeleteMatching {
+        /// The table.
+        table: TableId,
+        /// The series, by values of tags only.
+        filter: SeriesFilter,
+        /// The times.
+        times: TimeRange,
+    },
+}
+
+/// Encoded changes by replica set.
+pub(crate) type Placed = BTreeMap<ReplicaSetId, SetChanges>;
+
+/// The changes to one replica set, in order.
+#[derive(Debug)]
+pub(crate) struct SetChanges {
+    pub(crate) bucket: Arc<Bucket>,
+    pub(crate) set: ReplicaSet,
+    pub(crate) commands: Vec<Bytes>,
+    /// The rows that the last command deletes, if that is all it does.
+    deleted: Option<Points>,
+}
+
+impl HeldChange {
+    /// Returns the table that it changes.
+    pub fn table(&self) -> TableId {
+        match &self.change {
+            RowChange::Write(points) | RowChange::DeleteRows(points) => points.table,
+            RowChange::DeleteMatching { table, .. } => *table,
+        }
+    }
+
+    fn touches(&self, wanted: TimeRange) -> bool {
+        match &self.change {
+            RowChange::Write(points) | RowChange::DeleteRows(points) => {
+                points.times.iter().any(|time| wanted.contains(*time))
+            }
+            RowChange::DeleteMatching { times, .. } => times.overlaps(&wanted),
+        }
+    }
+}
+
+impl SetChanges {
+    pub(crate) fn bytes(&self) -> usize {
+        self.commands.iter().map(Bytes::len).sum()
+    }
+
+    fn write(&mut self, written: &Points) {
+        // As a move, storage frees the replaced rows of a table without a key early.
+        let command = match self.deleted.take().filter(|deleted| deleted.table == written.table) {
+            Some(deleted) => {
+                self.commands.pop();
+                encode_move(NO_ID, 0, &Move { deleted: &deleted, written })
+            }
+            None => encode_write(NO_ID, 0, std::slice::from_ref(written)),
+        };
+        self.commands.push(command);
+    }
+}
+
+impl Cluster {
+    /// Splits and encodes changes, creating the buckets that they need. Also returns the catalog that it went by.
+    pub(crate) async fn place_changes(
+        &self,
+        changes: &[HeldChange],
+    ) -> Result<(Arc<Catalog>, Placed)> {
+        let (catalog, mut placed) = (self.make_buckets_of(changes).await?, Placed::new());
+        for held in changes {
+            place(&catalog, held, &mut placed)?;
+            if matches!(&held.change, RowChange::Write(points) if points.rows() >= ROWS_MANY) {
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok((catalog, placed))
+    }
+
+    /// Returns one catalog that has all the buckets, although some may end while others are created.
+    async fn make_buckets_of(&self, changes: &[HeldChange]) -> Result<Arc<Catalog>> {
+        loop {
+            let (catalog, mut has_all) = (self.meta.catalog(), true);
+            for held in changes {
+                if let RowChange::Write(points) | RowChange::DeleteRows(points) = &held.change
+                    && missing_bucket(&catalog, held.database, points).is_some()
+                {
+                    self.make_missing(held.database, points).await?;
+                    has_all = false;
+                }
+            }
+            if has_all {
+                return Ok(catalog);
+            }
+        }
+    }
+
+    /// Like [`Self::place_changes`], for those that a scan may see.
+    pub(crate) async fn place_for_scan(
+        &self,
+        held: &[HeldChange],
+        request: &ScanRequest,
+    ) -> Result<(Arc<Catalog>, Placed)> {
+        let is_seen =
+            |held: &&HeldChange| held.table() == request.table && held.touches(request.times);
+        let seen: Vec<HeldChange> = held.iter().filter(is_seen).cloned().collect();
+        let (catalog, placed) = self.place_changes(&seen).await?;
+        check_size(&placed, "read", SCANNED_MIB_MAX)?;
+        Ok((catalog, placed))
+    }
+}
+
+pub(crate) fn check_size(placed: &Placed, action: &'static str, max_mib: usize) -> Result<()> {
+    if placed.values().any(|changes| changes.bytes() > max_mib << 20) {
+        return Err(Error::TransactionTooLarge { action, max_mib });
+    }
+    Ok(())
+}
+
+fn place(catalog: &Catalog, held: &HeldChange, placed: &mut Placed) -> Result<()> {
+    match &held.change {
+        RowChange::Write(points) | RowChange::DeleteRows(points) if points.rows() == 0 => {}
+        RowChange::Write(points) => {
+            for part in split(catalog, held.database, Points::clone(points))? {
+                changes_of(placed, &part.bucket, &part.replica_set).write(&part.points);
+            }
+        }
+        RowChange::DeleteRows(points) => {
+            for part in split(catalog, held.database, Points::clone(points))? {
+                let changes = changes_of(placed, &part.bucket, &part.replica_set);
+                changes.commands.push(encode_delete_rows(NO_ID, 0, &part.points));
+                changes.deleted = Some(part.points);
+            }
+        }
+        RowChange::DeleteMatching { table, filter, times } => {
+            let command = encode_delete_matching(NO_ID, 0, *table, (filter, *times));
+            for bucket in catalog.buckets(held.database, *times) {
+                for set in &bucket.replica_sets {
+                    let changes = changes_of(placed, &bucket, set);
+                    changes.commands.push(command.clone());
+                    changes.deleted = None;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn changes_of<'a>(
+    placed: &'a mut Placed,
+    bucket: &Arc<Bucket>,
+    set: &ReplicaSet,
+) -> &'a mut SetChanges {
+    placed.entry(set.id).or_insert_with(|| SetChanges {
+        bucket: Arc::clone(bucket),
+        set: set.clone(),
+        commands: Vec::new(),
+        deleted: None,
+    })
+}

@@ -1,0 +1,52 @@
+//! Tells whether a table was written since it was read, so that a commit need not read it again.
+
+use std::sync::Arc;
+
+use arrow::datatypes::Schema;
+use futures::future::BoxFuture;
+use model::{ColumnId, DatabaseId, ReplicaSetId, TableId, TimeRange};
+use tskv::{ScanRequest, SeenCommits, SeriesFilter};
+
+use crate::error::Result;
+use crate::{Cluster, ReadFrom};
+
+/// The log positions at which the scans of a table were pinned.
+#[derive(Clone, Debug)]
+pub struct ReadMark {
+    pub(crate) database: DatabaseId,
+    pub(crate) table: TableId,
+    pub(crate) times: TimeRange,
+    pub(crate) sets: Vec<(ReplicaSetId, SeenCommits)>,
+}
+
+impl Cluster {
+    /// Returns whether the table may have changed in any bucket that the marked scans would read now.
+    ///
+    /// # Errors
+    /// As [`Self::scan`].
+    pub fn written_since<'a>(&'a self, mark: &'a ReadMark) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            // A term without values matches no series.
+            let terms = vec![(ColumnId::TIME, Vec::new())];
+            let request = ScanRequest {
+                table: mark.table,
+                columns: Vec::new(),
+                schema: Arc::new(Schema::empty()),
+                times: mark.times,
+                filter: SeriesFilter { terms, tests: Vec::new() },
+                values: Vec::new(),
+                order: Vec::new(),
+            };
+            let now = self.scan(mark.database, &request, ReadFrom::Leader).await?.mark;
+            let is_dropped = mark.sets.iter().any(|(set, _)| now.applied(*set).is_none());
+            let mut sets = now.sets.iter();
+            Ok(is_dropped || sets.any(|(set, seen)| seen.changed > mark.applied(*set).unwrap_or(0)))
+        })
+    }
+}
+
+impl ReadMark {
+    fn applied(&self, set: ReplicaSetId) -> Option<u64> {
+        self.sets.iter().find(|(id, _)| *id == set).map(|(_, seen)| seen.applied)
+    }
+}

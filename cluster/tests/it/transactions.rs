@@ -1,0 +1,183 @@
+//! Commits over several replica sets and the catalog, on one node.
+
+use std::time::Duration;
+
+use cluster::{Error, HeldChange, ReadOptions, RowChange, Transaction};
+use meta::{AlterTable, Command, Commit, DatabaseChange, Formats, NewColumn, NewNode, Reply};
+use model::{Codec, ColumnKind, NodeId, TableId, TimeRange, TransactionId, ValueType};
+use tempfile::TempDir;
+
+use crate::node::{TestNode, count_rows, new_node, points};
+
+async fn start() -> (TempDir, TestNode) {
+    let folder = tempfile::tempdir().unwrap();
+    let node = TestNode::start(folder.path()).await.unwrap();
+    let (database, change) = (node.database(), DatabaseChange::Shards(3));
+    node.client().submit(&Command::AlterDatabase { database, change }).await.unwrap();
+    (folder, node)
+}
+
+/// Writes a value to 20 series.
+fn writing(node: &TestNode, times: std::ops::Range<i64>, value: i64) -> Transaction {
+    let rows: Vec<_> = times.map(|time| (time as u32 % 20, time, value)).collect();
+    let changes = rows.chunks(10_000).map(|rows| HeldChange {
+        database: node.database(),
+        change: RowChange::Write(points(rows).into()),
+    });
+    Transaction { changes: changes.collect(), ..Transaction::default() }
+}
+
+fn create(node: &TestNode, name: &str) -> Command {
+    let column = |name: &str, kind| NewColumn {
+        name: name.to_owned(),
+        kind,
+        not_null: false,
+        codec: Codec::Default,
+        shape: None,
+        default: None,
+    };
+    let columns =
+        vec![column("host", ColumnKind::Tag), column("f", ColumnKind::Field(ValueType::I64))];
+    Command::CreateTable {
+        database: node.database(),
+        name: name.to_owned(),
+        columns,
+        keyless: false,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_and_more_rows_than_memcaches_hold_commit_together_or_not_at_all() {
+    let (folder, node) = start().await;
+    let Ok(Reply::Table(id)) = node.client().submit(&Command::ReserveTable).await else {
+        panic!("no id")
+    };
+    node.client().submit(&create(&node, "taken")).await.unwrap();
+    for (name, rows) in [("taken", 0), ("free", 300_000)] {
+        let catalog = vec![Command::WithId { id, create: Box::new(create(&node, name)) }];
+        let transaction = Transaction { catalog, ..writing(&node, 0..300_000, 1) };
+        assert_eq!(node.cluster().commit(transaction).await.is_ok(), rows > 0);
+        assert_eq!(node.client().catalog().table_by_id(id).is_some(), rows > 0);
+        assert_eq!(node.rows().await.unwrap().len(), rows);
+    }
+    node.stop().await;
+    let node = TestNode::start(folder.path()).await.unwrap();
+    assert_eq!(node.rows().await.unwrap().len(), 300_000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tables_can_swap_names_in_one_commit() {
+    let (_folder, node) = start().await;
+    node.client()
+        .submit(&Command::All(vec![create(&node, "a"), create(&node, "b")]))
+        .await
+        .unwrap();
+    let rename = |id, name: &str| Command::AlterTable {
+        table: TableId(id),
+        change: AlterTable::Rename(name.to_owned()),
+    };
+    let unchanged = Command::ExpectTable { table: TableId(1), version: 1 };
+    let catalog = vec![unchanged.clone(), rename(1, "c"), rename(2, "a"), rename(1, "b")];
+    node.cluster().commit(Transaction { catalog, ..Transaction::default() }).await.unwrap();
+    assert_eq!(node.tables(), ["a", "b"]);
+    assert!(node.client().catalog().with(&unchanged).is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_commits_to_the_same_rows_are_never_seen_mixed() {
+    let (_folder, node) = start().await;
+    let node = &node;
+    let clients = (0..6).map(|client| async move {
+        for round in 0..15 {
+            node.cluster().commit(writing(node, 0..20, client * 100 + round)).await.unwrap();
+            let values: Vec<_> = node.rows().await.unwrap().keys().map(|row| row.1).collect();
+            assert_eq!(values, [values[0]; 20]);
+        }
+    });
+    futures::future::join_all(clients).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_between_two_scans_is_noticed_by_their_view_and_their_mark() {
+    let (_folder, node) = start().await;
+    let cluster = node.cluster();
+    for rows in [1, 20, 1] {
+        let (view, transaction) = (cluster.read_view(), writing(&node, 0..rows, rows));
+        let options = ReadOptions { view: Some(&view), ..ReadOptions::default() };
+        let own = node.scans(ReadOptions { held: &transaction.changes, ..options }).await.unwrap();
+        assert!(!cluster.written_since(&own.mark).await.unwrap());
+        cluster.commit(transaction).await.unwrap();
+        assert!(cluster.written_since(&own.mark).await.unwrap());
+        assert_eq!(count_rows(node.scans(options).await.unwrap()), count_rows(own));
+        assert!(!view.confirm().await.unwrap());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_excludes_others_and_is_lost_to_a_new_bucket() {
+    let (_folder, node) = start().await;
+    let (cluster, read) = (node.cluster(), [(node.database(), TimeRange::ALL)]);
+    let transaction = writing(&node, 0..20, 1);
+    let lock = cluster.lock_for_commit(&read, &transaction.changes, Duration::MAX).await.unwrap();
+    let second = cluster.lock_for_commit(&read, &[], Duration::from_millis(10)).await;
+    assert!(matches!(second, Err(Error::Locked { .. })));
+    node.write(&[(1, i64::MAX / 2, 1)]).await;
+    let committed = cluster.commit(Transaction { lock: Some(lock), ..transaction }).await;
+    assert!(matches!(committed, Err(Error::LockLost)));
+    cluster.lock_for_change(node.database(), TimeRange::ALL).await.unwrap();
+    assert_eq!(node.rows().await.unwrap().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_wait_for_older_nodes_and_then_keep_them_out() {
+    let (_folder, node) = start().await;
+    node.write(&[(0, 0, 0)]).await;
+    let register = |reads| {
+        Command::RegisterNode(NewNode {
+            identity: "other".to_owned(),
+            name: "other".to_owned(),
+            reads,
+            ..new_node()
+        })
+    };
+    node.client().submit(&register(Formats::default())).await.unwrap();
+    node.cluster().commit(writing(&node, 0..20, 1)).await.unwrap();
+    assert_eq!(node.rows().await.unwrap().len(), 20);
+    assert!(!node.cluster().has_transactions().await);
+    node.client().submit(&register(Formats::OWN)).await.unwrap();
+    assert!(node.cluster().has_transactions().await);
+    assert!(node.client().submit(&register(Formats::default())).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outcome_stays_the_same_under_late_and_repeated_commands_and_restarts() {
+    let (folder, mut node) = start().await;
+    let id = |number| TransactionId { node: NodeId(1), session: 99, number };
+    let commit = |number, next, unfinished: &[u64]| {
+        let catalog = vec![create(&node, &format!("t{number}"))];
+        Command::Commit(Commit {
+            transaction: id(number),
+            catalog,
+            next,
+            unfinished: unfinished.to_vec(),
+        })
+    };
+    let steps = [
+        (Command::Settle(id(0)), Reply::Aborted),
+        (commit(2, 3, &[0, 1, 2]), Reply::Committed),
+        (commit(0, 1, &[0]), Reply::Aborted),
+        (commit(1, 2, &[0, 1]), Reply::Committed),
+        (commit(1, 2, &[0, 1]), Reply::Committed),
+        (commit(3, 4, &[2, 3]), Reply::Committed),
+        (Command::Settle(id(2)), Reply::Committed),
+        // Both are forgotten by now, and neither runs its DDL.
+        (commit(0, 1, &[0]), Reply::Aborted),
+        (commit(1, 2, &[0, 1]), Reply::Aborted),
+    ];
+    for (command, reply) in steps {
+        assert_eq!(node.client().submit(&command).await, Ok(reply), "{command:?}");
+        node.stop().await;
+        node = TestNode::start(folder.path()).await.unwrap();
+    }
+    assert_eq!(node.tables(), ["t1", "t2", "t3"]);
+}

@@ -1,0 +1,291 @@
+//! Transactions of the real coordinator, catalog and recovery, under crashes, partitions, flushes and ends of buckets.
+//!
+//! Each transaction adds a row to a ledger, and every read must agree with the ledger that it sees. The seed decides
+//! workload and faults; the catalog's store uses real threads, so a run does not repeat exactly.
+
+mod nodes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
+
+use cluster::{
+    Cluster, Error, HeldChange, ReadFrom, ReadMark, ReadOptions, RowChange, Scan, Transaction,
+};
+use futures::future::join_all;
+use meta::{Command, DatabaseChange, NewColumn};
+use model::{Codec, ColumnKind, DatabaseId, TimeRange, ValueType};
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use tokio::time::{sleep, timeout};
+
+use crate::rows::{self, Rows};
+use crate::trace::Trace;
+use crate::wire::Weather;
+use nodes::{ALL, Nodes};
+
+const DATABASE: DatabaseId = DatabaseId(1);
+const ACCOUNTS: i64 = 8;
+/// Rows that transactions overwrite together, without reading or locking.
+const MIRRORS: [(&str, i64); 5] = [("m0", 0), ("m1", 0), ("m2", 0), ("m3", 0), ("m4", 0)];
+/// Its rows are at the number of their transaction and hold `from * ACCOUNTS + to`.
+const LEDGER: &str = "ledger";
+/// One of this many transactions also creates a table.
+const DDL_EVERY: i64 = 7;
+const FAULTS: usize = 10;
+
+struct Bank {
+    nodes: Nodes,
+    next: AtomicI64,
+    reads: AtomicI64,
+    /// Whether a transaction committed, if its client was told or a reader saw it.
+    known: Mutex<BTreeMap<i64, bool>>,
+    is_over: AtomicBool,
+}
+
+fn create(name: String) -> Command {
+    let column = |name: &str, kind| NewColumn {
+        name: name.to_owned(),
+        kind,
+        not_null: false,
+        codec: Codec::Default,
+        shape: None,
+        default: None,
+    };
+    let columns =
+        vec![column("tag", ColumnKind::Tag), column("value", ColumnKind::Field(ValueType::I64))];
+    Command::CreateTable { database: DATABASE, name, columns, keyless: false }
+}
+
+fn write(keys: &[(&str, i64)], value: i64) -> HeldChange {
+    HeldChange {
+        database: DATABASE,
+        change: RowChange::Write(rows::points(keys, Some(value)).into()),
+    }
+}
+
+fn value(rows: &Rows, tag: impl ToString) -> i64 {
+    rows.get(&(tag.to_string(), 0)).copied().unwrap_or(0)
+}
+
+/// Asserts that rows are the result of whole transactions, and returns their numbers.
+fn audit(rows: &Rows) -> BTreeSet<i64> {
+    let ledger = || rows.iter().filter(|((tag, _), _)| tag == LEDGER);
+    for account in 0..ACCOUNTS {
+        let moved = |entry: i64| {
+            i64::from(entry % ACCOUNTS == account) - i64::from(entry / ACCOUNTS == account)
+        };
+        assert_eq!(
+            value(rows, account),
+            ledger().map(|(_, entry)| moved(*entry)).sum::<i64>(),
+            "account {account}"
+        );
+    }
+    let numbers: BTreeSet<i64> = ledger().map(|((_, number), _)| *number).collect();
+    let mirrors = MIRRORS.map(|(tag, _)| value(rows, tag));
+    assert_eq!(mirrors, [mirrors[0]; 5]);
+    assert!(mirrors[0] == 0 || numbers.contains(&mirrors[0]));
+    numbers
+}
+
+impl Bank {
+    async fn read(
+        &self,
+        cluster: &Cluster,
+        options: ReadOptions<'_>,
+    ) -> cluster::Result<(Rows, ReadMark)> {
+        let scans = cluster.scan_with(DATABASE, &rows::request(), options).await?;
+        let mut all = Rows::new();
+        for part in scans.parts {
+            // The simulated network has no streams.
+            let scan = match part.scan.elsewhere() {
+                Some((node, pinned)) => {
+                    self.nodes.get(node).ok_or(Error::Busy)?.0.pinned_scan(&pinned)?
+                }
+                None => part.scan,
+            };
+            let Scan::Here(scan) = scan else { panic!("a pinned scan is local") };
+            all.extend(rows::collect(*scan).unwrap());
+        }
+        Ok((all, scans.mark))
+    }
+
+    async fn check(&self, cluster: &Cluster, from: ReadFrom) -> cluster::Result<BTreeSet<i64>> {
+        let before = self.known.lock().clone();
+        let seen =
+            audit(&self.read(cluster, ReadOptions { from, ..ReadOptions::default() }).await?.0);
+        for (number, is_committed) in before {
+            assert_eq!(seen.contains(&number), is_committed, "transaction {number}, {from:?}");
+        }
+        seen.iter().for_each(|number| self.learn(*number, true));
+        self.reads.fetch_add(1, Ordering::Relaxed);
+        Ok(seen)
+    }
+
+    fn learn(&self, number: i64, is_committed: bool) {
+        assert_ne!(
+            self.known.lock().insert(number, is_committed),
+            Some(!is_committed),
+            "transaction {number}"
+        );
+    }
+
+    async fn transfer(
+        &self,
+        cluster: &Arc<Cluster>,
+        number: i64,
+        random: &mut StdRng,
+    ) -> cluster::Result<Transaction> {
+        let from = random.random_range(0..ACCOUNTS);
+        let to = (from + random.random_range(1..ACCOUNTS)) % ACCOUNTS;
+        let mut changes = vec![write(&[(LEDGER, number)], from * ACCOUNTS + to)];
+        let options = ReadOptions { held: &changes, ..ReadOptions::default() };
+        let (mut rows, mark) = self.read(cluster, options).await?;
+        assert!(rows.contains_key(&(LEDGER.to_owned(), number)), "its own row");
+        let read = [(DATABASE, TimeRange { min: 0, max: 0 })];
+        let lock = cluster.lock_for_commit(&read, &changes, Duration::from_secs(3)).await?;
+        if cluster.written_since(&mark).await? {
+            rows = self.read(cluster, options).await?.0;
+        }
+        for (account, amount) in [(from, -1), (to, 1)] {
+            changes.push(write(&[(&account.to_string(), 0)], value(&rows, account) + amount));
+        }
+        Ok(Transaction { changes, lock: Some(lock), ..Transaction::default() })
+    }
+
+    async fn act(
+        &self,
+        cluster: &Arc<Cluster>,
+        number: i64,
+        random: &mut StdRng,
+    ) -> cluster::Result<bool> {
+        let mut transaction = match random.random_range(0..6) {
+            0 => return self.check(cluster, ReadFrom::Leader).await.map(|_| false),
+            1 => {
+                return self
+                    .check(cluster, ReadFrom::Any { stale: Duration::ZERO })
+                    .await
+                    .map(|_| false);
+            }
+            2 | 3 => Transaction {
+                changes: vec![write(&MIRRORS, number), write(&[(LEDGER, number)], 0)],
+                ..Transaction::default()
+            },
+            _ => self.transfer(cluster, number, random).await?,
+        };
+        if number % DDL_EVERY == 0 {
+            transaction.catalog.push(create(format!("t{number}")));
+        }
+        cluster.commit(transaction).await.map(|()| true)
+    }
+
+    async fn client(&self, mut random: StdRng) {
+        while !self.is_over.load(Ordering::Relaxed) {
+            sleep(Duration::from_millis(random.random_range(1..300))).await;
+            let Some((cluster, power)) = self.nodes.get(ALL[random.random_range(0..3)]) else {
+                continue;
+            };
+            let number = self.next.fetch_add(1, Ordering::Relaxed);
+            tokio::select! {
+                acted = Box::pin(self.act(&cluster, number, &mut random)) => {
+                    if power.is_on() && !matches!(acted, Err(Error::CommitUnknown(_))) {
+                        self.learn(number, acted.unwrap_or(false));
+                    }
+                }
+                () = power.is_off() => {}
+            }
+        }
+    }
+
+    async fn faults(&self, mut random: StdRng) {
+        let wires = &self.nodes.wires;
+        for _ in 0..FAULTS {
+            sleep(Duration::from_millis(random.random_range(500..4_000))).await;
+            let node = ALL[random.random_range(0..3)];
+            let time = Duration::from_millis(random.random_range(1..4_000));
+            if random.random_bool(0.5) {
+                // This purges the logs, so that a replica that lags needs an image.
+                let flush = |id| async move { self.nodes.get(id).unwrap().0.flush_all().await };
+                drop(timeout(time, join_all(ALL.map(flush))).await);
+            }
+            match random.random_range(0..7) {
+                0 | 1 => self.nodes.crash(node, random.random(), time).await,
+                2 => {
+                    drop(join_all(ALL.map(|id| self.nodes.crash(id, random.random(), time))).await)
+                }
+                3 => {
+                    self.nodes.clock.set(self.next.load(Ordering::Relaxed));
+                    let (cluster, _) = self.nodes.get(node).unwrap();
+                    drop(timeout(time, cluster.end_hot_buckets(None)).await);
+                }
+                4 => wires.hold(node, time),
+                5 => ALL.into_iter().for_each(|other| wires.cut(other, node)),
+                _ => wires.set_weather(Weather {
+                    delay_max: time / 100 + Duration::from_millis(1),
+                    lost: 0.01,
+                    doubled: 0.05,
+                }),
+            }
+            sleep(time).await;
+            wires.heal();
+        }
+        self.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Returns the numbers of commits and of reads.
+async fn run(seed: u64) -> (usize, i64) {
+    let nodes = Nodes::found(seed, Arc::new(Trace::new())).await;
+    let options = [DatabaseChange::Shards(3), DatabaseChange::Replicas(3)];
+    let options = options.map(|change| Command::AlterDatabase { database: DATABASE, change });
+    let tables = (1..=rows::TABLE.0).map(|id| create(format!("first{id}")));
+    nodes.meta().submit(&Command::All(tables.chain(options).collect())).await.unwrap();
+    let (cluster, _) = nodes.get(ALL[0]).unwrap();
+    cluster
+        .commit(Transaction { changes: vec![write(&MIRRORS, 0)], ..Transaction::default() })
+        .await
+        .unwrap();
+    let bank = Bank {
+        nodes,
+        next: 1.into(),
+        reads: 0.into(),
+        known: Mutex::default(),
+        is_over: false.into(),
+    };
+    let random = |stream: u64| StdRng::seed_from_u64(seed << 8 | stream);
+    tokio::join!(
+        Box::pin(bank.faults(random(0))),
+        join_all((1..6).map(|client| bank.client(random(client))))
+    );
+    sleep(Duration::from_secs(30)).await;
+    let mut seen = BTreeSet::new();
+    for node in ALL {
+        let (cluster, _) = bank.nodes.get(node).unwrap();
+        // Granted only once nothing is prepared.
+        let _lock = cluster.lock_for_change(DATABASE, TimeRange::ALL).await.unwrap();
+        seen = bank.check(&cluster, ReadFrom::Any { stale: Duration::ZERO }).await.unwrap();
+    }
+    let catalog = bank.nodes.meta().catalog();
+    for number in (0..bank.next.into_inner()).step_by(DDL_EVERY as usize) {
+        let has_table = catalog.table(DATABASE, &format!("t{number}")).is_some();
+        assert_eq!(has_table, seen.contains(&number), "the table of transaction {number}");
+    }
+    (seen.len(), bank.reads.into_inner())
+}
+
+#[test]
+fn no_fault_splits_a_transaction_or_loses_an_update() {
+    let (first, mut all) = (crate::number("CNOSDB_SIM_FIRST", 1), 0);
+    for seed in first..first + crate::number("CNOSDB_BANK_SEEDS", 3) {
+        println!("seed {seed}");
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+        let limited = async { timeout(Duration::from_secs(1_000), Box::pin(run(seed))).await };
+        let (commits, reads) = runtime.block_on(limited).unwrap();
+        println!("{commits} commits, {reads} reads");
+        all += commits;
+    }
+    assert!(all > 10, "hardly anything was done");
+}

@@ -1,0 +1,137 @@
+//! Three whole nodes, catalog included, on the simulated network and clock. Rows are on simulated disks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::{Cluster, ClusterConfig, ClusterNode};
+use meta::{Command, Formats, MetaClient, MetaNode, NewNode, NodeRoles};
+use model::NodeId;
+use model::clock::SetClock;
+use parking_lot::Mutex;
+use replication::transport::{NodeNetwork, Services};
+use tokio::time::sleep;
+use tskv::disk::SimDisk;
+use tskv::wal::{WalConfig, WalWriter};
+
+use crate::trace::Trace;
+use crate::wire::{Power, Wire, Wires};
+
+pub(super) const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+pub(super) struct Nodes {
+    pub(super) wires: Arc<Wires>,
+    pub(super) clock: Arc<SetClock>,
+    catalogs: tempfile::TempDir,
+    running: Mutex<BTreeMap<NodeId, Running>>,
+}
+
+struct Running {
+    meta: MetaNode,
+    node: ClusterNode,
+    disk: SimDisk,
+    power: Power,
+    services: Services,
+}
+
+impl Nodes {
+    pub(super) async fn found(seed: u64, trace: Arc<Trace>) -> Self {
+        let nodes = Self {
+            wires: Arc::new(Wires::new(seed, trace)),
+            clock: Arc::new(SetClock::new(0)),
+            catalogs: tempfile::tempdir().unwrap(),
+            running: Mutex::default(),
+        };
+        nodes.start(ALL[0], SimDisk::default()).await;
+        nodes.meta().submit(&Command::Bootstrap { verifier: None }).await.unwrap();
+        for id in ALL {
+            let node = NewNode {
+                identity: id.to_string(),
+                known_as: None,
+                addr: format!("node{id}"),
+                name: format!("node{id}"),
+                zone: String::new(),
+                roles: NodeRoles { meta: true, data: true, query: true },
+                reads: Formats::OWN,
+            };
+            nodes.meta().submit(&Command::RegisterNode(node)).await.unwrap();
+            if id != ALL[0] {
+                nodes.start(id, SimDisk::default()).await;
+            }
+        }
+        // Until all three vote.
+        sleep(Duration::from_secs(3)).await;
+        nodes
+    }
+
+    pub(super) fn meta(&self) -> MetaClient {
+        self.running.lock()[&ALL[0]].meta.client()
+    }
+
+    pub(super) fn get(&self, id: NodeId) -> Option<(Arc<Cluster>, Power)> {
+        self.running.lock().get(&id).map(|one| (one.node.cluster(), one.power.clone()))
+    }
+
+    /// Cuts the power of a node and starts it again later.
+    pub(super) async fn crash(&self, id: NodeId, survivors: u64, down: Duration) {
+        let Running { meta, node, disk, power, services } =
+            self.running.lock().remove(&id).unwrap();
+        power.cut();
+        self.wires.unplug(id);
+        services.withdraw_all();
+        let disk = disk.state().crash(survivors);
+        tokio::spawn(node.close());
+        meta.close().await;
+        sleep(down).await;
+        self.start(id, disk).await;
+    }
+
+    async fn start(&self, id: NodeId, disk: SimDisk) {
+        let (power, services) = (Power::new(disk.clone()), Services::default());
+        let wire = Wire { wires: Arc::clone(&self.wires), node: id, power: power.clone() };
+        let network = NodeNetwork { transport: Arc::new(wire), services: services.clone() };
+        self.wires.plug_in(id, services.clone(), power.clone());
+        let folder = self.catalogs.path().join(id.to_string());
+        let meta = loop {
+            match MetaNode::open_member(&folder, id, id == ALL[0], &network).await {
+                // A task of its last life still holds the store.
+                Err(error) if error.to_string().contains("LOCK") => {
+                    sleep(Duration::from_secs(1)).await
+                }
+                opened => break opened.unwrap(),
+            }
+        };
+        let never = Duration::from_secs(3_600);
+        let config = ClusterConfig {
+            data_dir: "data".into(),
+            node: id,
+            memcache_bytes_max: 1 << 20,
+            flush_bytes: 1 << 14,
+            series_cache_bytes: 1 << 20,
+            decoded_cache_bytes: 1 << 20,
+            wal_segments_max: 4,
+            wal: WalConfig {
+                segment_bytes: 1 << 16,
+                writer: WalWriter::Caller,
+                on_failure: |_| {},
+            },
+            node_silence: Duration::from_secs(5),
+            rebuild_after: never,
+            balance_after: never,
+            compare_after: None,
+            reserve_bytes_max: 0,
+            hand_off_bytes_max: 1 << 20,
+            hand_off_max: never,
+            idle_after: Duration::from_secs(2),
+        };
+        let clock = Arc::<SetClock>::clone(&self.clock);
+        let node = ClusterNode::open(
+            config,
+            meta.client(),
+            (Arc::new(disk.clone()), clock),
+            Some(network),
+        );
+        let node = node.await.unwrap();
+        self.running.lock().insert(id, Running { meta, node, disk, power, services });
+    }
+}
