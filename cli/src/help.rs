@@ -21,7 +21,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 49] = [
         "ALTER TENANT t SET option = value, … | UNSET option | ADD USER u AS role | REMOVE USER u",
     ),
     ("ALTER USER", "ALTER USER u SET option = value | RENAME TO v | PASSWORD '…'"),
-    ("BEGIN", "BEGIN; …; COMMIT | ROLLBACK [TO SAVEPOINT s]   (each statement commits by itself)"),
+    ("BEGIN", "BEGIN; …; COMMIT | ROLLBACK [TO SAVEPOINT s]"),
     ("CHECKSUM GROUP", "CHECKSUM GROUP replica_set"),
     ("CLOSE", "CLOSE cursor | ALL"),
     ("COMPACT", "COMPACT DATABASE name | VNODE id, …"),

@@ -1,5 +1,6 @@
 //! User tables: their schema, what of a filter storage can answer, and the scans of a query.
 
+pub mod context;
 pub mod tag_tests;
 
 use std::borrow::Cow;
@@ -32,6 +33,7 @@ use crate::scan::{ScanOptions, TskvScanExec};
 use crate::scan_by;
 use crate::stages::{read_from, stage_rows_min};
 use crate::storage_error::storage_error;
+use crate::table::context::{OpenedScan, ScanContext};
 
 /// A table of rows in tskv.
 #[derive(Debug)]
@@ -61,8 +63,10 @@ pub struct TableRead {
 }
 
 /// Where and in how many parts a query reads.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct ReadOptions {
+    /// What the scans of the query share.
+    pub context: Option<Arc<ScanContext>>,
     /// Which replicas.
     pub from: ReadFrom,
     /// How many threads there are to read.
@@ -75,6 +79,7 @@ impl ReadOptions {
     /// Returns what a session says of it.
     pub(crate) fn of(session: &SessionConfig) -> Self {
         Self {
+            context: session.get_extension(),
             from: read_from(session.options()),
             partitions_wanted: session.target_partitions(),
             stage_rows_min: stage_rows_min(session.options()),
@@ -179,7 +184,7 @@ impl TskvTable {
             let (table, projection, filters) =
                 (self.table.clone(), projection.cloned(), filters.to_vec());
             let read = TableRead { table, projection, filters, limit };
-            let options = ReadOptions::of(state.config());
+            let options = &ReadOptions::of(state.config());
             if let Some(outer) = &self.outer {
                 let scan = read.open_for(&outer.get(), &self.cluster, options).await?;
                 return Ok(Arc::new(scan) as Arc<dyn ExecutionPlan>);
@@ -237,7 +242,7 @@ impl TableRead {
         &self,
         outer: &[ScalarValue],
         cluster: &Arc<Cluster>,
-        options: ReadOptions,
+        options: &ReadOptions,
     ) -> Result<TskvScanExec> {
         let mut filters = Vec::new();
         for filter in &self.filters {
@@ -262,7 +267,7 @@ impl TableRead {
     pub async fn open(
         &self,
         cluster: &Arc<Cluster>,
-        options: ReadOptions,
+        options: &ReadOptions,
         bound_values: &[ScalarValue],
     ) -> Result<Option<TskvScanExec>> {
         let ReadTable { database, table, schema } = &self.table;
@@ -296,8 +301,18 @@ impl TableRead {
             values,
             order: table.tags().map(|tag| tag.id).collect(),
         };
-        let scans = cluster.scan(database.id, &request, options.from).await;
-        let scans = scans.map_err(storage_error)?;
+        let context = options.context.as_deref();
+        let transaction = context.and_then(|context| context.transaction.as_ref());
+        let read = cluster::ReadOptions {
+            from: options.from,
+            held: transaction.map_or(&[], |transaction| &transaction.held),
+            view: context.map(|context| &context.view),
+        };
+        let scans = cluster.scan_with(database.id, &request, read).await.map_err(storage_error)?;
+        if let Some(transaction) = transaction {
+            let (database, table, mark) = (database.id, table.id, Some(scans.mark.clone()));
+            transaction.observer.opened(OpenedScan { database, table, times, mark });
+        }
         let tags: Vec<String> = table.tags().map(|tag| tag.name.clone()).collect();
         let options = ScanOptions {
             tags: &tags,

@@ -3,7 +3,7 @@
 //! The loop is ours and not pgwire's, which goes on reading after a failed login.
 //! Invariant: an error before the session exists is FATAL and ends the connection.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
@@ -21,6 +21,7 @@ use pgwire::api::cancel::CancelHandler;
 use pgwire::api::{ClientInfo, PgWireConnectionState as State, PidSecretKeyGenerator};
 use pgwire::error::{ErrorInfo, PgWireError, PgWireResult};
 use pgwire::messages::cancel::CancelRequest;
+use pgwire::messages::extendedquery::MESSAGE_TYPE_BYTE_SYNC;
 use pgwire::messages::response::{NoticeResponse, NotificationResponse, TransactionStatus};
 use pgwire::messages::startup::{
     Authentication, NegotiateProtocolVersion, ParameterStatus, PasswordMessageFamily, Startup,
@@ -41,6 +42,7 @@ use crate::extended::WireStatement;
 use crate::inbox::{Inbox, Incoming};
 use crate::outlet::Outlet;
 use crate::server::Shared;
+use crate::simple::transaction_status;
 
 /// How long a client has to prove who it is.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,6 +64,8 @@ pub(crate) struct Connection {
     session: OnceLock<Arc<Session>>,
     /// Rows on their way in.
     pub(crate) copy: AsyncMutex<Option<Box<CopyIn>>>,
+    /// The named statements in pgwire's store.
+    pub(crate) statement_names: Mutex<HashSet<String>>,
     /// What a cancel request must name, while the session lives.
     key: OnceLock<(i32, Vec<u8>)>,
     permit: OnceLock<tokio::sync::OwnedSemaphorePermit>,
@@ -102,6 +106,7 @@ impl Connection {
             login: Mutex::new(Login::Start),
             session: OnceLock::new(),
             copy: AsyncMutex::new(None),
+            statement_names: Mutex::default(),
             key: OnceLock::new(),
             permit: OnceLock::new(),
         }
@@ -110,6 +115,13 @@ impl Connection {
     /// Returns the session of a client that has logged in.
     pub(crate) fn session(&self) -> PgWireResult<&Arc<Session>> {
         self.session.get().ok_or_else(|| fatal("08P01", "a login must come first"))
+    }
+
+    /// Rolls back what the client left uncommitted.
+    pub(crate) async fn close(&self) {
+        if let Some(session) = self.session.get() {
+            session.close().await;
+        }
     }
 
     fn verifier(&self, user: &str) -> (Verifier, bool) {
@@ -398,40 +410,6 @@ async fn gone(watch: &std::net::TcpStream) {
     }
 }
 
-/// Lets INSERTs that come one after another share the wait for the disk, and has their rows stored before the client
-/// may take them for stored. Returns whether the message is still to be answered.
-async fn store_gathered(
-    socket: &mut Socket,
-    connection: &Connection,
-    message: &PgWireFrontendMessage,
-    next: Option<u8>,
-) -> std::io::Result<bool> {
-    const SYNC: u8 = b'S';
-    const FLUSH: u8 = b'H';
-    let Some(session) = connection.session.get() else { return Ok(true) };
-    let is_sync = matches!(message, PgWireFrontendMessage::Sync(_));
-    let is_end = is_sync || matches!(message, PgWireFrontendMessage::Flush(_));
-    // Answers must not be sent by themselves, as a full buffer is, before the rows are stored.
-    let is_full = socket.write_buffer().len() >= SEND_BYTES / 2;
-    if (is_end || is_full)
-        && let Err(error) = session.store_gathered().await
-        // Else the client knows that its batch has failed.
-        && !matches!(socket.state(), State::AwaitingSync)
-    {
-        process_error(socket, wire_error(error), true).await?;
-        // Sync is answered all the same.
-        return Ok(is_sync);
-    }
-    if is_full {
-        socket.flush().await?;
-    }
-    let has_more = next.is_some_and(|next| ![SYNC, FLUSH].contains(&next));
-    if has_more && matches!(message, PgWireFrontendMessage::Execute(_)) {
-        session.gather_next();
-    }
-    Ok(true)
-}
-
 async fn until(deadline: Option<Instant>) {
     match deadline {
         Some(deadline) => tokio::time::sleep_until(deadline).await,
@@ -504,6 +482,11 @@ impl Connection {
             return Ok(false);
         }
         drop(self.copy.lock().await.take());
+        if let Some(session) = self.session.get() {
+            session.fail_transaction().await;
+            socket.set_transaction_status(transaction_status(session));
+            self.send_asides(socket).await.map_err(std::io::Error::other)?;
+        }
         if !is_extended {
             // What lasts until a block ends is over, as after Sync.
             self.send_notifications(socket).await.map_err(std::io::Error::other)?;
@@ -577,8 +560,12 @@ pub(crate) async fn serve(
             State::CopyInProgress(extended) => extended,
             _ => message.is_extended_query(),
         };
-        if !store_gathered(&mut socket, &connection, &message, inbox.next_kind()).await? {
-            continue;
+        // A statement that Sync follows at once commits by itself, unless others came before it.
+        if matches!(message, PgWireFrontendMessage::Execute(_))
+            && inbox.next_kind() != Some(MESSAGE_TYPE_BYTE_SYNC)
+            && let Some(session) = connection.session.get()
+        {
+            session.begin_implicit();
         }
         let handlers = || Arc::clone(&connection);
         let (a, b, c, d, e) = (handlers(), handlers(), handlers(), handlers(), handlers());

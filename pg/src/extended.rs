@@ -14,7 +14,7 @@ use pgwire::api::results::{FieldInfo, QueryResponse, Response, Tag};
 use pgwire::api::stmt::{QueryParser, StoredStatement};
 use pgwire::api::store::{Entry, MemPortalStore, PortalStore};
 use pgwire::api::{ClientInfo, ClientPortalStore, DEFAULT_NAME, Type};
-use pgwire::error::{PgWireError, PgWireResult};
+use pgwire::error::{ErrorInfo, PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::data::{FieldDescription, NoData, ParameterDescription, RowDescription};
 use pgwire::messages::extendedquery::{
@@ -29,6 +29,9 @@ use crate::encode::{Form, Style};
 use crate::simple::{copying, data_rows, fields, tag, tag_of_rows};
 use crate::types::{arrow_type, is_same, wire_type};
 use crate::{copy, decode};
+
+/// Deallocated statements are dropped after at most so many new ones.
+const NAMES_BETWEEN_SWEEPS: usize = 256;
 
 /// A prepared statement, as pgwire keeps it.
 #[derive(Clone, Debug)]
@@ -138,6 +141,7 @@ impl ExtendedQueryHandler for Connection {
         let prepared = Arc::new(prepared.map_err(located)?);
         if let Some(name) = &message.name {
             session.keep_prepared(name, &prepared).map_err(wire_error)?;
+            self.note_statement(client, name)?;
         }
         put_statement(client, message.name.as_deref(), prepared, &declared);
         client.feed(PgWireBackendMessage::ParseComplete(ParseComplete::new())).await?;
@@ -249,7 +253,8 @@ impl ExtendedQueryHandler for Connection {
             }
             Ok((sent, false)) => {
                 let prepared = &portal.statement.statement.prepared;
-                let tag = prepared.statement.as_deref().map(|of| tag_of_rows(of, sent));
+                let session = self.session()?;
+                let tag = prepared.statement.as_deref().map(|of| tag_of_rows(session, of, sent));
                 let tag = tag.unwrap_or_else(|| Tag::new("SELECT").with_rows(sent));
                 *state = PortalExecutionState::Finished;
                 send_execution_response(client, tag).await
@@ -288,6 +293,10 @@ impl ExtendedQueryHandler for Connection {
         C::Error: Debug,
         PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
     {
+        if let Err(error) = self.commit_implicit(client).await {
+            // Sent here: after an error that is returned, the connection waits for another Sync.
+            client.feed(PgWireBackendMessage::ErrorResponse(ErrorInfo::from(error).into())).await?;
+        }
         let status = client.transaction_status();
         if status == TransactionStatus::Idle {
             // Portals end with the block of statements that they are of.
@@ -358,6 +367,21 @@ fn named_type(name: &str) -> Option<Type> {
 }
 
 impl Connection {
+    /// Notes the name of a statement that pgwire keeps, and now and then drops those that were deallocated.
+    fn note_statement<C>(&self, client: &C, name: &str) -> PgWireResult<()>
+    where
+        C: ClientPortalStore,
+        C::PortalStore: PortalStore,
+    {
+        let (session, mut names) = (self.session()?, self.statement_names.lock());
+        if names.insert(name.to_owned()) && names.len().is_multiple_of(NAMES_BETWEEN_SWEEPS) {
+            for gone in names.extract_if(|name| session.kept_prepared(name).is_none()) {
+                client.portal_store().rm_statement(&gone);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns a prepared statement. What has a name is the session's: PREPARE and DEALLOCATE know it too.
     fn statement<C>(
         &self,
@@ -382,6 +406,7 @@ impl Connection {
             None => false,
         };
         if !is_same {
+            self.note_statement(client, name)?;
             put_statement(client, Some(name), kept, &[]);
         }
         client.portal_store().get_statement(name).ok_or_else(|| missing_statement(name))
@@ -516,7 +541,7 @@ impl Connection {
                 Ok(None)
             }
             other => {
-                if let Some(tag) = tag(client, &other) {
+                if let Some(tag) = tag(&other) {
                     send_execution_response(client, tag).await?;
                 }
                 Ok(None)

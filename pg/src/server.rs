@@ -108,9 +108,10 @@ async fn accept(
                 let connection = Arc::new(Connection::new(Arc::clone(&shared), peer));
                 let tls = tls.clone();
                 connections.spawn(async move {
-                    if let Err(error) = serve(tcp, tls, connection).await {
+                    if let Err(error) = serve(tcp, tls, Arc::clone(&connection)).await {
                         tracing::debug!(%peer, %error, "connection ended");
                     }
+                    connection.close().await;
                     drop(permit);
                 });
             }

@@ -17,7 +17,7 @@ use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::data::{DataRow, FieldDescription, RowDescription};
 use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
 use pgwire::messages::simplequery::Query;
-use query::{Error, Output, Statement, TypedColumn};
+use query::{Error, Output, Session, Statement, TransactionState, TypedColumn};
 
 use crate::connection::{Connection, wire_error};
 use crate::copy;
@@ -41,6 +41,9 @@ impl SimpleQueryHandler for Connection {
         }
         let last = statements.len();
         for (at, statement) in statements.iter().enumerate() {
+            if last > 1 {
+                self.session()?.begin_implicit();
+            }
             if let Some(tag) = self.use_as_cursor(client, statement).await? {
                 send_execution_response(client, tag).await?;
                 continue;
@@ -60,8 +63,16 @@ impl SimpleQueryHandler for Connection {
                 // The answer follows the rows.
                 return Ok(());
             }
-            self.answer(client, statement, output).await?;
+            let tag = self.answer(client, statement, output).await?;
+            if is_last {
+                // Before the tag, so that the client sees either success or an error.
+                self.commit_implicit(client).await?;
+            }
+            if let Some(tag) = tag {
+                send_execution_response(client, tag).await?;
+            }
         }
+        self.commit_implicit(client).await?;
         self.send_notifications(client).await?;
         let status = client.transaction_status();
         send_ready_for_query(client, status).await
@@ -79,7 +90,7 @@ impl SimpleQueryHandler for Connection {
 }
 
 impl Connection {
-    /// Runs a statement, unless the block it stands in has failed. `text` is where errors are looked for.
+    /// Runs a statement. `text` is where errors are looked for.
     pub(crate) async fn execute<C>(
         &self,
         client: &mut C,
@@ -90,34 +101,34 @@ impl Connection {
     where
         C: ClientInfo + Unpin + Send + Sync,
     {
-        let failed = client.transaction_status() == TransactionStatus::Error;
-        let may_end_it = matches!(
-            statement,
-            Statement::Commit
-                | Statement::Rollback
-                | Statement::Savepoint(query::Savepoint::BackTo(_))
-        );
-        if failed && !may_end_it {
-            let message =
-                "current transaction is aborted, commands ignored until end of transaction block";
-            return Err(wire_error(Error::new("25P02", message)));
-        }
-        // What a block did that has failed is not kept, whatever ends it.
-        let statement = match statement {
-            Statement::Commit if failed => &Statement::Rollback,
-            other => other,
-        };
-        let output = self.session()?.execute(statement, params).await;
-        let output = output.map_err(|error| wire_error(query::located(error, text)))?;
-        Ok(output)
+        let session = self.session()?;
+        let output = session.execute(statement, params).await;
+        client.set_transaction_status(transaction_status(session));
+        output.map_err(|error| wire_error(query::located(error, text)))
     }
 
+    /// Commits the statements of a message or a pipeline, unless they are in a transaction block.
+    pub(crate) async fn commit_implicit<C>(&self, client: &mut C) -> PgWireResult<()>
+    where
+        C: Sink<PgWireBackendMessage> + Unpin + Send + Sync,
+        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
+    {
+        let session = self.session()?;
+        if session.transaction_state() != TransactionState::Implicit {
+            return Ok(());
+        }
+        let committed = session.commit_implicit().await;
+        self.send_asides(client).await?;
+        committed.map_err(wire_error)
+    }
+
+    /// Sends the rows of a statement. Returns the command tag that is still to be sent.
     async fn answer<C>(
         &self,
         client: &mut C,
         statement: &Statement,
         output: Output,
-    ) -> PgWireResult<()>
+    ) -> PgWireResult<Option<Tag>>
     where
         C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
         C::Error: Debug,
@@ -137,22 +148,33 @@ impl Connection {
                     client.feed(PgWireBackendMessage::DataRow(row?)).await?;
                     sent += 1;
                 }
-                send_execution_response(client, tag_of_rows(statement, sent)).await
+                Ok(Some(tag_of_rows(self.session()?, statement, sent)))
             }
-            Output::CopyOut(rows) => copy::send(client, rows, &self.session()?.zone()).await,
-            other => {
-                if let Some(tag) = tag(client, &other) {
-                    send_execution_response(client, tag).await?;
-                }
-                Ok(())
+            Output::CopyOut(rows) => {
+                copy::send(client, rows, &self.session()?.zone()).await?;
+                Ok(None)
             }
+            other => Ok(tag(&other)),
         }
     }
 }
 
+/// Returns what ReadyForQuery reports of a session.
+pub(crate) fn transaction_status(session: &Session) -> TransactionStatus {
+    match session.transaction_state() {
+        TransactionState::Idle | TransactionState::Implicit => TransactionStatus::Idle,
+        TransactionState::Explicit => TransactionStatus::Transaction,
+        TransactionState::Failed => TransactionStatus::Error,
+    }
+}
+
 /// Returns the tag of a statement that gave rows.
-pub(crate) fn tag_of_rows(statement: &Statement, sent: usize) -> Tag {
-    match statement {
+pub(crate) fn tag_of_rows(session: &Session, statement: &Statement, sent: usize) -> Tag {
+    let executed = match statement {
+        Statement::Execute(name, _) => session.kept_prepared(name),
+        _ => None,
+    };
+    match executed.as_ref().and_then(|kept| kept.statement.as_deref()).unwrap_or(statement) {
         Statement::Show(_) => Tag::new("SHOW"),
         statement if statement.is_explain() => Tag::new("EXPLAIN"),
         Statement::Fetch(..) => Tag::new("FETCH").with_rows(sent),
@@ -163,27 +185,14 @@ pub(crate) fn tag_of_rows(statement: &Statement, sent: usize) -> Tag {
     }
 }
 
-/// Returns the tag of an output without rows, and moves the block's status along.
-pub(crate) fn tag<C: ClientInfo>(client: &mut C, output: &Output) -> Option<Tag> {
+/// Returns the tag of an output without rows.
+pub(crate) fn tag(output: &Output) -> Option<Tag> {
     match output {
         Output::Affected("INSERT", rows) => {
             Some(Tag::new("INSERT").with_oid(0).with_rows(*rows as usize))
         }
         Output::Affected(tag, rows) => Some(Tag::new(tag).with_rows(*rows as usize)),
         Output::Done(tag) => Some(Tag::new(tag)),
-        Output::Begin(tag) => {
-            let status = client.transaction_status().to_in_transaction_state();
-            client.set_transaction_status(status);
-            Some(Tag::new(tag))
-        }
-        Output::Resumed(tag) => {
-            client.set_transaction_status(TransactionStatus::Transaction);
-            Some(Tag::new(tag))
-        }
-        Output::End(tag) => {
-            client.set_transaction_status(TransactionStatus::Idle);
-            Some(Tag::new(tag))
-        }
         Output::Rows(_)
         | Output::Fetched(_)
         | Output::Returned(..)

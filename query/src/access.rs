@@ -161,7 +161,9 @@ mod tests {
             Statement::SetLocal(..) => "set local",
             Statement::ResetAll => "reset",
             Statement::Begin(..) => "begin",
-            Statement::Isolate(_) => "set transaction",
+            Statement::SetTransaction(_) | Statement::SetTransactionDefaults(_) => {
+                "set transaction"
+            }
             Statement::Commit => "commit",
             Statement::Rollback => "rollback",
             Statement::Savepoint(_) => "savepoint",

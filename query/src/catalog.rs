@@ -4,6 +4,7 @@
 //! Invariant: a session's catalog list holds its own tenant and nothing else.
 
 pub(crate) mod database_schema;
+pub(crate) mod deferred;
 pub(crate) mod descriptions;
 pub(crate) mod external;
 mod information_schema;
@@ -72,7 +73,7 @@ struct TenantCatalog(SessionCatalogs);
 
 impl CatalogProvider for TenantCatalog {
     fn schema_names(&self) -> Vec<String> {
-        let catalog = self.0.database.catalog();
+        let catalog = self.0.system.catalog();
         let databases = catalog.databases(self.0.identity.tenant);
         let mut names: Vec<String> = databases.map(|database| database.name.clone()).collect();
         names.extend(SYSTEM_SCHEMAS.map(str::to_owned));
@@ -89,7 +90,7 @@ impl CatalogProvider for TenantCatalog {
             TEMPORARY_SCHEMA => Some(Arc::new(TemporarySchema(Arc::clone(&self.0.temporary)))),
             PG_CATALOG => Some(Arc::clone(&self.0.system) as Arc<dyn SchemaProvider>),
             _ => {
-                let catalog = self.0.database.catalog();
+                let catalog = self.0.system.catalog();
                 let database = catalog.database(self.0.identity.tenant, name)?;
                 Some(Arc::new(database_schema::DatabaseSchema {
                     catalogs: self.0.clone(),

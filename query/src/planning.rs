@@ -15,6 +15,7 @@
 //!
 //! A plan that is kept takes the place of all between the declared types and the cancellation (`plan_cache`).
 
+pub(crate) mod checked;
 mod missing_functions;
 mod oid_arrays;
 pub(crate) mod plan_cache;
@@ -37,11 +38,14 @@ use datafusion::physical_plan::{EmptyRecordBatchStream, ExecutionPlan, execute_s
 use datafusion::sql::parser::Statement as DfStatement;
 use execution::cancellation::interruptible;
 use execution::stages;
+use execution::storage_error::storage_error;
 use execution::table::BoundValues;
+use execution::table::context::{ScanContext, TransactionScans};
 use expressions::error::{Error, Result, nearest};
 use expressions::value::named::NamedColumns;
 use expressions::value::parameter::placeholder;
 use expressions::value::types::NUMERIC;
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use sql::column_names::{names, renamed};
 use sql::desugar::any_all;
@@ -76,7 +80,26 @@ fn is_out_of_memory(error: &DataFusionError) -> bool {
 
 /// Runs a query with parameters; what may take long on the threads of queries: one that never yields holds
 /// up other queries, but no connection, no cancel and no write.
-pub(crate) async fn query(
+pub(crate) fn query<'a>(
+    session: &'a Arc<Session>,
+    query: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
+    if session.is_in_block() {
+        return checked::query(session, query, params);
+    }
+    unchecked_query(session, query, params)
+}
+
+fn unchecked_query<'a>(
+    session: &'a Arc<Session>,
+    query: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
+    Box::pin(run_query(session, query, params))
+}
+
+async fn run_query(
     session: &Arc<Session>,
     query: &Statement,
     params: &[ScalarValue],
@@ -184,14 +207,18 @@ impl Session {
         params: Vec<ScalarValue>,
         interrupt: &CancellationToken,
     ) -> Result<SendableRecordBatchStream> {
-        if let Some((plan, context)) = self.kept_plan(query, &params).await {
+        let transaction = self.transaction_scans();
+        let scans = self.scan_context(transaction.clone());
+        if let Some((plan, context)) = self.kept_plan(query, &params, &scans).await
+            && scans.view.confirm().await.map_err(storage_error)?
+        {
             if !plan_cache::reads_little(&plan) {
                 leave_connection_thread().await;
             }
             return Ok(execute_stream(interruptible(plan, interrupt)?, context)?);
         }
         let mut state = self.state_to_run(&BoundValues::default())?;
-        let plan = self.physical_plan_in(&state, query, params.clone()).await?;
+        let plan = self.consistent_plan(&mut state, (query, &params), scans).await?;
         if !stages::has_stages(&plan)? {
             return Ok(execute_stream(interruptible(plan, interrupt)?, state.task_ctx())?);
         }
@@ -208,9 +235,30 @@ impl Session {
             }
             None => return Ok(Box::pin(EmptyRecordBatchStream::new(schema))),
         }
-        let state = self.state()?;
-        let plan = self.physical_plan_in(&state, query, params).await?;
+        let (mut state, scans) = (self.state()?, self.scan_context(transaction));
+        let plan = self.consistent_plan(&mut state, (query, &params), scans).await?;
         Ok(execute_stream(interruptible(plan, interrupt)?, state.task_ctx())?)
+    }
+
+    fn scan_context(&self, transaction: Option<TransactionScans>) -> Arc<ScanContext> {
+        Arc::new(ScanContext { view: self.database().cluster().read_view(), transaction })
+    }
+
+    /// Plans a query so that its scans see each transaction of others whole or not at all.
+    async fn consistent_plan(
+        &self,
+        state: &mut SessionState,
+        (query, params): (&DfStatement, &[ScalarValue]),
+        scans: Arc<ScanContext>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        state.config_mut().set_extension(Arc::clone(&scans));
+        // The view limits the attempts.
+        loop {
+            let plan = self.physical_plan_in(state, query, params.to_vec()).await?;
+            if scans.view.confirm().await.map_err(storage_error)? {
+                return Ok(plan);
+            }
+        }
     }
 
     /// Makes the state of a query that other nodes may do a part of.

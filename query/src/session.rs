@@ -3,7 +3,6 @@
 pub(crate) mod advisory;
 pub(crate) mod connect;
 pub(crate) mod functions;
-pub(crate) mod gathered;
 pub(crate) mod notice;
 pub(crate) mod prepared;
 pub(crate) mod settings;
@@ -19,13 +18,12 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::prelude::SessionConfig;
-use execution::storage_error::storage_error;
 use execution::table::BoundValues;
 use expressions::error::{Error, Result, nearest};
 use expressions::value::named::{ObjectNames, SessionObjects};
 use expressions::value::time_zone::Zone;
 use intake::encoding::Encoding;
-use meta::Command;
+use meta::Catalog;
 use model::TableSchema;
 use model::schema::TIME_ZONE;
 use parking_lot::Mutex;
@@ -44,11 +42,10 @@ use crate::database::running::{CopyProgress, Running};
 use crate::database::usage::{Counters, RouteUsage, UsageKey};
 use crate::session::advisory::Actor;
 use crate::session::functions::{SessionContext, SessionNames, register_functions};
-use crate::session::gathered::Gathered;
 use crate::session::notice::Notice;
 use crate::session::prepared::Kept;
-use crate::session::settings::{Settings, stricter_isolation};
-use crate::session::transaction::Block;
+use crate::session::settings::Settings;
+use crate::session::transaction::Transaction;
 
 /// A connected client.
 pub struct Session {
@@ -63,9 +60,8 @@ pub struct Session {
     pub(crate) running: Arc<Mutex<CancellationToken>>,
     pub(crate) running_now: Mutex<Weak<Running>>,
     notices: Mutex<Vec<Notice>>,
-    pub(crate) block: Block,
+    pub(crate) transaction: Mutex<Transaction>,
     pub(crate) kept: Kept,
-    pub(crate) gathered: Mutex<Gathered>,
     /// What it agrees on with other sessions.
     pub(crate) actor: Actor,
 }
@@ -122,9 +118,8 @@ impl Session {
             running: Arc::default(),
             running_now: Mutex::default(),
             notices: Mutex::default(),
-            block: Block::default(),
+            transaction: Mutex::default(),
             kept: Kept::default(),
-            gathered: Mutex::default(),
             actor,
         })
     }
@@ -154,12 +149,7 @@ impl Session {
     /// # Errors
     /// An unknown name, a value that does not fit.
     pub fn set(&self, name: &str, value: Option<&str>) -> Result<()> {
-        self.settings.lock().set(name, value)?;
-        if let Some(level) = stricter_isolation(name, value) {
-            let message = format!("{level} is not held: each statement commits by itself");
-            self.notice(Notice::warning("01000", message));
-        }
-        Ok(())
+        self.settings.lock().set(name, value)
     }
 
     /// Returns how long the client may be silent now, and what it is told then; `None` is for ever.
@@ -184,7 +174,7 @@ impl Session {
 
     /// Returns whether there are sessions on other nodes, which do not hear this one.
     pub(crate) fn has_other_nodes(&self) -> bool {
-        self.database.catalog().nodes().nth(1).is_some()
+        self.catalog().nodes().nth(1).is_some()
     }
 
     /// Notes the process id by which clients know the session.
@@ -230,7 +220,7 @@ impl Session {
     }
 
     fn counters(&self, route: Option<Arc<str>>) -> Arc<Counters> {
-        let catalog = self.database.catalog();
+        let catalog = self.catalog();
         let Identity { tenant, user } = self.identity;
         let database = catalog.database(tenant, &self.database_name()).map(|one| one.id);
         self.database.usage().of(UsageKey { tenant, database, user, route })
@@ -258,7 +248,7 @@ impl Session {
 
     /// Refuses everything to a user who must change the password.
     pub(crate) fn check_password(&self) -> Result<()> {
-        let catalog = self.database.catalog();
+        let catalog = self.catalog();
         if catalog.user_by_id(self.identity.user).is_some_and(|user| user.must_change_password) {
             return Err(Error::new("28P01", "the password must be changed first")
                 .hint(format!("ALTER USER {} PASSWORD '…'", self.user)));
@@ -281,7 +271,17 @@ impl Session {
 
     /// Returns the database's clock, nanoseconds since the epoch.
     pub fn now_ns(&self) -> i64 {
-        self.database.now_ns()
+        self.fixed_now_ns().unwrap_or_else(|| self.database.now_ns())
+    }
+
+    /// Returns the time of a statement that must see the same clock when COMMIT runs it again.
+    pub(crate) fn fixed_now_ns(&self) -> Option<i64> {
+        self.transaction.lock().checks.fixed_now_ns()
+    }
+
+    /// Returns the catalog, with the changes of this session's transaction.
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        self.system.catalog()
     }
 
     pub(crate) fn user_name(&self) -> &str {
@@ -298,7 +298,7 @@ impl Session {
     }
 
     pub(crate) fn check(&self, need: Need) -> Result<()> {
-        check(&self.database.catalog(), self.identity, need)
+        check(&self.catalog(), self.identity, need)
     }
 
     /// Finds a user table by its dotted name.
@@ -308,7 +308,7 @@ impl Session {
     ) -> Result<(Arc<meta::Database>, Arc<TableSchema>)> {
         let (database, table) = self.split_table(name)?;
         let database = self.user_database(&database)?;
-        let catalog = self.database.catalog();
+        let catalog = self.catalog();
         if let Some(found) = catalog.table(database.id, table) {
             return Ok((database, Arc::clone(found)));
         }
@@ -342,7 +342,7 @@ impl Session {
 
     /// Finds a database of the tenant.
     pub(crate) fn user_database(&self, name: &str) -> Result<Arc<meta::Database>> {
-        let catalog = self.database.catalog();
+        let catalog = self.catalog();
         if let Some(found) = catalog.database(self.identity.tenant, name) {
             return Ok(Arc::clone(found));
         }
@@ -355,7 +355,7 @@ impl Session {
     }
 
     fn tenant_names(&self) -> Vec<String> {
-        let catalog = self.database.catalog();
+        let catalog = self.catalog();
         let own = catalog.tenant_by_id(self.identity.tenant).map(|tenant| tenant.name.clone());
         let mut names = vec![self.tenant.clone()];
         names.extend(own.filter(|own| *own != self.tenant));
@@ -365,7 +365,7 @@ impl Session {
     /// Returns what queries run in, with the tenant's share of memory.
     pub(crate) fn runtime(&self) -> Arc<RuntimeEnv> {
         let shared = self.database.template().runtime_env();
-        match self.database.catalog().tenant_by_id(self.identity.tenant) {
+        match self.catalog().tenant_by_id(self.identity.tenant) {
             Some(tenant) => self.database.quotas().runtime(shared, tenant),
             None => Arc::clone(shared),
         }
@@ -435,6 +435,7 @@ impl Session {
         state.mark_start_execution();
         // As PostgreSQL's clock: its drivers read no finer.
         let now = &mut state.execution_props_mut().query_execution_start_time;
+        *now = self.fixed_now_ns().map(DateTime::from_timestamp_nanos).or(*now);
         *now = now.and_then(|now| DateTime::from_timestamp_micros(now.timestamp_micros()));
         Ok(state)
     }
@@ -462,17 +463,16 @@ impl Session {
         self.check(Need::Administer)
     }
 
-    /// Does what several commands say, or nothing where one of them is refused.
-    pub(crate) async fn submit_all(&self, mut commands: Vec<Command>) -> Result<()> {
-        let command = match (commands.pop(), commands.is_empty()) {
-            (None, _) => return Ok(()),
-            (Some(only), true) => only,
-            (Some(last), false) => {
-                commands.push(last);
-                Command::All(commands)
-            }
-        };
-        self.database().meta().submit(&command).await.map_err(storage_error)?;
-        Ok(())
+    /// Writes a statement and its outcome to the audit log.
+    pub(crate) fn audit_event(&self, what: &str, outcome: &str) {
+        let event = serde_json::json!({
+            "event": "statement",
+            "user": self.user_name(),
+            "tenant": self.tenant_name(),
+            "database": self.database_name(),
+            "what": what,
+            "outcome": outcome,
+        });
+        self.database.audit().write(self.now_ns(), &event);
     }
 }

@@ -12,7 +12,7 @@
 //! | `cells`      | values as they are written to columns of Arrow                               |
 //! | `defaults`   | what a new row gets where it leaves a column out                             |
 //! | `conflict`   | ON CONFLICT, and rows merged with those they update                          |
-//! | `gather`     | INSERTs that are stored together, as their client waits for none of them     |
+//! | `commit`     | COMMIT: locks, checks of what was read, and changes to the cluster           |
 //! | `returned`   | RETURNING: expressions over the rows that a statement changed                |
 //! | `row_series` | the series of rows whose tags come one by one                                |
 //! | `coalesce`   | rows in fewer batches                                                        |
@@ -20,10 +20,10 @@
 pub(crate) mod cells;
 pub(crate) mod change;
 pub(crate) mod coalesce;
+pub(crate) mod commit;
 pub(crate) mod conflict;
 pub(crate) mod copy;
 pub(crate) mod defaults;
-pub(crate) mod gather;
 pub(crate) mod import;
 pub(crate) mod insert;
 pub(crate) mod lines;

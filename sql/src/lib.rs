@@ -7,6 +7,7 @@
 //! | `dialect`      | PostgreSQL's dialect, as we read it                                       |
 //! | `parameters`   | the types of parameters, declared or by where they stand                  |
 //! | `refused`      | what the planner would take for something else                            |
+//! | `locking`      | the rows that FOR UPDATE and FOR SHARE protect                            |
 //! | `rewriting`    | the passes over a query, in their order                                   |
 //! | `desugar`      | spellings that stand for other SQL                                        |
 //! | `column_names` | the names that PostgreSQL gives to columns of a result                    |
@@ -24,6 +25,7 @@ pub mod ast;
 pub mod column_names;
 pub mod desugar;
 pub mod dialect;
+pub mod locking;
 pub mod nesting;
 pub mod normalize;
 pub mod parameters;

@@ -17,6 +17,7 @@ mod series;
 mod tables;
 mod temporary;
 mod tenants;
+mod with_change;
 
 use datafusion::sql::parser::{DFParser, DFParserBuilder, Statement as DfStatement};
 use datafusion::sql::sqlparser::ast;
@@ -30,7 +31,7 @@ use crate::desugar::literal_text;
 use crate::dialect::DIALECT;
 use crate::parser::catalog_queries::catalog_replacement;
 use crate::statement::{
-    Access, Compacted, READ_ONLY, READ_ONLY_DEFAULT, Savepoint, Show, Statement, Stricter,
+    Access, Compacted, ISOLATION, Modes, READ_ONLY, Savepoint, Show, Statement,
 };
 
 /// The tag of what drops the session's tables.
@@ -436,11 +437,11 @@ fn query(statement: DfStatement) -> Parsed<Statement> {
     };
     match inner {
         DfStatement::Statement(sql) => match sql.as_ref() {
-            ast::Statement::Query(query) => match inserted(query) {
+            ast::Statement::Query(query) => match with_change::change(query)? {
                 Some(_) if matches!(statement, DfStatement::Explain(_)) => {
                     Err(Error::unsupported("EXPLAIN of a statement that is no query").into())
                 }
-                Some(insert) => Ok(Statement::Insert(Box::new(insert))),
+                Some(change) => Ok(change),
                 None => Ok(tables::into_table(statement)),
             },
             _ => Err(Error::unsupported("EXPLAIN of a statement that is no query").into()),
@@ -449,24 +450,12 @@ fn query(statement: DfStatement) -> Parsed<Statement> {
     }
 }
 
-/// Returns the INSERT that stands behind WITH, whose names go to the query of its rows.
-fn inserted(query: &ast::Query) -> Option<ast::Insert> {
-    let ast::SetExpr::Insert(ast::Statement::Insert(insert)) = query.body.as_ref() else {
-        return None;
-    };
-    let mut insert = insert.clone();
-    let (source, with) = (insert.source.as_mut()?, query.with.clone()?);
-    match &mut source.with {
-        Some(own) => drop(own.cte_tables.splice(0..0, with.cte_tables)),
-        none => *none = Some(with),
-    }
-    Some(insert)
-}
-
 fn standard(statement: ast::Statement) -> Parsed<Statement> {
     use ast::Statement as Sql;
     Ok(match statement {
-        Sql::Query(_) => Statement::Query(Box::new(DfStatement::Statement(Box::new(statement)))),
+        Sql::Query(query) => {
+            with_change::change(&query)?.unwrap_or_else(|| crate::ast::of_query(query))
+        }
         Sql::Insert(insert) => Statement::Insert(Box::new(insert)),
         Sql::Delete(delete) => Statement::Delete(Box::new(delete)),
         Sql::Update(update) => Statement::Update(Box::new(update)),
@@ -477,7 +466,7 @@ fn standard(statement: ast::Statement) -> Parsed<Statement> {
         Sql::Set(set) => setting(set)?,
         Sql::StartTransaction { begin, modes, .. } => {
             let tag = if begin { "BEGIN" } else { "START TRANSACTION" };
-            Statement::Begin(tag, access(&modes), stricter(&modes))
+            Statement::Begin(tag, modes_of(&modes))
         }
         Sql::Commit { chain: true, .. } | Sql::Rollback { chain: true, .. } => {
             return Err(Error::unsupported("AND CHAIN").hint("write BEGIN after it").into());
@@ -519,29 +508,25 @@ fn compact(p: &mut Parser<'_>) -> Parsed<Statement> {
     }
 }
 
-/// Returns what the modes of a block say it may do.
-fn access(modes: &[ast::TransactionMode]) -> Option<Access> {
-    modes.iter().rev().find_map(|mode| match mode {
-        ast::TransactionMode::AccessMode(ast::TransactionAccessMode::ReadOnly) => {
-            Some(Access::Read)
-        }
-        ast::TransactionMode::AccessMode(ast::TransactionAccessMode::ReadWrite) => {
-            Some(Access::Write)
-        }
-        ast::TransactionMode::IsolationLevel(_) => None,
-    })
-}
-
-/// Returns the level of isolation that modes of a block ask for, where it is not what there is.
-fn stricter(modes: &[ast::TransactionMode]) -> Option<Stricter> {
+fn modes_of(modes: &[ast::TransactionMode]) -> Modes {
+    use ast::TransactionAccessMode::{ReadOnly, ReadWrite};
     use ast::TransactionIsolationLevel as Level;
-    modes.iter().rev().find_map(|mode| match mode {
-        ast::TransactionMode::IsolationLevel(Level::RepeatableRead | Level::Snapshot) => {
-            Some(Stricter::RepeatableRead)
+    let mut found = Modes::default();
+    for mode in modes {
+        match mode {
+            ast::TransactionMode::AccessMode(ReadOnly) => found.access = Some(Access::Read),
+            ast::TransactionMode::AccessMode(ReadWrite) => found.access = Some(Access::Write),
+            ast::TransactionMode::IsolationLevel(level) => {
+                found.isolation = Some(match level {
+                    Level::ReadUncommitted => "read uncommitted",
+                    Level::ReadCommitted => "read committed",
+                    Level::RepeatableRead | Level::Snapshot => "repeatable read",
+                    Level::Serializable => "serializable",
+                });
+            }
         }
-        ast::TransactionMode::IsolationLevel(Level::Serializable) => Some(Stricter::Serializable),
-        _ => None,
-    })
+    }
+    found
 }
 
 fn setting(set: ast::Set) -> Parsed<Statement> {
@@ -565,7 +550,7 @@ fn setting(set: ast::Set) -> Parsed<Statement> {
             let (name, value) = (variable.to_string().to_lowercase(), value(all.join(", ")));
             match scope {
                 Some(ast::ContextModifier::Local) => Statement::SetLocal(name, value),
-                _ if name == READ_ONLY => Statement::SetLocal(name, value),
+                _ if name == READ_ONLY || name == ISOLATION => Statement::SetLocal(name, value),
                 _ => Statement::Set(name, value),
             }
         }
@@ -587,16 +572,10 @@ fn setting(set: ast::Set) -> Parsed<Statement> {
             };
             Statement::Set("session_authorization".to_owned(), user)
         }
-        ast::Set::SetTransaction { modes, session, .. } => match access(&modes) {
-            Some(access) if session => {
-                let value = access.read_only().to_owned();
-                Statement::Set(READ_ONLY_DEFAULT.to_owned(), Some(value))
-            }
-            Some(access) => {
-                Statement::SetLocal(READ_ONLY.to_owned(), Some(access.read_only().to_owned()))
-            }
-            None => stricter(&modes).map_or(Statement::Discard("SET"), Statement::Isolate),
-        },
+        ast::Set::SetTransaction { modes, session: true, .. } => {
+            Statement::SetTransactionDefaults(modes_of(&modes))
+        }
+        ast::Set::SetTransaction { modes, .. } => Statement::SetTransaction(modes_of(&modes)),
         other => return Err(Error::unsupported(other).into()),
     })
 }

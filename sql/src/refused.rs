@@ -17,9 +17,10 @@ pub fn refuse_misread(query: &DfStatement) -> Result<()> {
         _ => return Ok(()),
     };
     if let ast::Statement::Query(query) = statement
-        && !query.locks.is_empty()
+        && query.locks.iter().any(|lock| lock.nonblock == Some(ast::NonBlock::SkipLocked))
     {
-        return Err(Error::unsupported("FOR UPDATE"));
+        let hint = "rows are checked at COMMIT, not locked: leave it out and retry after 40001";
+        return Err(Error::unsupported("SKIP LOCKED").hint(hint));
     }
     let checked = visit_expressions(statement, |expression| match expression {
         ast::Expr::Function(ast::Function {

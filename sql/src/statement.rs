@@ -72,11 +72,12 @@ pub enum Statement {
     SetLocal(String, Option<String>),
     /// All settings to their defaults.
     ResetAll,
-    /// BEGIN: its words, whether the block may change something where that is said, and an isolation that is
-    /// wished for and not held.
-    Begin(&'static str, Option<Access>, Option<Stricter>),
-    /// SET TRANSACTION ISOLATION LEVEL and the like, of one that is not held.
-    Isolate(Stricter),
+    /// BEGIN, with its command tag.
+    Begin(&'static str, Modes),
+    /// SET TRANSACTION.
+    SetTransaction(Modes),
+    /// SET SESSION CHARACTERISTICS AS TRANSACTION.
+    SetTransactionDefaults(Modes),
     /// COMMIT or END.
     Commit,
     /// ROLLBACK.
@@ -170,23 +171,13 @@ impl Access {
     }
 }
 
-/// A level of isolation that statements which commit by themselves do not hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stricter {
-    /// REPEATABLE READ, or SNAPSHOT.
-    RepeatableRead,
-    /// SERIALIZABLE.
-    Serializable,
-}
-
-impl Stricter {
-    /// Returns its words.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::RepeatableRead => "REPEATABLE READ",
-            Self::Serializable => "SERIALIZABLE",
-        }
-    }
+/// The modes of a transaction, as far as a statement names them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Modes {
+    /// Whether it may write.
+    pub access: Option<Access>,
+    /// The isolation level, as a value of the setting [`ISOLATION`].
+    pub isolation: Option<&'static str>,
 }
 
 /// A table to be made of a query's rows.
@@ -381,3 +372,9 @@ pub const READ_ONLY: &str = "transaction_read_only";
 
 /// The same of blocks to come.
 pub const READ_ONLY_DEFAULT: &str = "default_transaction_read_only";
+
+/// The setting with the isolation level of the current transaction.
+pub const ISOLATION: &str = "transaction_isolation";
+
+/// The setting with the isolation level of later transactions.
+pub const ISOLATION_DEFAULT: &str = "default_transaction_isolation";

@@ -150,7 +150,7 @@ impl InnerQuery {
                 opened.push(scan);
                 continue;
             };
-            let again = read.open_for(&self.values.get(), cluster, options).await?;
+            let again = read.open_for(&self.values.get(), cluster, &options).await?;
             let again = scan.like(again).filter(|again| again.layout() == scan.layout());
             let Some(again) = again else { return Ok(None) };
             opened.push(again);

@@ -26,14 +26,14 @@ pub(crate) struct DatabaseSchema {
 #[async_trait]
 impl SchemaProvider for DatabaseSchema {
     fn table_names(&self) -> Vec<String> {
-        let catalog = self.catalogs.database.catalog();
+        let catalog = self.catalogs.system.catalog();
         let tables = catalog.tables(self.database.id).map(|table| table.name.clone());
         let views = catalog.views(self.database.id).map(|view| view.name.clone());
         tables.chain(views).collect()
     }
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        let catalog = self.catalogs.database.catalog();
+        let catalog = self.catalogs.system.catalog();
         if let Some(table) = catalog.table(self.database.id, name) {
             let object = Object::table(self.database.id, table.id);
             check(&catalog, self.catalogs.identity, Need::Read(object))?;
@@ -63,7 +63,7 @@ impl SchemaProvider for DatabaseSchema {
     }
 
     async fn table_type(&self, name: &str) -> Result<Option<TableType>> {
-        let catalog = self.catalogs.database.catalog();
+        let catalog = self.catalogs.system.catalog();
         if catalog.view(self.database.id, name).is_some_and(|view| !view.external) {
             return Ok(Some(TableType::View));
         }
@@ -71,7 +71,7 @@ impl SchemaProvider for DatabaseSchema {
     }
 
     fn table_exist(&self, name: &str) -> bool {
-        let catalog = self.catalogs.database.catalog();
+        let catalog = self.catalogs.system.catalog();
         catalog.table(self.database.id, name).is_some()
             || catalog.view(self.database.id, name).is_some()
             || (name.starts_with("pg_") && self.catalogs.system.table_exist(name))

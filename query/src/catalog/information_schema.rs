@@ -113,7 +113,7 @@ impl InformationSchema {
         if name == "routines" {
             self.routines(&mut rows);
         } else {
-            let catalog = self.0.database.catalog();
+            let catalog = self.0.system.catalog();
             let user = catalog.user_by_id(self.0.identity.user);
             let source = Source {
                 system: &self.0.system,
@@ -160,7 +160,7 @@ impl InformationSchema {
     }
 
     fn databases(&self) -> Result<RecordBatch> {
-        let catalog = self.0.database.catalog();
+        let catalog = self.0.system.catalog();
         let row = |database: &Arc<meta::Database>| {
             let mut row = vec![self.tenant_name(), database.name.clone()];
             row.extend(options_in_words(&database.options));
@@ -174,7 +174,7 @@ impl InformationSchema {
 
     /// What administrators alone see.
     fn placement_policies(&self) -> Result<RecordBatch> {
-        let catalog = self.0.database.catalog();
+        let catalog = self.0.system.catalog();
         let sees = check(&catalog, self.0.identity, Need::Administer).is_ok();
         let policies = catalog.policies().filter(|_| sees);
         let rows: Vec<Vec<String>> =
@@ -184,7 +184,7 @@ impl InformationSchema {
 
     /// What waits to be dropped.
     fn resource_status(&self) -> Result<RecordBatch> {
-        let catalog = self.0.database.catalog();
+        let catalog = self.0.system.catalog();
         let line = |name: &str, action: &str, at: i64| {
             let time = chrono::DateTime::from_timestamp_nanos(at);
             let time = time.format("%Y-%m-%d %H:%M:%S+00").to_string();
@@ -204,7 +204,7 @@ impl InformationSchema {
     }
 
     fn tenant(&self) -> Option<Arc<meta::Tenant>> {
-        self.0.database.catalog().tenant_by_id(self.0.identity.tenant).cloned()
+        self.0.system.catalog().tenant_by_id(self.0.identity.tenant).cloned()
     }
 
     fn roles(&self) -> Result<RecordBatch> {
@@ -227,7 +227,7 @@ impl InformationSchema {
     }
 
     fn members(&self) -> Result<RecordBatch> {
-        let catalog = self.0.database.catalog();
+        let catalog = self.0.system.catalog();
         let mut rows = Vec::new();
         for (user, role) in self.tenant().iter().flat_map(|tenant| &tenant.members) {
             if let Some(user) = catalog.user_by_id(*user) {
@@ -238,7 +238,7 @@ impl InformationSchema {
     }
 
     fn database_privileges(&self) -> Result<RecordBatch> {
-        let catalog = self.0.database.catalog();
+        let catalog = self.0.system.catalog();
         let grants = self.tenant().map(|tenant| descriptions::grants(&catalog, &tenant));
         let row =
             |(database, table, level, role): (String, Option<String>, meta::Level, String)| {

@@ -32,9 +32,11 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::{MemTable, SchemaProvider, TableProvider};
 use datafusion::common::Result;
 use expressions::error::Error;
+use meta::Catalog;
 use parking_lot::Mutex;
 
 use crate::access::{Identity, may_enter};
+use crate::catalog::deferred::Deferred;
 use crate::catalog::pg_catalog::exported::{PG_CATALOG_OID, exported};
 use crate::catalog::pg_catalog::objects::{Objects, user_oid};
 use crate::catalog::pg_catalog::rows::Rows;
@@ -55,6 +57,7 @@ pub(crate) struct SystemCatalog {
     pub(crate) name: String,
     settings: Arc<dyn ShownSettings>,
     kept: Mutex<Kept>,
+    deferred: Mutex<Option<Arc<Deferred>>>,
 }
 
 /// What was made of the catalog at one version.
@@ -74,12 +77,39 @@ impl SystemCatalog {
         name: String,
         settings: Arc<dyn ShownSettings>,
     ) -> Self {
-        Self { database, identity, name, settings, kept: Mutex::default() }
+        Self {
+            database,
+            identity,
+            name,
+            settings,
+            kept: Mutex::default(),
+            deferred: Mutex::default(),
+        }
+    }
+
+    /// Returns the catalog with the deferred changes of the session's transaction. If they conflict with changes of
+    /// others they are left out, and the next statement fails.
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        let shared = self.database.catalog();
+        self.deferred().and_then(|deferred| deferred.applied_to(&shared).ok()).unwrap_or(shared)
+    }
+
+    pub(crate) fn deferred(&self) -> Option<Arc<Deferred>> {
+        self.deferred.lock().clone()
+    }
+
+    pub(crate) fn set_deferred(&self, deferred: Option<Arc<Deferred>>) {
+        let new = deferred.as_ref().map(Arc::as_ptr);
+        let old = std::mem::replace(&mut *self.deferred.lock(), deferred);
+        if old.as_ref().map(Arc::as_ptr) != new {
+            // A private catalog has the version of the shared one.
+            *self.kept.lock() = Kept::default();
+        }
     }
 
     /// Returns what the tenant has now.
     pub(crate) fn objects(&self) -> Arc<Objects> {
-        let catalog = self.database.catalog();
+        let catalog = self.catalog();
         let mut kept = self.kept.lock();
         if kept.version != Some(catalog.version()) {
             *kept = Kept { version: Some(catalog.version()), ..Kept::default() };
@@ -99,7 +129,7 @@ impl SystemCatalog {
 
     /// Returns the users who may enter the tenant: OID, name, whether it is an administrator.
     pub(crate) fn users(&self) -> Vec<(i32, String, bool)> {
-        let catalog = self.database.catalog();
+        let catalog = self.catalog();
         let tenant = catalog.tenant_by_id(self.identity.tenant);
         let users = catalog.users();
         let users = users.filter(|user| tenant.is_some_and(|tenant| may_enter(user, tenant)));
@@ -116,7 +146,7 @@ impl SystemCatalog {
 
     /// Returns whether the tenant answers to a name.
     pub(crate) fn is_named(&self, name: &str) -> bool {
-        let catalog = self.database.catalog();
+        let catalog = self.catalog();
         let own = catalog.tenant_by_id(self.identity.tenant);
         self.name == name || own.is_some_and(|own| own.name == name)
     }

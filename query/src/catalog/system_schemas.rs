@@ -72,14 +72,14 @@ impl SchemaProvider for UsageSchema {
 impl UsageSchema {
     /// Returns whether who asks may see what a tenant uses.
     fn sees(&self, tenant: model::TenantId) -> bool {
-        let catalog = self.0.database.catalog();
+        let catalog = self.0.system.catalog();
         let own = self.0.identity.tenant;
         let in_first = catalog.tenant_by_id(own).is_some_and(|own| own.name == meta::FIRST_TENANT);
         tenant == own || (in_first && check(&catalog, self.0.identity, Need::Administer).is_ok())
     }
 
     fn counters(&self, counted: Counted) -> Vec<Reading> {
-        let catalog = self.0.database.catalog();
+        let catalog = self.0.system.catalog();
         let node = self.0.database.cluster().node().to_string();
         let all = self.0.database.usage().all();
         let of_kind = |key: &UsageKey| key.route.is_some() == counted.by_route();
@@ -97,7 +97,7 @@ impl UsageSchema {
     }
 
     async fn vnodes(&self, name: &str) -> Vec<Reading> {
-        let catalog = self.0.database.catalog();
+        let catalog = self.0.system.catalog();
         let node = self.0.database.cluster().node().to_string();
         let files = self.0.database.cluster().files_here().await;
         let readings = files.into_iter().filter_map(|one| {
@@ -141,7 +141,7 @@ impl SchemaProvider for ClusterSchema {
         if !self.table_exist(name) {
             return Ok(None);
         }
-        let catalog = self.0.database.catalog();
+        let catalog = self.0.system.catalog();
         check(&catalog, self.0.identity, Need::Administer)?;
         let batch = match name {
             "tenants" => self.tenants(),
@@ -160,7 +160,7 @@ impl SchemaProvider for ClusterSchema {
 
 impl ClusterSchema {
     fn tenants(&self) -> Result<RecordBatch> {
-        let catalog = self.0.database.catalog();
+        let catalog = self.0.system.catalog();
         let rows = catalog.tenants().map(|tenant| {
             let after = tenant.drop_after_ns.map(|ns| span_in_words(model::time::Span::Ns(ns)));
             let limits: serde_json::Map<String, serde_json::Value> = tenant
@@ -195,7 +195,7 @@ impl ClusterSchema {
     }
 
     async fn hand_off(&self) -> Result<RecordBatch> {
-        let catalog = self.0.database.catalog();
+        let catalog = self.0.system.catalog();
         let waiting = self.0.database.cluster().handed_off().await;
         let rows = waiting.into_iter().map(|one| {
             let bucket = catalog.replica_set(one.replica_set).map(|(bucket, _)| bucket.database);
@@ -214,7 +214,7 @@ impl ClusterSchema {
     }
 
     fn users(&self) -> Result<RecordBatch> {
-        let catalog = self.0.database.catalog();
+        let catalog = self.0.system.catalog();
         let rows = catalog.users().map(|user| {
             let options = serde_json::json!({
                 "comment": user.comment,

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use sql::ast::quoted;
 use sql::relations::each_table;
 
-use crate::catalog::temporary::table::{Numbered, TemporaryTable};
+use crate::catalog::temporary::table::{Numbered, SavedRows, TemporaryTable};
 
 /// The schema that temporary tables are in.
 pub(crate) const TEMPORARY_SCHEMA: &str = "pg_temp";
@@ -47,7 +47,24 @@ impl Drop for HeldTable {
 #[derive(Debug, Default)]
 pub(crate) struct TemporaryTables(Mutex<BTreeMap<String, Arc<TemporaryTable>>>);
 
+/// The temporary tables at one moment, which a rollback returns to.
+#[derive(Clone, Debug)]
+pub(crate) struct SavedTables(Vec<(Arc<TemporaryTable>, SavedRows)>);
+
 impl TemporaryTables {
+    pub(crate) fn save(&self) -> SavedTables {
+        SavedTables(self.0.lock().values().map(|table| (Arc::clone(table), table.save())).collect())
+    }
+
+    pub(crate) fn restore(&self, saved: &SavedTables) {
+        let mut tables = self.0.lock();
+        tables.clear();
+        for (table, rows) in &saved.0 {
+            table.restore(rows);
+            tables.insert(table.name().to_owned(), Arc::clone(table));
+        }
+    }
+
     /// Returns the table that a dotted name means.
     pub(crate) fn named(&self, name: &[String]) -> Option<Arc<TemporaryTable>> {
         match name {

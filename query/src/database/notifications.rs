@@ -120,6 +120,16 @@ impl Mailbox {
         Ok(())
     }
 
+    /// Returns how many notifications wait for COMMIT.
+    pub(crate) fn unsent_count(&self) -> usize {
+        self.untold.lock().len()
+    }
+
+    /// Drops all but the first notifications that wait for COMMIT.
+    pub(crate) fn truncate_unsent(&self, count: usize) {
+        self.untold.lock().truncate(count);
+    }
+
     /// Ends a block of statements: what it told is heard, or forgotten.
     pub(crate) fn end_block(&self, keep: bool) -> Result<()> {
         let untold = std::mem::take(&mut *self.untold.lock());

@@ -8,6 +8,7 @@ use std::time::Duration;
 use expressions::error::{Error, Result};
 use model::{TenantId, UserId};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -35,6 +36,8 @@ pub(crate) struct Running {
     pub(crate) token: CancellationToken,
     /// Whether it changes rows by now, which is done to the end.
     pub(crate) applies: AtomicBool,
+    /// Signalled if it is cancelled or times out while it applies. What can undo its work may still stop.
+    pub(crate) overdue: Notify,
     /// Whether it waits for new buckets.
     pub(crate) waits: AtomicBool,
     /// How far it is, where it copies rows.

@@ -21,6 +21,7 @@ use datafusion::sql::parser::Statement as DfStatement;
 use execution::plan_template::{self, lists};
 use execution::scan::{ScanLayout, TskvScanExec};
 use execution::statistics_aggregate;
+use execution::table::context::ScanContext;
 use execution::table::{BoundValues, ReadOptions};
 use expressions::error::Result;
 use expressions::value::parameter::placeholder;
@@ -43,7 +44,7 @@ pub(crate) type Ready = (Arc<dyn ExecutionPlan>, Arc<TaskContext>);
 
 /// Returns whether the tables of a kept query are what they were, and may still be read.
 fn holds(kept: &KeptQuery, session: &Session) -> bool {
-    let catalog = session.database().catalog();
+    let catalog = session.catalog();
     let identity = session.identity();
     kept.tables.iter().all(|NamedTable { database, table }| {
         let found = catalog.database(identity.tenant, &database.name);
@@ -71,6 +72,8 @@ struct CacheLookup<'a> {
     parameters: usize,
     params: &'a [ScalarValue],
     constants: Vec<Constant>,
+    /// `None` if the query is only described.
+    scans: Option<Arc<ScanContext>>,
 }
 
 impl CacheLookup<'_> {
@@ -125,8 +128,9 @@ impl Session {
         &self,
         query: &DfStatement,
         params: &[ScalarValue],
+        scans: &Arc<ScanContext>,
     ) -> Option<Ready> {
-        let asked = self.asked(query, params)?;
+        let asked = CacheLookup { scans: Some(Arc::clone(scans)), ..self.asked(query, params)? };
         let cache = self.database().plans();
         let known = self.known(&asked.kind);
         if let Some(Known::Kept(kept)) = &known
@@ -184,7 +188,8 @@ impl Session {
             parameters: taken.parameters,
         };
         let NormalizedQuery { query, parameters, constants } = taken;
-        let asked = CacheLookup { kind: Arc::new(kind), query, parameters, params, constants };
+        let asked =
+            CacheLookup { kind: Arc::new(kind), query, parameters, params, constants, scans: None };
         (asked.kind.text.len() <= TEXT_BYTES_MAX).then_some(asked)
     }
 
@@ -232,7 +237,7 @@ impl Session {
         if !any.layouts.iter().all(|layout| layout.is_small) {
             leave_connection_thread().await;
         }
-        let scans = self.open_again(&any, &values).await.ok()??;
+        let scans = self.open_again(&any, &values, asked.scans.clone()).await.ok()??;
         if scans.iter().any(|scan| scan.is_known() && !scan.is_small()) {
             return None;
         }
@@ -249,9 +254,11 @@ impl Session {
         &self,
         kept: &KeptPlan,
         values: &[ScalarValue],
+        context: Option<Arc<ScanContext>>,
     ) -> Result<Option<Vec<TskvScanExec>>> {
         let rows_min = self.stage_rows_min()?;
         let options = ReadOptions {
+            context,
             from: self.settings.lock().read_from(),
             partitions_wanted: self.database().template().config().target_partitions(),
             stage_rows_min: rows_min.unwrap_or(usize::MAX),
@@ -259,7 +266,7 @@ impl Session {
         let mut scans = Vec::new();
         for scan in plan_template::scans(&kept.plan) {
             let Some(read) = scan.reopening() else { return Ok(None) };
-            let opened = read.open(self.database().cluster(), options, values).await?;
+            let opened = read.open(self.database().cluster(), &options, values).await?;
             let Some(opened) = opened.and_then(|opened| scan.like(opened)) else {
                 return Ok(None);
             };
@@ -276,7 +283,10 @@ impl Session {
     /// much.
     async fn plan_with_slots(&self, asked: &CacheLookup<'_>) -> Result<Option<Planned>> {
         let bound = BoundValues::default();
-        let state = self.state_to_run(&bound)?;
+        let mut state = self.state_to_run(&bound)?;
+        if let Some(scans) = &asked.scans {
+            state.config_mut().set_extension(Arc::clone(scans));
+        }
         let Some(tables) = self.named_tables(&state, &asked.query)? else {
             return Ok(None);
         };
@@ -323,7 +333,7 @@ impl Session {
         state: &SessionState,
         query: &DfStatement,
     ) -> Result<Option<Vec<NamedTable>>> {
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         let find = |reference: &TableReference| {
             let is_own = reference.catalog().is_none_or(|name| name == self.tenant_name());
             let schema = reference.schema().map_or_else(|| self.database_name(), str::to_owned);

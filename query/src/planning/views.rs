@@ -62,7 +62,7 @@ impl Session {
 
     fn view_named(&self, name: &[String]) -> Option<Arc<View>> {
         let (database, view) = self.split_table(name).ok()?;
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         let database = catalog.database(self.identity().tenant, &database)?;
         catalog.view(database.id, view).filter(|view| !view.external).cloned()
     }

@@ -1,8 +1,7 @@
 //! What a session keeps by name: prepared statements and cursors.
 
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -15,7 +14,7 @@ use tokio::sync::Mutex;
 use crate::session::Session;
 
 /// The most statements a session keeps.
-pub(crate) const PREPARED_MAX: usize = 1_024;
+const PREPARED_MAX: usize = 10_000;
 /// The most cursors a session keeps open; each pins files and memory.
 pub(crate) const CURSORS_MAX: usize = 64;
 
@@ -38,6 +37,10 @@ pub(crate) struct CursorRows {
     /// What of the last batch was not fetched yet.
     pub(crate) rest: Option<RecordBatch>,
 }
+
+/// The cursors that were open at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct SavedCursors(Vec<Weak<Mutex<CursorRows>>>);
 
 impl Kept {
     /// Returns the columns an EXECUTE or FETCH gives.
@@ -90,6 +93,18 @@ impl Kept {
         Ok(())
     }
 
+    /// Returns the open cursors, without keeping them open.
+    pub(crate) fn save_cursors(&self) -> SavedCursors {
+        SavedCursors(self.cursors.lock().values().map(|one| Arc::downgrade(&one.rows)).collect())
+    }
+
+    /// Closes the cursors that were opened since: they may read rows that were rolled back.
+    pub(crate) fn close_newer(&self, saved: &SavedCursors) {
+        let was_open =
+            |cursor: &Cursor| saved.0.iter().any(|old| old.as_ptr() == Arc::as_ptr(&cursor.rows));
+        self.cursors.lock().retain(|_, cursor| was_open(cursor));
+    }
+
     /// Closes the cursors that live as long as the block of statements.
     pub(crate) fn end_block(&self) {
         self.cursors.lock().retain(|_, cursor| cursor.hold);
@@ -100,15 +115,18 @@ impl Session {
     /// Keeps a statement that a client prepared by the protocol: EXECUTE runs it, DEALLOCATE forgets it.
     ///
     /// # Errors
-    /// 42P05 for a name that another one has.
+    /// 42P05 for a name that another one has, 53400 for too many statements.
     pub fn keep_prepared(&self, name: &str, prepared: &Arc<Prepared>) -> Result<()> {
-        match self.kept.prepared.lock().entry(name.to_owned()) {
-            Entry::Occupied(_) => Err(taken(name)),
-            Entry::Vacant(place) => {
-                place.insert(Arc::clone(prepared));
-                Ok(())
-            }
+        let mut kept = self.kept.prepared.lock();
+        if kept.contains_key(name) {
+            return Err(taken(name));
         }
+        if kept.len() >= PREPARED_MAX {
+            let message = format!("more than {PREPARED_MAX} prepared statements");
+            return Err(Error::new("53400", message).hint("close or DEALLOCATE those not needed"));
+        }
+        kept.insert(name.to_owned(), Arc::clone(prepared));
+        Ok(())
     }
 
     /// Returns a statement that was prepared under a name, by the protocol or by PREPARE.

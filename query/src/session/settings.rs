@@ -13,7 +13,7 @@ use cluster::{Consistency, ReadFrom};
 use expressions::error::{Error, Result};
 use expressions::value::time_zone::Zone;
 use intake::encoding::Encoding;
-use sql::statement::{Access, READ_ONLY, READ_ONLY_DEFAULT};
+use sql::statement::{Access, ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY, READ_ONLY_DEFAULT};
 
 use crate::session::settings::definition::{Definition, unrecognized};
 use crate::session::settings::values::{checked, shown, switch};
@@ -34,8 +34,8 @@ const TIME_ZONE: &str = "TimeZone";
 const SEARCH_PATH: &str = "search_path";
 /// Who the session belongs to.
 const SESSION_USER: &str = "session_authorization";
-/// The isolation of blocks to come, and of the present one.
-const ISOLATION: [&str; 2] = ["default_transaction_isolation", "transaction_isolation"];
+/// The modes of a transaction, each with the setting that it starts from.
+const MODES: [(&str, &str); 2] = [(READ_ONLY, READ_ONLY_DEFAULT), (ISOLATION, ISOLATION_DEFAULT)];
 /// How long a statement may take where nothing is set.
 const STATEMENT_TIMEOUT_MS: u64 = 3_600_000;
 /// The most settings of an application's own.
@@ -53,7 +53,7 @@ pub(crate) struct Settings {
     facts: Values,
     /// What clients were told last; `None` where nothing changed since.
     told: Option<Values>,
-    /// What was set when the block of statements began, and what holds after it.
+    /// `None` outside of a transaction.
     block: Option<Block>,
     /// Whether rows are read where they are led, whatever is set: so it is while rows are changed.
     pub(crate) reads_leaders: bool,
@@ -61,19 +61,18 @@ pub(crate) struct Settings {
 
 type Values = BTreeMap<Cow<'static, str>, String>;
 
-/// Settings around a block of statements.
-#[derive(Clone, Debug)]
+/// Settings that end with a transaction.
+#[derive(Clone, Debug, Default)]
 struct Block {
-    before: Values,
-    /// What was set for the block alone: the values before.
+    /// The values that SET LOCAL replaced.
     local: BTreeMap<Cow<'static, str>, Option<String>>,
 }
 
-/// Returns an isolation that is asked for by a setting and not held.
-pub(crate) fn stricter_isolation(name: &str, value: Option<&str>) -> Option<String> {
-    let asked = value?.to_uppercase();
-    let is_stricter = ["REPEATABLE READ", "SERIALIZABLE"].contains(&asked.as_str());
-    (is_stricter && ISOLATION.contains(&name.to_lowercase().as_str())).then_some(asked)
+/// The settings at one moment, which a rollback returns to.
+#[derive(Clone, Debug)]
+pub(crate) struct SavedSettings {
+    changed: Values,
+    block: Option<Block>,
 }
 
 /// Finds what a name means: a setting, or one of an application's own.
@@ -143,21 +142,33 @@ impl Settings {
                 format!("permission denied to set {} \"{value}\"", known.name.replace('_', " "));
             return Err(Error::new("42501", message).hint("connect as that user"));
         }
-        let value = checked(known, value)?;
-        // Each statement commits by itself: no other isolation is held, whatever is asked for.
-        Ok((!ISOLATION.contains(&known.name)).then_some(value))
+        checked(known, value).map(Some)
     }
 
-    /// Notes what is set, as a block of statements begins that may do as it says, or as is usual.
-    pub(crate) fn begin_block(&mut self, access: Option<Access>) {
-        let before = self.changed.clone();
-        let usual = self.changed.get(READ_ONLY_DEFAULT).cloned();
-        let access = access.map(|access| access.read_only().to_owned()).or(usual);
-        self.block = Some(Block { before, local: BTreeMap::from([(READ_ONLY.into(), None)]) });
-        match access {
-            Some(access) => drop(self.changed.insert(READ_ONLY.into(), access)),
-            None => drop(self.changed.remove(READ_ONLY)),
+    /// Starts a transaction. Its modes follow the defaults until [`Self::fix_modes`].
+    pub(crate) fn begin_block(&mut self) {
+        self.block = Some(Block::default());
+    }
+
+    /// Fixes the modes of a transaction at BEGIN: those given, else the defaults.
+    pub(crate) fn fix_modes(&mut self, modes: Modes) {
+        let given = [modes.access.map(Access::read_only), modes.isolation];
+        for ((name, _), given) in MODES.into_iter().zip(given) {
+            let value = given.map_or_else(|| self.get(name).unwrap_or_default(), str::to_owned);
+            self.changed.insert(name.into(), value);
         }
+    }
+
+    pub(crate) fn save(&self) -> SavedSettings {
+        SavedSettings { changed: self.changed.clone(), block: self.block.clone() }
+    }
+
+    pub(crate) fn restore(&mut self, saved: &SavedSettings) {
+        if self.changed != saved.changed {
+            self.note_told();
+            self.changed.clone_from(&saved.changed);
+        }
+        self.block.clone_from(&saved.block);
     }
 
     /// Changes a setting until the block ends.
@@ -179,19 +190,20 @@ impl Settings {
         Ok(())
     }
 
-    /// Ends a block: what was set for it alone is as before, all of it where it is not kept.
-    pub(crate) fn end_block(&mut self, keep: bool) {
-        let Some(Block { before, local }) = self.block.take() else { return };
-        self.note_told();
-        if !keep {
-            self.changed = before;
-            return;
+    /// Ends a transaction, and with it its modes and what SET LOCAL changed.
+    pub(crate) fn end_block(&mut self) {
+        let Some(Block { local }) = self.block.take() else { return };
+        if !local.is_empty() {
+            self.note_told();
         }
         for (name, value) in local {
             match value {
                 Some(value) => drop(self.changed.insert(name, value)),
                 None => drop(self.changed.remove(&name)),
             }
+        }
+        for (name, _) in MODES {
+            self.changed.remove(name);
         }
     }
 
@@ -229,19 +241,21 @@ impl Settings {
     /// Returns the value of a setting in its own unit.
     fn value<'a>(&'a self, known: &'a Definition) -> &'a str {
         let set = |name: &str| self.changed.get(name).or_else(|| self.facts.get(name));
-        let inherited =
-            (known.name == READ_ONLY && self.block.is_none()).then_some(READ_ONLY_DEFAULT);
+        let inherited = MODES.iter().find(|mode| mode.0 == known.name).map(|mode| mode.1);
         let found = set(known.name).or_else(|| set(inherited?));
         found.map_or(known.default, String::as_str)
     }
 
     /// Returns whether nothing may be changed now.
     pub(crate) fn is_read_only(&self) -> bool {
-        let is_on = |name: &str| self.changed.get(name).is_some_and(|value| value == "on");
-        match self.block {
-            None if !self.changed.contains_key(READ_ONLY) => is_on(READ_ONLY_DEFAULT),
-            _ => is_on(READ_ONLY),
-        }
+        let set = self.changed.get(READ_ONLY).or_else(|| self.changed.get(READ_ONLY_DEFAULT));
+        set.is_some_and(|value| value == "on")
+    }
+
+    /// Returns whether the isolation level is REPEATABLE READ or SERIALIZABLE.
+    pub(crate) fn is_serializable(&self) -> bool {
+        let set = self.changed.get(ISOLATION).or_else(|| self.changed.get(ISOLATION_DEFAULT));
+        set.is_some_and(|level| matches!(level.as_str(), "repeatable read" | "serializable"))
     }
 
     /// Returns the value of a setting, as SHOW writes it.
@@ -266,9 +280,11 @@ impl Settings {
     /// All settings but the search path to their defaults.
     pub(crate) fn reset(&mut self) {
         self.note_told();
-        // A block that may only read stays one.
+        // A transaction keeps its modes.
         let in_block = self.block.is_some();
-        self.changed.retain(|name, _| *name == SEARCH_PATH || (in_block && *name == READ_ONLY));
+        self.changed.retain(|name, _| {
+            *name == SEARCH_PATH || (in_block && MODES.iter().any(|mode| mode.0 == name))
+        });
     }
 
     /// Returns the database that names without one are looked up in.

@@ -1,28 +1,270 @@
-//! Whether a block of statements is open, its savepoints, and whether it has written.
+//! The state of a session's transaction, and the way back to an earlier state.
+//!
+//! | module        | holds                                                                  |
+//! |---------------|------------------------------------------------------------------------|
+//! | `held`        | changes of rows, held until COMMIT                                     |
+//! | `definitions` | catalog changes: deferred until COMMIT, or done at once and undone     |
+//! | `checks`      | what statements have read, for the check at COMMIT (`write::commit`)   |
+//! | `digest`      | rows as hashes                                                         |
+//!
+//! Invariant: after an error a transaction goes on only from a savepoint, so a failed statement leaves nothing.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+pub(crate) mod checks;
+mod definitions;
+pub(crate) mod digest;
+pub(crate) mod held;
 
-use parking_lot::Mutex;
+use std::sync::Arc;
 
+use expressions::error::{Error, Result};
+use futures::future::BoxFuture;
+
+use crate::catalog::deferred::Deferred;
+use crate::catalog::temporary::SavedTables;
+use crate::database::advisory_locks::Until;
 use crate::session::Session;
+use crate::session::notice::Notice;
+use crate::session::prepared::SavedCursors;
+use crate::session::settings::SavedSettings;
+use crate::session::transaction::checks::Checks;
+use crate::session::transaction::definitions::Created;
+use crate::session::transaction::held::{Held, Holder, Position};
 
-/// The block a session is in, if it is in one.
+/// The most savepoints of a transaction.
+const SAVEPOINTS_MAX: usize = 1_024;
+
+/// Whether a session is in a transaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TransactionState {
+    /// Each statement commits by itself.
+    #[default]
+    Idle,
+    /// Within a message of several statements, or a pipeline.
+    Implicit,
+    /// After BEGIN.
+    Explicit,
+    /// After BEGIN and an error.
+    Failed,
+}
+
 #[derive(Debug, Default)]
-pub(crate) struct Block {
-    pub(crate) is_open: AtomicBool,
-    pub(crate) has_written: AtomicBool,
-    pub(crate) savepoints: Mutex<Vec<String>>,
+pub(crate) struct Transaction {
+    pub(crate) state: TransactionState,
+    /// `None` until the first statement that writes.
+    pub(crate) held: Option<Arc<Held>>,
+    pub(crate) checks: Checks,
+    /// Whether the cluster was asked to commit it, and has not refused.
+    pub(crate) may_be_committed: bool,
+    start: Option<Savepoint>,
+    savepoints: Vec<(String, Savepoint)>,
+    created: Vec<Created>,
+}
+
+/// What gives a statement its meaning, apart from stored rows.
+#[derive(Clone, Debug)]
+pub(crate) struct Scope {
+    settings: SavedSettings,
+    temporary: SavedTables,
+    deferred: Option<Arc<Deferred>>,
+}
+
+#[derive(Clone, Debug)]
+struct Savepoint {
+    scope: Scope,
+    cursors: SavedCursors,
+    held: Position,
+    checks_count: usize,
+    created_count: usize,
+    notifications_count: usize,
 }
 
 impl Session {
-    pub(crate) fn is_in_block(&self) -> bool {
-        self.block.is_open.load(Ordering::Acquire)
+    /// Returns whether the session is in a transaction.
+    pub fn transaction_state(&self) -> TransactionState {
+        self.transaction.lock().state
     }
 
-    /// Notes that rows are about to be changed.
-    pub(crate) fn note_write(&self) {
+    /// Starts a transaction unless one is open. It ends with [`Self::commit_implicit`] or
+    /// [`Self::fail_transaction`].
+    pub fn begin_implicit(&self) {
         if self.is_in_block() {
-            self.block.has_written.store(true, Ordering::Release);
+            return;
         }
+        self.settings.lock().begin_block();
+        let (state, start) = (TransactionState::Implicit, Some(self.savepoint()));
+        *self.transaction.lock() = Transaction { state, start, ..Transaction::default() };
+    }
+
+    /// Notes that the client is sent an error. An implicit transaction is rolled back; a block refuses statements.
+    pub fn fail_transaction(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            match self.transaction_state() {
+                TransactionState::Implicit => self.roll_back().await,
+                TransactionState::Explicit => {
+                    self.transaction.lock().state = TransactionState::Failed
+                }
+                TransactionState::Idle | TransactionState::Failed => {}
+            }
+        })
+    }
+
+    /// Rolls back the transaction of a client that has gone.
+    pub fn close(&self) -> BoxFuture<'_, ()> {
+        let rows = self.held().map_or(0, |held| held.rows());
+        if self.has_changes() && !self.transaction.lock().may_be_committed {
+            tracing::warn!(
+                user = self.user,
+                tenant = self.tenant,
+                application = self.setting("application_name").unwrap_or_default(),
+                rows,
+                "a connection ended without COMMIT: its uncommitted changes are rolled back"
+            );
+        }
+        self.roll_back()
+    }
+
+    pub(crate) fn is_in_block(&self) -> bool {
+        self.transaction_state() != TransactionState::Idle
+    }
+
+    pub(crate) fn held(&self) -> Option<Arc<Held>> {
+        self.transaction.lock().held.clone()
+    }
+
+    /// Returns where a statement puts its changes; `None` if it commits by itself.
+    pub(crate) fn holder(&self) -> Option<Holder> {
+        self.held().map(Holder::new)
+    }
+
+    /// Returns whether COMMIT has anything to store.
+    pub(crate) fn has_changes(&self) -> bool {
+        self.held().is_some_and(|held| !held.changes().is_empty()) || self.deferred().is_some()
+    }
+
+    /// Prepares the transaction for a statement that writes.
+    pub(crate) async fn start_holding(&self) -> Result<()> {
+        if self.held().is_some() {
+            return Ok(());
+        }
+        if self.database.cluster().has_transactions().await {
+            let held = Held::new(&self.runtime().memory_pool);
+            self.transaction.lock().held = Some(Arc::new(held));
+        } else if self.transaction_state() == TransactionState::Explicit {
+            if self.catalog().nodes().all(|node| node.reads.catalog >= meta::Formats::TRANSACTIONS)
+            {
+                let message = "the first transaction of a cluster needs the catalog, which takes no changes now";
+                return Err(Error::new("57P03", message).hint("look at SHOW NODES, and try again"));
+            }
+            let message =
+                "this statement commits by itself: some nodes run a version without transactions";
+            self.notice(Notice::warning("25000", message));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn scope(&self) -> Scope {
+        let settings = self.settings.lock().save();
+        Scope { settings, temporary: self.temporary.save(), deferred: self.deferred() }
+    }
+
+    pub(crate) fn enter_scope(&self, scope: &Scope) {
+        self.settings.lock().restore(&scope.settings);
+        self.temporary.restore(&scope.temporary);
+        self.system.set_deferred(scope.deferred.clone());
+    }
+
+    pub(crate) fn set_savepoint(&self, name: &str) -> Result<()> {
+        let savepoint = self.savepoint();
+        let mut transaction = self.transaction.lock();
+        if transaction.savepoints.len() == SAVEPOINTS_MAX {
+            let message = format!("more than {SAVEPOINTS_MAX} savepoints in a transaction");
+            return Err(Error::new("53400", message).hint("RELEASE those that are not needed"));
+        }
+        transaction.savepoints.push((name.to_owned(), savepoint));
+        Ok(())
+    }
+
+    pub(crate) fn release_savepoint(&self, name: &str) -> Result<()> {
+        let mut transaction = self.transaction.lock();
+        let index = transaction.savepoint_index(name)?;
+        transaction.savepoints.truncate(index);
+        Ok(())
+    }
+
+    pub(crate) async fn roll_back_to(&self, name: &str) -> Result<()> {
+        let savepoint = {
+            let mut transaction = self.transaction.lock();
+            let index = transaction.savepoint_index(name)?;
+            transaction.savepoints.truncate(index + 1);
+            transaction.state = TransactionState::Explicit;
+            transaction.savepoints[index].1.clone()
+        };
+        self.drop_created(self.restore(&savepoint)).await;
+        Ok(())
+    }
+
+    /// Undoes and ends the transaction, if one is open.
+    pub(crate) fn roll_back(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(start) = self.transaction.lock().start.take() else { return };
+            let created = self.restore(&start);
+            self.end_transaction();
+            self.drop_created(created).await;
+        })
+    }
+
+    /// Ends a transaction that is committed or undone.
+    pub(crate) fn end_transaction(&self) {
+        *self.transaction.lock() = Transaction::default();
+        self.system.set_deferred(None);
+        self.settings.lock().end_block();
+        self.kept.end_block();
+        self.actor.owner.unlock_all(Until::BlockEnds);
+        if let Err(error) = self.actor.mailbox.end_block(true) {
+            self.notice(Notice::warning(error.sqlstate, error.message));
+        }
+    }
+
+    fn savepoint(&self) -> Savepoint {
+        let (scope, cursors) = (self.scope(), self.kept.save_cursors());
+        let transaction = self.transaction.lock();
+        Savepoint {
+            scope,
+            cursors,
+            held: transaction.held.as_ref().map(|held| held.position()).unwrap_or_default(),
+            checks_count: transaction.checks.all.len(),
+            created_count: transaction.created.len(),
+            notifications_count: self.actor.mailbox.unsent_count(),
+        }
+    }
+
+    /// Goes back to a savepoint. Returns the objects that are still to be dropped.
+    fn restore(&self, savepoint: &Savepoint) -> Vec<Created> {
+        let undoes_definitions = self.deferred().as_ref().map(Arc::as_ptr)
+            != savepoint.scope.deferred.as_ref().map(Arc::as_ptr);
+        self.enter_scope(&savepoint.scope);
+        self.kept.close_newer(&savepoint.cursors);
+        self.actor.mailbox.truncate_unsent(savepoint.notifications_count);
+        let mut transaction = self.transaction.lock();
+        if let Some(held) = &transaction.held {
+            held.truncate(savepoint.held);
+        }
+        transaction.checks.truncate(savepoint.checks_count);
+        if transaction.may_be_committed {
+            return Vec::new();
+        }
+        let created = transaction.created.split_off(savepoint.created_count);
+        drop(transaction);
+        if undoes_definitions || !created.is_empty() {
+            self.audit_event("ROLLBACK", "ok");
+        }
+        created
+    }
+}
+
+impl Transaction {
+    fn savepoint_index(&self, name: &str) -> Result<usize> {
+        let found = self.savepoints.iter().rposition(|(known, _)| known == name);
+        found.ok_or_else(|| Error::new("3B001", format!("savepoint \"{name}\" does not exist")))
     }
 }

@@ -2,7 +2,6 @@
 
 use expressions::error::Result;
 use expressions::value::quoting;
-use serde_json::json;
 use sql::statement::definition::{
     AlterDatabaseOption, AlterTableAction, Definition, GrantStatement, GrantedOn, TenantAction,
     UserAction, UserOptions,
@@ -217,15 +216,7 @@ impl Session {
     /// Notes a statement that changed what there is, or was to.
     pub(crate) fn audit<T>(&self, statement: &Statement, outcome: &Result<T>) {
         if let Some(what) = told(statement) {
-            let event = json!({
-                "event": "statement",
-                "user": self.user_name(),
-                "tenant": self.tenant_name(),
-                "database": self.database_name(),
-                "what": what,
-                "outcome": outcome.as_ref().err().map_or("ok", |error| error.sqlstate),
-            });
-            self.database().audit().write(self.now_ns(), &event);
+            self.audit_event(&what, outcome.as_ref().err().map_or("ok", |error| error.sqlstate));
         }
     }
 }

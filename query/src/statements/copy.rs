@@ -43,12 +43,12 @@ pub(crate) async fn copy(
         return Err(Error::unsupported("COPY into a temporary table").hint("use INSERT"));
     }
     let (database, table) = session.user_table(&name)?;
+    session.begin_load(&table).await?;
     let names: Vec<String> = columns.iter().map(sql::parser::fold).collect();
     let target = Target::new(database, table, &names, WriteContext::of(session))?;
     session.check(Need::Write(target.object()))?;
     let defaults = Defaults::of(session, &target.database, &target.table).await?;
     let target = target.with_defaults(defaults)?;
-    session.note_write();
     let database = Arc::clone(session.database());
     let names: Vec<&str> = target.columns.iter().map(|column| column.name.as_str()).collect();
     let reading = Reading {

@@ -19,6 +19,11 @@ use crate::write::import::Import;
 
 /// Runs COPY INTO, on the threads of queries: files are unpacked and read there.
 pub(crate) async fn copy_into(session: &Arc<Session>, copy: &CopyInto) -> Result<Output> {
+    if let CopyIntoWhat::Table { table, .. } = &copy.what
+        && let Ok((_, table)) = session.user_table(table)
+    {
+        session.begin_load(&table).await?;
+    }
     let threads = session.database().query_threads();
     let (session, copy) = (Arc::clone(session), copy.clone());
     let run = async move {
@@ -50,7 +55,6 @@ impl Session {
         if files.is_empty() {
             return Err(Error::new("58P01", format!("there is no file at \"{}\"", copy.url)));
         }
-        self.note_write();
         let columns = columns.to_vec();
         let session = Arc::clone(self);
         let bytes_total = files.iter().map(|file| file.size).sum();

@@ -6,7 +6,6 @@ mod tenants;
 
 use std::sync::Arc;
 
-use execution::storage_error::storage_error;
 use expressions::error::{Error, Result};
 use meta::{Command, NewUser, User, UserChange};
 use model::UserId;
@@ -66,7 +65,7 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
 
 impl Session {
     pub(crate) async fn submit(&self, command: Command, tag: &'static str) -> Result<Output> {
-        self.database().meta().submit(&command).await.map_err(storage_error)?;
+        self.submit_all(vec![command]).await?;
         Ok(Output::Done(tag))
     }
 
@@ -77,12 +76,12 @@ impl Session {
     }
 
     pub(crate) fn user_id(&self, name: &str) -> Result<UserId> {
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         catalog.user(name).map(|user| user.id).ok_or_else(|| missing("user", name))
     }
 
     async fn define_user(&self, definition: &Definition) -> Result<Output> {
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         match definition {
             Definition::CreateUser { name, if_not_exists, options } => {
                 self.check(Need::Administer)?;

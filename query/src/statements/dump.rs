@@ -22,7 +22,7 @@ impl Session {
     /// Returns the statements that make some tenants, or all, and the users of the installation.
     pub(crate) fn ddl_lines(&self, tenants: &[String]) -> Result<Vec<Vec<String>>> {
         self.check(Need::Administer)?;
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         if let Some(unknown) = tenants.iter().find(|name| catalog.tenant(name).is_none()) {
             return Err(Error::new("3D000", format!("tenant \"{unknown}\" does not exist")));
         }

@@ -69,7 +69,18 @@ impl Session {
         statement: &'a Statement,
         params: &'a [ScalarValue],
     ) -> BoxFuture<'a, Result<Output>> {
-        Box::pin(self.execute_in_time(statement, params))
+        Box::pin(async move {
+            let was_idle = !self.is_in_block();
+            let output = self.execute_in_time(statement, params).await;
+            match (statement, output.is_ok()) {
+                (Statement::Commit, false) => self.roll_back().await,
+                // It may have started a transaction of its own.
+                (Statement::CopyInto(_), true) if was_idle => self.commit_implicit().await?,
+                (_, false) => self.fail_transaction().await,
+                _ => {}
+            }
+            output
+        })
     }
 
     async fn execute_in_time(
@@ -77,10 +88,6 @@ impl Session {
         statement: &Statement,
         params: &[ScalarValue],
     ) -> Result<Output> {
-        if !matches!(statement, Statement::Insert(_)) {
-            self.may_gather();
-            self.store_gathered().await?;
-        }
         let token = CancellationToken::new();
         *self.running.lock() = token.clone();
         let running = self.note_running(statement, &token);
@@ -88,16 +95,8 @@ impl Session {
         let timeout = self.settings.lock().statement_timeout();
         let deadline = timeout.map(|timeout| Instant::now() + timeout);
         // On the heap and without its type, which is deeper than the compiler follows.
-        let run = async {
-            match self.run(statement, params).await {
-                // It may have been made through another node this moment.
-                Err(error) if error.names_unknown() && self.database.meta().refresh().await => {
-                    self.run(statement, params).await
-                }
-                other => other,
-            }
-        };
-        let run: BoxFuture<'_, Result<Output>> = caught(run).boxed();
+        let run: BoxFuture<'_, Result<Output>> =
+            caught(self.run_refreshed(statement, params)).boxed();
         let usage = self.usage();
         let counted = counted(statement);
         if let Some(counted) = counted {
@@ -119,7 +118,11 @@ impl Session {
             match stopped {
                 Ok(output) => output,
                 // Half a change would be worse than a late answer.
-                Err(_) if running.applies() => run.await,
+                Err(stopped) if running.applies() => {
+                    running.overdue.notify_one();
+                    run.await
+                        .map_err(|error| if error.sqlstate == "57014" { stopped } else { error })
+                }
                 Err(stopped) => Err(stopped),
             }
         };
@@ -147,12 +150,44 @@ impl Session {
         })
     }
 
+    /// Runs a statement, and once more if it names an object that another node has just created.
+    async fn run_refreshed(
+        self: &Arc<Self>,
+        statement: &Statement,
+        params: &[ScalarValue],
+    ) -> Result<Output> {
+        let progress = || {
+            (
+                self.held().map_or(0, |held| held.additions()),
+                self.deferred().map(|deferred| deferred.len()),
+            )
+        };
+        let before = progress();
+        match self.run(statement, params).await {
+            Err(error)
+                if error.names_unknown()
+                    && !transaction::ends(statement)
+                    && progress() == before
+                    && self.database.meta().refresh().await =>
+            {
+                self.run(statement, params).await
+            }
+            other => other,
+        }
+    }
+
     async fn run(
         self: &Arc<Self>,
         statement: &Statement,
         params: &[ScalarValue],
     ) -> Result<Output> {
+        if transaction::ends(statement) {
+            return transaction::control(self, statement).await;
+        }
         self.check_password_changed(statement)?;
+        if self.is_in_block() {
+            transaction::admit(self, statement).await?;
+        }
         if let Some(table) = temporary::target(self, statement)? {
             return Box::pin(temporary::change(self, &table, statement, params)).await;
         }
@@ -204,17 +239,12 @@ impl Session {
             | Statement::Use(_)
             | Statement::SetLocal(..)
             | Statement::ResetAll => self.change_setting(statement),
-            Statement::Begin(tag, access, stricter) => {
-                stricter.iter().for_each(|level| transaction::warn_of_isolation(self, *level));
-                Ok(transaction::begin(self, tag, *access))
-            }
-            Statement::Isolate(level) => {
-                transaction::warn_of_isolation(self, *level);
-                Ok(Output::Done("SET"))
-            }
-            Statement::Commit => Ok(transaction::commit(self)),
-            Statement::Rollback => Ok(transaction::rollback(self)),
-            Statement::Savepoint(action) => transaction::savepoint(self, action),
+            Statement::Begin(..)
+            | Statement::SetTransaction(_)
+            | Statement::SetTransactionDefaults(_)
+            | Statement::Commit
+            | Statement::Rollback
+            | Statement::Savepoint(_) => transaction::control(self, statement).await,
             Statement::Channel(action) => channels::run(self, action),
             Statement::Discard(tag) => Ok(self.discard(tag)),
         }
@@ -287,15 +317,6 @@ impl Session {
             let message = "rows may be missing: replicas are read without asking who leads them";
             self.notice(Notice::warning("01000", message));
         }
-    }
-
-    fn set_local(&self, name: &str, value: Option<&str>) -> Result<()> {
-        if self.is_in_block() {
-            return self.settings.lock().set_local(name, value);
-        }
-        let message = "SET LOCAL can only be used in transaction blocks";
-        self.notice(Notice::warning("25P01", message));
-        Ok(())
     }
 }
 

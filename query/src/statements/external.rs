@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
-use execution::storage_error::storage_error;
 use expressions::error::{Error, Result};
 use meta::{Command, View};
 use object_store::path::Path;
@@ -28,7 +27,7 @@ impl Session {
         let (database, name) = self.split_table(&new.name)?;
         let database = self.user_database(&database)?.id;
         self.check(Need::Define(Object::database(database)))?;
-        let there = self.database().catalog().view(database, name).is_some();
+        let there = self.catalog().view(database, name).is_some();
         if new.if_not_exists && there {
             return Ok(self.skip("relation", name, "already exists", "CREATE EXTERNAL TABLE"));
         }
@@ -67,7 +66,7 @@ impl Session {
             replace: false,
             external: true,
         };
-        self.database().meta().submit(&command).await.map_err(storage_error)?;
+        self.submit_all(vec![command]).await?;
         Ok(Output::Done("CREATE EXTERNAL TABLE"))
     }
 
@@ -86,7 +85,7 @@ impl Session {
     /// Returns the external table that a dotted name means, and its database.
     pub(crate) fn external(&self, name: &[String]) -> Option<(Arc<meta::Database>, Arc<View>)> {
         let (database, table) = self.split_table(name).ok()?;
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         let database = catalog.database(self.identity().tenant, &database)?;
         let view = catalog.view(database.id, table).filter(|view| view.external)?;
         Some((Arc::clone(database), Arc::clone(view)))

@@ -71,7 +71,7 @@ fn jobs(catalog: &Catalog) -> Vec<(Job, &'static str, String, String)> {
 impl Session {
     pub(crate) fn job_lines(&self) -> Result<Vec<Vec<String>>> {
         self.check(Need::Administer)?;
-        let jobs = jobs(&self.database().catalog());
+        let jobs = jobs(&self.catalog());
         let line = |(job, kind, object, detail): (Job, &str, String, String)| {
             vec![job.to_string(), kind.to_owned(), object, detail]
         };
@@ -80,7 +80,7 @@ impl Session {
 
     /// Gives a job up: a vnode that is being filled goes again, what waits to be dropped is brought back.
     pub(crate) async fn kill_job(&self, name: &str) -> Result<Output> {
-        let jobs = jobs(&self.database().catalog());
+        let jobs = jobs(&self.catalog());
         let found = jobs.into_iter().map(|(job, ..)| job).find(|job| job.to_string() == name);
         let job = found.ok_or_else(|| {
             Error::new("42704", format!("job \"{name}\" does not exist"))

@@ -77,12 +77,12 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
         }
         Node::DropPolicy { name, if_exists } => session.drop_policy(name, *if_exists).await,
         Node::Promote(set, node) => {
-            let vnode = vnode_on(&session.database().catalog(), *set, *node)?;
+            let vnode = vnode_on(&session.catalog(), *set, *node)?;
             session.database().cluster().promote(vnode).await.map_err(storage_error)?;
             Ok(Output::Done("REPLICA PROMOTE"))
         }
         _ => {
-            let catalog = session.database().catalog();
+            let catalog = session.catalog();
             let (command, tag) = command_of(&catalog, statement)?;
             let changed = match &command {
                 Command::AddVnode { replica_set, .. } => Some(*replica_set),
@@ -107,7 +107,7 @@ impl Session {
     pub(crate) async fn node_lines(&self) -> Result<Lines> {
         self.check(Need::Administer)?;
         let meta = self.database().meta();
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         // Without a quorum of meta members the nodes are known all the same, but not how they are.
         let reports = meta.nodes().await.map(|(_, reports)| reports).unwrap_or_default();
         let lines = catalog.nodes().map(|node| {
@@ -142,7 +142,7 @@ impl Session {
 
     /// Refuses what a node of an older version would not read.
     pub(crate) async fn check_all_read(&self, reads: impl Fn(meta::Formats) -> bool) -> Result<()> {
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         if catalog.nodes().count() < 2 {
             return Ok(());
         }
@@ -172,7 +172,7 @@ impl Session {
 
     pub(crate) async fn replica_lines(&self) -> Result<Lines> {
         self.check(Need::See)?;
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         let groups = self.database().cluster().groups().await;
         let lines = self.replica_sets(&catalog).into_iter().map(|(database, bucket, set)| {
             let leads = |vnode: VnodeId| {
@@ -195,7 +195,7 @@ impl Session {
 
     pub(crate) async fn vnode_lines(&self) -> Result<Lines> {
         self.check(Need::See)?;
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         let groups = self.database().cluster().groups().await;
         let mut lines = Vec::new();
         for (database, _, set) in self.replica_sets(&catalog) {
@@ -232,7 +232,7 @@ impl Session {
             .end_hot_buckets(only.map(|one| one.id))
             .await
             .map_err(storage_error)?;
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         let lines: Lines = ended
             .into_iter()
             .map(|one| {

@@ -19,12 +19,6 @@ pub enum Output {
     Affected(&'static str, u64),
     /// A command without rows: its tag.
     Done(&'static str),
-    /// A block of statements began or ended; its tag.
-    Begin(&'static str),
-    /// See [`Output::Begin`].
-    End(&'static str),
-    /// A block goes on that may have failed; the tag.
-    Resumed(&'static str),
     /// The client shall now send rows.
     CopyIn(Box<CopyIn>),
     /// Rows for the client to store.
@@ -38,9 +32,7 @@ impl std::fmt::Debug for Output {
         match self {
             Self::Rows(_) | Self::Fetched(_) | Self::Returned(..) => f.write_str("Rows"),
             Self::Affected(tag, rows) => write!(f, "Affected({tag}, {rows})"),
-            Self::Done(tag) | Self::Begin(tag) | Self::End(tag) | Self::Resumed(tag) => {
-                f.write_str(tag)
-            }
+            Self::Done(tag) => f.write_str(tag),
             Self::CopyIn(_) => f.write_str("CopyIn"),
             Self::CopyOut(_) => f.write_str("CopyOut"),
             Self::Empty => f.write_str("Empty"),

@@ -22,7 +22,7 @@ pub(crate) fn policy_of<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Plac
 impl Session {
     pub(crate) fn policy_lines(&self) -> Result<Vec<Vec<String>>> {
         self.check(Need::Administer)?;
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         Ok(catalog.policies().map(|policy| policy_in_words(&catalog, policy)).collect())
     }
 
@@ -33,7 +33,7 @@ impl Session {
         terms: &PlacementTerms,
     ) -> Result<Output> {
         const TAG: &str = "CREATE PLACEMENT POLICY";
-        if if_not_exists && self.database().catalog().policy(name).is_some() {
+        if if_not_exists && self.catalog().policy(name).is_some() {
             return Ok(self.skip("placement policy", name, "already exists", TAG));
         }
         let command = Command::CreatePolicy { name: name.to_owned(), terms: terms.clone() };
@@ -47,7 +47,7 @@ impl Session {
         terms: &PlacementTerms,
     ) -> Result<Output> {
         const TAG: &str = "ALTER PLACEMENT POLICY";
-        let found = policy_of(&self.database().catalog(), name).map(|policy| policy.id);
+        let found = policy_of(&self.catalog(), name).map(|policy| policy.id);
         match found {
             Ok(policy) => {
                 self.submit(Command::AlterPolicy { policy, terms: terms.clone() }, TAG).await
@@ -59,7 +59,7 @@ impl Session {
 
     pub(crate) async fn drop_policy(&self, name: &str, if_exists: bool) -> Result<Output> {
         const TAG: &str = "DROP PLACEMENT POLICY";
-        let found = policy_of(&self.database().catalog(), name).map(|policy| policy.id);
+        let found = policy_of(&self.catalog(), name).map(|policy| policy.id);
         match found {
             Ok(policy) => self.submit(Command::DropPolicy { policy }, TAG).await,
             Err(_) if if_exists => Ok(self.skip("placement policy", name, "does not exist", TAG)),

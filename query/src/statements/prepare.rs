@@ -45,6 +45,7 @@ impl Session {
         let Some(statement) = parse_one(text)? else {
             return Ok(Prepared::default());
         };
+        self.check_not_failed(&statement)?;
         let prepare = |statement: Statement| {
             if !is_planned(&statement) {
                 return caught(self.prepare_statement(statement, declared)).boxed();

@@ -20,7 +20,7 @@ use tokio::sync::Mutex;
 
 use crate::planning;
 use crate::session::Session;
-use crate::session::prepared::{CURSORS_MAX, Cursor, CursorRows, PREPARED_MAX, taken};
+use crate::session::prepared::{CURSORS_MAX, Cursor, CursorRows, taken};
 use crate::statements::output::Output;
 use crate::write::points::WriteContext;
 
@@ -37,11 +37,7 @@ pub(crate) async fn prepare(
     let declared = types.iter().map(|sql_type| arrow_type(sql_type).map(Some));
     let declared = declared.collect::<Result<Vec<_>>>()?;
     let prepared = session.prepare_statement(statement.clone(), &declared).await?;
-    let mut kept = session.kept.prepared.lock();
-    if kept.len() >= PREPARED_MAX {
-        return Err(Error::new("53400", format!("more than {PREPARED_MAX} prepared statements")));
-    }
-    kept.insert(name.to_owned(), Arc::new(prepared));
+    session.keep_prepared(name, &Arc::new(prepared))?;
     Ok(Output::Done("PREPARE"))
 }
 

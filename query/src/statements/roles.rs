@@ -25,7 +25,7 @@ pub(crate) fn role_named(tenant: &meta::Tenant, name: &str) -> Result<Role> {
 
 impl Session {
     fn own_tenant(&self) -> Result<std::sync::Arc<meta::Tenant>> {
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         let tenant = catalog.tenant_by_id(self.identity().tenant).cloned();
         tenant.ok_or_else(|| Error::new("3D000", "the tenant of this session was dropped"))
     }
@@ -86,7 +86,7 @@ impl Session {
         match name {
             "owner" | "member" => Error::new("0A000", format!("role \"{name}\" cannot be changed"))
                 .hint("make a role that inherits it"),
-            _ if self.database().catalog().user(name).is_some() => error
+            _ if self.catalog().user(name).is_some() => error
                 .hint(format!("\"{name}\" is a user: grant to a role, then GRANT role TO {name}")),
             _ => error.hint(format!("make it first: CREATE ROLE {name}")),
         }

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use expressions::error::{Error, Result};
 use sql::statement::Statement;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -71,6 +72,7 @@ impl Session {
             since: Instant::now(),
             token: token.clone(),
             applies: AtomicBool::new(false),
+            overdue: Notify::new(),
             waits: AtomicBool::new(false),
             copy: OnceLock::new(),
             all: Arc::downgrade(all),

@@ -141,7 +141,7 @@ impl Session {
             None => {
                 let name = database.clone().unwrap_or_else(|| self.database_name());
                 let database = self.user_database(&name)?.id;
-                self.database().catalog().tables(database).cloned().collect()
+                self.catalog().tables(database).cloned().collect()
             }
         };
         let mut lines = Vec::new();

@@ -69,7 +69,7 @@ pub(crate) async fn compact(session: &Session, what: &Compacted) -> Result<Outpu
             cluster.compact(database, None).await.map_err(storage_error)?;
         }
         Compacted::Vnodes(vnodes) => {
-            let catalog = session.database().catalog();
+            let catalog = session.catalog();
             for vnode in vnodes {
                 let database = catalog.databases(session.identity().tenant).find(|database| {
                     let buckets = catalog.buckets(database.id, model::TimeRange::ALL);
@@ -115,7 +115,7 @@ pub(crate) async fn show(session: &Arc<Session>, shown: &Show) -> Result<Output>
 
 impl Session {
     fn lines(&self, shown: &Show) -> Result<Vec<Vec<String>>> {
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         Ok(match shown {
             Show::Ddl(_)
             | Show::Compactions
@@ -185,7 +185,7 @@ impl Session {
     /// Lists the vnodes of the tenant that are open.
     async fn compaction_lines(&self) -> Result<Vec<Vec<String>>> {
         self.check(Need::See)?;
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         let files = self.database().cluster().vnode_files().await;
         let lines = files.into_iter().filter_map(|one| {
             let database = catalog.database_by_id(one.database)?;

@@ -75,9 +75,6 @@ pub(crate) async fn change(
     params: &[ScalarValue],
 ) -> Result<Output> {
     session.check(Need::See)?;
-    // It may read what the client has just inserted.
-    session.store_gathered().await?;
-    session.note_write();
     if let Statement::Truncate(truncate) = statement {
         return session.truncate_temporary(truncate);
     }

@@ -1,17 +1,23 @@
-//! BEGIN to COMMIT, and savepoints. Each statement commits by itself, so that a block keeps only what PostgreSQL's
-//! clients look at: whether one is open, its savepoints, settings and cursors.
+//! BEGIN, COMMIT, ROLLBACK and savepoints, and which statements may run in a transaction.
+//!
+//! The state is in `session::transaction`; `write::commit` stores the changes.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use expressions::error::{Error, Result};
-use sql::statement::{Access, Savepoint, Statement, Stricter};
+use futures::future::BoxFuture;
+use model::TableSchema;
+use sql::statement::{
+    Access, CopyIntoWhat, Definition, ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY,
+    READ_ONLY_DEFAULT, Savepoint, Statement,
+};
 
 use crate::session::Session;
 use crate::session::notice::Notice;
+use crate::session::transaction::TransactionState::{Explicit, Failed, Idle, Implicit};
 use crate::statements::output::Output;
-
-/// The most savepoints of a block.
-const SAVEPOINTS_MAX: usize = 1_024;
+use crate::write::commit::commit;
 
 /// Refuses what would change something in a block that may not.
 pub(crate) fn check_read_only(session: &Session, statement: &Statement) -> Result<()> {
@@ -23,81 +29,184 @@ pub(crate) fn check_read_only(session: &Session, statement: &Statement) -> Resul
     Err(Error::new("25006", message))
 }
 
-pub(crate) fn begin(session: &Session, tag: &'static str, access: Option<Access>) -> Output {
-    if session.block.is_open.swap(true, Ordering::AcqRel) {
-        let message = "there is already a transaction in progress";
-        session.notice(Notice::warning("25001", message));
-    } else {
-        session.settings.lock().begin_block(access);
+/// Returns whether a statement ends a transaction or a part of it, which is allowed even after an error.
+pub(crate) fn ends(statement: &Statement) -> bool {
+    matches!(
+        statement,
+        Statement::Commit | Statement::Rollback | Statement::Savepoint(Savepoint::BackTo(_))
+    )
+}
+
+/// Prepares an open transaction for a statement, or refuses the statement.
+pub(crate) fn admit<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a Statement,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        match session.transaction_state() {
+            Failed => return session.check_not_failed(statement),
+            Implicit if commits_by_itself(session, statement) => {
+                commit(session).await?;
+                session.end_transaction();
+                // The commit made the statement uncancellable.
+                if let Some(running) = session.running_now().upgrade() {
+                    running.applies.store(false, Ordering::Release);
+                }
+                return Ok(());
+            }
+            Explicit if matches!(statement, Statement::Nodes(_)) => {
+                let message = "a change of nodes, replicas or placement policies cannot run inside a transaction block";
+                return Err(Error::new("25001", message).hint("run it with autocommit on"));
+            }
+            _ => {}
+        }
+        if let Some(deferred) = session.deferred() {
+            deferred.applied_to(&session.database().catalog())?;
+        }
+        if change(statement).is_some() {
+            session.start_holding().await?;
+        }
+        Ok(())
+    })
+}
+
+/// Returns whether a statement divides a message or a pipeline: the statements before it are committed first.
+fn commits_by_itself(session: &Session, statement: &Statement) -> bool {
+    match statement {
+        Statement::Compact(_) | Statement::Nodes(_) | Statement::DiscardAll => true,
+        Statement::CopyInto(copy) => matches!(copy.what, CopyIntoWhat::Location(_)),
+        Statement::Definition(definition) => match definition.as_ref() {
+            Definition::AlterDatabase { .. }
+            | Definition::DropDatabase { .. }
+            | Definition::RecoverDatabase { .. }
+            | Definition::DropTenant { .. }
+            | Definition::RecoverTenant { .. } => true,
+            // Its name is free only once the DROP USER before it is committed.
+            Definition::CreateUser { name, .. } => {
+                session.catalog().user(name).is_none()
+                    && session.database().catalog().user(name).is_some()
+            }
+            _ => false,
+        },
+        _ => false,
     }
-    Output::Begin(tag)
 }
 
-pub(crate) fn commit(session: &Session) -> Output {
-    session.end_block(true);
-    Output::End("COMMIT")
+/// Runs a statement that controls transactions.
+pub(crate) fn control<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a Statement,
+) -> BoxFuture<'a, Result<Output>> {
+    Box::pin(async move {
+        let state = session.transaction_state();
+        if state == Idle && matches!(statement, Statement::Commit | Statement::Rollback) {
+            session.notice(Notice::warning("25P01", "there is no transaction in progress"));
+        }
+        Ok(Output::Done(match statement {
+            Statement::Begin(tag, _) if state == Explicit => {
+                session
+                    .notice(Notice::warning("25001", "there is already a transaction in progress"));
+                tag
+            }
+            Statement::Begin(tag, modes) => {
+                session.begin_implicit();
+                session.transaction.lock().state = Explicit;
+                session.settings.lock().fix_modes(*modes);
+                tag
+            }
+            Statement::SetTransaction(modes) => {
+                settings_of(*modes, [READ_ONLY, ISOLATION])
+                    .try_for_each(|(name, value)| session.set_local(name, Some(value)))?;
+                "SET"
+            }
+            Statement::SetTransactionDefaults(modes) => {
+                settings_of(*modes, [READ_ONLY_DEFAULT, ISOLATION_DEFAULT])
+                    .try_for_each(|(name, value)| session.set(name, Some(value)))?;
+                "SET"
+            }
+            Statement::Savepoint(action) => savepoint(session, action).await?,
+            Statement::Commit if state != Failed => {
+                commit(session).await?;
+                session.end_transaction();
+                "COMMIT"
+            }
+            _ => {
+                session.roll_back().await;
+                "ROLLBACK"
+            }
+        }))
+    })
 }
 
-pub(crate) fn rollback(session: &Session) -> Output {
-    if session.end_block(false) {
-        session.warn_of_what_is_kept();
-    }
-    Output::End("ROLLBACK")
+fn settings_of(modes: Modes, names: [&str; 2]) -> impl Iterator<Item = (&str, &str)> {
+    let values = [modes.access.map(Access::read_only), modes.isolation];
+    names.into_iter().zip(values).filter_map(|(name, value)| Some((name, value?)))
 }
 
-/// Sets a savepoint, gives it up, or goes back to it: what was written since is kept all the same.
-pub(crate) fn savepoint(session: &Session, action: &Savepoint) -> Result<Output> {
-    let (Savepoint::Set(name) | Savepoint::Release(name) | Savepoint::BackTo(name)) = action;
-    if !session.is_in_block() {
+async fn savepoint(session: &Session, action: &Savepoint) -> Result<&'static str> {
+    if matches!(session.transaction_state(), Idle | Implicit) {
         let message = format!("{} can only be used in transaction blocks", action.tag());
         return Err(Error::new("25P01", message));
     }
-    let mut savepoints = session.block.savepoints.lock();
-    if let Savepoint::Set(name) = action {
-        if savepoints.len() == SAVEPOINTS_MAX {
-            let message = format!("more than {SAVEPOINTS_MAX} savepoints in a block");
-            return Err(Error::new("53400", message));
-        }
-        savepoints.push(name.clone());
-        return Ok(Output::Done("SAVEPOINT"));
+    match action {
+        Savepoint::Set(name) => session.set_savepoint(name).map(|()| "SAVEPOINT"),
+        Savepoint::Release(name) => session.release_savepoint(name).map(|()| "RELEASE"),
+        Savepoint::BackTo(name) => session.roll_back_to(name).await.map(|()| "ROLLBACK"),
     }
-    let found = savepoints.iter().rposition(|one| one == name);
-    let missing = || Error::new("3B001", format!("savepoint \"{name}\" does not exist"));
-    let at = found.ok_or_else(missing)?;
-    if matches!(action, Savepoint::Release(_)) {
-        savepoints.truncate(at);
-        return Ok(Output::Done("RELEASE"));
-    }
-    savepoints.truncate(at + 1);
-    if session.block.has_written.load(Ordering::Acquire) {
-        session.warn_of_what_is_kept();
-    }
-    Ok(Output::Resumed("ROLLBACK"))
-}
-
-pub(crate) fn warn_of_isolation(session: &Session, level: Stricter) {
-    let message = format!("{} is not held: each statement commits by itself", level.name());
-    session.notice(Notice::warning("01000", message));
 }
 
 impl Session {
-    fn warn_of_what_is_kept(&self) {
-        let message = "what was written is kept: each statement commits by itself";
-        self.notice(Notice::warning("25000", message));
+    /// Commits the implicit transaction, if one is open.
+    ///
+    /// # Errors
+    /// As COMMIT; the transaction is rolled back.
+    pub fn commit_implicit(self: &Arc<Self>) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            if self.transaction_state() == Implicit {
+                self.execute(&Statement::Commit, &[]).await?;
+            }
+            Ok(())
+        })
     }
 
-    /// Ends a block. Returns whether something was written in it.
-    fn end_block(&self, keep: bool) -> bool {
-        self.settings.lock().end_block(keep);
-        self.block.savepoints.lock().clear();
-        if !self.block.is_open.swap(false, Ordering::AcqRel) {
-            self.notice(Notice::warning("25P01", "there is no transaction in progress"));
+    /// Refuses a statement in a transaction that has failed.
+    pub(crate) fn check_not_failed(&self, statement: &Statement) -> Result<()> {
+        if self.transaction_state() != Failed || ends(statement) {
+            return Ok(());
         }
-        self.kept.end_block();
-        if let Err(error) = self.actor.mailbox.end_block(keep) {
-            self.notice(Notice::warning(error.sqlstate, error.message));
+        let message =
+            "current transaction is aborted, commands ignored until end of transaction block";
+        Err(Error::new("25P02", message))
+    }
+
+    /// Makes a COPY into a table without a key a transaction: repeating a part of it would store rows twice.
+    pub(crate) async fn begin_load(&self, table: &TableSchema) -> Result<()> {
+        if !table.keyless || self.is_in_block() {
+            return Ok(());
         }
-        self.block.has_written.swap(false, Ordering::AcqRel)
+        self.begin_implicit();
+        self.start_holding().await?;
+        if let Some(held) = self.held() {
+            held.mark_as_load();
+        }
+        Ok(())
+    }
+
+    pub(crate) fn set_local(&self, name: &str, value: Option<&str>) -> Result<()> {
+        if !self.is_in_block() {
+            let message = "SET LOCAL can only be used in transaction blocks";
+            self.notice(Notice::warning("25P01", message));
+            return Ok(());
+        }
+        let has_read = self.transaction.lock().checks.queries_count > 0;
+        let mut settings = self.settings.lock();
+        let was_serializable = settings.is_serializable();
+        settings.set_local(name, value)?;
+        if has_read && settings.is_serializable() != was_serializable {
+            let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
+            return Err(Error::new("25001", message));
+        }
+        Ok(())
     }
 }
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::sql::sqlparser::ast;
-use execution::storage_error::storage_error;
 use expressions::error::{Error, Result};
 use expressions::value::quoting;
 use meta::{Command, NewColumn};
@@ -36,7 +35,7 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     let (database, name) = session.split_table(&table.name)?;
     let database = session.user_database(&database)?;
     session.check(Need::Define(Object::database(database.id)))?;
-    if session.database().catalog().table(database.id, name).is_some() {
+    if session.catalog().table(database.id, name).is_some() {
         if table.if_not_exists {
             return Ok(session.skip("relation", name, "already exists", "CREATE TABLE AS"));
         }
@@ -51,7 +50,7 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     let names: Vec<String> = schema.fields().iter().map(|f| quoting::name(f.name())).collect();
     let (database_id, own_name) = (database.id, name.to_owned());
     let created = Command::CreateTable { database: database_id, name: own_name, columns, keyless };
-    session.database().meta().submit(&created).await.map_err(storage_error)?;
+    session.submit_all(vec![created]).await?;
     if !table.with_data {
         return Ok(Output::Done("CREATE TABLE AS"));
     }
@@ -68,9 +67,9 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
         Ok(inserted) => Ok(Output::Affected("SELECT", inserted.count)),
         Err(error) => {
             // What could not be filled was never there.
-            if let Some(table) = session.database().catalog().table(database.id, name) {
+            if let Some(table) = session.catalog().table(database.id, name) {
                 let dropped = Command::DropTable { table: table.id };
-                session.database().meta().submit(&dropped).await.map_err(storage_error)?;
+                session.submit_all(vec![dropped]).await?;
             }
             Err(error)
         }
@@ -90,7 +89,7 @@ impl Session {
         let mut query = query.clone();
         qualify(&mut query, &self.database_name(), &self.temporary)?;
         let (mut definition, has_star) = (written(&query)?, names_all(&query.body));
-        if let Some(old) = self.database().catalog().view(database, name) {
+        if let Some(old) = self.catalog().view(database, name) {
             let mut expansion = Expansion { forbidden: Some(old.id), views: 0 };
             views::expand(self, &mut query.clone(), 0, &mut expansion)?;
         }
@@ -122,7 +121,7 @@ impl Session {
             replace,
             external: false,
         };
-        self.database().meta().submit(&command).await.map_err(storage_error)?;
+        self.submit_all(vec![command]).await?;
         Ok(Output::Done("CREATE VIEW"))
     }
 
@@ -149,7 +148,7 @@ impl Session {
         for parts in names {
             let (database, name) = self.split_table(parts)?;
             let database = self.user_database(&database)?.id;
-            match self.database().catalog().view(database, name) {
+            match self.catalog().view(database, name) {
                 Some(view) if view.external => {
                     let error = Error::new("42809", format!("\"{name}\" is not a view"));
                     return Err(error.hint("DROP TABLE"));

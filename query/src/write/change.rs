@@ -2,9 +2,10 @@
 //!
 //! A delete whose WHERE storage answers by itself becomes one tombstone. Everything else reads the
 //! rows first, by an ordinary query, and names them one by one; rows without a key have no names, and `keyless` writes
-//! all rows of their times anew. Both hold the change locks of the replica sets that may have such rows from before the
-//! reading, so that nothing written in between is lost and the count is right. Once the first row is changed a
-//! statement goes on to its end: no part of it is left out.
+//! all rows of their times anew.
+//!
+//! A statement first computes its changes. Outside of a transaction it holds the change locks from before the reading
+//! until they are committed. In a transaction they are held, and COMMIT checks what was read.
 
 pub(crate) mod changed;
 mod keyless;
@@ -13,7 +14,7 @@ mod whole;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use cluster::{ChangeLock, ScanRequest, SeriesFilter};
+use cluster::{ChangeLock, HeldChange, RowChange, ScanRequest, SeriesFilter};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -23,65 +24,94 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use execution::plan_nodes::passes_all_rows;
 use execution::scan::TskvScanExec;
-use execution::storage_error::{LOCK_LOST, storage_error};
+use execution::storage_error::LOCK_LOST;
 use expressions::error::{Error, Result};
 use futures::StreamExt;
-use model::{DatabaseId, Points, TableId, TableSchema, TimeRange};
+use futures::future::BoxFuture;
+use model::{DatabaseId, Points, TableSchema, TimeRange};
 use sql::ast::parts;
 use sql::statement::Statement;
 
 use crate::access::{Need, Object};
 use crate::planning;
 use crate::session::Session;
+use crate::session::transaction::checks::{Expected, Matched, Reading, ReadingLeaders, covers};
+use crate::session::transaction::held::{deletes, points_of, writes};
 use crate::write::change::changed::{Assignments, Changed};
+use crate::write::change::whole::stored_part;
 use crate::write::coalesce::coalesce_batches;
 use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX, convert, in_column};
-use crate::write::points::{Target, check_nulls};
+use crate::write::points::Target;
 use crate::write::returned::ChangedRows;
 
-/// Has what a change reads be read where it is led, whatever the session reads else: what another replica lacks would be
-/// written over, or left out.
-pub(crate) struct ReadingLeaders<'a>(&'a Session);
+/// In a transaction a DELETE names up to so many rows one by one, so that rows which others add until COMMIT stay.
+const NAMED_ROWS_MAX: u64 = 100_000;
 
-impl<'a> ReadingLeaders<'a> {
-    pub(crate) fn begin(session: &'a Session) -> Self {
-        session.settings.lock().reads_leaders = true;
-        Self(session)
-    }
+/// What a statement is going to do.
+pub(super) struct Computed {
+    pub(super) changes: Vec<HeldChange>,
+    pub(super) rows: ChangedRows,
+    pub(super) matched: Matched,
 }
-
-impl Drop for ReadingLeaders<'_> {
-    fn drop(&mut self) {
-        self.0.settings.lock().reads_leaders = false;
-    }
-}
-
-/// How often a change begins anew where the lead of its rows goes to another node meanwhile.
-pub(crate) const ATTEMPTS: usize = 10;
 
 /// Runs a DELETE, an UPDATE or a TRUNCATE.
-pub(crate) async fn change(
-    session: &Arc<Session>,
-    statement: &Statement,
-    params: &[ScalarValue],
-) -> Result<ChangedRows> {
-    let _reading = ReadingLeaders::begin(session);
-    let mut attempts = 1;
-    loop {
-        // What WHERE says of times may depend on the clock: the second attempt locks them all.
-        let anew = attempts > 1;
-        let changed = match statement {
-            Statement::Delete(delete) => session.delete(delete, params, anew).await,
-            Statement::Update(update) => session.update(update, params, anew).await,
-            Statement::Truncate(truncate) => {
-                session.truncate(truncate).await.map(|()| ChangedRows::counted(0))
+pub(crate) fn change<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<ChangedRows>> {
+    Box::pin(async move {
+        let mut attempts = 1;
+        loop {
+            let changed = match statement {
+                Statement::Truncate(truncate) => session.truncate(truncate).await,
+                _ if session.held().is_some() => session.hold_change(statement, params).await,
+                _ => session.change_locked(statement, params, attempts).await,
+            };
+            match changed {
+                Err(error) if session.may_retry(&error, attempts) => attempts += 1,
+                changed => return changed,
             }
-            _ => Err(Error::internal("a statement that changes no rows")),
-        };
-        match changed {
-            Err(error) if error.sqlstate == LOCK_LOST && attempts < ATTEMPTS => attempts += 1,
-            changed => return changed,
         }
+    })
+}
+
+/// Runs the UPDATE that fills a new column. In a transaction it also covers the rows that others add until COMMIT.
+pub(crate) async fn backfill(session: &Arc<Session>, update: &Statement) -> Result<()> {
+    if session.held().is_none() {
+        return change(session, update, &[]).await.map(drop);
+    }
+    let reading = Reading::begin(session);
+    let changes = compute_unlocked(session, update, &[]).await?.changes;
+    reading.finish((update, &[]), Expected::Backfill, changes, false).map(drop)
+}
+
+/// Computes the changes of an UPDATE or DELETE in a transaction.
+pub(super) fn compute_unlocked<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<Computed>> {
+    Box::pin(async move {
+        let (changed, assignments) = session.writable(statement)?;
+        if assignments.is_none() && !changed.needs_whole_rows() {
+            let rows = changed.rows(&[]);
+            let count = session.count(&rows, params).await?;
+            if count > NAMED_ROWS_MAX {
+                let plan = planning::physical_plan(session, &rows, params.to_vec()).await?;
+                if let Some(tombstone) = tombstone(&plan, &changed) {
+                    return Ok(Computed::of_tombstone(tombstone, count));
+                }
+            }
+        }
+        session.compute(&changed, assignments.as_ref(), params).await
+    })
+}
+
+impl Computed {
+    fn of_tombstone(tombstone: HeldChange, count: u64) -> Self {
+        let changes = if count > 0 { vec![tombstone] } else { Vec::new() };
+        Self { changes, rows: ChangedRows::counted(count), matched: Matched::Count(count) }
     }
 }
 
@@ -118,128 +148,92 @@ pub(crate) fn returned_reading(
 }
 
 impl Session {
-    async fn delete(
-        self: &Arc<Self>,
-        delete: &ast::Delete,
-        params: &[ScalarValue],
-        anew: bool,
-    ) -> Result<ChangedRows> {
-        let changed = self.delete_target(delete)?;
-        self.check(Need::Write(changed.object()))?;
-        let plan = planning::physical_plan(self, &changed.rows(&[]), params.to_vec()).await?;
-        // A command names the values of tags, and tests none.
-        let told = storage_answers(&plan)
-            .filter(|request| request.filter.tests.is_empty() && !changed.needs_whole_rows());
-        let Some(request) = told.cloned() else {
-            let times = if anew { TimeRange::ALL } else { times_read(&plan, &changed)? };
-            if changed.table.keyless {
-                return self.change_keyless(&changed, None, params, times).await;
-            }
-            if changed.needs_whole_rows() {
-                return self.change_whole_rows(&changed, None, params, times).await;
-            }
-            return self.delete_rows(&changed, params, times).await;
+    /// Returns the table of an UPDATE or DELETE, if the user may write it, and what an UPDATE assigns.
+    fn writable<'a>(&self, statement: &'a Statement) -> Result<(Changed<'a>, Option<Assignments>)> {
+        let (changed, update) = match statement {
+            Statement::Delete(delete) => (self.delete_target(delete)?, None),
+            Statement::Update(update) => (self.update_target(update)?, Some(update)),
+            _ => return Err(Error::internal("a statement that changes no rows")),
         };
-        let lock = self.lock(changed.table(), request.times).await?;
-        // Planned anew: the first plan saw what there was before the lock.
-        let rows = self.count(&changed.rows(&[]), params).await?;
-        if rows > 0 {
-            self.delete_all(lock, changed.table.id, (request.filter, request.times)).await?;
-        }
-        Ok(ChangedRows::counted(rows))
+        self.check(Need::Write(changed.object()))?;
+        let assignments = update.map(|update| changed.assignments(update)).transpose()?;
+        Ok((changed, assignments))
     }
 
-    async fn delete_rows(
+    async fn hold_change(
+        self: &Arc<Self>,
+        statement: &Statement,
+        params: &[ScalarValue],
+    ) -> Result<ChangedRows> {
+        let reading = Reading::begin(self);
+        let Computed { changes, rows, matched } = compute_unlocked(self, statement, params).await?;
+        let is_strict = self.settings.lock().is_serializable();
+        let check =
+            reading.finish((statement, params), Expected::Matched(matched), changes, is_strict)?;
+        rows.returned.iter().try_for_each(|rows| check.note_rows(rows))?;
+        Ok(rows)
+    }
+
+    async fn change_locked(
+        self: &Arc<Self>,
+        statement: &Statement,
+        params: &[ScalarValue],
+        attempt: usize,
+    ) -> Result<ChangedRows> {
+        let _leaders = ReadingLeaders::begin(self);
+        let (changed, assignments) = self.writable(statement)?;
+        let plan = planning::physical_plan(self, &changed.rows(&[]), params.to_vec()).await?;
+        let tombstone = tombstone(&plan, &changed).filter(|_| assignments.is_none());
+        // What WHERE says of times may depend on the clock: later attempts lock them all.
+        let times = if attempt > 1 { TimeRange::ALL } else { times_read(&plan, &changed)? };
+        drop(plan);
+        let lock = self.lock(changed.table(), times).await?;
+        let Computed { changes, rows, .. } = match tombstone {
+            Some(all) => Computed::of_tombstone(all, self.count(&changed.rows(&[]), params).await?),
+            None => self.compute(&changed, assignments.as_ref(), params).await?,
+        };
+        if !changes.iter().filter_map(points_of).all(|points| covers(times, points.time_range())) {
+            return Err(Error::new(LOCK_LOST, "rows of other times have come to match"));
+        }
+        self.commit_statement(changes, lock).await?;
+        Ok(rows)
+    }
+
+    /// Reads the matching rows and names them in changes: updates, or deletes if nothing is assigned.
+    fn compute<'a>(
+        self: &'a Arc<Self>,
+        changed: &'a Changed<'_>,
+        assignments: Option<&'a Assignments>,
+        params: &'a [ScalarValue],
+    ) -> BoxFuture<'a, Result<Computed>> {
+        match assignments {
+            _ if changed.table.keyless => {
+                Box::pin(self.change_keyless(changed, assignments, params))
+            }
+            Some(assignments) if assignments.tags => {
+                Box::pin(self.update_tags(changed, assignments, params))
+            }
+            _ if changed.needs_whole_rows() => {
+                Box::pin(self.change_whole_rows(changed, assignments, params))
+            }
+            _ => Box::pin(self.change_by_key(changed, assignments, params)),
+        }
+    }
+
+    async fn change_by_key(
         self: &Arc<Self>,
         changed: &Changed<'_>,
+        assignments: Option<&Assignments>,
         params: &[ScalarValue],
-        times: TimeRange,
-    ) -> Result<ChangedRows> {
-        let lock = self.lock(changed.table(), times).await?;
-        let target = changed.key_target()?;
-        let (rows, batches) = self.read(&changed.rows(&changed.key()), &target, params).await?;
-        check_locked(&batches, times)?;
-        let cluster = Arc::clone(self.database().cluster());
-        let delete = async move {
-            for batch in batches {
-                cluster.delete_rows(&lock, batch).await?;
-            }
-            Ok(())
-        };
-        self.apply(delete).await?;
-        Ok(ChangedRows::counted(rows))
-    }
-
-    /// Deletes the rows of some series within some times.
-    async fn delete_all(
-        &self,
-        lock: ChangeLock,
-        table: TableId,
-        (filter, times): (SeriesFilter, TimeRange),
-    ) -> Result<()> {
-        let cluster = Arc::clone(self.database().cluster());
-        self.apply(async move { cluster.delete_matching(&lock, table, (&filter, times)).await })
-            .await
-    }
-
-    /// Applies a change to its end, whoever stops the statement or goes away meanwhile.
-    pub(crate) async fn apply(
-        &self,
-        change: impl Future<Output = cluster::Result<()>> + Send + 'static,
-    ) -> Result<()> {
-        if let Some(running) = self.running_now().upgrade() {
-            running.begin_to_apply()?;
-        }
-        self.note_write();
-        let changed = tokio::spawn(change).await.map_err(Error::internal)?;
-        changed.map_err(|error| match storage_error(error) {
-            error if error.sqlstate == "40003" => {
-                error.hint("some rows may be changed: look at them before you repeat the statement")
-            }
-            error => error,
-        })
-    }
-
-    async fn update(
-        self: &Arc<Self>,
-        update: &ast::Update,
-        params: &[ScalarValue],
-        anew: bool,
-    ) -> Result<ChangedRows> {
-        let changed = self.update_target(update)?;
-        self.check(Need::Write(changed.object()))?;
-        let assignments = changed.assignments(update)?;
-        let times = if anew {
-            TimeRange::ALL
-        } else {
-            let plan = planning::physical_plan(self, &changed.rows(&[]), params.to_vec()).await?;
-            times_read(&plan, &changed)?
-        };
-        if changed.table.keyless {
-            return self.change_keyless(&changed, Some(&assignments), params, times).await;
-        }
-        if assignments.tags {
-            return self.update_tags(&changed, &assignments, params, times).await;
-        }
-        if changed.needs_whole_rows() {
-            return self.change_whole_rows(&changed, Some(&assignments), params, times).await;
-        }
-        let mut names = changed.key();
-        names.extend(assignments.all.iter().map(|(name, _)| name.clone()));
-        let target = changed.target(&names)?;
-        let lock = self.lock(changed.table(), times).await?;
-        let read = changed.rows_with(&names, &assignments);
-        let (rows, batches) = self.read(&read, &target, params).await?;
-        check_locked(&batches, times)?;
-        let cluster = Arc::clone(self.database().cluster());
-        let write = async move {
-            for batch in batches {
-                cluster.write_locked(&lock, batch).await?;
-            }
-            Ok(())
-        };
-        self.apply(write).await?;
-        Ok(ChangedRows::counted(rows))
+    ) -> Result<Computed> {
+        let nothing = Assignments::default();
+        let (assigned, mut names) = (assignments.unwrap_or(&nothing), changed.key());
+        names.extend(assigned.all.iter().map(|(name, _)| name.clone()));
+        let read = changed.rows_with(&names, assigned);
+        let (count, points) = self.read(&read, &changed.target(&names)?, params).await?;
+        let changes_of = if assignments.is_some() { writes } else { deletes };
+        let changes = changes_of(changed.database.id, points);
+        Ok(Computed { changes, rows: ChangedRows::counted(count), matched: Matched::Named })
     }
 
     /// Moves rows to other series: all their fields are read, written under the new tags and deleted
@@ -249,13 +243,13 @@ impl Session {
         changed: &Changed<'_>,
         assignments: &Assignments,
         params: &[ScalarValue],
-        times: TimeRange,
-    ) -> Result<ChangedRows> {
+    ) -> Result<Computed> {
         if !changed.others.is_empty() {
             let hint = "write the condition as WHERE … IN (SELECT …)";
             return Err(Error::unsupported("UPDATE of tags with FROM").hint(hint));
         }
-        let lock = self.lock(changed.table(), times).await?;
+        let assigned: HashSet<&str> =
+            assignments.all.iter().map(|(name, _)| name.as_str()).collect();
         let names = changed.columns();
         let (target, key) = (changed.target(&names)?, changed.key_target()?);
         // One query for both, so that the rows correspond one to one.
@@ -271,32 +265,23 @@ impl Session {
                 return Err(too_many("UPDATE of tags"));
             }
             let (moved, old) = batch.columns().split_at(names.len());
-            let moved = target.points(&converted(&target, moved)?, i64::MIN)?;
-            moved.iter().try_for_each(|points| check_nulls(&changed.table, points))?;
+            let mut moved = target.points(&converted(&target, moved)?, i64::MIN)?;
+            for points in &mut moved {
+                stored_part(changed, points, &assigned)?;
+            }
             moves.extend(key.points(old, i64::MIN)?.into_iter().zip(moved));
         }
-        // One command deletes before it writes; several would delete what the one before has written.
-        if (moves.len() > 1 || lock.replica_sets() > 1) && exchange(&moves) {
-            let hint = "move the rows to tags that no row has, and from there to where they belong";
-            return Err(Error::unsupported("UPDATE by which rows change places").hint(hint));
-        }
-        check_locked(moves.iter().map(|(old, _)| old), times)?;
         self.check_free(changed, &moves).await?;
-        let returned = if changed.returning.is_some() {
-            let moved: Vec<Points> = moves.iter().map(|(_, moved)| moved.clone()).collect();
-            self.returned_rows(changed, &moved, params).await?
-        } else {
-            None
-        };
-        let cluster = Arc::clone(self.database().cluster());
-        let change = async move {
-            for (old, moved) in moves {
-                cluster.move_rows(&lock, old, moved).await?;
-            }
-            Ok(())
-        };
-        self.apply(change).await?;
-        Ok(ChangedRows { count: rows as u64, returned })
+        let (old, moved): (Vec<Points>, Vec<Points>) = moves.into_iter().unzip();
+        let (count, returned) = (rows as u64, self.returned_rows(changed, &moved, params).await?);
+        // All deletes come first: a row may move to where another one was.
+        let changes =
+            [deletes(changed.database.id, old), writes(changed.database.id, moved)].concat();
+        Ok(Computed {
+            changes,
+            rows: ChangedRows { count, returned },
+            matched: Matched::Count(count),
+        })
     }
 
     /// Refuses moves to where a row is that is not itself moved away, or where two rows would meet.
@@ -333,23 +318,25 @@ impl Session {
     }
 
     /// Runs a TRUNCATE: all tables are there before the first is emptied.
-    async fn truncate(self: &Arc<Self>, truncate: &ast::Truncate) -> Result<()> {
-        let mut tables = Vec::new();
+    async fn truncate(self: &Arc<Self>, truncate: &ast::Truncate) -> Result<ChangedRows> {
+        let mut changes = Vec::new();
         for target in &truncate.table_names {
             let (database, table) = match self.user_table(&parts(&target.name)?) {
                 Err(error) if truncate.if_exists && error.sqlstate == "42P01" => continue,
                 found => found?,
             };
             self.check(Need::Write(Object::table(database.id, table.id)))?;
-            tables.push((database.id, table.id));
+            let (filter, times) = (SeriesFilter::default(), TimeRange::ALL);
+            let change = RowChange::DeleteMatching { table: table.id, filter, times };
+            changes.push(HeldChange { database: database.id, change });
         }
-        for (database, table) in tables {
-            let cluster = self.database().cluster();
-            let lock =
-                cluster.lock_for_change(database, TimeRange::ALL).await.map_err(storage_error)?;
-            self.delete_all(lock, table, (SeriesFilter::default(), TimeRange::ALL)).await?;
+        if let Some(holder) = self.holder() {
+            holder.add(changes, &self.database().catalog(), self.consistency())?;
+        } else {
+            let lock = self.lock_sets(&[], &changes).await?;
+            self.commit_statement(changes, lock).await?;
         }
-        Ok(())
+        Ok(ChangedRows::counted(0))
     }
 
     /// Holds other writers of a table back. It must be as the statement knows it.
@@ -358,11 +345,10 @@ impl Session {
         (database, table): (DatabaseId, &TableSchema),
         times: TimeRange,
     ) -> Result<ChangeLock> {
-        let cluster = self.database().cluster();
-        let lock = cluster.lock_for_change(database, times).await.map_err(storage_error)?;
+        let lock = self.lock_sets(&[(database, times)], &[]).await?;
         // Whole rows may be written anew, with all the columns there are by now.
         self.database().meta().refresh().await;
-        let now = self.database().catalog().table_by_id(table.id).cloned();
+        let now = self.catalog().table_by_id(table.id).cloned();
         if now.is_none_or(|now| now.version != table.version) {
             return Err(Error::new(LOCK_LOST, "the table was changed meanwhile"));
         }
@@ -412,14 +398,6 @@ pub(crate) fn keys(points: &Points) -> impl Iterator<Item = (&[u8], i64)> {
     series.zip(points.times.iter().copied())
 }
 
-/// Returns whether a row moves to where another of them was.
-fn exchange(moves: &[(Points, Points)]) -> bool {
-    let left: HashSet<(&[u8], i64)> = moves.iter().flat_map(|(old, _)| keys(old)).collect();
-    moves.iter().any(|(old, moved)| {
-        keys(old).zip(keys(moved)).any(|(old, moved)| old != moved && left.contains(&moved))
-    })
-}
-
 fn too_many(what: &str) -> Error {
     let message = format!("{what} of more than {SELECTED_ROWS_MAX} rows or 1 GiB");
     Error::new("54000", message).hint("split it by time")
@@ -442,16 +420,16 @@ fn times_read(plan: &Arc<dyn ExecutionPlan>, changed: &Changed<'_>) -> Result<Ti
     Ok(read.unwrap_or(TimeRange::ALL))
 }
 
-/// Fails where a row is of a time that is not locked: the statement begins anew.
-fn check_locked<'a>(
-    batches: impl IntoIterator<Item = &'a Points>,
-    locked: TimeRange,
-) -> Result<()> {
-    let mut times = batches.into_iter().map(Points::time_range);
-    if times.all(|times| locked.min <= times.min && times.max <= locked.max) {
-        return Ok(());
-    }
-    Err(Error::new(LOCK_LOST, "rows of other times have come to match"))
+/// Returns the one change that deletes the rows of a plan, if there is one.
+fn tombstone(plan: &Arc<dyn ExecutionPlan>, changed: &Changed<'_>) -> Option<HeldChange> {
+    // A command names the values of tags, and tests none.
+    let request = storage_answers(plan)
+        .filter(|request| request.filter.tests.is_empty() && !changed.needs_whole_rows())?;
+    let (table, filter, times) = (changed.table.id, request.filter.clone(), request.times);
+    Some(HeldChange {
+        database: changed.database.id,
+        change: RowChange::DeleteMatching { table, filter, times },
+    })
 }
 
 /// Returns the request of a plan that storage answers by itself: a scan, and nothing that chooses

@@ -1,7 +1,7 @@
 //! ON CONFLICT, and RETURNING of rows that an INSERT merges into others.
 //!
 //! The rows that are there are read under the change locks of their replica sets, so that no other writer comes
-//! between the reading and the writing.
+//! between the reading and the writing. In a transaction COMMIT checks them instead.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -12,22 +12,26 @@ use datafusion::arrow::datatypes::UInt64Type;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
-use execution::storage_error::{LOCK_LOST, storage_error};
+use execution::storage_error::storage_error;
 use expressions::error::{Error, Result};
 use futures::StreamExt;
-use meta::RateGroup;
+use futures::future::BoxFuture;
 use model::schema::TIME_ZONE;
 use model::{Column, ColumnKind, Points, TimeRange, series_key};
 use sql::ast::{parts, quoted, select_from_all, table_as};
 use sql::parser::fold;
+use sql::statement::Statement;
 
 use crate::catalog::temporary::table::NUMBER;
 use crate::planning;
 use crate::session::Session;
+use crate::session::transaction::checks::{Expected, Matched, Reading, ReadingLeaders};
+use crate::session::transaction::held::{points_of, shrunk, writes};
 use crate::write::change::changed::Assignments;
-use crate::write::change::{ATTEMPTS, ReadingLeaders, converted, keys};
+use crate::write::change::{Computed, converted, keys};
 use crate::write::coalesce::coalesce_batches;
-use crate::write::points::{Target, count, size};
+use crate::write::insert::name_of;
+use crate::write::points::{Target, size};
 use crate::write::returned::{Asked, ChangedRows, NamedRows, rows_of};
 
 /// Names the row that was to be inserted.
@@ -46,13 +50,11 @@ pub(crate) enum OnConflict<'a> {
 }
 
 /// An INSERT that has to know which rows are there.
-pub(crate) struct Insertion<'a> {
-    pub(crate) target: &'a Target,
+struct Insertion<'a> {
+    target: &'a Target,
     /// What the statement calls the table.
-    pub(crate) name: ast::Ident,
-    pub(crate) on: OnConflict<'a>,
-    pub(crate) returning: Option<&'a [ast::SelectItem]>,
-    pub(crate) params: &'a [ScalarValue],
+    name: ast::Ident,
+    params: &'a [ScalarValue],
 }
 
 /// What is to be stored, and the rows as they will be.
@@ -158,69 +160,86 @@ fn is_excluded(value: &ast::Expr, column: &str) -> bool {
 }
 
 /// Stores rows, and tells which: those that are there are read first.
-pub(crate) async fn insert_knowing(
-    session: &Arc<Session>,
-    insertion: &Insertion<'_>,
-    points: &[Points],
-) -> Result<ChangedRows> {
-    let _reading = ReadingLeaders::begin(session);
-    let mut attempts = 1;
-    loop {
-        match Box::pin(session.insert_once(insertion, points)).await {
-            Err(error) if error.sqlstate == LOCK_LOST && attempts < ATTEMPTS => attempts += 1,
-            done => return done,
+pub(crate) fn insert_knowing<'a>(
+    session: &'a Arc<Session>,
+    (insert, params): (&'a ast::Insert, &'a [ScalarValue]),
+    target: &'a Target,
+    points: Vec<Points>,
+) -> BoxFuture<'a, Result<ChangedRows>> {
+    Box::pin(async move {
+        let (cluster, database) = (session.database().cluster(), target.database.id);
+        cluster.settle_buckets(database, &points).await.map_err(storage_error)?;
+        let compute = async {
+            let computed = resolve(session, (insert, params), target, &points).await?;
+            let sizes = computed.changes.iter().filter_map(points_of).map(size).collect();
+            target.intake.account(sizes).await?;
+            Ok::<_, Error>(computed)
+        };
+        if target.intake.holder.is_none() {
+            let _leaders = ReadingLeaders::begin(session);
+            let lock = session.lock((database, &target.table), times_of(&points)).await?;
+            let Computed { changes, rows, .. } = compute.await?;
+            session.commit_statement(changes, lock).await?;
+            return Ok(rows);
         }
-    }
+        let reading = Reading::begin(session);
+        let Computed { changes, rows, .. } = compute.await?;
+        let statement = Statement::Insert(Box::new(ast::Insert { source: None, ..insert.clone() }));
+        let is_strict = session.settings.lock().is_serializable();
+        let proposed = match on_conflict(insert.on.as_ref(), target)? {
+            // Skipped rows stay skipped, whatever becomes of those that they met.
+            OnConflict::Nothing if !is_strict => {
+                changes.iter().filter_map(points_of).cloned().collect()
+            }
+            _ => points.into_iter().map(shrunk).collect(),
+        };
+        let expected = Expected::Inserted { proposed, count: rows.count };
+        let check = reading.finish((&statement, params), expected, changes, is_strict)?;
+        rows.returned.iter().try_for_each(|rows| check.note_rows(rows))?;
+        Ok(rows)
+    })
+}
+
+/// Computes what an INSERT stores and returns, given the rows that are there.
+pub(super) fn resolve<'a>(
+    session: &'a Arc<Session>,
+    (insert, params): (&'a ast::Insert, &'a [ScalarValue]),
+    target: &'a Target,
+    points: &'a [Points],
+) -> BoxFuture<'a, Result<Computed>> {
+    Box::pin(async move {
+        let insertion = Insertion { target, name: name_of(insert, target), params };
+        let present = session.present(target, points, times_of(points)).await?;
+        let Outcome { written, rows } = match on_conflict(insert.on.as_ref(), target)? {
+            OnConflict::Merge => merged(target, points, &present)?,
+            OnConflict::Nothing => new_ones(target, points, &present)?,
+            OnConflict::Update(update) => {
+                session.updated(&insertion, update, points, &present).await?
+            }
+        };
+        let count = rows.num_rows() as u64;
+        let returned = match &insert.returning {
+            None => None,
+            Some(items) => {
+                let rows = vec![NamedRows { name: insertion.name, rows }];
+                Some(session.returned(rows, items, params).await?)
+            }
+        };
+        let (changes, rows) =
+            (writes(target.database.id, written), ChangedRows { count, returned });
+        Ok(Computed { changes, rows, matched: Matched::Count(count) })
+    })
+}
+
+fn times_of(points: &[Points]) -> TimeRange {
+    let empty = TimeRange { min: i64::MAX, max: i64::MIN };
+    points.iter().map(Points::time_range).fold(empty, |one, other| TimeRange {
+        min: one.min.min(other.min),
+        max: one.max.max(other.max),
+    })
 }
 
 impl Session {
-    async fn insert_once(
-        self: &Arc<Self>,
-        insertion: &Insertion<'_>,
-        points: &[Points],
-    ) -> Result<ChangedRows> {
-        let target = insertion.target;
-        let cluster = Arc::clone(self.database().cluster());
-        let database = target.database.id;
-        cluster.settle_buckets(database, points).await.map_err(storage_error)?;
-        let times = points.iter().map(Points::time_range);
-        let times = times.reduce(|one, other| TimeRange {
-            min: one.min.min(other.min),
-            max: one.max.max(other.max),
-        });
-        // Of no rows the range is empty.
-        let times = times.unwrap_or(TimeRange { min: i64::MAX, max: i64::MIN });
-        let lock = self.lock((database, &target.table), times).await?;
-        let present = self.present(target, points, times).await?;
-        let Outcome { written, rows } = match insertion.on {
-            OnConflict::Merge => merged(target, points, &present)?,
-            OnConflict::Nothing => new_ones(target, points, &present)?,
-            OnConflict::Update(update) => self.updated(insertion, update, points, &present).await?,
-        };
-        let count_of_rows = rows.num_rows() as u64;
-        let returned = match insertion.returning {
-            None => None,
-            Some(items) => {
-                let rows = vec![NamedRows { name: insertion.name.clone(), rows }];
-                Some(self.returned(rows, items, insertion.params).await?)
-            }
-        };
-        let sizes: Vec<(u64, u64)> = written.iter().map(size).collect();
-        if let Some(admission) = &target.intake.admission {
-            let bytes = sizes.iter().map(|(_, bytes)| bytes).sum();
-            admission.take(RateGroup::CoordDataIn, bytes).await?;
-        }
-        let write = async move {
-            for points in written {
-                cluster.write_locked(&lock, points).await?;
-            }
-            Ok(())
-        };
-        self.apply(write).await?;
-        sizes.into_iter().for_each(|size| count(&target.intake.usage, size));
-        Ok(ChangedRows { count: count_of_rows, returned })
-    }
-
     /// Reads the rows that have the keys of others.
     async fn present(
         self: &Arc<Self>,

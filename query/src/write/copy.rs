@@ -202,7 +202,9 @@ impl CopyIn {
     async fn settle(&mut self) -> Result<()> {
         if let Some(storing) = self.storing.take() {
             storing.await.map_err(Error::internal)??;
-            self.stored_lines = self.lines_under_way;
+            if !self.builder.target().intake.holds_rows() {
+                self.stored_lines = self.lines_under_way;
+            }
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ use crate::access::Need;
 use crate::planning;
 use crate::session::Session;
 use crate::write::coalesce::coalesce_batches;
-use crate::write::conflict::{Insertion, OnConflict, insert_knowing, on_conflict};
+use crate::write::conflict::{OnConflict, insert_knowing, on_conflict};
 use crate::write::defaults;
 use crate::write::defaults::Defaults;
 use crate::write::new_buckets::make_buckets;
@@ -44,29 +44,32 @@ pub(crate) async fn insert(
     insert: &ast::Insert,
     params: &[ScalarValue],
 ) -> Result<ChangedRows> {
-    let may_gather = session.may_gather();
-    let target = target(session, insert)?;
-    session.check(Need::Write(target.object()))?;
-    let defaults = Defaults::of(session, &target.database, &target.table).await?;
-    let target = target.with_defaults(defaults)?;
+    let mut attempts = 1;
+    loop {
+        // Each attempt finds the table as it is now.
+        match insert_once(session, insert, params).await {
+            Err(error) if session.may_retry(&error, attempts) => attempts += 1,
+            done => return done,
+        }
+    }
+}
+
+async fn insert_once(
+    session: &Arc<Session>,
+    insert: &ast::Insert,
+    params: &[ScalarValue],
+) -> Result<ChangedRows> {
+    let target = writable_target(session, insert).await?;
     let on = on_conflict(insert.on.as_ref(), &target)?;
     let (count, points) = session.new_rows(insert, &target, params).await?;
-    session.note_write();
     let is_values = |query: &ast::Query| matches!(*query.body, ast::SetExpr::Values(_));
     if !insert.source.as_deref().is_some_and(is_values) {
         make_buckets(session.database(), &target, &points).await?;
     }
     let returning = insert.returning.as_deref();
-    if may_gather && returning.is_none() && matches!(on, OnConflict::Merge) {
-        session.gather(&target, points).await?;
-        return Ok(ChangedRows::counted(count));
-    }
-    session.store_gathered().await?;
     let are_told = returning.is_none_or(|items| tells_all(&target, items));
     if count > 0 && !(are_told && matches!(on, OnConflict::Merge)) {
-        let name = name_of(insert, &target);
-        let insertion = Insertion { target: &target, name, on, returning, params };
-        return insert_knowing(session, &insertion, &points).await;
+        return insert_knowing(session, (insert, params), &target, points).await;
     }
     let returned = match returning {
         None => None,
@@ -101,6 +104,14 @@ fn tells_all(target: &Target, items: &[ast::SelectItem]) -> bool {
     target.table.keyless
         || target.stored().count() == target.table.columns.len()
         || items.iter().all(is_told)
+}
+
+/// Returns what the INSERT names, with its defaults, if the user may write there.
+pub(super) async fn writable_target(session: &Session, insert: &ast::Insert) -> Result<Target> {
+    let target = target(session, insert)?;
+    session.check(Need::Write(target.object()))?;
+    let defaults = Defaults::of(session, &target.database, &target.table).await?;
+    target.with_defaults(defaults)
 }
 
 /// Returns what the INSERT names.
@@ -139,11 +150,7 @@ impl Session {
         };
         match literal {
             Some(found) => Ok(found),
-            None => {
-                // The query may read them.
-                self.store_gathered().await?;
-                self.selected_rows(target, source, params).await
-            }
+            None => self.selected_rows(target, source, params).await,
         }
     }
 

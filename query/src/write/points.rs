@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use cluster::Consistency;
+use cluster::{Consistency, Transaction};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, TimestampNanosecondArray, new_null_array,
 };
@@ -13,6 +13,7 @@ use execution::storage_error::storage_error;
 use expressions::error::{Error, Result, nearest};
 use expressions::value::geometry;
 use expressions::value::time_zone::Zone;
+use futures::future::BoxFuture;
 use meta::RateGroup;
 use model::points::{POINTS_ROWS_MAX, PointsColumn, array_bytes};
 use model::time::Span;
@@ -25,6 +26,8 @@ use crate::database::running::Running;
 use crate::database::threads::beside_the_network;
 use crate::database::usage::{Counted, Counters};
 use crate::session::Session;
+use crate::session::transaction::checks::covers;
+use crate::session::transaction::held::{Holder, LOAD_BYTES_MAX, points_bytes, writes};
 use crate::write::cells::{CellBuilder, text};
 use crate::write::defaults::Defaults;
 use crate::write::row_series::{RowSeries, SeriesKeys};
@@ -53,6 +56,8 @@ pub(crate) struct WriteContext {
     pub(crate) consistency: Consistency,
     /// The statement that writes.
     pub(crate) running: Weak<Running>,
+    /// Takes the rows until COMMIT; `None` if they are stored at once.
+    pub(crate) holder: Option<Holder>,
 }
 
 /// A value as it was written.
@@ -318,7 +323,24 @@ impl WriteContext {
             admission: Some(session.admission()),
             consistency: session.consistency(),
             running: session.running_now(),
+            holder: session.holder(),
         }
+    }
+
+    /// Returns whether rows wait for COMMIT.
+    pub(crate) fn holds_rows(&self) -> bool {
+        self.holder.as_ref().is_some_and(|holder| !holder.held.changes().is_empty())
+    }
+
+    /// Counts rows that come in, against the tenant's limits too.
+    pub(crate) async fn account(&self, sizes: Vec<(u64, u64)>) -> Result<()> {
+        for size in sizes {
+            if let Some(admission) = &self.admission {
+                admission.take(RateGroup::CoordDataIn, size.1).await?;
+            }
+            count(&self.usage, size);
+        }
+        Ok(())
     }
 }
 
@@ -477,8 +499,11 @@ impl RowsBuilder {
 }
 
 /// Stores points; every row is durable and visible when this returns. Where a later batch fails, the
-/// error says that earlier ones are kept.
+/// error says that earlier ones are kept. In a transaction they are held instead.
 pub(crate) async fn store(database: &Database, target: &Target, points: Vec<Points>) -> Result<()> {
+    if target.intake.holder.is_some() || needs_commit(database, target, &points) {
+        return store_atomically(database, target, points).await;
+    }
     for (number, points) in points.into_iter().enumerate() {
         let size = size(&points);
         let stored = store_one(database, target, points, size).await;
@@ -496,6 +521,41 @@ pub(crate) async fn store(database: &Database, target: &Target, points: Vec<Poin
         count(&target.intake.usage, size);
     }
     Ok(())
+}
+
+/// Returns whether rows without a key take several commands. A client that repeated a part would store it twice.
+fn needs_commit(database: &Database, target: &Target, points: &[Points]) -> bool {
+    match points {
+        _ if !target.table.keyless => false,
+        [] => false,
+        [only] if only.rows() <= 1 => false,
+        [only] => {
+            let times = only.time_range();
+            let buckets = database.catalog().buckets(target.database.id, times);
+            !buckets.iter().any(|bucket| covers(bucket.times, times))
+        }
+        several => several.iter().map(points_bytes).sum::<usize>() <= LOAD_BYTES_MAX,
+    }
+}
+
+fn store_atomically<'a>(
+    database: &'a Database,
+    target: &'a Target,
+    points: Vec<Points>,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let consistency = consistency_of(&target.table, target.intake.consistency)?;
+        target.intake.account(points.iter().map(size).collect()).await?;
+        let mut changes = writes(target.database.id, points);
+        if let Some(holder) = &target.intake.holder {
+            changes = holder.add(changes, &database.catalog(), consistency)?;
+        }
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let transaction = Transaction { changes, consistency, ..Transaction::default() };
+        database.cluster().commit(transaction).await.map_err(storage_error)
+    })
 }
 
 /// Returns what a write of a table waits for.

@@ -12,9 +12,11 @@ use datafusion::arrow::array::{
 use datafusion::arrow::compute::{concat, concat_batches};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
+use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::sql::sqlparser::ast::{self, Visitor};
 use expressions::error::{Error, Result};
 use futures::StreamExt;
+use model::points::array_bytes;
 use model::schema::TIME_ZONE;
 use model::{Column, ColumnId, ColumnKind, Points, TableSchema, series_key};
 use sql::ast::{joined, quoted, select_from_all};
@@ -24,6 +26,9 @@ use crate::catalog::temporary::table::{Constraints, NUMBER, TemporaryTable};
 use crate::catalog::temporary::{HIDDEN, NUMBERED, qualified};
 use crate::planning;
 use crate::session::Session;
+
+/// The most bytes that RETURNING gives. All of them are in memory before the first row is changed.
+const RETURNED_BYTES_MAX: usize = 256 << 20;
 
 /// What a statement did.
 pub(crate) struct ChangedRows {
@@ -94,8 +99,16 @@ impl Session {
         let query = select_from_all(joined(from, NUMBER), asked.selection.cloned(), items);
         let mut stream = planning::query(self, &query, asked.params).await?;
         let (schema, mut batches) = (stream.schema(), Vec::new());
+        let memory = MemoryConsumer::new("RETURNING").register(&pool);
         while let Some(batch) = stream.next().await {
-            batches.push(batch?);
+            let batch = batch?;
+            let bytes: usize = batch.columns().iter().map(array_bytes).sum();
+            if memory.size() + bytes > RETURNED_BYTES_MAX {
+                let message = "RETURNING or ON CONFLICT computes more than 256 MiB of values";
+                return Err(Error::new("54000", message).hint("change fewer rows at once"));
+            }
+            memory.try_grow(bytes)?;
+            batches.push(batch);
         }
         Ok(concat_batches(&schema, &batches)?)
     }

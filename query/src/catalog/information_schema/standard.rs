@@ -66,7 +66,7 @@ impl Source<'_> {
 
     /// Returns the relations that who asks may read.
     fn readable(&self) -> impl Iterator<Item = &Relation> {
-        let catalog = self.system.database.catalog();
+        let catalog = self.system.catalog();
         let who: Identity = self.system.identity;
         let reads = move |one: &&Relation| check(&catalog, who, Need::Read(one.object)).is_ok();
         self.objects.relations.iter().filter(reads)
@@ -251,7 +251,7 @@ impl Source<'_> {
 
     /// Returns what who asks may do with a relation.
     fn allowed(&self, one: &Relation) -> impl Iterator<Item = &'static str> {
-        let catalog = self.system.database.catalog();
+        let catalog = self.system.catalog();
         let writes = one.kind == RelationKind::Table
             && check(&catalog, self.system.identity, Need::Write(one.object)).is_ok();
         PRIVILEGES.into_iter().filter(move |privilege| writes || *privilege == "SELECT")

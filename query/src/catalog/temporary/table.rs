@@ -42,10 +42,18 @@ pub(crate) struct TemporaryTable {
 
 #[derive(Debug)]
 struct Rows {
-    batches: Vec<RecordBatch>,
+    /// Shared with savepoints, and copied on write.
+    batches: Arc<Vec<RecordBatch>>,
     /// The values of each set of columns that are there once.
     taken: Vec<HashSet<OwnedRow>>,
-    held: MemoryReservation,
+    held: Arc<MemoryReservation>,
+}
+
+/// The rows of a table at one moment. Their memory stays reserved.
+#[derive(Clone, Debug)]
+pub(super) struct SavedRows {
+    batches: Arc<Vec<RecordBatch>>,
+    held: Arc<MemoryReservation>,
 }
 
 impl TemporaryTable {
@@ -58,7 +66,7 @@ impl TemporaryTable {
     ) -> Self {
         let held = MemoryConsumer::new(format!("temporary table {name}")).register(pool);
         let taken = vec![HashSet::new(); constraints.unique.len()];
-        let rows = Mutex::new(Rows { batches: Vec::new(), taken, held });
+        let rows = Mutex::new(Rows { batches: Arc::default(), taken, held: Arc::new(held) });
         Self { name, schema, constraints, rows }
     }
 
@@ -77,7 +85,7 @@ impl TemporaryTable {
 
     /// Returns the rows there are, as one batch.
     pub(crate) fn all(&self) -> Result<RecordBatch> {
-        Ok(concat_batches(&self.schema, &self.rows.lock().batches)?)
+        Ok(concat_batches(&self.schema, self.rows.lock().batches.iter())?)
     }
 
     /// Adds rows: all or none.
@@ -91,7 +99,8 @@ impl TemporaryTable {
         for (taken, fresh) in rows.taken.iter_mut().zip(fresh) {
             taken.extend(fresh);
         }
-        rows.batches.extend(batches.into_iter().filter(|batch| batch.num_rows() > 0));
+        Arc::make_mut(&mut rows.batches)
+            .extend(batches.into_iter().filter(|batch| batch.num_rows() > 0));
         Ok(())
     }
 
@@ -104,10 +113,28 @@ impl TemporaryTable {
         let batches = vec![batch];
         let none = vec![HashSet::new(); self.constraints.unique.len()];
         let taken = self.check(&batches, &none)?;
-        rows.held.try_resize(bytes_of(&batches) + bytes_of_keys(&taken))?;
-        rows.taken = taken;
-        rows.batches = batches;
+        let is_saved = Arc::strong_count(&rows.held) > 1;
+        let held = if is_saved { Arc::new(rows.held.new_empty()) } else { Arc::clone(&rows.held) };
+        held.try_resize(bytes_of(&batches) + bytes_of_keys(&taken))?;
+        *rows = Rows { batches: Arc::new(batches), taken, held };
         Ok(())
+    }
+
+    pub(super) fn save(&self) -> SavedRows {
+        let rows = self.rows.lock();
+        SavedRows { batches: Arc::clone(&rows.batches), held: Arc::clone(&rows.held) }
+    }
+
+    pub(super) fn restore(&self, saved: &SavedRows) {
+        let mut rows = self.rows.lock();
+        if Arc::ptr_eq(&rows.batches, &saved.batches) {
+            return;
+        }
+        let SavedRows { batches, held } = saved.clone();
+        let none = vec![HashSet::new(); self.constraints.unique.len()];
+        let taken = self.check(&batches, &none).expect("the table held these rows before");
+        held.resize(bytes_of(&batches) + bytes_of_keys(&taken));
+        *rows = Rows { batches, taken, held };
     }
 
     /// Checks rows to come beside those whose values are taken. Returns the values they take.
@@ -175,7 +202,7 @@ impl TemporaryTable {
     }
 
     fn batches(&self) -> Vec<RecordBatch> {
-        self.rows.lock().batches.clone()
+        Vec::clone(&self.rows.lock().batches)
     }
 }
 

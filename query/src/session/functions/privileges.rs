@@ -33,7 +33,7 @@ fn who(call: &Call<'_>, rest: usize) -> Result<(Identity, usize)> {
         Some(oid) => system.role(oid).unwrap_or_else(|| oid.to_string()),
         None => call.text(0).into_owned(),
     };
-    let catalog = system.database.catalog();
+    let catalog = system.catalog();
     // As far as who asks may know of users.
     let known = system.role_named(&name).and_then(|_| catalog.user(&name));
     let missing = || Error::new("42704", format!("role \"{name}\" does not exist"));
@@ -42,7 +42,7 @@ fn who(call: &Call<'_>, rest: usize) -> Result<(Identity, usize)> {
 
 /// Returns whether one of the privileges named is held, which `need` tells the need of; `None` is no privilege at all.
 fn holds(call: &Call<'_>, who: Identity, need: impl Fn(&str) -> Option<Need>) -> Answer {
-    let catalog = call.session.names.system.database.catalog();
+    let catalog = call.session.names.system.catalog();
     let named = call.text(call.count() - 1).to_ascii_uppercase();
     let mut held = false;
     for one in named.split(',') {
@@ -132,7 +132,7 @@ fn of_role(call: &Call<'_>) -> Answer {
     };
     let missing = || Error::new("42704", format!("role \"{name}\" does not exist"));
     let role = role.ok_or_else(missing)?;
-    let catalog = system.database.catalog();
+    let catalog = system.catalog();
     let user = catalog.user_by_id(who.user);
     Ok(Some(truth(user.is_some_and(|user| user.admin || user.name == role))))
 }

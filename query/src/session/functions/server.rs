@@ -46,7 +46,7 @@ fn zero() -> Option<String> {
 }
 
 fn version(call: &Call<'_>) -> i64 {
-    i64::try_from(call.session.names.system.database.catalog().version()).unwrap_or(i64::MAX)
+    i64::try_from(call.session.names.system.catalog().version()).unwrap_or(i64::MAX)
 }
 
 /// Returns the bytes that the tenant's rows take on this node.

@@ -17,7 +17,7 @@ const HOUR_NS: i64 = 3_600 * 1_000_000_000;
 
 impl Session {
     pub(super) async fn define_database(&self, definition: &Definition) -> Result<Output> {
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         let tenant = self.identity().tenant;
         match definition {
             Definition::CreateDatabase { name, if_not_exists, options } => {
@@ -69,7 +69,7 @@ impl Session {
     }
 
     async fn alter_database(&self, name: &str, option: &AlterDatabaseOption) -> Result<Output> {
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         let database = self.user_database(name)?.id;
         self.check(Need::Define(Object::database(database)))?;
         let change = match *option {

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use execution::storage_error::storage_error;
 use expressions::error::{Error, Result};
 use expressions::value::quoting;
 use futures::StreamExt;
@@ -17,6 +16,7 @@ use crate::access::{Need, Object};
 use crate::planning;
 use crate::session::Session;
 use crate::session::notice::Notice;
+use crate::session::transaction::checks::ReadingLeaders;
 use crate::statements::output::Output;
 use crate::write::change;
 use crate::write::defaults::check_default;
@@ -35,7 +35,7 @@ impl Session {
         let (database, table) = self.split_table(name)?;
         let database = self.user_database(&database)?;
         self.check(Need::Define(Object::database(database.id)))?;
-        if if_not_exists && self.database().catalog().table(database.id, table).is_some() {
+        if if_not_exists && self.catalog().table(database.id, table).is_some() {
             return Ok(self.skip("relation", table, "already exists", "CREATE TABLE"));
         }
         let has_time = columns.iter().any(|column| column.kind == ColumnKind::Time);
@@ -173,20 +173,42 @@ impl Session {
             self.check_all_read(|reads| reads.catalog >= Formats::CONSTRAINTS).await?;
         }
         let (first, rest): (Vec<_>, Vec<_>) = changes.into_iter().partition(needs_rows);
-        self.submit_changes(&table, first.clone()).await?;
-        let done = match self.fit_rows((&database, &table), &first).await {
-            Ok(()) => self.submit_changes(&table, rest).await,
-            Err(error) => Err(error),
-        };
-        if let Err(error) = done {
-            self.submit_changes(
-                &table,
-                first.iter().filter_map(|one| undone(one, &table)).collect(),
-            )
-            .await?;
-            return Err(error);
+        if first.is_empty() || self.held().is_some() {
+            self.submit_changes(&table, first.clone()).await?;
+            self.fit_rows((&database, &table), &first).await?;
+            self.submit_changes(&table, rest).await?;
+            return Ok(Output::Done(ALTER));
         }
+        // In a task of its own, which ends or undoes its work even if the client goes away.
+        self.refuse_cancel()?;
+        let session = Arc::clone(self);
+        let alter = async move { session.alter_or_undo((&database, &table), first, rest).await };
+        tokio::spawn(alter).await.map_err(Error::internal)??;
         Ok(Output::Done(ALTER))
+    }
+
+    /// Applies the changes that need the rows, then the rest. After an error or a cancel the table is as before.
+    async fn alter_or_undo(
+        self: &Arc<Self>,
+        (database, table): (&meta::Database, &TableSchema),
+        first: Vec<AlterTable>,
+        rest: Vec<AlterTable>,
+    ) -> Result<()> {
+        let canceled = || Error::new("57014", "canceling statement due to user request");
+        let running = self.running_now().upgrade().ok_or_else(canceled)?;
+        self.submit_changes(table, first.clone()).await?;
+        let mut done = tokio::select! {
+            fitted = self.fit_rows((database, table), &first) => fitted,
+            () = running.overdue.notified() => Err(canceled()),
+        };
+        if done.is_ok() {
+            done = self.submit_changes(table, rest).await;
+        }
+        if done.is_err() {
+            let undo = first.iter().filter_map(|one| undone(one, table)).collect();
+            self.submit_changes(table, undo).await?;
+        }
+        done
     }
 
     async fn submit_changes(&self, table: &TableSchema, changes: Vec<AlterTable>) -> Result<()> {
@@ -255,7 +277,7 @@ impl Session {
             let update = format!("UPDATE {name} SET {column} = DEFAULT WHERE {column} IS NULL");
             let update =
                 parse_one(&update)?.ok_or_else(|| Error::internal("an UPDATE was made"))?;
-            Box::pin(change::change(self, &update, &[])).await?;
+            change::backfill(self, &update).await?;
         }
         for change in changes {
             let column = match change {
@@ -263,15 +285,17 @@ impl Session {
                 AlterTable::NotNull { column, not_null: true } => column,
                 _ => continue,
             };
-            // From here on nobody writes who does not know of the change.
-            let cluster = self.database().cluster();
-            let locked = cluster.lock_for_change(database.id, TimeRange::ALL).await;
-            let _locked = locked.map_err(storage_error)?;
-            let _reading = change::ReadingLeaders::begin(self);
+            let _leaders = ReadingLeaders::begin(self);
             let nulls =
                 format!("SELECT 1 FROM {name} WHERE {} IS NULL LIMIT 1", quoting::name(column));
             let nulls = parse_one(&nulls)?.ok_or_else(|| Error::internal("a query was made"))?;
-            let mut rows = planning::query(self, &nulls, &[]).await?;
+            let (_lock, mut rows) = if self.held().is_some() {
+                (None, planning::checked::noted(self, (&nulls, &[]), true).await?)
+            } else {
+                // From here on nobody writes who does not know of the change.
+                let lock = self.lock_sets(&[(database.id, TimeRange::ALL)], &[]).await?;
+                (Some(lock), planning::query(self, &nulls, &[]).await?)
+            };
             while let Some(batch) = rows.next().await {
                 if batch?.num_rows() > 0 {
                     let table = &table.name;
@@ -287,7 +311,7 @@ impl Session {
     fn view_to_rename(&self, name: &[String]) -> Result<Option<Arc<View>>> {
         let (database, name) = self.split_table(name)?;
         let database = self.user_database(&database)?.id;
-        Ok(self.database().catalog().view(database, name).cloned())
+        Ok(self.catalog().view(database, name).cloned())
     }
 
     async fn rename_view(&self, view: &View, to: &str) -> Result<Output> {

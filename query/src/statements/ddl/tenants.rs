@@ -15,7 +15,7 @@ impl Session {
         match definition {
             Definition::CreateTenant { name, if_not_exists, options } => {
                 self.check(Need::Administer)?;
-                if *if_not_exists && self.database().catalog().tenant(name).is_some() {
+                if *if_not_exists && self.catalog().tenant(name).is_some() {
                     return Ok(self.skip("tenant", name, "already exists", "CREATE TENANT"));
                 }
                 let create = Command::CreateTenant {
@@ -39,7 +39,7 @@ impl Session {
     }
 
     async fn alter_tenant(&self, name: &str, action: &TenantAction) -> Result<Output> {
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         let own = catalog.tenant(name).filter(|tenant| tenant.id == self.identity().tenant);
         // An owner changes its own tenant, an administrator any; limits are set to it, not by it.
         let by_owner = match action {
@@ -77,7 +77,7 @@ impl Session {
 
     async fn drop_tenant(&self, name: &str, if_exists: bool, after: Option<i64>) -> Result<Output> {
         self.check(Need::Administer)?;
-        match self.database().catalog().tenant(name) {
+        match self.catalog().tenant(name) {
             Some(tenant) => {
                 let (tenant, after) = (tenant.id, after.or(tenant.drop_after_ns));
                 let command = match after {
@@ -96,7 +96,7 @@ impl Session {
 
     async fn recover_tenant(&self, name: &str, if_exists: bool) -> Result<Output> {
         self.check(Need::Administer)?;
-        let catalog = self.database().catalog();
+        let catalog = self.catalog();
         match catalog.named_tenant(name).filter(|one| one.drop_at.is_some()) {
             Some(tenant) => {
                 let recover = Command::RecoverTenant { tenant: tenant.id };

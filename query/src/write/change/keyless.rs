@@ -1,6 +1,6 @@
 //! UPDATE and DELETE where rows have no key.
 //!
-//! No command can name such a row. So all rows of the times concerned are read under the lock, and commands delete
+//! No command can name such a row. So all rows of the times concerned are read, and commands delete
 //! these times and write what is left of them: the rows that stay, then those that were updated. All rows of one time
 //! go with one command.
 
@@ -16,12 +16,14 @@ use expressions::error::{Error, Result};
 use futures::StreamExt;
 use model::points::{PointsColumn, array_bytes};
 use model::schema::TIME_ZONE;
-use model::{ColumnKind, Points, SeriesKey, TimeRange, ValueType};
+use model::{ColumnKind, Points, SeriesKey, ValueType};
 
 use crate::planning;
 use crate::session::Session;
+use crate::session::transaction::checks::Matched;
+use crate::session::transaction::held::{deletes, writes};
 use crate::write::change::changed::{Assignments, Changed};
-use crate::write::change::{check_locked, converted, too_many};
+use crate::write::change::{Computed, converted, too_many};
 use crate::write::coalesce::coalesce_batches;
 use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX};
 use crate::write::points::Target;
@@ -48,13 +50,11 @@ impl Session {
         changed: &Changed<'_>,
         assignments: Option<&Assignments>,
         params: &[ScalarValue],
-        times: TimeRange,
-    ) -> Result<ChangedRows> {
-        let lock = self.lock(changed.table(), times).await?;
+    ) -> Result<Computed> {
         let names = changed.columns();
         let target = changed.target(&names)?;
         let mut matching = Matching::new(&target)?;
-        let (mut written, mut deleted) = (Vec::new(), Vec::new());
+        let (mut written, mut deleted, mut times) = (Vec::new(), Vec::new(), Vec::new());
         let read = match assignments {
             None => changed.rows(&names),
             // One query for both, so that the rows correspond one to one.
@@ -69,6 +69,7 @@ impl Session {
             let (new, old) = batch.columns().split_at(batch.num_columns() - names.len());
             let old = converted(&target, old)?;
             matching.add(&target, &old)?;
+            times.extend_from_slice(times_of(&target, &old)?.values());
             if assignments.is_none() && changed.returning.is_some() {
                 deleted.extend(target.points(&old, i64::MIN)?);
             }
@@ -84,19 +85,17 @@ impl Session {
         let staying = self.staying(changed, &target, &mut matching).await?;
         // What stays comes first, as if updated rows were inserted anew.
         written.splice(0..0, staying);
-        let commands = commands(changed, &matching.times, written)?;
-        check_locked(commands.iter().map(|(old, _)| old), times)?;
-        let cluster = Arc::clone(self.database().cluster());
-        let change = async move {
-            for (old, left) in commands {
-                cluster.move_rows(&lock, old, left).await?;
-            }
-            Ok(())
-        };
-        if count > 0 {
-            self.apply(change).await?;
+        let mut changes = Vec::new();
+        for (old, left) in commands(changed, &matching.times, written)? {
+            changes.extend(deletes(changed.database.id, vec![old]));
+            changes.extend(writes(changed.database.id, vec![left]));
         }
-        Ok(ChangedRows { count, returned })
+        times.sort_unstable();
+        Ok(Computed {
+            changes,
+            rows: ChangedRows { count, returned },
+            matched: Matched::Times(times),
+        })
     }
 
     /// Reads the rows of the times concerned that do not match.

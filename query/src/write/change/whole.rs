@@ -11,12 +11,14 @@ use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use expressions::error::{Error, Result};
 use futures::StreamExt;
-use model::{Points, TimeRange};
+use model::Points;
 
 use crate::planning;
 use crate::session::Session;
+use crate::session::transaction::checks::Matched;
+use crate::session::transaction::held::{deletes, writes};
 use crate::write::change::changed::{Assignments, Changed, name_of};
-use crate::write::change::{check_locked, converted, keys, too_many};
+use crate::write::change::{Computed, converted, keys, too_many};
 use crate::write::coalesce::coalesce_batches;
 use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX};
 use crate::write::points::admit;
@@ -36,14 +38,10 @@ impl Session {
         changed: &Changed<'_>,
         assignments: Option<&Assignments>,
         params: &[ScalarValue],
-        times: TimeRange,
-    ) -> Result<ChangedRows> {
-        let lock = self.lock(changed.table(), times).await?;
+    ) -> Result<Computed> {
         let nothing = Assignments::default();
         let found = self.whole_rows(changed, assignments.unwrap_or(&nothing), params).await?;
         let WholeRows { mut points, beside } = found;
-        check_locked(&points, times)?;
-        let is_delete = assignments.is_none();
         let names = assignments.iter().flat_map(|assignments| &assignments.all);
         let names: HashSet<&str> = names.map(|(name, _)| name.as_str()).collect();
         let written = points.iter_mut().map(|whole| stored_part(changed, whole, &names));
@@ -58,19 +56,9 @@ impl Session {
                 Some(self.returned(relations, items, params).await?)
             }
         };
-        let cluster = Arc::clone(self.database().cluster());
-        let change = async move {
-            for points in written {
-                if is_delete {
-                    cluster.delete_rows(&lock, points).await?;
-                } else {
-                    cluster.write_locked(&lock, points).await?;
-                }
-            }
-            Ok(())
-        };
-        self.apply(change).await?;
-        Ok(ChangedRows { count, returned })
+        let changes_of = if assignments.is_some() { writes } else { deletes };
+        let changes = changes_of(changed.database.id, written);
+        Ok(Computed { changes, rows: ChangedRows { count, returned }, matched: Matched::Named })
     }
 
     /// Reads rows with all their columns. One that several rows of another table choose comes once, as the first of
@@ -159,7 +147,11 @@ impl Changed<'_> {
 
 /// Returns what is stored of rows: their keys and the columns of some names. These are in `whole` as they are stored
 /// from then on.
-fn stored_part(changed: &Changed<'_>, whole: &mut Points, names: &HashSet<&str>) -> Result<Points> {
+pub(super) fn stored_part(
+    changed: &Changed<'_>,
+    whole: &mut Points,
+    names: &HashSet<&str>,
+) -> Result<Points> {
     let table = &changed.table;
     let is_named = |id| {
         table.columns.iter().any(|column| column.id == id && names.contains(column.name.as_str()))

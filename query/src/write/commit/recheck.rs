@@ -1,0 +1,220 @@
+//! The check at COMMIT, under the change locks: statements whose tables were written since they read them run again.
+//!
+//! A statement's new changes replace its old ones if the client cannot tell the difference: the same rows match, the
+//! same rows are returned, and no later query has read the table. So concurrent `SET n = n + 1` all succeed. Rows that
+//! have come to match meanwhile are left alone, as in PostgreSQL.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use cluster::HeldChange;
+use execution::storage_error::storage_error;
+use execution::table::context::OpenedScan;
+use expressions::error::{Error, Result};
+use futures::TryStreamExt;
+use model::{DatabaseId, Points, TableId, TimeRange};
+use sql::statement::Statement;
+
+use crate::catalog::deferred::catalog_conflict;
+use crate::planning;
+use crate::session::Session;
+use crate::session::notice::Notice;
+use crate::session::transaction::checks::{Check, Expected, Matched, Reading, covers};
+use crate::session::transaction::digest::Digest;
+use crate::session::transaction::held::{points_of, with_points};
+use crate::write::change::{Computed, compute_unlocked, keys};
+use crate::write::{conflict, insert};
+
+impl Session {
+    /// Returns, for each database, the times that checked statements have read.
+    pub(super) fn ranges_read(&self) -> Vec<(DatabaseId, TimeRange)> {
+        let checks = &self.transaction.lock().checks;
+        let scans = checks.all.iter().flat_map(|check| check.scans.all());
+        let mut ranges: Vec<(DatabaseId, TimeRange)> = Vec::new();
+        for OpenedScan { database, times, .. } in scans.chain(checks.unrepeatable.all()) {
+            match ranges.iter_mut().find(|(known, _)| *known == database) {
+                Some((_, all)) => {
+                    *all = TimeRange { min: all.min.min(times.min), max: all.max.max(times.max) }
+                }
+                None => ranges.push((database, times)),
+            }
+        }
+        ranges
+    }
+
+    /// Warns a serializable transaction without changes if its queries may have seen different states.
+    pub(super) async fn warn_of_unrepeatable_reads(&self) {
+        let checks = self.transaction.lock().checks.all.clone();
+        let scans = checks.iter().filter(|check| check.is_strict).map(|check| check.scans.all());
+        let scans: Vec<Vec<OpenedScan>> = scans.filter(|scans| !scans.is_empty()).collect();
+        if scans.len() > 1 && !matches!(self.first_written(&scans.concat()).await, Ok(None)) {
+            let message = "tables were written while the transaction read them: its queries may have seen different rows";
+            self.notice(Notice::warning("01000", message));
+        }
+    }
+
+    /// Returns the changes to commit.
+    ///
+    /// # Errors
+    /// 40001 if the client was told something that no longer holds.
+    pub(super) async fn recheck(
+        self: &Arc<Self>,
+        held: &[HeldChange],
+        locked: &[(DatabaseId, TimeRange)],
+    ) -> Result<Vec<HeldChange>> {
+        let unrepeatable = self.transaction.lock().checks.unrepeatable.all();
+        if let Some(table) = self.first_written(&unrepeatable).await? {
+            return Err(self.conflict(table));
+        }
+        let checks = self.transaction.lock().checks.all.clone();
+        let (scope, notifications) = (self.scope(), self.actor.mailbox.unsent_count());
+        let (mut changes, mut taken) = (Arc::new(Vec::new()), 0);
+        // The tables whose changes differ from those that later statements saw.
+        let mut revised: HashSet<TableId> = HashSet::new();
+        for check in checks {
+            let scans = check.scans.all();
+            let table = match scans.iter().find(|scan| revised.contains(&scan.table)) {
+                Some(scan) => Some(scan.table),
+                None => self.first_written(&scans).await?,
+            };
+            let Some(table) = table else { continue };
+            Arc::make_mut(&mut changes).extend_from_slice(&held[taken..check.changes.start]);
+            taken = check.changes.end;
+            let old = &held[check.changes.clone()];
+            self.enter_scope(&check.scope);
+            let reading = Reading::at(self, Arc::clone(&changes), check.now_ns);
+            let again = self.run_again(&check, old, !revised.is_empty()).await;
+            let again = again.map_err(|error| {
+                if error.names_unknown() { catalog_conflict(error.message) } else { error }
+            })?;
+            let is_locked = |scan: &OpenedScan| {
+                locked.iter().any(|(database, times)| {
+                    *database == scan.database && covers(*times, scan.times)
+                })
+            };
+            let again = again.filter(|_| reading.scans.all().iter().all(is_locked));
+            drop(reading);
+            let new = again.ok_or_else(|| self.conflict(table))?;
+            if let Some(table) = new.first().or(old.first()).map(HeldChange::table)
+                && !Digest::of_changes(old)?.equals(&Digest::of_changes(&new)?)
+            {
+                let was_seen = self.transaction.lock().checks.was_read_after(table, &check);
+                if (was_seen || check.is_strict) && !matches!(check.expected, Expected::Backfill) {
+                    return Err(self.conflict(table));
+                }
+                revised.insert(table);
+            }
+            Arc::make_mut(&mut changes).extend(new);
+        }
+        // After an error the rollback restores these.
+        self.enter_scope(&scope);
+        self.actor.mailbox.truncate_unsent(notifications);
+        let mut changes = Arc::unwrap_or_clone(changes);
+        changes.extend_from_slice(&held[taken..]);
+        Ok(changes)
+    }
+
+    /// Returns the first table that may have been written since it was scanned.
+    async fn first_written(&self, scans: &[OpenedScan]) -> Result<Option<TableId>> {
+        let cluster = self.database().cluster();
+        for OpenedScan { table, mark, .. } in scans {
+            let Some(mark) = mark else { return Ok(Some(*table)) };
+            if cluster.written_since(mark).await.map_err(storage_error)? {
+                return Ok(Some(*table));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Runs a statement again. Returns its changes, or `None` if its answer would be another.
+    ///
+    /// After a revised statement, rows that have come to match may be the transaction's own, and are a conflict.
+    async fn run_again(
+        self: &Arc<Self>,
+        check: &Check,
+        old: &[HeldChange],
+        follows_revision: bool,
+    ) -> Result<Option<Vec<HeldChange>>> {
+        let (statement, params) = (check.statement.as_ref(), check.params.as_slice());
+        let is_strict = check.is_strict || follows_revision;
+        let mut rows = if is_strict { Digest::default() } else { Digest::of_each_row() };
+        let changes = match (&check.expected, statement) {
+            (Expected::Backfill, _) => {
+                Some(compute_unlocked(self, statement, params).await?.changes)
+            }
+            (Expected::Inserted { proposed, .. }, _) if proposed.is_empty() => {
+                (!is_strict).then(Vec::new)
+            }
+            (Expected::Inserted { proposed, count }, Statement::Insert(insert)) => {
+                let target = insert::writable_target(self, insert).await?;
+                if proposed.iter().any(|points| points.table != target.table.id) {
+                    return Ok(None);
+                }
+                let new = conflict::resolve(self, (insert, params), &target, proposed).await?;
+                new.rows.returned.iter().try_for_each(|batch| rows.add(batch))?;
+                (new.rows.count == *count).then_some(new.changes)
+            }
+            (Expected::Matched(matched), _) => {
+                let new = compute_unlocked(self, statement, params).await?;
+                new.rows.returned.iter().try_for_each(|batch| rows.add(batch))?;
+                let has_others = new.rows.count != matched_count(matched, old);
+                of_same_rows(new, matched, old).filter(|_| !(is_strict && has_others))
+            }
+            _ => {
+                let mut stream = planning::query(self, statement, params).await?;
+                while let Some(batch) = stream.try_next().await? {
+                    rows.add(&batch)?;
+                }
+                Some(Vec::new())
+            }
+        };
+        Ok(changes.filter(|_| check.rows.lock().is_within(&rows)))
+    }
+
+    fn conflict(&self, table: TableId) -> Error {
+        let name = self.catalog().table_by_id(table).map(|table| format!(" of \"{}\"", table.name));
+        let message = format!(
+            "could not serialize access due to concurrent update{}",
+            name.unwrap_or_default()
+        );
+        Error::new("40001", message).hint("run the transaction again")
+    }
+}
+
+fn matched_count(matched: &Matched, changes: &[HeldChange]) -> u64 {
+    match matched {
+        Matched::Named => {
+            changes.iter().filter_map(points_of).map(Points::rows).sum::<usize>() as u64
+        }
+        Matched::Times(times) => times.len() as u64,
+        Matched::Count(count) => *count,
+    }
+}
+
+/// Returns the new changes of the rows that matched at first; `None` if one of them matches no longer.
+fn of_same_rows(new: Computed, matched: &Matched, old: &[HeldChange]) -> Option<Vec<HeldChange>> {
+    let Some(table) = old.first().map(HeldChange::table) else { return Some(Vec::new()) };
+    if new.changes.iter().any(|change| change.table() != table) {
+        return None;
+    }
+    if let Matched::Count(_) = matched {
+        return (new.matched == *matched).then_some(new.changes);
+    }
+    let named: HashSet<(&[u8], i64)> = old.iter().filter_map(points_of).flat_map(keys).collect();
+    let mut kept = Vec::new();
+    for change in &new.changes {
+        let points = points_of(change)?;
+        let rows = keys(points).zip(0..).filter(|(key, _)| named.contains(key));
+        let rows: Vec<u32> = rows.map(|(_, row)| row).collect();
+        if !rows.is_empty() {
+            kept.push(with_points(change, points.select(&rows)));
+        }
+    }
+    let are_same = match (matched, &new.matched) {
+        (Matched::Times(old), Matched::Times(new)) => {
+            new.iter().filter(|time| old.binary_search(time).is_ok()).eq(old)
+        }
+        _ => matched_count(&Matched::Named, &kept) == matched_count(matched, old),
+    };
+    are_same.then_some(kept)
+}

@@ -1,0 +1,73 @@
+//! FOR UPDATE and FOR SHARE: which rows a query wants protected. The planner ignores these clauses.
+
+use std::ops::ControlFlow;
+
+use datafusion::sql::parser::Statement as DfStatement;
+use datafusion::sql::sqlparser::ast::{self, Visitor};
+
+use crate::ast::of_query;
+use crate::parser::fold;
+use crate::statement::Statement;
+use crate::visit::visit;
+
+/// Returns whether a query or one of its subqueries has a locking clause.
+pub fn locks_rows(query: &Statement) -> bool {
+    tree(query).is_some_and(|query| visit(query, &mut FindLock).is_break())
+}
+
+/// Returns the query for all columns of the rows that a query locks, if it selects only some.
+pub fn whole_rows(query: &Statement) -> Option<Statement> {
+    let mut query = tree(query).filter(|query| !query.locks.is_empty())?.clone();
+    let ast::SetExpr::Select(select) = query.body.as_mut() else { return None };
+    let has_all = select.projection.iter().any(|item| matches!(item, ast::SelectItem::Wildcard(_)));
+    if has_all || select.from.is_empty() {
+        return None;
+    }
+    let all = vec![ast::SelectItem::Wildcard(Default::default())];
+    let items = std::mem::replace(&mut select.projection, all);
+    if let Some(ast::OrderByKind::Expressions(keys)) =
+        query.order_by.as_mut().map(|by| &mut by.kind)
+    {
+        for key in keys {
+            if let Some(selected) = selected(&key.expr, &items) {
+                key.expr = selected.clone();
+            }
+        }
+    }
+    Some(of_query(Box::new(query)))
+}
+
+/// Returns the selected expression that a sort key names by its position or alias.
+fn selected<'a>(key: &ast::Expr, items: &'a [ast::SelectItem]) -> Option<&'a ast::Expr> {
+    use ast::SelectItem::{ExprWithAlias, UnnamedExpr};
+    let item = match key {
+        ast::Expr::Value(value) => {
+            items.get(value.to_string().parse::<usize>().ok()?.checked_sub(1)?)
+        }
+        ast::Expr::Identifier(name) => items
+            .iter()
+            .find(|item| matches!(item, ExprWithAlias { alias, .. } if fold(alias) == fold(name))),
+        _ => None,
+    };
+    match item? {
+        UnnamedExpr(expr) | ExprWithAlias { expr, .. } => Some(expr),
+        _ => None,
+    }
+}
+
+fn tree(query: &Statement) -> Option<&ast::Query> {
+    let Statement::Query(query) = query else { return None };
+    let DfStatement::Statement(statement) = query.as_ref() else { return None };
+    let ast::Statement::Query(query) = statement.as_ref() else { return None };
+    Some(query)
+}
+
+struct FindLock;
+
+impl Visitor for FindLock {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
+        if query.locks.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    }
+}
