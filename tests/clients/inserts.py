@@ -28,14 +28,14 @@ with psycopg.connect(sys.argv[1], autocommit=True) as connection, connection.cur
         assert read.fetchone() == (2, "x")
     assert cursor.execute("SELECT sum(n) FROM p WHERE host = 'b'").fetchone() == (5,)
 
-    # An error ends a pipeline: nothing behind it is done.
+    # An error ends a pipeline: nothing of it is kept.
     try:
         cursor.executemany(insert, [(seconds(0), "c", 1), (None, "c", 2), (seconds(2), "c", 3)])
     except psycopg.errors.NotNullViolation:
         pass
     else:
         raise AssertionError("a row without a time is refused")
-    assert cursor.execute("SELECT max(n) FROM p WHERE host = 'c'").fetchone()[0] in (None, 1)
+    assert cursor.execute("SELECT max(n) FROM p WHERE host = 'c'").fetchone()[0] is None
 
     # An INSERT that follows is stored before its answer, for others too.
     cursor.execute("INSERT INTO p (time, host, n) VALUES ('2026-01-01Z', 'e', 1)")

@@ -35,5 +35,6 @@ mod released;
 mod secrets;
 mod stages;
 mod start;
+mod transactions;
 mod weather;
 mod writers;

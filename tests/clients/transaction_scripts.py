@@ -1,0 +1,133 @@
+"""Random transactions of two connections, on a server and on PostgreSQL 15: the same rows, tags, errors and states.
+
+    transaction_scripts.py URL SEED COUNT
+
+A statement for which PostgreSQL would wait is replaced by an error on both; `transactions.py` tests such conflicts.
+"""
+
+import random
+import sys
+
+import psycopg
+
+sys.dont_write_bytecode = True
+from differential import postgres
+
+TABLES = """CREATE TABLE keyed (time timestamptz, k text, n bigint, s text, PRIMARY KEY (time, k));
+    CREATE TABLE keyless (time timestamptz, k text, n bigint, s text)"""
+FAILING = "SELECT 1 / 0"
+
+
+class Script:
+    """Makes the statements of one connection."""
+
+    def __init__(self, seed, who):
+        self.random, self.who = random.Random(seed * 2 + who), who
+
+    def one(self, *choices):
+        return self.random.choice(choices)
+
+    def time(self, day):
+        return f"'{self.one(2020, 2023)}-01-0{day} 0{self.one(0, 1)}:00Z'"
+
+    def row(self, day):
+        return f"({self.time(day)}, '{self.one(*'abc')}', {self.random.randrange(9)}, '{self.one(*'xy')}')"
+
+    def condition(self):
+        tag, number = f"k = '{self.one(*'abc')}'", self.random.randrange(9)
+        return self.one(tag, f"{tag} AND time = {self.time(1)}", f"n > {number}", f"n = {number}", "time < '2021-01-01Z'")
+
+    def write(self):
+        returning = self.one("", "", " RETURNING k, n, s")
+        upsert = f"INSERT INTO keyed VALUES {self.row(1)} ON CONFLICT (time, k) DO "
+        # Rows without a key conflict if they share a time, so each connection changes those of its own day.
+        table, day = self.one("keyless", "keyless", "scratch", f"own{self.who}"), self.who + 1
+        own = f"extract(day FROM time) = {day} AND {self.condition()}"
+        return self.one(
+            upsert + "UPDATE SET n = excluded.n, s = excluded.s" + returning,
+            upsert + "UPDATE SET n = keyed.n + excluded.n" + returning,
+            upsert + "NOTHING" + returning,
+            f"UPDATE keyed SET {self.one('n = n + 1', 's = NULL', 'n = 8 - n')} WHERE {self.condition()}{returning}",
+            f"DELETE FROM keyed WHERE {self.condition()}{returning}",
+            f"INSERT INTO {table} (time, k, n, s) VALUES {self.row(day)}, {self.row(day)}",
+            f"INSERT INTO {table} (time, k, n, s) SELECT {self.time(day)}::timestamptz, k, n, s FROM keyed WHERE {self.condition()}",
+            f"UPDATE {table} SET n = n + 1 WHERE {own}",
+            f"DELETE FROM {table} WHERE {own}",
+        )
+
+    def read(self):
+        table = self.one("keyed", "keyed", "keyless", "scratch", f"own{self.who}")
+        return self.one(
+            f"SELECT * FROM {table}",
+            f"SELECT * FROM {table} WHERE {self.condition()}",
+            f"SELECT count(*), min(time), max(n) FROM {table}",
+            f"SELECT k, count(s), sum(n) FROM {table} GROUP BY k",
+            "SELECT DISTINCT ON (k) k, time, n FROM keyed ORDER BY k, time DESC",
+            "SELECT a.k, (SELECT n FROM keyed b WHERE b.k = a.k ORDER BY time LIMIT 1) FROM keyless a",
+            f"SELECT k FROM keyed WHERE {self.condition()} FOR UPDATE",
+        )
+
+    def define(self):
+        table = f"own{self.who}"
+        create = f"CREATE TABLE IF NOT EXISTS {table} (time timestamptz, k text, n bigint, s text)"
+        return self.one(
+            create,
+            f"DROP TABLE IF EXISTS {table}; {create}",
+            f"TRUNCATE {table}",
+            f"ALTER TABLE {table} ADD COLUMN IF NOT EXISTS more bigint NOT NULL DEFAULT 7",
+            f"ALTER TABLE {table} DROP COLUMN IF EXISTS more",
+        )
+
+    def next(self, state):
+        if state == "INERROR":
+            return self.one("ROLLBACK", "COMMIT", "ROLLBACK TO p", "ROLLBACK TO p", "SELECT 1")
+        draw = self.random.randrange(100)
+        if state == "IDLE" and draw < 50:
+            return self.one("BEGIN", "BEGIN; SAVEPOINT p", f"{self.write()}; {self.one(self.write(), FAILING, 'BEGIN')}")
+        if draw < 22:
+            return self.one("COMMIT", "COMMIT", "COMMIT", "ROLLBACK", "SAVEPOINT p", "SAVEPOINT p", "ROLLBACK TO p", "RELEASE p")
+        return self.write() if draw < 68 else self.read() if draw < 95 else self.define()
+
+
+def answer(connection, statement):
+    try:
+        cursor = connection.execute(statement)
+        outcome = (cursor.statusmessage, sorted([str(value) for value in row] for row in cursor) if cursor.description else None)
+    except psycopg.Error as error:
+        outcome = error.sqlstate
+    return outcome, connection.info.transaction_status.name
+
+
+def main(url, seed, count):
+    with postgres() as reference:
+        ours, theirs = ([psycopg.connect(to, autocommit=True) for _ in range(2)] for to in (url, reference))
+        ours[0].execute(f"CREATE DATABASE scripts{seed} WITH SHARD 2")
+        theirs[0].execute(f"CREATE SCHEMA scripts{seed}")
+        for who in range(2):
+            theirs[who].execute("SET lock_timeout = '10ms'")
+            for connection in (ours[who], theirs[who]):
+                connection.execute(f"SET search_path = scripts{seed}")
+                for table in ("TEMP TABLE scratch", f"TABLE own{who}"):
+                    connection.execute(f"CREATE {table} (time timestamptz, k text, n bigint, s text)")
+        ours[0].execute(TABLES)
+        theirs[0].execute(TABLES)
+        scripts, turns, history = [Script(seed, 0), Script(seed, 1)], random.Random(-seed), []
+
+        def step(who, statement):
+            expected = answer(theirs[who], statement)
+            if expected[0] == "55P03":
+                statement, expected = FAILING, ("22012", expected[1])
+            history.append(f"{who}: {statement}")
+            found = answer(ours[who], statement)
+            assert found == expected, "\n".join(history[-40:] + [f"found    {found}", f"expected {expected}"])
+
+        for _ in range(count):
+            who = turns.randrange(2)
+            step(who, scripts[who].next(theirs[who].info.transaction_status.name))
+        for statement in ("COMMIT", "SELECT * FROM keyed", "SELECT * FROM keyless", "SELECT * FROM own0", "SELECT * FROM own1"):
+            step(0, statement)
+            step(1, statement)
+    print("ok")
+
+
+main(sys.argv[1], int(sys.argv[2]), int(sys.argv[3]))

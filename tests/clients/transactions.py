@@ -1,0 +1,268 @@
+"""Transactions of several connections: conflicts, pipelines, COPY, lost connections.
+
+    transactions.py URL [URL OF ANOTHER NODE]
+"""
+
+import concurrent.futures
+import contextlib
+import select
+import sys
+
+import psycopg
+
+SCENARIOS = []
+scenario = SCENARIOS.append
+INSERT = "INSERT INTO t (time, k, n) VALUES ('2026-01-01Z', %s, %s)"
+
+
+def connect(url=sys.argv[1]):
+    return psycopg.connect(url, autocommit=True, options="-c search_path=tx")
+
+
+@contextlib.contextmanager
+def fails(sqlstate):
+    try:
+        yield
+    except psycopg.Error as error:
+        assert error.sqlstate == sqlstate, (error.sqlstate, error)
+    else:
+        raise AssertionError(f"{sqlstate} was expected")
+
+
+def has(connection, **expected):
+    found = dict(connection.execute("SELECT k, n FROM t").fetchall())
+    assert found == expected, found
+
+
+def value(connection, query):
+    return connection.execute(query).fetchone()[0]
+
+
+def conflicts(connection):
+    with fails("40001"):
+        connection.execute("COMMIT")
+    assert connection.info.transaction_status.name == "IDLE"
+
+
+@scenario
+def ten_clients_count_without_an_error(one, other):
+    def count(number):
+        with connect(sys.argv[-1] if number % 2 else sys.argv[1]) as connection:
+            for _ in range(10):
+                with connection.transaction():
+                    connection.execute("UPDATE t SET n = n + 1 WHERE k = 'a'")
+                    connection.execute(INSERT + " ON CONFLICT (time, k) DO UPDATE SET n = t.n + 1", ("c", 1))
+
+    with concurrent.futures.ThreadPoolExecutor(10) as pool:
+        list(pool.map(count, range(10)))
+    has(one, a=101, b=2, c=100)
+
+
+@scenario
+def a_statement_runs_again_with_its_own_settings_and_temporary_rows(one, other):
+    one.execute("BEGIN; CREATE TEMP TABLE step AS SELECT 10 AS n; SET LOCAL my.factor = 2")
+    one.execute("UPDATE t SET n = n + (SELECT n FROM step) * current_setting('my.factor')::bigint")
+    one.execute("UPDATE t SET n = n * 2 WHERE k = 'a'; DROP TABLE step; SET LOCAL my.factor = 3; SET search_path = public")
+    other.execute("UPDATE t SET n = 5 WHERE k = 'a'")
+    one.execute("COMMIT")
+    has(other, a=50, b=22)
+    assert value(one, "SHOW search_path") == "public"
+
+
+@scenario
+def a_value_that_the_client_has_seen_is_not_revised(one, other):
+    for seen in (" RETURNING n", "; SELECT n FROM t", "; INSERT INTO log SELECT time, n FROM t"):
+        one.execute("BEGIN; UPDATE t SET n = n + 100 WHERE k = 'a'" + seen)
+        other.execute("UPDATE t SET n = n + 1 WHERE k = 'a'")
+        conflicts(one)
+    has(one, a=4, b=2)
+
+
+@scenario
+def a_deleted_row_does_not_come_back(one, other):
+    one.execute("BEGIN; UPDATE t SET n = 7")
+    other.execute("DELETE FROM t WHERE k = 'a'")
+    other.execute(INSERT, ("c", 3))
+    conflicts(one)
+    has(one, b=2, c=3)
+
+
+@scenario
+def rows_that_come_to_match_are_left_alone(one, other):
+    one.execute("BEGIN; UPDATE t SET s = now()::text RETURNING s; DELETE FROM t")
+    other.execute(INSERT, ("c", 3))
+    one.execute("COMMIT")
+    assert one.execute("SELECT k, s FROM t").fetchall() == [("c", None)]
+
+
+@scenario
+def a_random_value_is_stored_as_it_was_returned(one, other):
+    one.execute("BEGIN")
+    returned = value(one, "UPDATE t SET s = random()::text WHERE k = 'a' RETURNING s")
+    other.execute("INSERT INTO log VALUES ('2026-01-01Z', 1)")
+    one.execute("COMMIT")
+    assert value(other, "SELECT s FROM t WHERE k = 'a'") == returned
+
+
+@scenario
+def a_row_without_a_key_survives_a_change_of_its_time(one, other):
+    one.execute("INSERT INTO log VALUES ('2026-01-01Z', 1)")
+    one.execute("BEGIN; UPDATE log SET n = 10 WHERE n = 1")
+    other.execute("INSERT INTO log VALUES ('2026-01-01Z', 2)")
+    one.execute("COMMIT")
+    assert sorted(one.execute("SELECT n FROM log")) == [(2,), (10,)]
+
+
+@scenario
+def for_update_protects_all_columns_of_its_rows_and_no_other_rows(one, other):
+    locking = "BEGIN; SELECT k AS name FROM t ORDER BY name LIMIT 1 FOR UPDATE; INSERT INTO log VALUES ('2026-01-01Z', 1)"
+    one.execute(locking)
+    other.execute("UPDATE t SET n = 9 WHERE k = 'b'")
+    one.execute("COMMIT")
+    one.execute(locking)
+    other.execute("UPDATE t SET n = 9 WHERE k = 'a'")
+    conflicts(one)
+    assert value(one, "SELECT count(*) FROM log") == 1
+
+
+@scenario
+def serializable_refuses_write_skew(one, other):
+    for read in ("SELECT sum(n) FROM t", "SAVEPOINT p; SELECT sum(n) FROM t; ROLLBACK TO p"):
+        for connection, key in ((one, "a"), (other, "b")):
+            connection.execute(f"BEGIN ISOLATION LEVEL SERIALIZABLE; {read}; UPDATE t SET n = n - 3 WHERE k = '{key}'")
+        one.execute("COMMIT")
+        conflicts(other)
+    has(one, a=-5, b=2)
+
+
+@scenario
+def a_reader_is_warned_if_its_reads_were_not_repeatable(one, other):
+    warnings = []
+    one.add_notice_handler(lambda notice: warnings.append(notice.sqlstate))
+    for between, expected in (("SELECT 1", []), ("UPDATE t SET n = 0", ["01000"])):
+        one.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t")
+        other.execute(between)
+        one.execute("SELECT * FROM t; COMMIT")
+        assert warnings == expected, warnings
+
+
+@scenario
+def a_conflict_at_the_end_of_a_pipeline_is_reported(one, other):
+    with fails("40001"), one.pipeline():
+        assert value(one, "UPDATE t SET n = n + 1 WHERE k = 'a' RETURNING n") == 2
+        other.execute("UPDATE t SET n = n + 10")
+    has(one, a=11, b=12)
+
+
+@scenario
+def a_message_is_divided_at_a_statement_that_commits_by_itself(one, other):
+    one.execute("CREATE DATABASE d; CREATE USER u; DROP DATABASE d; DROP USER u; CREATE USER u; CREATE DATABASE d")
+    with fails("22012"):
+        one.execute("DROP USER u; UPDATE t SET n = 5; DROP DATABASE d; DELETE FROM t; SELECT 1 / 0")
+    has(other, a=5, b=5)
+
+
+@scenario
+def a_copy_is_rolled_back(one, other):
+    with one.transaction(force_rollback=True):
+        with one.cursor().copy("COPY t (time, k, n) FROM STDIN") as copy:
+            copy.write_row(("2020-01-01Z", "c", 3))
+        has(one, a=1, b=2, c=3)
+        has(other, a=1, b=2)
+    has(one, a=1, b=2)
+
+
+@scenario
+def a_long_copy_without_a_key_keeps_all_rows_or_none(one, other):
+    rows = f"2026-01-01Z\t1\t{'x' * 10_000}\n" * 1_000
+    with fails("22P02"), one.cursor().copy("COPY log FROM STDIN") as copy:
+        copy.write(rows + "2026-01-01Z\tbad\tx\n")
+    with one.cursor().copy("COPY log FROM STDIN") as copy:
+        copy.write(rows)
+    assert value(other, "SELECT count(*) FROM log") == 1_000
+
+
+@scenario
+def a_new_column_is_private_and_then_filled_in_all_rows(one, other):
+    one.execute("BEGIN; ALTER TABLE t ADD COLUMN c bigint NOT NULL DEFAULT 7")
+    with fails("42703"):
+        other.execute("SELECT c FROM t")
+    other.execute(INSERT, ("c", 3))
+    one.execute("COMMIT")
+    assert value(other, "SELECT sum(c) FROM t") == 21
+
+
+@scenario
+def changes_of_a_table_by_others_are_conflicts(one, other):
+    for own, others in (
+        ("ALTER TABLE t ADD COLUMN c bigint", "ALTER TABLE t ADD COLUMN d text"),
+        ("ALTER TABLE t ALTER n SET NOT NULL", "UPDATE t SET n = NULL"),
+        ("INSERT INTO log (time) VALUES ('2026-01-01Z')", "ALTER TABLE log ALTER n SET NOT NULL"),
+        ("INSERT INTO log VALUES ('2026-01-01Z', 1)", "DROP TABLE log"),
+        ("CREATE TABLE log (n bigint)", "CREATE TABLE log (s text)"),
+    ):
+        one.execute("BEGIN; " + own)
+        other.execute(others)
+        conflicts(one)
+
+
+@scenario
+def an_alter_table_that_times_out_leaves_no_column(one, other):
+    one.execute("INSERT INTO t (time, k) SELECT n, 'c' FROM generate_series(1, 50000) g(n)")
+    one.execute("SET statement_timeout = 5")
+    with fails("57014"):
+        one.execute("ALTER TABLE t ADD COLUMN c bigint DEFAULT 7")
+    one.execute("RESET statement_timeout")
+    with fails("42703"):
+        one.execute("SELECT c FROM t")
+
+
+@scenario
+def a_change_waits_no_longer_than_lock_timeout(one, other):
+    # The UPDATE holds its change locks while it waits for the advisory lock.
+    one.execute("SELECT pg_advisory_lock(1); SET lock_timeout = '50ms'")
+    with connect() as third, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(third.execute, "UPDATE t SET s = pg_advisory_lock(n)::text WHERE k = 'a'")
+        try:
+            with fails("55P03"):
+                while not waiting.done():
+                    one.execute("BEGIN; UPDATE t SET n = n WHERE k = 'b'; COMMIT")
+        finally:
+            one.execute("SELECT pg_advisory_unlock(1)")
+            waiting.result()
+
+
+@scenario
+def an_idle_transaction_is_ended_and_leaves_nothing(one, other):
+    one.execute("SET idle_in_transaction_session_timeout = 10; BEGIN; UPDATE t SET n = 0")
+    assert select.select([one], [], [], 60)[0]
+    with contextlib.suppress(psycopg.Error):
+        one.execute("COMMIT")
+    assert one.closed
+    has(other, a=1, b=2)
+
+
+@scenario
+def execute_answers_with_the_tag_of_its_statement(one, other):
+    one.execute("PREPARE p AS INSERT INTO log VALUES ('2026-01-01Z', 1) RETURNING n")
+    assert one.execute("EXECUTE p").statusmessage == "INSERT 0 1"
+
+
+@scenario
+def named_statements_of_a_driver_are_limited(one, other):
+    results = [one.pgconn.prepare(b"s%d" % number, b"") for number in range(10_001)]
+    assert [result.error_field(psycopg.pq.DiagnosticField.SQLSTATE) for result in results[-2:]] == [None, b"53400"]
+
+
+for run in SCENARIOS:
+    with connect() as one, connect(sys.argv[-1]) as other:
+        one.execute(
+            """CREATE DATABASE IF NOT EXISTS tx WITH SHARD 2; DROP TABLE IF EXISTS t, log;
+            CREATE TABLE t (n bigint, s text, TAGS(k)); CREATE TABLE log (time timestamptz, n bigint, s text);
+            INSERT INTO t (time, k, n) VALUES ('2026-01-01Z', 'a', 1), ('2026-01-01Z', 'b', 2)"""
+        )
+        # An unknown name makes the other node fetch the newest catalog.
+        with fails("42P01"):
+            other.execute("SELECT * FROM unknown")
+        run(one, other)
+print("ok")

@@ -1,0 +1,34 @@
+//! Transactions as clients see them: conflicts, pipelines, and random scripts beside PostgreSQL.
+
+use tests::Server;
+
+use crate::clients::python;
+use crate::nodes::Nodes;
+
+#[test]
+fn concurrent_transactions_lose_no_update_and_an_abandoned_one_is_logged() {
+    let folder = tempfile::tempdir().unwrap();
+    let log = folder.path().join("log");
+    let server = Server::start_logged(&folder.path().join("data"), &log, &[]);
+    python("transactions.py", &[server.url()]);
+    assert!(server.stop());
+    let log = std::fs::read_to_string(log).unwrap();
+    assert_eq!(log.matches("a connection ended without COMMIT").count(), 1, "{log}");
+}
+
+#[test]
+fn transactions_through_different_nodes_lose_no_update() {
+    let nodes = Nodes::start(3);
+    let url = |node| format!("postgresql://root@127.0.0.1:{}/cnosdb", nodes.port(node));
+    python("transactions.py", &[url(1), url(2)]);
+}
+
+/// `CNOSDB_SCRIPT_STATEMENTS` sets how many statements run, `CNOSDB_SCRIPT_SEED` which.
+#[test]
+fn random_transactions_are_answered_as_by_postgresql() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    let set = |name: &str, usual: &str| std::env::var(name).unwrap_or_else(|_| usual.to_owned());
+    let (seed, count) = (set("CNOSDB_SCRIPT_SEED", "1"), set("CNOSDB_SCRIPT_STATEMENTS", "600"));
+    python("transaction_scripts.py", &[server.url(), seed, count]);
+}
