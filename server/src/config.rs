@@ -247,7 +247,26 @@ pub(crate) struct Log {
 impl Log {
     /// Returns what is logged.
     pub(crate) fn filter(&self) -> Result<EnvFilter, String> {
-        EnvFilter::try_new(&self.filter).map_err(|error| self.invalid(&self.filter, &error))
+        EnvFilter::try_new(self.directives().join(","))
+            .map_err(|error| self.invalid(&self.filter, &error))
+    }
+
+    /// Returns the parts of the filter, with the levels of other programs translated.
+    fn directives(&self) -> Vec<String> {
+        let translated = |part: &str| {
+            let (target, level) = part.split_at(part.rfind('=').map_or(0, |at| at + 1));
+            let level = match level.to_ascii_lowercase().as_str() {
+                "warning" | "warnings" => "warn",
+                "err" | "fatal" | "critical" | "panic" => "error",
+                "notice" | "information" => "info",
+                "verbose" => "debug",
+                "all" => "trace",
+                "none" => "off",
+                _ => level,
+            };
+            format!("{target}{level}")
+        };
+        self.filter.split(',').map(str::trim).map(translated).collect()
     }
 
     fn invalid(&self, part: &str, why: &dyn std::fmt::Display) -> String {
@@ -255,9 +274,22 @@ impl Log {
     }
 
     fn check(&self) -> Result<(), String> {
+        const MODULES: [&str; 11] = [
+            "cnosdb",
+            "cnosdb_http",
+            "pg",
+            "query",
+            "execution",
+            "objects",
+            "cluster",
+            "meta",
+            "replication",
+            "tskv",
+            "openraft",
+        ];
         const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
-        for part in self.filter.split(',').map(str::trim).filter(|part| !part.contains(['[', '}']))
-        {
+        let directives = self.directives();
+        for part in directives.iter().filter(|part| !part.contains(['[', '}'])) {
             EnvFilter::try_new(part).map_err(|error| self.invalid(part, &error))?;
             // A word that is no level names a module: a level that is misspelt would turn all else off.
             let lower = part.to_ascii_lowercase();
@@ -267,6 +299,18 @@ impl Log {
             {
                 return Err(self.invalid(part, &format!("did you mean \"{level}\"?")));
             }
+        }
+        if let [word] = &directives[..]
+            && !word.is_empty()
+            && !word.contains(['=', '[', ':'])
+            && word.parse::<tracing::level_filters::LevelFilter>().is_err()
+            && !MODULES.contains(&word.as_str())
+        {
+            let why = format!(
+                "the levels are {}; for a module write \"{word}=trace\"",
+                LEVELS.join(", ")
+            );
+            return Err(self.invalid(word, &why));
         }
         self.filter().map(|_| ())
     }
@@ -302,6 +346,7 @@ pub(crate) fn load(flags: &Flags) -> Result<Config, String> {
     if let Some(filter) = &flags.log {
         config.log.filter.clone_from(filter);
     }
+    config.expand_paths()?;
     config.check()?;
     Ok(config)
 }
@@ -311,18 +356,33 @@ fn read(file: Option<&Path>) -> Result<Config, String> {
     let mut table: toml::Table =
         DEFAULTS.parse().map_err(|error| format!("default settings: {error}"))?;
     if let Some(path) = file {
-        let text = std::fs::read_to_string(path)
-            .map_err(|error| format!("{}: {error}", path.display()))?;
-        let file: toml::Table =
-            text.parse().map_err(|error| format!("{}: {error}", path.display()))?;
+        let file = parse(path).map_err(|error| format!("{}: {error}", path.display()))?;
         overlay(&mut table, file, "", path)?;
     }
     table.try_into().map_err(|error| format!("settings: {error}"))
 }
 
+fn parse(path: &Path) -> Result<toml::Table, Box<dyn std::error::Error>> {
+    let bytes = std::fs::read(path)?;
+    Ok(query::utf8(&query::clean_text(&bytes)?)?.parse()?)
+}
+
+/// Replaces a leading `~` by the home folder, which no shell does in a file or after `--flag=`.
+fn expand_home(setting: &str, path: &Path) -> Result<PathBuf, String> {
+    // Earlier versions made a folder named `~`: its data must still be found.
+    let Some(rest) = path.strip_prefix("~").ok().filter(|_| !path.try_exists().unwrap_or(false))
+    else {
+        return Ok(path.to_owned());
+    };
+    let home = std::env::home_dir().filter(|home| home.is_absolute());
+    Ok(home
+        .ok_or_else(|| format!("{setting} begins with ~, but there is no home folder"))?
+        .join(rest))
+}
+
 /// Says whether a file of settings can be used.
 pub(crate) fn check(file: &Path) -> Result<(), String> {
-    read(Some(file))?.check()?;
+    load(&Flags { config: Some(file.to_owned()), ..Flags::default() })?;
     #[allow(clippy::print_stdout, reason = "this command is there to print")]
     {
         println!("{}: ok", file.display());
@@ -363,6 +423,19 @@ fn distance(a: &str, b: &str) -> usize {
 }
 
 impl Config {
+    fn expand_paths(&mut self) -> Result<(), String> {
+        self.data_dir = expand_home("data_dir", &self.data_dir)?;
+        for (setting, path) in [
+            ("files.folder", &mut self.files.folder),
+            ("security.certificate", &mut self.security.certificate),
+            ("security.private_key", &mut self.security.private_key),
+            ("cluster.secret_file", &mut self.cluster.secret_file),
+        ] {
+            *path = expand_home(setting, Path::new(path))?.to_string_lossy().into_owned();
+        }
+        Ok(())
+    }
+
     fn check(&self) -> Result<(), String> {
         if self.storage.wal_segment_bytes < 1 << 20 {
             return Err("storage.wal_segment_bytes must be at least 1 MiB".to_owned());
@@ -439,6 +512,12 @@ mod tests {
             let loaded = load_text(&format!("[log]\nfilter = \"{filter}\""));
             assert_eq!(loaded.err(), None, "{filter}");
         }
+    }
+
+    #[test]
+    fn warning_means_warn() {
+        let config = load_text("[log]\nfilter = \"Warning\"").unwrap();
+        assert_eq!(config.log.filter().unwrap().to_string(), "warn");
     }
 
     #[test]
