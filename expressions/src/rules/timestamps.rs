@@ -55,6 +55,9 @@ impl AnalyzerRule for TimestampLiterals {
             let schema = columns_read(&plan)?;
             let is_filter = matches!(plan, LogicalPlan::Filter(_));
             rewrite_expressions(plan, |expr| {
+                if let Some(cast) = of_seconds(&expr, &schema) {
+                    return Ok(Transformed::yes(cast));
+                }
                 let read = read(expr, &zone, now_ns, is_filter)?;
                 if read.transformed || zone.is_utc() {
                     return Ok(read);
@@ -68,6 +71,19 @@ impl AnalyzerRule for TimestampLiterals {
     fn name(&self) -> &'static str {
         "instants"
     }
+}
+
+/// Makes a cast of a double to an instant read seconds, as that of a whole number does. Arrow reads nanoseconds.
+fn of_seconds(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
+    let Expr::Cast(Cast { expr: inner, field }) = expr else { return None };
+    if !matches!(field.data_type(), DataType::Timestamp(..))
+        || !inner.get_type(schema).ok()?.is_floating()
+    {
+        return None;
+    }
+    let seconds = Expr::Cast(Cast::new(inner.clone(), DataType::Float64));
+    let instant = instant_of().call(vec![seconds]);
+    Some(Expr::Cast(Cast { expr: Box::new(instant), field: Arc::clone(field) }))
 }
 
 /// Returns the first or the last instant there is, for one that is before or after all: a filter may well ask
