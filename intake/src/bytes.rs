@@ -30,6 +30,10 @@ pub fn clean_text(body: &[u8]) -> Result<Cow<'_, [u8]>> {
     let Some(end) = memchr2(b'\r', b'\n', &text).filter(|at| text[*at] == b'\r') else {
         return Ok(text);
     };
+    let is_quoted = memchr::memchr_iter(b'"', &text[..end]).count() % 2 == 1;
+    if is_quoted {
+        return Ok(text);
+    }
     if text.get(end + 1) == Some(&b'\n') {
         let mut clean = Vec::with_capacity(text.len());
         let mut start = 0;
@@ -40,9 +44,8 @@ pub fn clean_text(body: &[u8]) -> Result<Cow<'_, [u8]>> {
         clean.extend_from_slice(&text[start..]);
         return Ok(Cow::Owned(clean));
     }
-    // Within quotes, or beside other line ends, a lone `\r` is part of a value.
-    let is_quoted = memchr::memchr_iter(b'"', &text[..end]).count() % 2 == 1;
-    if is_quoted || memchr(b'\n', &text).is_some() {
+    // Beside other line ends, a lone `\r` is part of a value.
+    if memchr(b'\n', &text).is_some() {
         return Ok(text);
     }
     Ok(text.iter().map(|byte| if *byte == b'\r' { b'\n' } else { *byte }).collect())

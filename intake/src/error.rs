@@ -1,5 +1,7 @@
 //! Why input is refused.
 
+use arrow::error::ArrowError;
+
 /// Input that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -10,6 +12,8 @@ pub struct Error {
     pub message: String,
     /// The remedy.
     pub hint: Option<String>,
+    /// Whether the value is valid under an option.
+    pub(crate) needs_option: bool,
 }
 
 /// The result of reading input.
@@ -17,10 +21,41 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
     pub(crate) fn new(sqlstate: &'static str, message: impl Into<String>) -> Self {
-        Self { sqlstate, message: message.into(), hint: None }
+        Self { sqlstate, message: message.into(), hint: None, needs_option: false }
+    }
+
+    /// Input that does not have the announced format.
+    pub(crate) fn format(message: impl Into<String>) -> Self {
+        Self::new("22P04", message)
+    }
+
+    pub(crate) fn null(column: &str) -> Self {
+        Self::new(
+            "23502",
+            format!("null value in column \"{column}\" violates not-null constraint"),
+        )
+    }
+
+    /// Names the option that decides between readings.
+    pub(crate) fn needs(self, hint: &str) -> Self {
+        Self { needs_option: true, ..self.hint(hint) }
+    }
+
+    pub(crate) fn in_column(self, name: &str) -> Self {
+        Self { message: format!("{}, column {name}", self.message), ..self }
+    }
+
+    pub(crate) fn on_line(self, line: u64) -> Self {
+        Self { message: format!("{}, line {line}", self.message), ..self }
     }
 
     pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
         Self { hint: Some(hint.into()), ..self }
+    }
+}
+
+impl From<ArrowError> for Error {
+    fn from(error: ArrowError) -> Self {
+        Self::format(error.to_string())
     }
 }

@@ -1,7 +1,41 @@
-//! Files and streams as people bring them.
+//! Files and streams as people bring them: bytes to columns, for COPY, COPY INTO and external tables.
+//!
+//! What PostgreSQL reads keeps its meaning. Anything else is guessed only if one reading is possible; two readings
+//! are an error that names an option. Nothing here knows a catalog, storage or async.
+//!
+//! | module                      | holds                                                        |
+//! |-----------------------------|--------------------------------------------------------------|
+//! | `options`                   | what a statement may say about its input                     |
+//! | `encoding`, `bytes`, `input` | bytes to UTF-8, whole or in pieces                          |
+//! | `records`, `json`, `binary` | text to fields                                               |
+//! | `sample`, `examine`, `names` | the first rows; delimiter and header; fields to columns     |
+//! | `numbers`, `times`, `cells` | fields to values                                             |
+//! | `rows`, `series`            | rows of a table, by column                                   |
+//! | `decoder`, `objects`        | delimited text and JSON to such rows                         |
+//! | `types`, `batches`          | columns and rows of external tables                          |
+//!
+//! Add an option: also touch docs/files.md.
 
+pub mod batches;
+mod binary;
 pub mod bytes;
+pub mod cells;
+pub mod decoder;
 pub mod encoding;
 mod error;
+mod examine;
+pub mod input;
+mod json;
+pub mod names;
+mod numbers;
+pub mod objects;
+pub mod options;
+mod records;
+pub mod report;
+pub mod rows;
+mod sample;
+pub mod series;
+pub mod times;
+pub mod types;
 
 pub use error::{Error, Result};

@@ -55,6 +55,7 @@ impl CopyHandler for Connection {
         let Some(rows) = self.copy.lock().await.take() else { return Ok(()) };
         let stored = rows.finish().await.map_err(wire_error)?;
         self.commit_implicit(client).await?;
+        self.send_asides(client).await?;
         send_execution_response(client, Tag::new("COPY").with_rows(stored as usize)).await
     }
 

@@ -6,6 +6,7 @@
 //! | `location` | where the files of a tenant are            |
 //! | `format`   | how rows are written in them               |
 //! | `listing`  | files as a table, read by DataFusion       |
+//! | `text`     | CSV and JSON as a table, read by `intake`  |
 //! | `export`   | rows to files                              |
 //! | `rows`     | batches in the form that a reader asks for |
 //!
@@ -16,3 +17,4 @@ pub(crate) mod format;
 pub(crate) mod listing;
 pub(crate) mod location;
 pub(crate) mod rows;
+pub(crate) mod text;

@@ -62,6 +62,5 @@ pub use sql::parser::parse;
 pub use sql::position::located;
 pub use sql::statement::{FetchCount, Statement};
 pub use statements::output::Output;
-pub use write::copy::decode::CopyRow;
 pub use write::copy::{CopyFormat, CopyIn, CopyOut};
 pub use write::lines::{BatchRows, RowBatch, Written};

@@ -16,6 +16,7 @@
 //! A plan that is kept takes the place of all between the declared types and the cancellation (`plan_cache`).
 
 pub(crate) mod checked;
+mod external_names;
 mod missing_functions;
 mod oid_arrays;
 pub(crate) mod plan_cache;
@@ -324,7 +325,12 @@ impl Session {
         let (rewritten, arrays) = self.rewritten(state, query, params)?;
         let plan = match state.statement_to_plan(rewritten).await {
             Ok(plan) => plan,
-            Err(error) => return Err(self.with_types_of_call(state, error, query, params).await),
+            Err(error) => {
+                match Box::pin(self.plan_in_lower_case(state, &error, query, params)).await {
+                    Some(plan) => plan,
+                    None => return Err(self.with_types_of_call(state, error, query, params).await),
+                }
+            }
         };
         let options = SQLOptions::new();
         let options =

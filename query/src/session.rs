@@ -8,7 +8,7 @@ pub(crate) mod prepared;
 pub(crate) mod settings;
 pub(crate) mod transaction;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -61,6 +61,7 @@ pub struct Session {
     pub(crate) running_now: Mutex<Weak<Running>>,
     notices: Mutex<Vec<Notice>>,
     pub(crate) transaction: Mutex<Transaction>,
+    was_told_of_1970: AtomicBool,
     pub(crate) kept: Kept,
     /// What it agrees on with other sessions.
     pub(crate) actor: Actor,
@@ -119,6 +120,7 @@ impl Session {
             running_now: Mutex::default(),
             notices: Mutex::default(),
             transaction: Mutex::default(),
+            was_told_of_1970: AtomicBool::new(false),
             kept: Kept::default(),
             actor,
         })
@@ -229,6 +231,16 @@ impl Session {
     /// Asks in the name of the tenant for what its limits let it have.
     pub fn admission(&self) -> Admission {
         Admission::new(&self.database, self.identity.tenant)
+    }
+
+    /// Returns true once: programs that count time from 0 would get a notice for every row.
+    pub(crate) fn is_first_number_in_1970(&self) -> bool {
+        !self.was_told_of_1970.swap(true, Ordering::Relaxed)
+    }
+
+    /// Fills in the options of reading that a statement leaves to the settings.
+    pub(crate) fn complete_options(&self, options: &mut intake::options::Options) {
+        self.settings.lock().complete_options(options);
     }
 
     /// Returns the zone that instants are read and written in.

@@ -9,15 +9,12 @@
 //! | `lines`      | rows that front ends decoded themselves; schemas grow as these need          |
 //! | `new_buckets` | buckets for statements that load many rows                                   |
 //! | `points`     | where all of these end: columns of rows to points, and points to the cluster |
-//! | `cells`      | values as they are written to columns of Arrow                               |
 //! | `defaults`   | what a new row gets where it leaves a column out                             |
 //! | `conflict`   | ON CONFLICT, and rows merged with those they update                          |
 //! | `commit`     | COMMIT: locks, checks of what was read, and changes to the cluster           |
 //! | `returned`   | RETURNING: expressions over the rows that a statement changed                |
-//! | `row_series` | the series of rows whose tags come one by one                                |
 //! | `coalesce`   | rows in fewer batches                                                        |
 
-pub(crate) mod cells;
 pub(crate) mod change;
 pub(crate) mod coalesce;
 pub(crate) mod commit;
@@ -30,4 +27,3 @@ pub(crate) mod lines;
 pub(crate) mod new_buckets;
 pub(crate) mod points;
 pub(crate) mod returned;
-pub(crate) mod row_series;

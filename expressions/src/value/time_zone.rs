@@ -10,6 +10,7 @@ use std::sync::Arc;
 use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, Utc};
 use datafusion::arrow::array::timezone::Tz;
 use datafusion::arrow::compute::kernels::cast_utils::string_to_timestamp_nanos;
+use intake::times::Calendar;
 use model::schema::TIME_ZONE;
 
 use crate::value::date_time::{self, Fault, Wanted};
@@ -139,6 +140,11 @@ impl Zone {
         spellings.into_iter().find_map(found)
     }
 
+    /// Returns a calendar that reads texts in this zone, and numbers in a unit.
+    pub fn calendar(self, now_ns: i64, unit_ns: i64) -> Calendar {
+        Calendar { parse: Arc::new(move |text| parse_instant(text, &self, now_ns)), unit_ns }
+    }
+
     /// Returns the name.
     pub fn name(&self) -> &str {
         &self.name
@@ -190,8 +196,9 @@ fn at_offset(wall: &NaiveDateTime, offset: FixedOffset) -> Option<i64> {
 /// Reads an instant, nanoseconds since the epoch. `now_ns` is what `now`, `today` and the like count from.
 pub fn parse_instant(text: &str, zone: &Zone, now_ns: i64) -> Option<i64> {
     let text = text.trim();
-    // What nearly all rows have.
+    // What nearly all rows have. Arrow would give `CET` a summer time.
     if zone.is_utc()
+        && !text.ends_with("ET")
         && let Ok(ns) = string_to_timestamp_nanos(text)
     {
         return Some(ns);

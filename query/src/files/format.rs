@@ -4,29 +4,33 @@ use std::str::FromStr;
 
 use datafusion::datasource::file_format::file_compression_type::FileCompressionType;
 use expressions::error::{Error, Result};
+use intake::batches::TextKind;
+use intake::options::{NAMES, Options};
 use sql::statement::FileOptions;
 
 use crate::files::rows::RowFormat;
 use crate::files::rows::text::{TextForm, TextStyle};
+
+/// The options of exports.
+const WRITING: [&str; 5] = ["type", "delimiter", "header", "with_header", "file_compression_type"];
+/// Endings that always mean one file.
+const ENDINGS: [&str; 6] = ["parquet", "avro", "csv", "json", "ndjson", "jsonl"];
+/// Endings that count only if no type is named.
+const OTHER_ENDINGS: [&str; 5] = ["tsv", "txt", "xlsx", "xls", "ods"];
 
 /// How rows lie in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileKind {
     Parquet,
     Avro,
-    Csv {
-        delimiter: u8,
-        /// Whether the first line names the columns.
-        header: bool,
-    },
-    /// Lines of JSON objects.
-    NdJson,
+    Text(TextKind),
 }
 
 /// How a file is written.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct FileForm {
     pub(crate) kind: FileKind,
+    pub(crate) reading: Options,
     /// How it is compressed; `None` where its name says it.
     compression: Option<FileCompressionType>,
 }
@@ -34,7 +38,7 @@ pub(crate) struct FileForm {
 impl FileForm {
     /// Reads FILE_FORMAT; what it leaves open is told by the end of the URL.
     pub(crate) fn of(options: &FileOptions, url: &str) -> Result<Self> {
-        let (mut named, mut delimiter, mut header) = (None, b',', true);
+        let (mut named, mut reading) = (None, Options::default());
         let mut compression = None;
         for (name, value) in options {
             let invalid = |wanted: &str| {
@@ -42,32 +46,36 @@ impl FileForm {
             };
             match name.as_str() {
                 "type" => named = Some(value.to_ascii_lowercase()),
-                "delimiter" => match value.as_bytes() {
-                    [one] if one.is_ascii() && !matches!(one, b'"' | b'\n' | b'\r') => {
-                        delimiter = *one;
-                    }
-                    _ => return Err(invalid("one character")),
-                },
-                "with_header" => header = value.parse().map_err(|_| invalid("true or false"))?,
                 "file_compression_type" => {
                     let known = FileCompressionType::from_str(value);
                     let wanted = "'', gzip, bzip2, xz or zstd";
                     compression = Some(known.map_err(|_| invalid(wanted))?);
                 }
+                _ if reading.set(name, value)? => {}
                 _ => {
                     let error =
                         Error::new("22023", format!("unknown option of FILE_FORMAT: {name}"));
-                    let hint = "options are type, delimiter, with_header, file_compression_type";
+                    let hint = format!("options are type, file_compression_type, {NAMES}");
                     return Err(error.hint(hint));
                 }
             }
         }
+        reading.check()?;
         let (stem, packed) = by_name(url);
         let kind = match named.as_deref().or(stem) {
             Some("parquet") => FileKind::Parquet,
             Some("avro") => FileKind::Avro,
-            Some("csv") => FileKind::Csv { delimiter, header },
-            Some("json" | "ndjson" | "jsonl") => FileKind::NdJson,
+            Some("csv" | "txt") => FileKind::Text(TextKind::Csv),
+            Some("tsv") => {
+                reading.delimiter.get_or_insert(b'\t');
+                FileKind::Text(TextKind::Csv)
+            }
+            Some("xlsx" | "xls" | "ods") => {
+                return Err(
+                    Error::unsupported("a spreadsheet's workbook").hint("save it as \"CSV UTF-8\"")
+                );
+            }
+            Some("json" | "ndjson" | "jsonl") => FileKind::Text(TextKind::Json),
             Some(other) => {
                 let message = format!("files of type {other}");
                 return Err(Error::unsupported(message).hint("PARQUET, CSV, JSON, AVRO"));
@@ -86,39 +94,59 @@ impl FileForm {
             let hint = "such files are compressed inside";
             return Err(Error::unsupported("file_compression_type of these files").hint(hint));
         }
-        Ok(Self { kind, compression })
+        Ok(Self { kind, reading, compression })
+    }
+
+    /// Returns whether FILE_FORMAT has an option.
+    pub(crate) fn has_option(name: &str) -> bool {
+        WRITING.into_iter().chain(NAMES.split(", ")).any(|known| known == name)
+    }
+
+    /// Reads FILE_FORMAT of an export.
+    pub(crate) fn of_export(options: &FileOptions, url: &str) -> Result<Self> {
+        let form = Self::of(options, url)?;
+        if let Some((name, _)) = options.iter().find(|(name, _)| !WRITING.contains(&name.as_str()))
+        {
+            return Err(Error::new("22023", format!("option {name} is only for reading files")));
+        }
+        Ok(form)
     }
 
     /// Returns whether a URL means one file: it ends as files do.
-    pub(crate) fn names_file(url: &str) -> bool {
-        by_name(url).0.is_some()
+    pub(crate) fn names_file(options: &FileOptions, url: &str) -> bool {
+        let has_type = options.iter().any(|(name, _)| name == "type");
+        by_name(url).0.is_some_and(|ending| !has_type || ENDINGS.contains(&ending))
     }
 
     /// Returns how a file of this name is compressed.
-    pub(crate) fn compression(self, name: &str) -> FileCompressionType {
+    pub(crate) fn compression(&self, name: &str) -> FileCompressionType {
         self.compression.unwrap_or_else(|| by_name(name).1)
     }
 
     /// Returns how rows are to be written.
-    pub(super) fn rows(self) -> Result<RowFormat> {
+    pub(super) fn rows(&self) -> Result<RowFormat> {
         Ok(match self.kind {
             FileKind::Parquet => RowFormat::Parquet,
-            FileKind::Csv { delimiter, header } => {
-                let form = TextForm::Lines { separator: char::from(delimiter), header };
+            FileKind::Text(TextKind::Csv) => {
+                let separator = char::from(self.reading.delimiter.unwrap_or(b','));
+                let form =
+                    TextForm::Lines { separator, header: self.reading.header != Some(false) };
                 RowFormat::Text(TextStyle { form, zoned: true })
             }
-            FileKind::NdJson => RowFormat::Text(TextStyle { form: TextForm::NdJson, zoned: true }),
+            FileKind::Text(TextKind::Json) => {
+                RowFormat::Text(TextStyle { form: TextForm::NdJson, zoned: true })
+            }
             FileKind::Avro => return Err(Error::unsupported("files of Avro, written")),
         })
     }
 
     /// Returns how the name of such a file ends.
-    pub(crate) fn ending(self) -> String {
+    pub(crate) fn ending(&self) -> String {
         let kind = match self.kind {
             FileKind::Parquet => "parquet",
             FileKind::Avro => "avro",
-            FileKind::Csv { .. } => "csv",
-            FileKind::NdJson => "json",
+            FileKind::Text(TextKind::Csv) => "csv",
+            FileKind::Text(TextKind::Json) => "json",
         };
         let packed = self.compression("").get_variant().to_string().to_ascii_lowercase();
         let packed = match packed.as_str() {
@@ -145,9 +173,9 @@ fn by_name(url: &str) -> (Option<&'static str>, FileCompressionType) {
         .into_iter()
         .find_map(|(end, packing)| name.strip_suffix(end).map(|stem| (stem.to_owned(), packing)));
     let (stem, packing) = packed.unwrap_or((name, FileCompressionType::UNCOMPRESSED));
-    let types = ["parquet", "avro", "csv", "json", "ndjson", "jsonl"];
-    let known = types
+    let known = ENDINGS
         .into_iter()
+        .chain(OTHER_ENDINGS)
         .find(|known| stem.strip_suffix(known).is_some_and(|stem| stem.ends_with('.')));
     (known, packing)
 }
@@ -160,10 +188,10 @@ mod tests {
     fn what_is_not_said_is_told_by_the_name() {
         let option = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let form = FileForm::of(&vec![], "s3://b/x.csv.gz").unwrap();
-        assert_eq!(form.kind, FileKind::Csv { delimiter: b',', header: true });
+        assert_eq!(form.kind, FileKind::Text(TextKind::Csv));
         assert_eq!(form.ending(), "csv.gz");
         let form = FileForm::of(&vec![option("type", "Json")], "d").unwrap();
-        assert_eq!((form.kind, form.ending().as_str()), (FileKind::NdJson, "json"));
+        assert_eq!((form.kind, form.ending().as_str()), (FileKind::Text(TextKind::Json), "json"));
         for wrong in [vec![], vec![option("typ", "csv")], vec![option("type", "xml")]] {
             assert!(FileForm::of(&wrong, "d").is_err(), "{wrong:?}");
         }

@@ -1,23 +1,31 @@
-//! Files as a table: DataFusion's readers over a store, under a name that nothing else is registered by.
+//! Files as a table: readers over a store, under a name that nothing else is registered by.
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::Session as Planning;
 use datafusion::datasource::file_format::FileFormat;
 use datafusion::datasource::file_format::avro::AvroFormat;
-use datafusion::datasource::file_format::csv::CsvFormat;
 use datafusion::datasource::file_format::json::JsonFormat;
 use datafusion::datasource::file_format::parquet::ParquetFormat;
 use datafusion::datasource::listing::{
     ListingOptions, ListingTable, ListingTableConfig, ListingTableUrl,
 };
 use expressions::error::{Error, Result};
+use intake::batches::TextKind;
+use intake::report::Report;
+use intake::types::Inference;
+use object_store::ObjectMeta;
 use object_store::path::Path;
 use objects::{FilteredStore, Location};
 
+use crate::database::threads::beside_the_network;
 use crate::files::format::{FileForm, FileKind};
 use crate::files::location::files_error;
+use crate::files::text::{FileBytes, TextFormat, calendar, in_file};
+
+/// The most files whose columns are looked at when a table is made.
+const SAMPLED_FILES_MAX: usize = 1_000;
 
 /// Files that are read as a table.
 #[derive(Clone, Debug)]
@@ -54,13 +62,11 @@ impl Listing {
         let base = url_of(name, &Path::default(), true)?;
         let store = FilteredStore::of(Arc::clone(&self.location.store), place.clone());
         state.runtime_env().register_object_store(base.as_ref(), Arc::new(store));
-        let files = self.location.objects().await.map_err(files_error)?;
-        let Some(first) = files.first() else {
-            return Err(Error::new("58P01", format!("there is no file at \"{place}\"")));
-        };
+        let files = self.files().await?;
+        let first = &files[0];
         let is_file = files.len() == 1 && first.location == *place;
         let url = url_of(name, place, !is_file)?;
-        let format = self.format(first.location.as_ref());
+        let format = self.format(first.location.as_ref(), columns);
         let partitions = self.partitions.iter().map(|name| {
             let known = columns.and_then(|columns| columns.field_with_name(name).ok());
             (name.clone(), known.map_or(DataType::Utf8, |field| field.data_type().clone()))
@@ -83,21 +89,56 @@ impl Listing {
         Arc::new(Schema::new(fields.cloned().collect::<Vec<_>>()))
     }
 
-    fn format(&self, name: &str) -> Arc<dyn FileFormat> {
+    fn format(&self, name: &str, columns: Option<&Schema>) -> Arc<dyn FileFormat> {
         let compression = self.form.compression(name);
         match self.form.kind {
             FileKind::Parquet => Arc::new(ParquetFormat::new().with_force_view_types(false)),
             FileKind::Avro => Arc::new(AvroFormat),
-            FileKind::Csv { delimiter, header } => Arc::new(
-                CsvFormat::default()
-                    .with_has_header(header)
-                    .with_delimiter(delimiter)
-                    .with_newlines_in_values(true)
-                    .with_file_compression_type(compression),
-            ),
-            FileKind::NdJson => {
+            FileKind::Text(TextKind::Json) if columns.is_none_or(has_nested) => {
                 Arc::new(JsonFormat::default().with_file_compression_type(compression))
             }
+            FileKind::Text(kind) => Arc::new(TextFormat {
+                kind,
+                form: self.form.clone(),
+                location: self.location.clone(),
+            }),
         }
     }
+
+    /// Finds the columns of text files, whose instants get a zone.
+    pub(crate) async fn infer(&self, kind: TextKind, zone: &str) -> Result<(Schema, Report)> {
+        let mut files = self.files().await?;
+        files.truncate(SAMPLED_FILES_MAX);
+        let mut found =
+            Inference::new(kind, self.form.reading.clone(), calendar(None), files.len());
+        for file in &files {
+            let added = async {
+                let mut bytes = FileBytes::open(&self.location, file, &self.form, None).await?;
+                let input = bytes.sample(&self.form).await?;
+                Ok(beside_the_network(|| found.add(input))?)
+            };
+            added.await.map_err(|error| in_file(error, &file.location))?;
+        }
+        let (mut fields, report) = beside_the_network(|| found.finish(zone));
+        fields.retain(|field| !self.partitions.contains(field.name()));
+        fields.extend(self.partitions.iter().map(|name| Field::new(name, DataType::Utf8, true)));
+        Ok((Schema::new(fields), report))
+    }
+
+    /// Returns at least one file.
+    async fn files(&self) -> Result<Vec<ObjectMeta>> {
+        let files = self.location.objects().await.map_err(files_error)?;
+        if files.is_empty() {
+            return Err(Error::new(
+                "58P01",
+                format!("there is no file at \"{}\"", self.location.path),
+            ));
+        }
+        Ok(files)
+    }
+}
+
+/// Returns whether there are objects or arrays, for which JSON needs DataFusion's reader.
+pub(crate) fn has_nested(columns: &Schema) -> bool {
+    columns.fields().iter().any(|field| field.data_type().is_nested())
 }

@@ -13,6 +13,8 @@ use cluster::{Consistency, ReadFrom};
 use expressions::error::{Error, Result};
 use expressions::value::time_zone::Zone;
 use intake::encoding::Encoding;
+use intake::options::Options;
+use intake::times::DateOrder;
 use sql::statement::{Access, ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY, READ_ONLY_DEFAULT};
 
 use crate::session::settings::definition::{Definition, unrecognized};
@@ -22,6 +24,8 @@ use crate::session::settings::values::{checked, shown, switch};
 pub(crate) const STAGE_ROWS: &str = "min_remote_stage_rows";
 /// What a write waits for.
 const CONSISTENCY: &str = "consistency";
+/// The order of day and month in files.
+const DATE_STYLE: &str = "DateStyle";
 /// Which replicas are read.
 const READ_FROM: &str = "read_from";
 /// How old what any replica tells may be.
@@ -131,6 +135,10 @@ impl Settings {
             let first = value.split(',').next().unwrap_or_default().trim();
             let first = first.trim_matches(['"', '\'']);
             return Ok((!first.is_empty() && first != "$user").then(|| first.to_owned()));
+        }
+        if known.name == DATE_STYLE && value.trim().eq_ignore_ascii_case("ISO") {
+            // Drivers send this. It says nothing about day and month.
+            return Ok(self.changed.get(DATE_STYLE).cloned());
         }
         if [SESSION_USER, "role"].contains(&known.name) {
             if value == self.value(known)
@@ -290,6 +298,14 @@ impl Settings {
     /// Returns the database that names without one are looked up in.
     pub(crate) fn search_path(&self) -> &str {
         self.changed.get(SEARCH_PATH).map_or("public", String::as_str)
+    }
+
+    /// Fills in the options of reading that a statement leaves to the settings.
+    pub(crate) fn complete_options(&self, options: &mut Options) {
+        let order = self.changed.get(DATE_STYLE).and_then(|style| style.rsplit(' ').next());
+        options.date_order = options.date_order.or(order.and_then(DateOrder::named));
+        let detects = self.changed.get("auto_detect").map(|value| value == "on");
+        options.auto_detect = options.auto_detect.or(detects);
     }
 
     /// Returns what writes wait for.

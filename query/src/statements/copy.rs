@@ -5,14 +5,16 @@ use std::sync::Arc;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use expressions::error::{Error, Result};
+use intake::decoder::{CopyRules, Decoder, Format};
 use intake::encoding::Encoding;
+use intake::options::Options as Reading;
 use sql::statement::{Copy, CopyOption, Statement};
 
 use crate::access::Need;
 use crate::planning;
 use crate::session::Session;
+use crate::session::notice::Remarks;
 use crate::statements::output::Output;
-use crate::write::copy::decode::Reading;
 use crate::write::copy::{CopyFormat, CopyIn, CopyOut};
 use crate::write::defaults::Defaults;
 use crate::write::points::{Target, WriteContext};
@@ -51,14 +53,18 @@ pub(crate) async fn copy(
     let target = target.with_defaults(defaults)?;
     let database = Arc::clone(session.database());
     let names: Vec<&str> = target.columns.iter().map(|column| column.name.as_str()).collect();
-    let reading = Reading {
-        encoding,
+    let rules = CopyRules {
         matches_header: options.header == Header::Matches,
         null_in_quotes: options.force_null.places(&names, "FORCE_NULL")?,
         never_null: options.force_not_null.places(&names, "FORCE_NOT_NULL")?,
     };
-    let mut rows = CopyIn::new(database, target, options.format()?);
-    rows.read_so(reading);
+    let (format, mut reading) = options.into_reading()?;
+    reading.encoding = encoding;
+    session.complete_options(&mut reading);
+    let decoder =
+        Decoder::of_client(format, reading, rules, target.columns.clone(), target.calendar());
+    let mut rows = CopyIn::new(database, target, decoder);
+    rows.tell(Remarks::new(session));
     rows.count_in(session.begin_copy(("COPY FROM", "PIPE"), 0));
     Ok(Output::CopyIn(Box::new(rows)))
 }
@@ -126,6 +132,9 @@ struct Options {
     force_null: Columns,
     force_not_null: Columns,
     encoding: Option<Encoding>,
+    /// Options that COPY FROM shares with files, and the name of one that was given.
+    reading: Reading,
+    reading_name: Option<String>,
 }
 
 impl Options {
@@ -171,6 +180,13 @@ impl Options {
                 let message = "argument to option \"encoding\" must be a valid encoding name";
                 self.encoding = Some(known.ok_or_else(|| Error::new("22023", message))?);
             }
+            "skip" | "comment" | "decimal_separator" | "thousands" | "dateformat"
+            | "timestampformat" | "precision" | "on_error" | "reject_limit" | "auto_detect"
+            | "trim" => {
+                let value = if matches!(value, CopyOption::Given) { None } else { text()? };
+                self.reading.set(name, value.as_deref().unwrap_or("true"))?;
+                self.reading_name = Some(name.to_owned());
+            }
             _ => return Err(Error::syntax(format!("option \"{name}\" not recognized"))),
         }
         Ok(())
@@ -197,10 +213,35 @@ impl Options {
                 ));
             }
         }
+        if let Some(name) = &self.reading_name
+            && (to || self.format.as_deref() == Some("binary"))
+        {
+            let message = format!("COPY {name} available only using COPY FROM in text or CSV mode");
+            return Err(Error::new("0A000", message));
+        }
+        if self.reading.trim.is_some() && !is_csv {
+            return Err(Error::new("0A000", "COPY trim available only in CSV mode"));
+        }
         if to && self.header == Header::Matches {
             return Err(Error::new("22023", "cannot use \"match\" with HEADER in COPY TO"));
         }
         Ok(())
+    }
+
+    fn into_reading(mut self) -> Result<(Format, Reading)> {
+        let mut reading = std::mem::take(&mut self.reading);
+        reading.check()?;
+        let (format, delimiter, null, header) = match self.format()? {
+            CopyFormat::Binary => return Ok((Format::Binary, reading)),
+            CopyFormat::Text { delimiter, null, header } => (Format::Text, delimiter, null, header),
+            CopyFormat::Csv { delimiter, null, header, quote, escape } => {
+                (reading.quote, reading.escape) = (Some(quote), Some(escape));
+                (Format::Csv, delimiter, null, header)
+            }
+        };
+        (reading.delimiter, reading.null, reading.header) =
+            (Some(delimiter), Some(null), Some(header));
+        Ok((format, reading))
     }
 
     fn format(self) -> Result<CopyFormat> {
@@ -209,6 +250,7 @@ impl Options {
             .map(str::as_bytes)
         {
             None => Ok(default),
+            Some(b"\\t") => Ok(b'\t'),
             Some([byte]) if byte.is_ascii() && !matches!(byte, b'\n' | b'\r') => Ok(*byte),
             Some(_) => {
                 Err(Error::new("22023", format!("COPY {what} must be a single one-byte character")))

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::SchemaRef;
 use expressions::error::{Error, Result};
+use intake::options::switch;
 use object_store::ObjectStoreExt;
 use sql::statement::{CopyInto, CopyIntoWhat, FileOptions, Statement};
 
@@ -13,9 +15,9 @@ use crate::files::format::FileForm;
 use crate::files::location::{files_error, locate};
 use crate::planning;
 use crate::session::Session;
-use crate::statements::output::Output;
+use crate::statements::output::{Output, rows};
 use crate::write::defaults::Defaults;
-use crate::write::import::Import;
+use crate::write::import::{Import, preview};
 
 /// Runs COPY INTO, on the threads of queries: files are unpacked and read there.
 pub(crate) async fn copy_into(session: &Arc<Session>, copy: &CopyInto) -> Result<Output> {
@@ -48,7 +50,9 @@ impl Session {
         let (database, table) = self.user_table(table)?;
         self.check(Need::Write(Object::table(database.id, table.id)))?;
         self.check(Need::Govern)?;
-        let form = FileForm::of(&copy.format, &copy.url)?;
+        let Options { format, is_preview, .. } = Options::of(copy)?;
+        let mut form = FileForm::of(&format, &copy.url)?;
+        self.complete_options(&mut form.reading);
         let location =
             locate(self.database(), self.identity(), &copy.url, &copy.connection).await?;
         let files = location.objects().await.map_err(files_error)?;
@@ -60,20 +64,21 @@ impl Session {
         let bytes_total = files.iter().map(|file| file.size).sum();
         let progress = self.begin_copy(("COPY FROM", "FILE"), bytes_total);
         let defaults = Defaults::of(self, &database, &table).await?;
-        let import =
-            Import { session, location, form, database, table, columns, defaults, progress };
-        let mut rows = 0;
-        for file in &files {
-            rows += import.file(file).await.map_err(|mut error| {
-                if error.sqlstate == "XX000" {
-                    // What its reader makes of a damaged file is no fault of the server's.
-                    error.sqlstate = "22P04";
-                }
-                error.message = format!("file \"{}\": {}", file.location, error.message);
-                error
-            })?;
+        let import = Import {
+            session,
+            location,
+            form,
+            database,
+            table,
+            columns,
+            defaults,
+            progress,
+            preview: is_preview.then(Default::default),
+        };
+        if is_preview {
+            return Ok(rows(Box::pin(import.preview(&files)).await?));
         }
-        Ok(Output::Affected("COPY", rows))
+        Ok(Output::Affected("COPY", Box::pin(import.files(&files)).await?))
     }
 
     /// Runs COPY INTO a location.
@@ -84,8 +89,8 @@ impl Session {
     ) -> Result<Output> {
         // They are the tenant's: a file is there for all who may read files.
         self.check(Need::Govern)?;
-        let form = FileForm::of(&copy.format, &copy.url)?;
-        let overwrite = overwrites(&copy.options)?;
+        let Options { format, overwrite, .. } = Options::of(copy)?;
+        let form = FileForm::of_export(&format, &copy.url)?;
         let location =
             locate(self.database(), self.identity(), &copy.url, &copy.connection).await?;
         let rows = planning::query(self, source, &[]).await?;
@@ -94,7 +99,7 @@ impl Session {
             let message = format!("there is a file \"{}\" already", there.location);
             return Err(Error::new("42P07", message).hint("COPY_OPTIONS = (overwrite = true)"));
         }
-        let run = (!FileForm::names_file(&copy.url)).then(|| {
+        let run = (!FileForm::names_file(&format, &copy.url)).then(|| {
             let at = chrono::DateTime::from_timestamp_nanos(self.now_ns());
             format!("{}-", at.format("%Y%m%dT%H%M%S%9f"))
         });
@@ -115,7 +120,7 @@ impl Session {
             }
         }
         target.sync(&made).await?;
-        let ending = format!(".{}", form.ending());
+        let ending = format!(".{}", target.form.ending());
         let replaced = old.iter().filter(|object| {
             object.location.as_ref().ends_with(&ending) && !made.contains(&object.location)
         });
@@ -126,20 +131,43 @@ impl Session {
     }
 }
 
-fn overwrites(options: &FileOptions) -> Result<bool> {
-    let mut overwrite = false;
-    for (name, value) in options {
-        let value = value.parse().map_err(|_| {
-            Error::new("22023", format!("{name} must be true or false, not \"{value}\""))
-        })?;
-        match name.as_str() {
-            "overwrite" => overwrite = value,
-            "auto_infer_schema" => {}
-            _ => {
-                let error = Error::new("22023", format!("unknown option of COPY_OPTIONS: {name}"));
-                return Err(error.hint("options are overwrite, auto_infer_schema"));
+/// The options of a statement. Those of the format may also stand in COPY_OPTIONS or WITH.
+struct Options {
+    format: FileOptions,
+    overwrite: bool,
+    is_preview: bool,
+}
+
+impl Options {
+    fn of(copy: &CopyInto) -> Result<Self> {
+        let mut options = Self { format: copy.format.clone(), overwrite: false, is_preview: false };
+        for (name, value) in &copy.options {
+            match name.as_str() {
+                "overwrite" => options.overwrite = switch(name, value)?,
+                "preview" if matches!(copy.what, CopyIntoWhat::Table { .. }) => {
+                    options.is_preview = switch(name, value)?
+                }
+                "auto_infer_schema" => {}
+                _ if copy.format.iter().any(|(other, _)| other == name) => {
+                    return Err(Error::syntax(format!("{name} is given twice")));
+                }
+                _ if FileForm::has_option(name) => {
+                    options.format.push((name.clone(), value.clone()))
+                }
+                _ => {
+                    let error =
+                        Error::new("22023", format!("unknown option of COPY_OPTIONS: {name}"));
+                    return Err(error.hint(
+                        "options are overwrite (export), preview (import) and those of FILE_FORMAT",
+                    ));
+                }
             }
         }
+        Ok(options)
     }
-    Ok(overwrite)
+}
+
+/// Returns the columns of the statement's rows, if it has any.
+pub(crate) fn columns(copy: &CopyInto) -> Result<Option<SchemaRef>> {
+    Ok(Options::of(copy)?.is_preview.then(preview::schema))
 }

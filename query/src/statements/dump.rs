@@ -16,6 +16,7 @@ use model::{Codec, Column, ColumnKind, TableSchema};
 use crate::access::Need;
 use crate::catalog::external::{ExternalParts, external_parts};
 use crate::session::Session;
+use crate::statements::external::CLAUSES;
 use crate::statements::temporary::define::sql_type_of;
 
 impl Session {
@@ -256,7 +257,8 @@ fn view_line(catalog: &Catalog, view: &View) -> Option<String> {
 }
 
 fn external_line(name: &str, view: &View) -> Option<String> {
-    let ExternalParts { url, format, partitions, options } = external_parts(view).ok()?;
+    let ExternalParts { url, format, partitions, mut options } = external_parts(view).ok()?;
+    options.extend(format.iter().filter(|(name, _)| !CLAUSES.contains(&name.as_str())).cloned());
     let option = |wanted: &str| {
         format.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone())
     };

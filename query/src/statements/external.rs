@@ -6,17 +6,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 use expressions::error::{Error, Result};
-use meta::{Command, View};
+use intake::report::Report;
+use meta::Command;
 use object_store::path::Path;
 use serde_json::json;
 use sql::statement::definition::NewExternal;
 
 use crate::access::{Need, Object};
-use crate::files::format::FileForm;
-use crate::files::listing::{Listing, url_of};
+use crate::files::format::{FileForm, FileKind};
+use crate::files::listing::{Listing, has_nested, url_of};
 use crate::files::location::locate;
 use crate::session::Session;
 use crate::statements::output::Output;
+
+/// The options that have a clause of their own in the statement.
+pub(super) const CLAUSES: [&str; 4] = ["type", "with_header", "delimiter", "file_compression_type"];
 
 /// Numbers the stores of tables that are not there yet.
 static NEXT_STORE: AtomicU64 = AtomicU64::new(1);
@@ -32,15 +36,30 @@ impl Session {
             return Ok(self.skip("relation", name, "already exists", "CREATE EXTERNAL TABLE"));
         }
         self.check(Need::Govern)?;
-        let form = FileForm::of(&new.format, &new.url)?;
+        let mut form = FileForm::of(&new.format, &new.url)?;
+        self.complete_options(&mut form.reading);
         let (url, options) = (&new.url, &new.options);
         let location = locate(self.database(), self.identity(), url, options).await?;
         let listing = Listing { location, form, partitions: new.partitions.clone() };
+        let mut report = Report::new(listing.form.reading.clone());
         let columns = if new.columns.is_empty() {
-            self.columns_of_files(&listing).await?
+            Box::pin(self.columns_of_files(&listing, &mut report)).await?
         } else {
             self.defined_columns(&new.columns).await?
         };
+        let mut format = new.format.clone();
+        if matches!(listing.form.kind, FileKind::Text(_)) && !has_nested(&columns) {
+            let found = report.options.detectable().into_iter();
+            let found = found.filter(|(name, _)| new.format.iter().all(|(given, _)| given != name));
+            format.extend(found.map(|(name, value)| (name.to_owned(), value)));
+        } else if let Some((name, _)) =
+            format.iter().find(|(name, _)| !CLAUSES.contains(&name.as_str()))
+        {
+            return Err(Error::unsupported(format!(
+                "option {name} for Parquet, Avro or nested JSON"
+            )));
+        }
+        self.tell_of(report, &mut Vec::new());
         if let Some(missing) =
             new.partitions.iter().find(|name| columns.field_with_name(name).is_err())
         {
@@ -54,7 +73,7 @@ impl Session {
         let named = named.map(|field| (field.name().clone(), field.data_type().to_string()));
         let definition = json!({
             "location": new.url,
-            "format": new.format,
+            "format": format,
             "partitions": new.partitions,
             "options": new.options,
         });
@@ -71,7 +90,14 @@ impl Session {
     }
 
     /// Finds out which columns files have.
-    async fn columns_of_files(&self, listing: &Listing) -> Result<SchemaRef> {
+    async fn columns_of_files(&self, listing: &Listing, report: &mut Report) -> Result<SchemaRef> {
+        if let FileKind::Text(kind) = listing.form.kind {
+            let (columns, found) = listing.infer(kind, self.zone().arrow()).await?;
+            if !has_nested(&columns) {
+                *report = found;
+                return Ok(Arc::new(columns));
+            }
+        }
         let name = format!("new{}", NEXT_STORE.fetch_add(1, Ordering::Relaxed));
         let state = self.state()?;
         let opened = listing.open(&state, &name, None).await;
@@ -80,15 +106,6 @@ impl Session {
             tracing::debug!(%error, "a store that could not be opened");
         }
         Ok(opened?.schema())
-    }
-
-    /// Returns the external table that a dotted name means, and its database.
-    pub(crate) fn external(&self, name: &[String]) -> Option<(Arc<meta::Database>, Arc<View>)> {
-        let (database, table) = self.split_table(name).ok()?;
-        let catalog = self.catalog();
-        let database = catalog.database(self.identity().tenant, &database)?;
-        let view = catalog.view(database.id, table).filter(|view| view.external)?;
-        Some((Arc::clone(database), Arc::clone(view)))
     }
 
     /// Returns what drops an external table, if there is one.

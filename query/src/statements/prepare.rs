@@ -19,7 +19,7 @@ use crate::planning;
 use crate::planning::plan_cache;
 use crate::session::Session;
 use crate::session::prepared::Prepared;
-use crate::statements::{show, temporary};
+use crate::statements::{copy_into, show, temporary};
 use crate::write::insert::parameter_columns;
 use crate::write::{change, insert};
 
@@ -122,6 +122,7 @@ impl Session {
             }
             other => {
                 let columns = match &other {
+                    Statement::CopyInto(copy) => copy_into::columns(copy)?,
                     Statement::Show(shown) => Some(show::schema(shown)),
                     other => self.kept.columns(other)?,
                 };

@@ -2,29 +2,25 @@
 //!
 //! COPY FROM stores each 4 MiB as it comes: a bad row ends it and says up to which line rows are kept.
 
-pub(crate) mod decode;
-
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SendableRecordBatchStream;
 use expressions::error::{Error, Result};
 use futures::future::BoxFuture;
+use intake::decoder::Decoder;
 use intake::encoding::Encoding;
+use intake::report::Report;
 use tokio::task::JoinHandle;
 
 use crate::database::Database;
 use crate::database::running::{CopyProgress, Running};
-use crate::write::copy::decode::{Decoder, Reading};
+use crate::session::notice::Remarks;
 use crate::write::new_buckets::make_buckets;
 use crate::write::points::{RowsBuilder, Target, store};
 
-pub(crate) use decode::CopyRow;
-
 /// Rows are stored each time they take so many bytes.
-const COMMIT_BYTES: usize = 4 << 20;
-/// The longest row.
-pub(crate) const ROW_BYTES_MAX: usize = 16 << 20;
+pub(crate) const COMMIT_BYTES: usize = 4 << 20;
 
 /// The format of a COPY.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +55,7 @@ pub enum CopyFormat {
 pub struct CopyIn {
     database: Arc<Database>,
     decoder: Decoder,
+    remarks: Option<Remarks>,
     builder: RowsBuilder,
     /// Parsing goes on while the rows before are stored.
     storing: Option<JoinHandle<Result<()>>>,
@@ -89,18 +86,12 @@ pub struct CopyOut {
 }
 
 impl CopyIn {
-    /// Begins rows of a target that are in a file: a line `\.` ends them no more than any other.
-    pub(crate) fn of_file(database: Arc<Database>, target: Target, format: CopyFormat) -> Self {
-        let mut rows = Self::new(database, target, format);
-        rows.decoder.pass_end_marks();
-        rows
-    }
-
     /// Begins rows of a target.
-    pub(crate) fn new(database: Arc<Database>, target: Target, format: CopyFormat) -> Self {
+    pub(crate) fn new(database: Arc<Database>, target: Target, decoder: Decoder) -> Self {
         Self {
             database,
-            decoder: Decoder::new(format, target.columns.clone()),
+            decoder,
+            remarks: None,
             builder: RowsBuilder::new(target),
             storing: None,
             stored_lines: 0,
@@ -111,9 +102,9 @@ impl CopyIn {
         }
     }
 
-    /// Says more of how the rows are read.
-    pub(crate) fn read_so(&mut self, reading: Reading) {
-        self.decoder.read_so(reading);
+    /// Tells the client at the end how its rows were read.
+    pub(crate) fn tell(&mut self, remarks: Remarks) {
+        self.remarks = Some(remarks);
     }
 
     /// Tells of the statement until all rows are in.
@@ -138,9 +129,9 @@ impl CopyIn {
     pub fn push<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             self.running.as_ref().map_or(Ok(()), |running| running.check())?;
-            self.decoder.feed(bytes)?;
+            let fed = self.decoder.input().feed(bytes);
             let before = self.rows;
-            self.drain(false).await?;
+            self.drain(fed).await?;
             if let Some(progress) = &self.progress {
                 progress.add_rows(self.rows - before);
                 if self.running.is_some() {
@@ -157,20 +148,33 @@ impl CopyIn {
     /// As [`CopyIn::push`]; an unfinished last row.
     pub fn finish(mut self) -> BoxFuture<'static, Result<u64>> {
         Box::pin(async move {
-            self.running.as_ref().map_or(Ok(()), |running| running.check())?;
-            self.drain(true).await?;
-            self.commit().await?;
-            self.settle().await?;
-            Ok(self.rows)
+            let (rows, report) = self.end().await?;
+            if let Some(remarks) = &self.remarks {
+                remarks.tell(report);
+                remarks.finish();
+            }
+            Ok(rows)
         })
     }
 
-    async fn drain(&mut self, at_end: bool) -> Result<()> {
+    /// Stores the last rows. Returns the number of all, and how they were read.
+    pub(crate) async fn end(&mut self) -> Result<(u64, Report)> {
+        self.running.as_ref().map_or(Ok(()), |running| running.check())?;
+        let fed = self.decoder.input().end();
+        self.drain(fed).await?;
+        self.commit().await?;
+        self.settle().await?;
+        Ok((self.rows, self.decoder.report()))
+    }
+
+    async fn drain(&mut self, fed: intake::Result<()>) -> Result<()> {
+        if let Err(error) = fed {
+            return Err(self.refused(error.into()).await);
+        }
         loop {
-            match self.decoder.next_row(&mut self.builder, at_end) {
-                Ok(CopyRow::Row) => self.rows += 1,
-                Ok(CopyRow::Skipped) => {}
-                Ok(CopyRow::NeedsMore) => return Ok(()),
+            match next_row(&mut self.decoder, &mut self.builder) {
+                Ok(true) => self.rows += 1,
+                Ok(false) => return Ok(()),
                 Err(error) => return Err(self.refused(error).await),
             }
             if self.builder.bytes() >= COMMIT_BYTES {
@@ -209,18 +213,18 @@ impl CopyIn {
         Ok(())
     }
 
-    /// Adds to an error where it was, and what is kept.
-    async fn refused(&mut self, mut error: Error) -> Error {
+    /// Adds to an error what is kept.
+    async fn refused(&mut self, error: Error) -> Error {
         if let Err(worse) = self.settle().await {
             return worse;
         }
-        let table = &self.builder.target().table.name;
-        let at = self.decoder.line() + 1;
-        error.message = format!("{}, COPY {table}, line {at}", error.message);
-        error.hint(match self.stored_lines {
-            0 => "no row is kept".to_owned(),
-            line => format!("rows up to line {line} are kept"),
-        })
+        with_kept(
+            error,
+            &match self.stored_lines {
+                0 => "no row is kept".to_owned(),
+                line => format!("rows up to line {line} are kept"),
+            },
+        )
     }
 }
 
@@ -229,4 +233,23 @@ impl CopyOut {
     pub fn schema(&self) -> SchemaRef {
         self.rows.schema()
     }
+}
+
+/// Reads the next row, if there is one. An error says where it is.
+pub(crate) fn next_row(decoder: &mut Decoder, builder: &mut RowsBuilder) -> Result<bool> {
+    let has_row = decoder.next_row(builder.cells()).map_err(|mut error| {
+        let (table, line) = (&builder.target().table.name, decoder.failed_line());
+        error.message = format!("{}, COPY {table}, line {line}", error.message);
+        error
+    })?;
+    if has_row {
+        builder.end_row();
+    }
+    Ok(has_row)
+}
+
+/// Adds to the remedy of an error what was stored before it.
+pub(crate) fn with_kept(mut error: Error, kept: &str) -> Error {
+    let remedy = error.hint.take();
+    error.hint(remedy.map_or_else(|| kept.to_owned(), |remedy| format!("{remedy}; {kept}")))
 }

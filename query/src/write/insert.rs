@@ -17,6 +17,7 @@ use expressions::rules::checked_arithmetic::round_double;
 use expressions::value::time_zone::parse_instant;
 use expressions::value::types::sql_type;
 use futures::StreamExt;
+use intake::cells::Cell;
 use model::points::array_bytes;
 use model::schema::TIME_ZONE;
 use model::{Column, ColumnKind};
@@ -25,12 +26,13 @@ use sql::ast::{cast_to, quoted};
 use crate::access::Need;
 use crate::planning;
 use crate::session::Session;
+use crate::session::notice::Notice;
 use crate::write::coalesce::coalesce_batches;
 use crate::write::conflict::{OnConflict, insert_knowing, on_conflict};
 use crate::write::defaults;
 use crate::write::defaults::Defaults;
 use crate::write::new_buckets::make_buckets;
-use crate::write::points::{Cell, RowsBuilder, Target, WriteContext, store};
+use crate::write::points::{RowsBuilder, Target, WriteContext, store};
 use crate::write::returned::{ChangedRows, NamedRows, rows_of};
 
 /// The most rows of one INSERT ... SELECT, as it is checked whole before its first row is stored.
@@ -187,6 +189,11 @@ impl Session {
                 builder.push_default(at)?;
             }
             builder.end_row();
+        }
+        if builder.landed_in_1970() && self.is_first_number_in_1970() {
+            self.notice(Notice::plain(
+                "a time lies in 1970: numbers count in the database's precision; to_timestamp(n) reads seconds",
+            ));
         }
         let rows = builder.rows() as u64;
         Ok(Some((rows, builder.finish(self.now_ns())?)))

@@ -14,6 +14,10 @@ use expressions::error::{Error, Result, nearest};
 use expressions::value::geometry;
 use expressions::value::time_zone::Zone;
 use futures::future::BoxFuture;
+use intake::cells::{Cell, CellBuilder, CellReader};
+use intake::rows::Rows;
+use intake::series::{RowSeries, SeriesKeys};
+use intake::times::Calendar;
 use meta::RateGroup;
 use model::points::{POINTS_ROWS_MAX, PointsColumn, array_bytes};
 use model::time::Span;
@@ -28,9 +32,7 @@ use crate::database::usage::{Counted, Counters};
 use crate::session::Session;
 use crate::session::transaction::checks::covers;
 use crate::session::transaction::held::{Holder, LOAD_BYTES_MAX, points_bytes, writes};
-use crate::write::cells::{CellBuilder, text};
 use crate::write::defaults::Defaults;
-use crate::write::row_series::{RowSeries, SeriesKeys};
 
 /// Where rows go: a table, and the columns that are named.
 #[derive(Clone, Debug)]
@@ -60,43 +62,25 @@ pub(crate) struct WriteContext {
     pub(crate) holder: Option<Holder>,
 }
 
-/// A value as it was written.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Cell<'a> {
-    Null,
-    /// In quotes, or a field of COPY.
-    Text(&'a str),
-    /// A number's digits.
-    Number(&'a str),
-    Bool(bool),
-    I64(i64),
-    F64(f64),
-    /// An instant, nanoseconds.
-    Time(i64),
-}
-
 /// Gathers rows of a target, column by column.
 pub(crate) struct RowsBuilder {
     target: Target,
-    builders: Vec<ColumnBuilder>,
-    series: RowSeries,
-    rows: usize,
-    bytes: usize,
+    rows: Rows,
+    /// Reads literals; a decoder has a reader of its own.
+    reader: CellReader,
     /// What was wrong with a default of a row that has ended.
     failed: Option<Error>,
-}
-
-/// What takes the cells of a column.
-enum ColumnBuilder {
-    /// A tag, by its place: it makes the row's series.
-    Tag(usize),
-    Values(CellBuilder),
 }
 
 impl Target {
     /// Returns the table, as privileges name it.
     pub(crate) fn object(&self) -> Object {
         Object::table(self.database.id, self.table.id)
+    }
+
+    /// Returns what times mean that name no zone or unit.
+    pub(crate) fn calendar(&self) -> Calendar {
+        self.intake.zone.clone().calendar(self.intake.now_ns, self.database.options.precision.ns())
     }
 
     /// Names columns of a table, all of them where `names` is empty.
@@ -354,20 +338,14 @@ pub(crate) fn null_value(column: &str, table: &str) -> Error {
 /// Returns a value as an array of one, in the type that a column's rows are held in.
 pub(crate) fn one_value(column: &Column, cell: Cell<'_>, target: &Target) -> Result<ArrayRef> {
     let mut builder = CellBuilder::of_column(column);
-    builder.push(cell, target.database.options.precision, &target.intake)?;
+    builder.push(cell, &mut CellReader::of_sql(target.calendar()))?;
     Ok(builder.finish())
 }
 
 impl RowsBuilder {
     pub(crate) fn new(target: Target) -> Self {
-        let columns = target.columns.iter().chain(&target.omitted);
-        let series = RowSeries::new(target.table.id, columns);
-        let builders = target.columns.iter().map(|column| match column.kind {
-            ColumnKind::Tag => ColumnBuilder::Tag(series.place(column)),
-            _ => ColumnBuilder::Values(CellBuilder::of_column(column)),
-        });
-        let builders = builders.collect();
-        Self { target, builders, series, rows: 0, bytes: 0, failed: None }
+        let rows = Rows::new(target.table.id, &target.columns, &target.omitted);
+        Self { rows, reader: CellReader::of_sql(target.calendar()), target, failed: None }
     }
 
     pub(crate) fn target(&self) -> &Target {
@@ -375,28 +353,17 @@ impl RowsBuilder {
     }
 
     pub(crate) fn rows(&self) -> usize {
-        self.rows
+        self.rows.count()
     }
 
     /// Returns about how many bytes the rows take.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.rows.bytes()
     }
 
     /// Adds the value of a column of the current row.
     pub(crate) fn push(&mut self, at: usize, cell: Cell<'_>) -> Result<()> {
-        let target = &self.target;
-        self.bytes += match cell {
-            Cell::Text(text) => text.len() + 4,
-            _ => 8,
-        };
-        match (&mut self.builders[at], cell) {
-            (ColumnBuilder::Tag(_), Cell::Null) => Ok(()),
-            (ColumnBuilder::Tag(place), _) => self.series.push(*place, &text(cell)?),
-            (ColumnBuilder::Values(builder), _) => {
-                builder.push(cell, target.database.options.precision, &target.intake)
-            }
-        }
+        Ok(self.rows.push(at, cell, &mut self.reader)?)
     }
 
     /// Adds the default of a column of the current row, NULL where it has none.
@@ -423,14 +390,14 @@ impl RowsBuilder {
         }
     }
 
-    /// Takes the bytes that all tags of the current row were sent as. Returns whether that suffices, and they
-    /// need not be pushed.
-    pub(crate) fn take_sent_tags(&mut self, sent: &[u8]) -> bool {
-        // They do not tell of tags that get their default.
-        let has_all = self.target.omitted.iter().all(|column| column.kind != ColumnKind::Tag);
-        let is_known = has_all && self.series.take_sent(sent);
-        self.bytes += if is_known { sent.len() } else { 0 };
-        is_known
+    /// Returns where a decoder pushes the cells of the current row.
+    pub(crate) fn cells(&mut self) -> &mut Rows {
+        &mut self.rows
+    }
+
+    /// Returns whether a number was read as a time in 1970.
+    pub(crate) fn landed_in_1970(&self) -> bool {
+        self.reader.landed_in_1970()
     }
 
     /// Ends the current row.
@@ -438,14 +405,13 @@ impl RowsBuilder {
         if let Err(error) = self.push_omitted_tags() {
             self.failed.get_or_insert(error);
         }
-        self.series.end_row();
-        self.rows += 1;
+        self.rows.end_row();
     }
 
     fn push_omitted_tags(&mut self) -> Result<()> {
         for tag in self.target.omitted.iter().filter(|column| column.kind == ColumnKind::Tag) {
             if let Some(text) = self.target.defaults.text(tag, &self.target)? {
-                self.series.push(self.series.place(tag), &text)?;
+                self.rows.series.push(self.rows.series.place(tag), &text)?;
             }
         }
         Ok(())
@@ -453,14 +419,9 @@ impl RowsBuilder {
 
     /// Gives the rows as points, and begins anew.
     pub(crate) fn finish(&mut self, now_ns: i64) -> Result<Vec<Points>> {
-        let rows = std::mem::take(&mut self.rows);
-        self.bytes = 0;
-        let mut all = Vec::with_capacity(self.builders.len());
-        for (column, builder) in self.target.columns.iter().zip(&mut self.builders) {
-            if let ColumnBuilder::Values(builder) = builder {
-                all.push((column, builder.finish()));
-            }
-        }
+        let rows = self.rows.count();
+        let columns = self.target.columns.iter().filter(|column| column.kind != ColumnKind::Tag);
+        let mut all: Vec<_> = columns.zip(self.rows.finish()).collect();
         if let Some(error) = self.failed.take() {
             return Err(error);
         }
@@ -476,7 +437,7 @@ impl RowsBuilder {
                 ColumnKind::Time | ColumnKind::Tag => times = Some(values),
             }
         }
-        let series = self.series.finish();
+        let series = self.rows.series.finish();
         let times = times.ok_or_else(|| Error::internal("a target names its time"))?;
         let times = self.target.times(times.as_primitive(), now_ns)?;
         let (series, row_series) =
@@ -484,17 +445,6 @@ impl RowsBuilder {
         let (table, keyless) = (self.target.table.id, self.target.table.keyless);
         let points = Points { table, keyless, series, row_series, times, fields };
         self.target.admitted(points.split(POINTS_ROWS_MAX))
-    }
-
-    /// Drops the cells of a row that was not ended.
-    pub(crate) fn drop_partial_row(&mut self) {
-        let rows = self.rows;
-        self.series.drop_partial_row();
-        for builder in &mut self.builders {
-            if let ColumnBuilder::Values(builder) = builder {
-                builder.truncate(rows);
-            }
-        }
     }
 }
 

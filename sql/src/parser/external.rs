@@ -9,6 +9,27 @@ use crate::parser::{Parsed, expect, name, object_name, skip, take_all, word};
 use crate::statement::definition::{Definition, NewExternal};
 use crate::statement::{FileOptions, Statement};
 
+/// The options that say how CSV and JSON are read.
+const READING: [&str; 17] = [
+    "delimiter",
+    "quote",
+    "escape",
+    "null",
+    "encoding",
+    "skip",
+    "comment",
+    "trim",
+    "names",
+    "decimal_separator",
+    "thousands",
+    "dateformat",
+    "timestampformat",
+    "precision",
+    "auto_detect",
+    "union_by_name",
+    "normalize_names",
+];
+
 /// Reads what stands behind CREATE EXTERNAL.
 pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
     expect(p, "TABLE")?;
@@ -64,16 +85,18 @@ fn options(
         skip(p, &Token::Eq);
         let value = p.parse_literal_string()?;
         match option.strip_prefix("format.").unwrap_or(&option) {
-            "has_header" => *header = value.to_ascii_lowercase(),
-            "delimiter" => format.push(("delimiter".to_owned(), value)),
+            "has_header" | "with_header" | "header" => *header = value.to_ascii_lowercase(),
+            name if READING.contains(&name) => format.push((name.to_owned(), value)),
             "compression" => format.push(("file_compression_type".to_owned(), value)),
             "region" | "endpoint_url" | "gcs_base_url" | "account" => {
                 reached.push((option.clone(), value));
             }
             _ => {
                 let message = format!("option '{option}' of an external table");
-                let hint = "options are format.has_header, format.delimiter, format.compression, \
-                            region, endpoint_url, gcs_base_url, account; keys are not kept";
+                let hint = format!(
+                    "options are header, compression, {}, region, endpoint_url, gcs_base_url, account; keys are not kept",
+                    READING.join(", ")
+                );
                 return Err(Error::unsupported(message).hint(hint).into());
             }
         }

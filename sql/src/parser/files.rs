@@ -36,7 +36,7 @@ pub(super) fn copy_into(p: &mut Parser<'_>) -> Parsed<Statement> {
         let options = match clause.as_str() {
             "CONNECTION" => &mut copy.connection,
             "FILE_FORMAT" => &mut copy.format,
-            "COPY_OPTIONS" => &mut copy.options,
+            "COPY_OPTIONS" | "WITH" => &mut copy.options,
             _ => return Ok(Statement::CopyInto(Box::new(copy))),
         };
         if !options.is_empty() {
@@ -58,16 +58,20 @@ fn source(p: &mut Parser<'_>) -> Parsed<Statement> {
     select_all(&table).ok_or_else(|| Error::syntax("a table is expected").into())
 }
 
-/// Reads `(name = value, …)`.
+/// Reads `(name = value, …)`; a name alone means true.
 fn file_options(p: &mut Parser<'_>) -> Parsed<FileOptions> {
     p.expect_token(&Token::LParen)?;
     let mut options: FileOptions = Vec::new();
     while !p.consume_token(&Token::RParen) {
         let option = name(p)?;
+        let is_alone = matches!(p.peek_token_ref().token, Token::Comma | Token::RParen);
         skip(p, &Token::Eq);
-        let found = p.next_token();
+        let found = if is_alone { p.peek_token() } else { p.next_token() };
         let value = match &found.token {
-            Token::SingleQuotedString(text) | Token::Number(text, _) => text.clone(),
+            _ if is_alone => "true".to_owned(),
+            Token::SingleQuotedString(text)
+            | Token::EscapedStringLiteral(text)
+            | Token::Number(text, _) => text.clone(),
             Token::Word(word) => word.value.to_ascii_lowercase(),
             _ => return Err(p.expected::<()>("a value", found).into()),
         };

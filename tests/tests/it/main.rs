@@ -17,6 +17,7 @@ mod clocks;
 mod cluster;
 mod damaged_catalog;
 mod damaged_log;
+mod files;
 mod flips;
 mod full_disk;
 mod hostile;

@@ -56,7 +56,7 @@ async fn write(client: &Client, writer: i64, batch: i64) -> Result<(), tokio_pos
         return client.simple_query(&insert).await.map(|_| ());
     }
     let lines: String = rows.map(|(time, value)| format!("{time}\tw{writer}\t{value}\n")).collect();
-    let sink = client.copy_in("COPY k (time, w, v) FROM STDIN").await?;
+    let sink = client.copy_in("COPY k (time, w, v) FROM STDIN (PRECISION ns)").await?;
     let mut sink = std::pin::pin!(sink);
     sink.send(Bytes::from(lines)).await?;
     sink.as_mut().finish().await.map(|_| ())

@@ -5,7 +5,7 @@
 //! and its category, as the columns of `pg_settings`.
 //! Invariant: rows are in the order of their names in lower case.
 
-pub(super) const ROWS: [&str; 355] = [
+pub(super) const ROWS: [&str; 356] = [
     "allow_in_place_tablespaces|bool||superuser||||off|Developer Options",
     "allow_system_table_mods|bool||superuser||||off|Developer Options",
     "application_name|string||user|||||Reporting and Logging / What to Log",
@@ -16,6 +16,7 @@ pub(super) const ROWS: [&str; 355] = [
     "archive_timeout|integer|s|sighup|0|1073741823||0|Write-Ahead Log / Archiving",
     "array_nulls|bool||user||||on|Version and Platform Compatibility / Previous PostgreSQL Versions",
     "authentication_timeout|integer|s|sighup|1|600||60|Connections and Authentication / Authentication",
+    "auto_detect|bool||user||||on|CnosDB",
     "autovacuum|bool||sighup||||on|Autovacuum",
     "autovacuum_analyze_scale_factor|real||sighup|0|100||0.1|Autovacuum",
     "autovacuum_analyze_threshold|integer||sighup|0|2147483647||50|Autovacuum",

@@ -16,42 +16,45 @@ use datafusion::logical_expr::LogicalPlanBuilder;
 use datafusion::physical_plan::execute_stream;
 use expressions::error::{Error, Result};
 use futures::StreamExt;
+use intake::names::Destination;
+use intake::report::Report;
+use intake::times::TimeReader;
+use model::ColumnKind;
 use object_store::ObjectMeta;
 use objects::Location;
 
 use crate::files::listing::Listing;
 use crate::write::import::Import;
 use crate::write::insert::{convert, in_column};
-use crate::write::new_buckets::make_buckets;
-use crate::write::points::{Target, store};
+use crate::write::points::Target;
 
 impl Import {
     /// Reads a file of columns.
-    pub(super) async fn batches(&self, file: &ObjectMeta) -> Result<u64> {
+    pub(super) async fn batches(
+        &self,
+        file: &ObjectMeta,
+        to: &Destination,
+        report: &mut Report,
+    ) -> Result<u64> {
         let mut batches = self.scan(file).await?;
-        let schema = batches.schema();
-        let found: Vec<String> = schema.fields().iter().map(|one| one.name().clone()).collect();
-        let target = self.target(&found)?;
-        let place = |column: &model::Column| {
-            schema.index_of(&column.name).map_err(|_| {
-                let message = format!("the file has no column \"{}\"", column.name);
-                Error::new("42703", message)
-            })
-        };
-        let places = target.columns.iter().map(place).collect::<Result<Vec<_>>>()?;
+        let places = to.place_schema(&batches.schema(), report)?;
+        let target = self.target(places.iter().flatten().map(|place| &to.columns[*place]))?;
+        let loaded: Vec<usize> = (0..places.len()).filter(|at| places[*at].is_some()).collect();
+        let mut times = TimeReader::of_file(to.calendar.clone(), &report.options);
         let mut rows = 0;
         while let Some(batch) = batches.next().await {
-            let batch = batch?.project(&places)?;
-            let arrays = match converted(&target, &batch) {
-                Ok(arrays) => arrays,
-                Err(error) => return Err(with_row(error, &target, &batch, rows)),
-            };
-            let points = target.new_points(&arrays, self.session.now_ns())?;
-            make_buckets(self.session.database(), &target, &points).await?;
-            store(self.session.database(), &target, points).await?;
+            let batch = batch?.project(&loaded)?;
+            let points = converted(&target, &batch, &mut times)
+                .map_err(|error| with_row(error, &target, &batch, &mut times, rows))
+                .and_then(|arrays| target.new_points(&arrays, self.session.now_ns()))
+                .map_err(|error| {
+                    self.with_kept(error, rows, |rows| format!("its first {rows} rows are kept"))
+                })?;
+            self.store_points(&target, points).await?;
             rows += batch.num_rows() as u64;
             self.progress.add_rows(batch.num_rows() as u64);
         }
+        times.report(report);
         // Its readers take parts of it in any order.
         self.progress.add_bytes(file.size);
         Ok(rows)
@@ -60,7 +63,7 @@ impl Import {
     async fn scan(&self, file: &ObjectMeta) -> Result<SendableRecordBatchStream> {
         let state = self.state()?;
         let location = Location { path: file.location.clone(), ..self.location.clone() };
-        let listing = Listing { location, form: self.form, partitions: Vec::new() };
+        let listing = Listing { location, form: self.form.clone(), partitions: Vec::new() };
         let table = listing.open(&state, "file", None).await?;
         let source = provider_as_source(Arc::new(table));
         let plan = LogicalPlanBuilder::scan("file", source, None)?.build()?;
@@ -81,10 +84,20 @@ impl Import {
     }
 }
 
-fn converted(target: &Target, batch: &RecordBatch) -> Result<Vec<ArrayRef>> {
+fn converted(
+    target: &Target,
+    batch: &RecordBatch,
+    times: &mut TimeReader,
+) -> Result<Vec<ArrayRef>> {
     let columns = batch.columns().iter().zip(&target.columns);
     columns
         .map(|(array, column)| {
+            if column.kind == ColumnKind::Time
+                && let Some(read) =
+                    times.read_array(array).map_err(|error| in_column(error.into(), column))?
+            {
+                return Ok(read);
+            }
             let converted =
                 check_whole(array, column).and_then(|()| convert(array, column, target));
             converted.map_err(|error| in_column(error, column))
@@ -105,8 +118,14 @@ fn check_whole(array: &ArrayRef, column: &model::Column) -> Result<()> {
 }
 
 /// Adds to an error which row it is about: the first that is refused alone.
-fn with_row(error: Error, target: &Target, batch: &RecordBatch, before: u64) -> Error {
-    let refused = |row: &usize| converted(target, &batch.slice(*row, 1)).is_err();
+fn with_row(
+    error: Error,
+    target: &Target,
+    batch: &RecordBatch,
+    times: &mut TimeReader,
+    before: u64,
+) -> Error {
+    let refused = |row: &usize| converted(target, &batch.slice(*row, 1), times).is_err();
     let mut error = error;
     if let Some(row) = (0..batch.num_rows()).find(refused) {
         error.message = format!("{}, row {}", error.message, before + row as u64 + 1);

@@ -3,20 +3,21 @@
 
 use std::collections::HashMap;
 
-use expressions::error::{Error, Result};
 use foldhash::fast::RandomState;
 use model::points::SeriesDictionary;
 use model::series_key::TAG_VALUE_BYTES_MAX;
 use model::{Column, ColumnKind, SeriesKey, TableId};
 
+use crate::error::{Error, Result};
+
 /// The distinct series of a batch.
-pub(crate) type SeriesKeys = Vec<Box<[u8]>>;
+pub type SeriesKeys = Vec<Box<[u8]>>;
 
 /// The most series of a batch that are known by their tags as they were sent.
 const KNOWN_MAX: usize = 4_096;
 
 /// Numbers the series of rows as they come.
-pub(crate) struct RowSeries {
+pub struct RowSeries {
     table: TableId,
     /// In order of their ids, as keys have them.
     tags: Vec<RowTag>,
@@ -53,7 +54,7 @@ struct RowTag {
 
 impl RowSeries {
     /// Begins rows of a table, of which these columns are named.
-    pub(crate) fn new<'a>(table: TableId, columns: impl IntoIterator<Item = &'a Column>) -> Self {
+    pub fn new<'a>(table: TableId, columns: impl IntoIterator<Item = &'a Column>) -> Self {
         let columns = columns.into_iter();
         let mut tags: Vec<_> =
             columns.filter(|column| column.kind == ColumnKind::Tag).cloned().collect();
@@ -74,7 +75,7 @@ impl RowSeries {
     }
 
     /// Returns the place of a tag.
-    pub(crate) fn place(&self, column: &Column) -> usize {
+    pub fn place(&self, column: &Column) -> usize {
         self.tags.partition_point(|tag| tag.column.id < column.id)
     }
 
@@ -90,7 +91,7 @@ impl RowSeries {
     }
 
     /// Takes the text of a tag of the present row.
-    pub(crate) fn push(&mut self, place: usize, text: &str) -> Result<()> {
+    pub fn push(&mut self, place: usize, text: &str) -> Result<()> {
         let tag = &mut self.tags[place];
         if text.len() > TAG_VALUE_BYTES_MAX {
             let name = &tag.column.name;
@@ -104,7 +105,7 @@ impl RowSeries {
     }
 
     /// Ends the present row: a tag that had no text is NULL.
-    pub(crate) fn end_row(&mut self) {
+    pub fn end_row(&mut self) {
         let number = match std::mem::take(&mut self.present) {
             Present::Number(number) => number,
             Present::Sent(sent) => {
@@ -155,7 +156,7 @@ impl RowSeries {
 
     /// Gives the keys of the series, and for each row the number of its own; begins anew. Returns the name of a
     /// tag that must not be NULL and was instead, where there is one.
-    pub(crate) fn finish(&mut self) -> std::result::Result<(SeriesKeys, Vec<u32>), &str> {
+    pub fn finish(&mut self) -> std::result::Result<(SeriesKeys, Vec<u32>), &str> {
         self.last = None;
         self.known.clear();
         let keys = std::mem::take(&mut self.dictionary).into_keys();

@@ -1,0 +1,279 @@
+//! Reads a CSV or JSON file of an external table as batches of Arrow. Only the wanted columns are converted.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, new_null_array};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use chrono::DateTime;
+
+use crate::cells::{Cell, CellBuilder, CellReader};
+use crate::error::{Error, Result};
+use crate::examine::{Examined, examine};
+use crate::input::{self, Input};
+use crate::json::JsonRecords;
+use crate::names::{Places, listed, names_of, pair};
+use crate::numbers::{NumberStyle, invalid, without_zero_fraction};
+use crate::objects::PlacedObjects;
+use crate::options::Options;
+use crate::records::Records;
+use crate::report::Report;
+use crate::sample::{SAMPLE_ROWS, Sampled, detect_numbers};
+use crate::times::{Calendar, NumericDate, Source};
+use crate::types::iso_date;
+
+/// A batch ends after so many rows, or so many bytes of the file.
+const BATCH_ROWS: usize = 8_192;
+const BATCH_BYTES: usize = 8 << 20;
+
+/// The kinds of text files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TextKind {
+    Csv,
+    Json,
+}
+
+/// How the files of a table are read.
+#[derive(Clone, Debug)]
+pub struct TextTable {
+    pub kind: TextKind,
+    pub options: Options,
+    /// Returns the calendar of a zone of Arrow, or of UTC.
+    pub calendar: fn(Option<&str>) -> Calendar,
+}
+
+enum Parser {
+    /// With the names of the fields.
+    Csv(Records, Vec<String>),
+    Json(PlacedObjects),
+}
+
+/// A wanted column.
+struct Output {
+    field: Field,
+    /// Its index in the table.
+    place: usize,
+    /// Its field, if a CSV file has it.
+    source: Option<usize>,
+    /// Whether it is gathered as text and cast by the batch.
+    is_cast: bool,
+    builder: CellBuilder,
+    reader: CellReader,
+}
+
+/// Reads one file.
+pub struct Batches {
+    parser: Parser,
+    options: Options,
+    schema: SchemaRef,
+    outputs: Vec<Output>,
+    /// The line of each row of the current batch.
+    lines: Vec<u64>,
+    bytes: usize,
+}
+
+impl TextTable {
+    /// Begins a file, of which `input` holds a sample. `wanted` are indices of `schema`.
+    ///
+    /// # Errors
+    /// A header that does not fit the table.
+    pub fn open(&self, input: Input, schema: &Schema, wanted: &[usize]) -> Result<Batches> {
+        let columns: Vec<Field> = schema.fields().iter().map(|field| Field::clone(field)).collect();
+        let mut report = Report::new(self.options.clone());
+        let (mut parser, sample, places) = if self.kind == TextKind::Json {
+            let mut records = JsonRecords::new(input);
+            let sample = records.sample(SAMPLE_ROWS)?;
+            let places = pair(&names_of(&sample), &columns, &self.options);
+            (
+                Parser::Json(PlacedObjects::new(records, columns.clone(), &sample, &places)),
+                sample,
+                places,
+            )
+        } else {
+            let parse = (self.calendar)(None).parse;
+            let Examined { records, sample, doubt } =
+                examine(input, &columns, &parse, SAMPLE_ROWS, &mut report)?;
+            let names: Vec<String> = match self.options.has_header() && !sample.is_empty() {
+                true => sample.iter().enumerate().map(|(at, found)| found.name_at(at)).collect(),
+                false => columns.iter().map(|column| column.name().clone()).collect(),
+            };
+            let places = self.place(&names, &columns).map_err(|error| doubt.unwrap_or(error))?;
+            (Parser::Csv(records, names), sample, places)
+        };
+        let mut options = report.options;
+        detect_numbers(&sample, &places, &columns, &mut options);
+        let outputs = wanted.iter().map(|place| {
+            let field = columns[*place].clone();
+            let source = places.iter().position(|other| *other == Some(*place));
+            let zone = match field.data_type() {
+                DataType::Timestamp(_, zone) => zone.as_deref(),
+                _ => None,
+            };
+            let mut reader = CellReader::new((self.calendar)(zone), Source::File, &options);
+            let is_open = |found: &Sampled| {
+                found.values.first().is_some_and(|first| NumericDate::of(first.trim()).is_some())
+            };
+            if field.data_type().is_temporal()
+                && reader.times.lacks_order()
+                && let Some(at) = source.filter(|at| sample.get(*at).is_some_and(is_open))
+            {
+                reader.times.order = match &mut parser {
+                    Parser::Csv(records, _) => records.find_date_order(at),
+                    Parser::Json(_) => sample[at].date_order(),
+                };
+            }
+            let builder = CellBuilder::of_type(field.data_type());
+            let is_cast = builder.is_text() && !field.data_type().is_string();
+            Output { field, place: *place, source, is_cast, builder, reader }
+        });
+        let outputs = outputs.collect();
+        let schema = Arc::new(schema.project(wanted)?);
+        Ok(Batches { parser, options, schema, outputs, lines: Vec::new(), bytes: 0 })
+    }
+
+    /// Places a header by name. A table whose columns were declared under other names reads by position.
+    fn place(&self, names: &[String], columns: &[Field]) -> Result<Places> {
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let places = pair(&names, columns, &self.options);
+        let count = places.iter().flatten().count();
+        let skipped = names.iter().filter(|name| self.options.renamed(name) == Some("")).count();
+        let is_by_name = self.options.union_by_name;
+        if count == columns.len() || count + skipped == names.len() || (is_by_name && count > 0) {
+            return Ok(places);
+        }
+        let is_in_order =
+            places.iter().enumerate().all(|(at, place)| place.is_none_or(|place| place == at));
+        if is_in_order && names.len() == columns.len() && skipped == 0 && !is_by_name {
+            return Ok((0..names.len()).map(Some).collect());
+        }
+        let wanted = listed(columns.iter().map(|column| column.name().as_str()));
+        let message =
+            format!("its header has {}, but the table has {wanted}", listed(names.into_iter()));
+        let hint = "the option names maps names; with union_by_name a missing column is NULL";
+        Err(Error::new("42703", message).hint(hint))
+    }
+}
+
+impl Batches {
+    /// Returns where the bytes go.
+    pub fn input(&mut self) -> &mut Input {
+        match &mut self.parser {
+            Parser::Csv(records, _) => &mut records.input,
+            Parser::Json(objects) => &mut objects.records.input,
+        }
+    }
+
+    /// Returns the next batch; `None` if it needs more input, or the file has ended.
+    ///
+    /// # Errors
+    /// An invalid row, with its column and line.
+    pub fn next_batch(&mut self) -> Result<Option<RecordBatch>> {
+        while self.lines.len() < BATCH_ROWS && self.bytes < BATCH_BYTES {
+            let pushed = self.push_row();
+            let line = match &self.parser {
+                Parser::Csv(records, _) => records.line,
+                Parser::Json(objects) => objects.records.line,
+            };
+            if pushed.map_err(|error| error.on_line(line))? {
+                self.lines.push(line);
+            } else if self.input().has_ended && !self.lines.is_empty() {
+                break;
+            } else {
+                return Ok(None);
+            }
+        }
+        let arrays = self.outputs.iter_mut().map(|output| output.finish(&self.lines));
+        let arrays = arrays.collect::<Result<_>>()?;
+        let rows = RecordBatchOptions::new().with_row_count(Some(self.lines.len()));
+        self.lines.clear();
+        self.bytes = 0;
+        Ok(Some(RecordBatch::try_new_with_options(Arc::clone(&self.schema), arrays, &rows)?))
+    }
+
+    fn push_row(&mut self) -> Result<bool> {
+        match &mut self.parser {
+            Parser::Json(objects) => {
+                if !objects.advance(&self.options)? {
+                    return Ok(false);
+                }
+                self.bytes += objects.records.text.len();
+                for output in &mut self.outputs {
+                    output.push(objects.cell(output.place, &self.options))?;
+                }
+            }
+            Parser::Csv(records, names) => {
+                loop {
+                    if !records.advance()? {
+                        return Ok(false);
+                    }
+                    if records.fields.len() == names.len() && !records.raw().is_empty() {
+                        break;
+                    }
+                    if !records.is_filler() {
+                        return Err(records.width_error(names));
+                    }
+                }
+                let text = input::text(records.text())?;
+                self.bytes += text.len();
+                for output in &mut self.outputs {
+                    output.push(
+                        output.source.map_or(Ok(Cell::Null), |at| records.fields[at].cell(text))?,
+                    )?;
+                }
+            }
+        }
+        Ok(true)
+    }
+}
+
+impl Output {
+    fn push(&mut self, cell: Cell<'_>) -> Result<()> {
+        let pushed = match cell {
+            Cell::Text(text) | Cell::Number(text) if self.is_cast => {
+                self.push_to_cast(cell, text.trim())
+            }
+            _ => self.builder.push(cell, &mut self.reader),
+        };
+        pushed.map_err(|error| error.in_column(self.field.name()))
+    }
+
+    /// Pushes a value in the form that Arrow's cast reads.
+    fn push_to_cast(&mut self, cell: Cell<'_>, text: &str) -> Result<()> {
+        if text.is_empty() {
+            return self.builder.push(Cell::Null, &mut self.reader);
+        }
+        let data_type = self.field.data_type();
+        let is_iso = || text.get(..10).and_then(iso_date).is_some();
+        let is_styled = self.reader.style != NumberStyle::PLAIN && matches!(cell, Cell::Text(_));
+        let rewritten = match data_type {
+            DataType::Date32 | DataType::Timestamp(..) if !is_iso() => {
+                Some(DateTime::from_timestamp_nanos(self.reader.times.read(cell)?).to_rfc3339())
+            }
+            _ if is_styled && data_type.is_numeric() => {
+                Some(self.reader.style.plain(text).ok_or_else(|| invalid("numeric", text))?)
+            }
+            _ => None,
+        };
+        let text = rewritten.as_deref().unwrap_or(text);
+        let text = if data_type.is_integer() { without_zero_fraction(text) } else { text };
+        self.builder.push(Cell::Text(text), &mut self.reader)
+    }
+
+    fn finish(&mut self, lines: &[u64]) -> Result<ArrayRef> {
+        let (gathered, data_type) = (self.builder.finish(), self.field.data_type());
+        if data_type.is_null() {
+            return Ok(new_null_array(data_type, lines.len()));
+        }
+        let array = cast(&gathered, data_type)?;
+        if array.null_count() > gathered.null_count()
+            && let Some(row) =
+                (0..lines.len()).find(|row| array.is_null(*row) && gathered.is_valid(*row))
+        {
+            let value = gathered.as_string::<i32>().value(row);
+            let error =
+                Error::new("22P02", format!("value \"{value}\" does not fit the column's type"));
+            return Err(error.in_column(self.field.name()).on_line(lines[row]));
+        }
+        Ok(array)
+    }
+}

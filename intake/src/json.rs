@@ -1,0 +1,275 @@
+//! Splits JSON into objects and their members: one object a line, objects over several lines, or one array.
+//!
+//! `NaN` and `Infinity` are numbers, as Python writes them. Digits are kept as written, so none is lost.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use arrow::datatypes::{DataType, Fields};
+use memchr::{memchr_iter, memchr2};
+use model::schema::COLUMNS_MAX;
+
+use crate::cells::Cell;
+use crate::error::{Error, Result};
+use crate::input::{self, Input};
+use crate::sample::Sampled;
+
+/// The most keys of an object or a sample.
+pub(crate) const KEYS_MAX: usize = 4 * COLUMNS_MAX;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Null,
+    Bool,
+    Number,
+    Text,
+    /// An object or an array.
+    Nested,
+}
+
+/// A key and its value, as ranges of [`JsonRecords::text`].
+pub(crate) struct Member {
+    pub(crate) key: Range<usize>,
+    value: Range<usize>,
+    pub(crate) kind: Kind,
+}
+
+/// Reads one object after another.
+pub(crate) struct JsonRecords {
+    pub(crate) input: Input,
+    is_in_array: bool,
+    /// How many line ends were read.
+    lines: u64,
+    /// The line on which the current object begins.
+    pub(crate) line: u64,
+    /// The current object, followed by those of its texts that had escapes.
+    pub(crate) text: String,
+    pub(crate) members: Vec<Member>,
+}
+
+fn invalid(why: impl std::fmt::Display) -> Error {
+    Error::new("22P02", format!("invalid input syntax for type json: {why}"))
+}
+
+impl JsonRecords {
+    pub(crate) fn new(input: Input) -> Self {
+        Self {
+            input,
+            is_in_array: false,
+            lines: 0,
+            line: 1,
+            text: String::new(),
+            members: Vec::new(),
+        }
+    }
+
+    /// Reads the next object. Returns false if there is none, or none yet.
+    pub(crate) fn advance(&mut self) -> Result<bool> {
+        if self.input.is_waiting() || !self.find_object()? {
+            return Ok(false);
+        }
+        let rest = self.input.rest();
+        let Some(len) = nested_len(rest) else {
+            if self.input.has_ended {
+                return Err(invalid("the object is not closed"));
+            }
+            return self.input.wait().map(|()| false);
+        };
+        let object = input::text(&rest[..len])?;
+        object.clone_into(&mut self.text);
+        self.members.clear();
+        Parser { object, at: 1, text: &mut self.text }.members(&mut self.members)?;
+        self.lines += memchr_iter(b'\n', object.as_bytes()).count() as u64;
+        self.input.at += len;
+        Ok(true)
+    }
+
+    fn find_object(&mut self) -> Result<bool> {
+        loop {
+            self.line = self.lines + 1;
+            match (self.input.rest().first(), self.is_in_array) {
+                (None, true) if self.input.has_ended => {
+                    return Err(invalid("the array is not closed"));
+                }
+                (None, _) => return Ok(false),
+                (Some(b'{'), _) => return Ok(true),
+                (Some(b'\n'), _) => self.lines += 1,
+                (Some(b' ' | b'\t' | b'\r' | b','), _) => {}
+                (Some(b'['), false) | (Some(b']'), true) => self.is_in_array = !self.is_in_array,
+                (Some(other), _) => {
+                    let error = invalid(format_args!(
+                        "expected an object, found \"{}\"",
+                        other.escape_ascii()
+                    ));
+                    return Err(error
+                        .hint("write each row as an object, one after another or in one array"));
+                }
+            }
+            self.input.at += 1;
+        }
+    }
+
+    /// Returns the value of a member; a nested one as its text.
+    pub(crate) fn cell(&self, member: &Member) -> Cell<'_> {
+        let text = &self.text[member.value.clone()];
+        match member.kind {
+            Kind::Null => Cell::Null,
+            Kind::Bool => Cell::Bool(text == "true"),
+            Kind::Number => Cell::Number(text),
+            Kind::Text | Kind::Nested => Cell::Text(text),
+        }
+    }
+
+    /// Samples the first objects, then goes back to the start. An error after the first is left to the reader.
+    pub(crate) fn sample(&mut self, rows: usize) -> Result<Vec<Sampled>> {
+        let mut sample: Vec<Sampled> = Vec::new();
+        let mut places: HashMap<String, usize> = HashMap::new();
+        for row in 0..rows {
+            match self.advance() {
+                Ok(true) if sample.len() < KEYS_MAX => {}
+                Err(error) if row == 0 => return Err(error.on_line(self.line)),
+                _ => break,
+            }
+            for member in &self.members {
+                let (key, value) =
+                    (&self.text[member.key.clone()], &self.text[member.value.clone()]);
+                let at = *places.entry(key.to_owned()).or_insert_with(|| {
+                    sample.push(Sampled::named(key));
+                    sample.len() - 1
+                });
+                let data_type = match member.kind {
+                    Kind::Null => continue,
+                    Kind::Bool => DataType::Boolean,
+                    Kind::Number if value.parse::<i64>().is_ok() => DataType::Int64,
+                    Kind::Number => DataType::Float64,
+                    Kind::Text => DataType::Utf8,
+                    Kind::Nested => DataType::Struct(Fields::empty()),
+                };
+                sample[at].widen(data_type);
+                sample[at].values.extend((!value.trim().is_empty()).then(|| value.to_owned()));
+            }
+        }
+        self.input.seek(0);
+        (self.is_in_array, self.lines) = (false, 0);
+        Ok(sample)
+    }
+}
+
+/// Returns the length of the text in quotes that `bytes` begin with, and whether it has escapes.
+fn quoted_len(bytes: &[u8]) -> Option<(usize, bool)> {
+    let mut from = 1;
+    loop {
+        let at = from + memchr2(b'"', b'\\', bytes.get(from..)?)?;
+        if bytes[at] == b'"' {
+            return Some((at + 1, from > 1));
+        }
+        from = at + 2;
+    }
+}
+
+/// Returns the length of the object or array that `bytes` begin with.
+fn nested_len(bytes: &[u8]) -> Option<usize> {
+    let (mut at, mut depth) = (0, 0_usize);
+    loop {
+        match bytes.get(at)? {
+            b'"' => at += quoted_len(&bytes[at..])?.0 - 1,
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' if depth == 1 => return Some(at + 1),
+            b'}' | b']' => depth -= 1,
+            _ => {}
+        }
+        at += 1;
+    }
+}
+
+struct Parser<'a> {
+    object: &'a str,
+    at: usize,
+    text: &'a mut String,
+}
+
+impl Parser<'_> {
+    fn members(&mut self, members: &mut Vec<Member>) -> Result<()> {
+        while self.peek() != Some(b'}') {
+            if members.len() == KEYS_MAX {
+                return Err(Error::new(
+                    "54000",
+                    format!("an object has more than {KEYS_MAX} keys"),
+                ));
+            }
+            let key = self.quoted()?;
+            self.pass(b':', "a colon")?;
+            let (value, kind) = self.value()?;
+            members.push(Member { key, value, kind });
+            if self.peek() != Some(b'}') {
+                self.pass(b',', "a comma")?;
+            }
+        }
+        Ok(())
+    }
+
+    fn rest(&self) -> &[u8] {
+        &self.object.as_bytes()[self.at..]
+    }
+
+    fn peek(&mut self) -> Option<u8> {
+        self.at = self.object.len() - self.rest().trim_ascii_start().len();
+        self.rest().first().copied()
+    }
+
+    fn take(&mut self, len: usize) -> Range<usize> {
+        self.at += len;
+        self.at - len..self.at
+    }
+
+    fn expected(&self, what: &str) -> Error {
+        let found = self.object[self.at..].lines().next().unwrap_or_default();
+        invalid(format_args!("expected {what} at \"{found:.20}\""))
+    }
+
+    fn pass(&mut self, sign: u8, name: &str) -> Result<()> {
+        if self.peek() != Some(sign) {
+            return Err(self.expected(name));
+        }
+        self.at += 1;
+        Ok(())
+    }
+
+    fn quoted(&mut self) -> Result<Range<usize>> {
+        let found = (self.peek() == Some(b'"')).then(|| quoted_len(self.rest())).flatten();
+        let (len, has_escapes) = found.ok_or_else(|| self.expected("a text in double quotes"))?;
+        let range = self.take(len);
+        if !has_escapes {
+            return Ok(range.start + 1..range.end - 1);
+        }
+        let start = self.text.len();
+        let unescaped = serde_json::from_str::<String>(&self.object[range.clone()]);
+        self.text.push_str(
+            &unescaped.map_err(|_| {
+                invalid(format_args!("invalid escape in {:.40}", &self.object[range]))
+            })?,
+        );
+        Ok(start..self.text.len())
+    }
+
+    fn value(&mut self) -> Result<(Range<usize>, Kind)> {
+        match self.peek() {
+            Some(b'"') => return Ok((self.quoted()?, Kind::Text)),
+            Some(b'{' | b'[') => {
+                let len = nested_len(self.rest()).ok_or_else(|| self.expected("a value"))?;
+                return Ok((self.take(len), Kind::Nested));
+            }
+            _ => {}
+        }
+        let is_part =
+            |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'-' | b'.');
+        let len = self.rest().iter().take_while(is_part).count();
+        let kind = match &self.object[self.at..self.at + len] {
+            "null" => Kind::Null,
+            "true" | "false" => Kind::Bool,
+            word if word.parse::<f64>().is_ok() => Kind::Number,
+            _ => return Err(self.expected("a value")),
+        };
+        Ok((self.take(len), kind))
+    }
+}

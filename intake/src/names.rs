@@ -1,0 +1,247 @@
+//! Which column each name of a file means. A rule counts only if it gives exactly one pair.
+
+use std::collections::HashMap;
+
+use arrow::datatypes::{Field, Schema};
+use model::{Column, ColumnKind};
+
+use crate::error::{Error, Result};
+use crate::numbers::is_digits;
+use crate::options::Options;
+use crate::report::Report;
+use crate::sample::Sampled;
+use crate::times::Calendar;
+
+/// How many names an error lists.
+const LISTED_MAX: usize = 20;
+
+/// The table that files are loaded into.
+#[derive(Clone)]
+pub struct Destination {
+    /// Its name.
+    pub table: String,
+    /// The columns that may be loaded.
+    pub columns: Vec<Column>,
+    /// Whether the statement lists them. Other columns of a file are then skipped.
+    pub is_listed: bool,
+    /// What its times mean.
+    pub calendar: Calendar,
+}
+
+/// For each column of a file, the index of the column it goes to.
+pub type Places = Vec<Option<usize>>;
+
+/// Returns a name in lower case, with `_` between its words.
+pub(crate) fn folded(name: &str) -> String {
+    let lower = name.to_lowercase();
+    let words = lower.split(|c: char| c.is_whitespace() || "-._".contains(c));
+    words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("_")
+}
+
+/// Drops brackets at the end of a name, or a last word such as `%`, `°C` or `m/s`.
+fn without_unit(name: &str) -> &str {
+    let name = name.trim();
+    let cut = match name.ends_with([')', ']', '）']) {
+        true => name.rsplit_once(['(', '[', '（']),
+        false => {
+            name.rsplit_once(' ').filter(|(_, unit)| unit.contains(['%', '°', '/', 'µ', '²', '³']))
+        }
+    };
+    cut.map_or(name, |(name, _)| name)
+}
+
+/// Pairs names with columns: by the option `names`, as written, in any case, without a unit.
+pub(crate) fn pair(names: &[&str], columns: &[Field], options: &Options) -> Places {
+    type Key = fn(&str) -> String;
+    let letters: Key = |name| folded(name).replace(['_', '(', ')', '[', ']'], "");
+    let rules: [(Key, Key); 4] = [
+        (str::to_owned, str::to_owned),
+        (folded, folded),
+        (letters, letters),
+        (|name| folded(without_unit(name)).replace('_', ""), letters),
+    ];
+    let given = |name: &&str| {
+        let to = options.renamed(name).filter(|to| !to.is_empty())?;
+        columns.iter().position(|column| column.name() == to)
+    };
+    let mut places: Places = names.iter().map(given).collect();
+    let rule_count = if options.detects() || options.normalize_names { rules.len() } else { 1 };
+    for (of_name, of_column) in &rules[..rule_count] {
+        let mut groups: HashMap<String, [Vec<usize>; 2]> = HashMap::new();
+        let mut is_taken = vec![false; columns.len()];
+        for (at, name) in names.iter().enumerate() {
+            match places[at] {
+                Some(place) => is_taken[place] = true,
+                None if options.renamed(name).is_some() => {}
+                None => groups.entry(of_name(name)).or_default()[0].push(at),
+            }
+        }
+        for (at, column) in columns.iter().enumerate().filter(|(at, _)| !is_taken[*at]) {
+            groups.entry(of_column(column.name())).or_default()[1].push(at);
+        }
+        for [names, columns] in groups.values() {
+            if let ([name], [column]) = (&names[..], &columns[..]) {
+                places[*name] = Some(*column);
+            }
+        }
+    }
+    places
+}
+
+pub(crate) fn names_of(sample: &[Sampled]) -> Vec<&str> {
+    sample.iter().map(|found| found.name.as_str()).collect()
+}
+
+/// Writes names for an error.
+pub(crate) fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
+    let mut quoted: Vec<_> =
+        names.by_ref().take(LISTED_MAX).map(|name| format!("\"{name:.64}\"")).collect();
+    quoted.extend(names.next().map(|_| "...".to_owned()));
+    quoted.join(", ")
+}
+
+fn only(mut found: impl Iterator<Item = usize>) -> Option<usize> {
+    found.next().filter(|_| found.next().is_none())
+}
+
+impl Destination {
+    /// Finds the places of the columns of a Parquet or Avro file.
+    ///
+    /// # Errors
+    /// 42703 for a name that no column has, and for a listed column that the file lacks.
+    pub fn place_schema(&self, schema: &Schema, report: &mut Report) -> Result<Places> {
+        let sample = schema.fields().iter().map(|field| Sampled {
+            data_type: Some(field.data_type().clone()),
+            ..Sampled::named(field.name())
+        });
+        let sample: Vec<_> = sample.collect();
+        let mut places = self.pair(&sample, &report.options)?;
+        self.find_time(&sample, &mut places, report);
+        self.check(&sample, &places, report)?;
+        if self.is_listed
+            && let Some(name) = self.missing(&places).next()
+        {
+            return Err(Error::new("42703", format!("the file has no column \"{name}\"")));
+        }
+        Ok(places)
+    }
+
+    pub(crate) fn fields(&self) -> Vec<Field> {
+        self.columns.iter().map(Column::arrow).collect()
+    }
+
+    pub(crate) fn time(&self) -> Option<usize> {
+        self.columns.iter().position(|column| column.kind == ColumnKind::Time)
+    }
+
+    pub(crate) fn pair(&self, sample: &[Sampled], options: &Options) -> Result<Places> {
+        let is_known = |to: &str| to.is_empty() || self.columns.iter().any(|one| one.name == to);
+        if let Some((_, to)) = options.names.iter().find(|(_, to)| !is_known(to)) {
+            let message =
+                format!("the option names refers to \"{to}\", which is not a column to be loaded");
+            return Err(Error::new("42703", message));
+        }
+        Ok(pair(&names_of(sample), &self.fields(), options))
+    }
+
+    /// Finds a date and a time of day in two columns, and gives both the place of the time. Returns the date's index.
+    pub(crate) fn join_date(
+        &self,
+        sample: &[Sampled],
+        places: &mut Places,
+        report: &mut Report,
+    ) -> Option<usize> {
+        let (time, parse) =
+            (self.time().filter(|_| report.options.detects())?, &self.calendar.parse);
+        let open = || {
+            (0..sample.len()).filter(|at| match places[*at] {
+                Some(place) => place == time,
+                None => report.options.renamed(&sample[*at].name).is_none(),
+            })
+        };
+        let clock = only(open().filter(|at| sample[*at].has_times_of_day(parse)))?;
+        let is_date =
+            |found: &Sampled| found.all(|value| !value.contains(':')) && found.has_times(parse);
+        let date = only(open().filter(|at| is_date(&sample[*at])))?;
+        if places[clock].is_none() && places.contains(&Some(time)) {
+            return None;
+        }
+        (places[clock], places[date]) = (Some(time), Some(time));
+        let (first, second) = (&sample[date].name, &sample[clock].name);
+        report.notices.push(format!("\"{first}\" and \"{second}\" are read together as the time"));
+        Some(date)
+    }
+
+    /// Gives the time to the only unplaced column that holds times, if no name matched it.
+    pub(crate) fn find_time(&self, sample: &[Sampled], places: &mut Places, report: &mut Report) {
+        let (time, options) = (self.time(), &report.options);
+        if time.is_none() || places.contains(&time) || !options.detects() {
+            return;
+        }
+        let open = (0..sample.len())
+            .filter(|at| places[*at].is_none() && options.renamed(&sample[*at].name).is_none());
+        if let Some(at) = only(open.filter(|at| sample[*at].has_times(&self.calendar.parse))) {
+            places[at] = time;
+            report.notices.push(format!("\"{}\" is read as the time", sample[at].name));
+        }
+    }
+
+    /// Reports the places, and refuses names that have none and may not be skipped.
+    pub(crate) fn check(
+        &self,
+        sample: &[Sampled],
+        places: &Places,
+        report: &mut Report,
+    ) -> Result<()> {
+        self.describe(sample, places, report);
+        let skips_others = self.is_listed && self.missing(places).next().is_none();
+        for (at, found) in sample.iter().enumerate().filter(|(at, _)| places[*at].is_none()) {
+            if skips_others || report.options.renamed(&found.name).is_some() {
+                continue;
+            }
+            let is_filler = found.values.is_empty() || (at == 0 && found.all(is_digits));
+            if found.is_unnamed() && is_filler && report.options.detects() {
+                report.notices.push(format!("column {} has no name and is skipped", at + 1));
+                continue;
+            }
+            if self.columns.iter().any(|one| one.name == found.name) {
+                let message = format!("column \"{}\" specified more than once", found.name);
+                return Err(Error::new("42701", message));
+            }
+            return Err(self.unknown(&found.name, &names_of(sample), places));
+        }
+        if places.iter().all(Option::is_none) {
+            return Err(Error::new("42703", "the file has no column to be loaded"));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn describe(&self, sample: &[Sampled], places: &Places, report: &mut Report) {
+        let columns = places.iter().map(|place| place.map(|at| self.columns[at].name.clone()));
+        report.columns = sample.iter().map(|found| found.name.clone()).zip(columns).collect();
+    }
+
+    /// Returns the error of a name that has no place.
+    pub(crate) fn unknown(&self, name: &str, names: &[&str], places: &Places) -> Error {
+        let missing = self.missing(places).next();
+        let message = match missing.filter(|_| self.is_listed) {
+            Some(missing) => format!("the file has no column \"{missing}\""),
+            None => format!("column \"{name:.255}\" of relation \"{}\" does not exist", self.table),
+        };
+        let skip = format!("names = '{name:.255}=' skips it");
+        Error::new("42703", message).hint(match missing {
+            None => format!("add the column to the table, or the option {skip}"),
+            Some(first) => format!(
+                "the file has {} and lacks {}; the option names = '{name:.255}={first}' maps a name, {skip}",
+                listed(names.iter().copied()),
+                listed(self.missing(places)),
+            ),
+        })
+    }
+
+    fn missing<'a>(&'a self, places: &'a Places) -> impl Iterator<Item = &'a str> {
+        let missing =
+            self.columns.iter().enumerate().filter(|(at, _)| !places.contains(&Some(*at)));
+        missing.map(|(_, column)| column.name.as_str())
+    }
+}

@@ -1,0 +1,227 @@
+//! Reads rows of a table from JSON objects, each of which may have other keys.
+
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use arrow::datatypes::Field;
+use foldhash::fast::RandomState;
+use model::ColumnKind;
+
+use crate::binary::is_text;
+use crate::cells::{Cell, CellReader, text};
+use crate::error::{Error, Result};
+use crate::input::Input;
+use crate::json::{JsonRecords, KEYS_MAX, Kind, Member};
+use crate::names::{Destination, Places, folded, pair};
+use crate::options::Options;
+use crate::report::Report;
+use crate::rows::Rows;
+use crate::sample::{SAMPLE_ROWS, Sampled, detect_numbers};
+use crate::times::Source;
+
+/// The longest key whose column is remembered.
+const KEY_BYTES_MAX: usize = 1_024;
+
+/// Objects with their members by column.
+pub(crate) struct PlacedObjects {
+    pub(crate) records: JsonRecords,
+    columns: Vec<Field>,
+    /// The column of each key seen so far.
+    places: HashMap<String, Option<usize>, RandomState>,
+    /// For each column its member in the current object.
+    members: Places,
+    /// A member of the current object that has no column, and is not skipped by an option.
+    unknown: Option<usize>,
+}
+
+impl PlacedObjects {
+    pub(crate) fn new(
+        records: JsonRecords,
+        columns: Vec<Field>,
+        sample: &[Sampled],
+        places: &Places,
+    ) -> Self {
+        let known = sample.iter().zip(places).filter(|(_, place)| place.is_some());
+        let places = known.map(|(found, place)| (found.name.clone(), *place)).collect();
+        Self { records, members: vec![None; columns.len()], columns, places, unknown: None }
+    }
+
+    pub(crate) fn advance(&mut self, options: &Options) -> Result<bool> {
+        if !self.records.advance()? {
+            return Ok(false);
+        }
+        self.members.fill(None);
+        self.unknown = None;
+        let key_of = |at: usize| &self.records.text[self.records.members[at].key.clone()];
+        for at in 0..self.records.members.len() {
+            let key = key_of(at);
+            let place = self.places.get(key).copied().unwrap_or_else(|| {
+                // A column that has a key already takes only other spellings of its name, not other units.
+                let place = pair(&[key], &self.columns, options)[0].filter(|place| {
+                    options.renamed(key).is_some()
+                        || folded(key) == folded(self.columns[*place].name())
+                        || !self.places.values().any(|other| *other == Some(*place))
+                });
+                if self.places.len() < KEYS_MAX && key.len() <= KEY_BYTES_MAX {
+                    self.places.insert(key.to_owned(), place);
+                }
+                place
+            });
+            let Some(place) = place else {
+                self.unknown = self.unknown.or(options.renamed(key).is_none().then_some(at));
+                continue;
+            };
+            if let Some(other) =
+                self.members[place].replace(at).map(key_of).filter(|other| *other != key)
+            {
+                let message = format!("keys \"{other}\" and \"{key}\" mean the same column");
+                return Err(Error::new("42701", message)
+                    .hint(format!("the option names = '{key}=' skips one")));
+            }
+        }
+        Ok(true)
+    }
+
+    fn member(&self, column: usize) -> Option<&Member> {
+        self.members[column].map(|at| &self.records.members[at])
+    }
+
+    pub(crate) fn cell(&self, column: usize, options: &Options) -> Cell<'_> {
+        match self.member(column).map(|member| self.records.cell(member)) {
+            Some(Cell::Text(text)) if options.null.as_deref() == Some(text) => Cell::Null,
+            cell => cell.unwrap_or(Cell::Null),
+        }
+    }
+}
+
+/// Reads one JSON file.
+pub struct Objects {
+    objects: PlacedObjects,
+    to: Destination,
+    /// For each column whether the current row writes it.
+    written: Vec<bool>,
+    reader: CellReader,
+    report: Report,
+}
+
+impl Objects {
+    /// Begins a file, of which `input` holds a sample. Findings go to the report, also if it fails.
+    ///
+    /// # Errors
+    /// Keys that do not fit the table, or a file that is not JSON.
+    pub fn new(input: Input, to: &Destination, report: &mut Report) -> Result<Self> {
+        let mut records = JsonRecords::new(input);
+        let sample = records.sample(SAMPLE_ROWS)?;
+        let mut places = to.pair(&sample, &report.options)?;
+        to.find_time(&sample, &mut places, report);
+        to.describe(&sample, &places, report);
+        if to.is_listed && !sample.is_empty() {
+            to.check(&sample, &places, report)?;
+        }
+        let fields = to.fields();
+        detect_numbers(&sample, &places, &fields, &mut report.options);
+        let mut reader = CellReader::new(to.calendar.clone(), Source::File, &report.options);
+        if reader.times.lacks_order() {
+            let time = places.iter().position(|place| place.is_some() && *place == to.time());
+            reader.times.order = time.and_then(|at| sample[at].date_order());
+        }
+        let written = vec![false; fields.len()];
+        let objects = PlacedObjects::new(records, fields, &sample, &places);
+        Ok(Self { objects, to: to.clone(), written, reader, report: report.clone() })
+    }
+
+    /// Returns where the bytes go.
+    pub fn input(&mut self) -> &mut Input {
+        &mut self.objects.records.input
+    }
+
+    /// Returns the line on which the current object begins.
+    pub fn line(&self) -> u64 {
+        self.objects.records.line
+    }
+
+    /// Returns how the file was read so far.
+    pub fn report(&self) -> Report {
+        let mut report = self.report.clone();
+        self.reader.times.report(&mut report);
+        report
+    }
+
+    /// Reads the next object. Returns false if there is none, or none yet.
+    ///
+    /// # Errors
+    /// Invalid JSON, or a key that no column has.
+    pub fn advance(&mut self) -> Result<bool> {
+        if !self
+            .objects
+            .advance(&self.report.options)
+            .map_err(|error| error.on_line(self.line()))?
+        {
+            return Ok(false);
+        }
+        let PlacedObjects { records, members, unknown, .. } = &self.objects;
+        if let Some(at) = unknown.filter(|_| !self.to.is_listed) {
+            let keys: Vec<_> =
+                records.members.iter().map(|one| &records.text[one.key.clone()]).collect();
+            let places = members.iter().enumerate().map(|(place, member)| member.and(Some(place)));
+            return Err(self.to.unknown(keys[at], &keys, &places.collect()).on_line(records.line));
+        }
+        for ((written, column), member) in
+            self.written.iter_mut().zip(&self.to.columns).zip(members)
+        {
+            let is_key = !matches!(column.kind, ColumnKind::Field(_));
+            *written = member.is_some() || (is_key && column.default.is_none());
+        }
+        Ok(true)
+    }
+
+    /// Returns for each column of the destination whether the current row writes it.
+    pub fn written(&self) -> &[bool] {
+        &self.written
+    }
+
+    /// Returns a hash of the time and the tags of the current row.
+    pub fn key_hash(&mut self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        for (at, column) in self.to.columns.iter().enumerate() {
+            match (column.kind, self.objects.cell(at, &self.report.options)) {
+                (ColumnKind::Field(_), _) | (_, Cell::Null) => {}
+                (ColumnKind::Time, cell) => self.reader.times.read(cell).ok().hash(&mut hasher),
+                (ColumnKind::Tag, cell) => text(cell).ok().hash(&mut hasher),
+            }
+        }
+        hasher.finish()
+    }
+
+    /// Pushes the cells of the current row, which the caller ends. Returns false if the row is skipped.
+    ///
+    /// # Errors
+    /// An invalid value, with its column and line.
+    pub fn push(&mut self, rows: &mut Rows) -> Result<bool> {
+        let Err(error) = self.push_cells(rows) else { return Ok(true) };
+        rows.drop_partial_row();
+        let line = self.line();
+        self.report.reject(error, line).map(|()| false).map_err(|error| error.on_line(line))
+    }
+
+    fn push_cells(&mut self, rows: &mut Rows) -> Result<()> {
+        let written = self.to.columns.iter().enumerate().filter(|(place, _)| self.written[*place]);
+        for (at, (place, column)) in written.enumerate() {
+            if self.objects.member(place).is_some_and(|member| member.kind == Kind::Nested) {
+                let message = format!("column \"{}\" holds an object or a list", column.name);
+                return Err(Error::new("42804", message));
+            }
+            let pushed = match self.objects.cell(place, &self.report.options) {
+                Cell::Null if column.not_null => return Err(Error::null(&column.name)),
+                // 1.50 and 1.5 are the same tag.
+                Cell::Number(digits) if is_text(column) && digits.contains(['.', 'e', 'E']) => {
+                    let number = digits.parse::<serde_json::Number>().map(|one| one.to_string());
+                    rows.push(at, Cell::Text(number.as_deref().unwrap_or(digits)), &mut self.reader)
+                }
+                cell => rows.push(at, cell, &mut self.reader),
+            };
+            pushed.map_err(|error| error.in_column(&column.name))?;
+        }
+        Ok(())
+    }
+}

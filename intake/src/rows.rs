@@ -1,0 +1,98 @@
+//! Rows of a table, gathered by column. Tags make the row's series at once, so they have no column.
+
+use arrow::array::ArrayRef;
+use model::{Column, ColumnKind, TableId};
+
+use crate::cells::{Cell, CellBuilder, CellReader, text};
+use crate::error::Result;
+use crate::series::RowSeries;
+
+/// Gathers rows.
+pub struct Rows {
+    builders: Vec<ColumnBuilder>,
+    /// The series of each row.
+    pub series: RowSeries,
+    /// Whether the input has all tags, so that none gets a default.
+    has_all_tags: bool,
+    count: usize,
+    bytes: usize,
+}
+
+enum ColumnBuilder {
+    /// A tag, by its place in the series.
+    Tag(usize),
+    Values(CellBuilder),
+}
+
+impl Rows {
+    /// Begins rows with values for `columns`. The caller pushes tags that are `omitted` to [`Rows::series`].
+    pub fn new(table: TableId, columns: &[Column], omitted: &[Column]) -> Self {
+        let series = RowSeries::new(table, columns.iter().chain(omitted));
+        let builders = columns.iter().map(|column| match column.kind {
+            ColumnKind::Tag => ColumnBuilder::Tag(series.place(column)),
+            _ => ColumnBuilder::Values(CellBuilder::of_column(column)),
+        });
+        let has_all_tags = omitted.iter().all(|column| column.kind != ColumnKind::Tag);
+        Self { builders: builders.collect(), series, has_all_tags, count: 0, bytes: 0 }
+    }
+
+    /// Returns the number of rows.
+    pub fn count(&self) -> usize {
+        self.count
+    }
+
+    /// Returns about how many bytes the rows take.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Adds the value of a column of the current row.
+    ///
+    /// # Errors
+    /// A value that is not of the column's type.
+    pub fn push(&mut self, at: usize, cell: Cell<'_>, reader: &mut CellReader) -> Result<()> {
+        self.bytes += match cell {
+            Cell::Text(text) => text.len() + 4,
+            _ => 8,
+        };
+        match (&mut self.builders[at], cell) {
+            (ColumnBuilder::Tag(_), Cell::Null) => Ok(()),
+            (ColumnBuilder::Tag(place), _) => self.series.push(*place, &text(cell)?),
+            (ColumnBuilder::Values(builder), _) => builder.push(cell, reader),
+        }
+    }
+
+    /// Ends the current row.
+    pub fn end_row(&mut self) {
+        self.series.end_row();
+        self.count += 1;
+    }
+
+    /// Returns the values of all columns but the tags, and begins anew. The series are finished separately.
+    pub fn finish(&mut self) -> Vec<ArrayRef> {
+        (self.count, self.bytes) = (0, 0);
+        self.values().map(CellBuilder::finish).collect()
+    }
+
+    /// Takes the bytes that all tags of the current row were sent as. Returns whether the series is known by
+    /// them, so that the tags need not be pushed.
+    pub(crate) fn take_sent_tags(&mut self, sent: &[u8]) -> bool {
+        let is_known = self.has_all_tags && self.series.take_sent(sent);
+        self.bytes += if is_known { sent.len() } else { 0 };
+        is_known
+    }
+
+    /// Drops the cells of a row that was not ended.
+    pub(crate) fn drop_partial_row(&mut self) {
+        let count = self.count;
+        self.series.drop_partial_row();
+        self.values().for_each(|builder| builder.truncate(count));
+    }
+
+    fn values(&mut self) -> impl Iterator<Item = &mut CellBuilder> {
+        self.builders.iter_mut().filter_map(|builder| match builder {
+            ColumnBuilder::Values(builder) => Some(builder),
+            ColumnBuilder::Tag(_) => None,
+        })
+    }
+}
