@@ -10,14 +10,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 use meta::{Bucket, Catalog, ReplicaSet};
-use model::{DatabaseId, NodeId, Points, ReplicaSetId, TableId, TimeRange, VnodeId};
+use model::{DatabaseId, NodeId, ReplicaSetId, TimeRange, VnodeId};
 use replication::transport::CallError;
 use tokio::task::JoinHandle;
-use tskv::SeriesFilter;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::held::{HeldChange, Placed, RowChange, SetChanges};
+use crate::held::{HeldChange, Placed, SetChanges};
+use crate::leader::Search;
 use crate::peers::{LockId, Request, Response, done, failed, not_answered};
 use crate::service::LOCK_PATIENCE;
 use crate::vnodes::HostedVnode;
@@ -166,7 +166,15 @@ impl Cluster {
                 lock,
                 only_durable: false,
             };
-            match peers.ask(holder.node, &request, &command, PROPOSE_PATIENCE).await {
+            let search = Search::new(self, bucket, set);
+            let answer = tokio::select! {
+                answer = peers.ask(holder.node, &request, &command, PROPOSE_PATIENCE) => answer,
+                // Readers of the transaction's other replica sets must not wait for a node that is cut off.
+                leader = Box::pin(search.other_leader(peers, holder.node)) => {
+                    return Err(Error::Unanswered(format!("node {leader} took over the lead")));
+                }
+            };
+            match answer {
                 Ok((response, _)) => response,
                 // It was not sent, and the lock is with a node that is away.
                 Err(CallError::Unreachable { .. }) => Response::LockLost,
@@ -178,65 +186,9 @@ impl Cluster {
             response => applied(bucket.id, response),
         }
     }
-
-    async fn change_locked(&self, lock: &ChangeLock, changes: Vec<RowChange>) -> Result<()> {
-        let (database, _) = *lock.read.first().ok_or(Error::LockLost)?;
-        let changes: Vec<_> =
-            changes.into_iter().map(|change| HeldChange { database, change }).collect();
-        self.apply_in_turn(&self.place_changes(&changes).await?.1, Some(lock)).await
-    }
-
-    /// Deletes the rows of some series within some times.
-    pub fn delete_matching<'a>(
-        &'a self,
-        lock: &'a ChangeLock,
-        table: TableId,
-        (filter, times): (&'a SeriesFilter, TimeRange),
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(self.change_locked(
-            lock,
-            vec![RowChange::DeleteMatching { table, filter: filter.clone(), times }],
-        ))
-    }
-
-    /// Deletes the rows a batch names by series and time.
-    pub fn delete_rows<'a>(
-        &'a self,
-        lock: &'a ChangeLock,
-        rows: Points,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(self.change_locked(lock, vec![RowChange::DeleteRows(rows.into())]))
-    }
-
-    /// Writes values into rows that were read under the lock.
-    pub fn write_locked<'a>(
-        &'a self,
-        lock: &'a ChangeLock,
-        points: Points,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(self.change_locked(lock, vec![RowChange::Write(points.into())]))
-    }
-
-    /// Moves rows to other series.
-    pub fn move_rows<'a>(
-        &'a self,
-        lock: &'a ChangeLock,
-        old: Points,
-        moved: Points,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(self.change_locked(
-            lock,
-            vec![RowChange::DeleteRows(old.into()), RowChange::Write(moved.into())],
-        ))
-    }
 }
 
 impl ChangeLock {
-    /// Returns how many replica sets are locked.
-    pub fn replica_sets(&self) -> usize {
-        self.sets.len()
-    }
-
     pub(crate) fn holds(&self, set: ReplicaSetId) -> bool {
         self.sets.contains_key(&set)
     }

@@ -175,11 +175,7 @@ impl Cluster {
     }
 
     /// Applies changes as ordinary commands, which older nodes read.
-    pub(crate) async fn apply_in_turn(
-        &self,
-        placed: &Placed,
-        lock: Option<&ChangeLock>,
-    ) -> Result<()> {
+    async fn apply_in_turn(&self, placed: &Placed, lock: Option<&ChangeLock>) -> Result<()> {
         let mut sets: Vec<&SetChanges> = placed.values().collect();
         // Rows that move are written before they are deleted, as far as the order within each set allows.
         sets.sort_by_key(|changes| !changes.commands.iter().any(|command| adds_rows(command)));

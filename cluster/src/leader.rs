@@ -138,7 +138,7 @@ impl<'a> Search<'a> {
 
     /// Returns the node that leads, once one other than `than` does. Not at once: the member here may
     /// be the one that has not heard of the newest leader yet.
-    async fn other_leader(&self, peers: &Peers, than: NodeId) -> NodeId {
+    pub(crate) async fn other_leader(&self, peers: &Peers, than: NodeId) -> NodeId {
         tokio::time::sleep(DOUBT).await;
         let places = &self.set.vnodes;
         if places.iter().any(|place| place.node == self.cluster.config.node)

@@ -42,7 +42,8 @@ struct Attempt {
     scans: usize,
     saw_new_one_phase: bool,
     saw_new_two_phase: bool,
-    saw_newer_catalog: bool,
+    /// The newest version of the catalog that a transaction in the scans names.
+    catalog_wanted: u64,
     pause: Option<Pause>,
 }
 
@@ -106,7 +107,7 @@ impl ReadView {
             attempt.scans += 1;
             attempt.saw_new_one_phase |= is_new(seen.one_phase);
             attempt.saw_new_two_phase |= is_new(seen.two_phase);
-            attempt.saw_newer_catalog |= seen.catalog_version > attempt.catalog_version;
+            attempt.catalog_wanted = attempt.catalog_wanted.max(seen.catalog_version);
         }
     }
 
@@ -129,11 +130,17 @@ impl ReadView {
                 cluster.tell_coordinators(&request)
             );
         }
-        if failed.saw_newer_catalog && cluster.meta.catalog().version() == failed.catalog_version {
-            cluster.meta.wait_for_majority().await?;
+        let mut known = failed.catalog_version;
+        if failed.catalog_wanted > known.max(cluster.meta.catalog().version()) {
+            if cluster.meta.wait_for_majority().await? < failed.catalog_wanted {
+                // The catalog was put back to an older state, so there is nothing to wait for.
+                known = failed.catalog_wanted;
+            }
             cluster.meta.refresh().await;
         }
-        *self.attempt.lock() = Some(Attempt::begin(&cluster, number + 1, pause));
+        let mut next = Attempt::begin(&cluster, number + 1, pause);
+        next.catalog_version = next.catalog_version.max(known);
+        *self.attempt.lock() = Some(next);
         Ok(())
     }
 }
@@ -148,14 +155,14 @@ impl Attempt {
             scans: 0,
             saw_new_one_phase: false,
             saw_new_two_phase: false,
-            saw_newer_catalog: false,
+            catalog_wanted: 0,
             pause,
         }
     }
 
     fn may_be_torn(&self) -> bool {
         // The rest of a transaction may be in a bucket that this node did not know yet.
-        self.saw_newer_catalog
+        self.catalog_wanted > self.catalog_version
             || (self.saw_new_two_phase && self.scans > 1)
             || (self.saw_new_one_phase && self.tables.len() > 1)
     }

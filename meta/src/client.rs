@@ -95,17 +95,19 @@ impl MetaClient {
         })
     }
 
-    /// Waits until a majority of the members follows a leader.
+    /// Waits until a majority of the members follows a leader. Returns the version of its catalog.
     ///
     /// # Errors
     /// `Unavailable` if none does in time.
-    pub fn wait_for_majority(&self) -> BoxFuture<'_, Result<()>> {
+    pub fn wait_for_majority(&self) -> BoxFuture<'_, Result<u64>> {
         Box::pin(async move {
             let led = async {
-                while !matches!(
-                    self.ask(Request::Version { passed_on: false }).await,
-                    Ok(Response::Version(_))
-                ) {
+                loop {
+                    if let Ok(Response::Version(version)) =
+                        self.ask(Request::Version { passed_on: false }).await
+                    {
+                        return version;
+                    }
                     tokio::time::sleep(PAUSE).await;
                 }
             };
