@@ -53,6 +53,8 @@ fn main() -> ExitCode {
                 && test("no_crash_loses", &[("CNOSDB_CRASH_SEEDS", "200")])
                 && test("kill_9_loses", &[("CNOSDB_KILL_CYCLES", "200")])
                 && test("no_seed_breaks", &[("CNOSDB_SIM_SEEDS", "5000")])
+                && test("no_fault_splits", &[("CNOSDB_BANK_SEEDS", "100")])
+                && test("money_is_conserved", &[("CNOSDB_BANK_KILLS", "30")])
                 && test("killed_nodes_lose", &[("CNOSDB_NODE_KILLS", "60")])
                 && test("every_history_of_registers", &[("CNOSDB_HISTORIES", "200")])
                 && test("power_cuts_lose", &[("CNOSDB_POWER_CUTS", "100")])

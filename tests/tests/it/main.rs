@@ -11,6 +11,7 @@
 
 mod access;
 mod agents;
+mod bank;
 mod cancel;
 mod clients;
 mod clocks;
