@@ -258,6 +258,9 @@ fn type_name(data_type: &ast::DataType) -> String {
 }
 
 fn is_parameter(expr: &ast::Expr) -> bool {
+    if let ast::Expr::Cast { kind: ast::CastKind::Cast, expr, .. } = expr {
+        return is_parameter(expr);
+    }
     matches!(expr, ast::Expr::Value(value) if matches!(value.value, ast::Value::Placeholder(_)))
 }
 

@@ -24,6 +24,8 @@
 //! | `INTERVAL '1 day 04:05'`, `'P1D'::interval`                                      | the same in words                                            |
 //! | `generate_series(…) AS g`                                                        | its column is `g`; in a select list its rows                 |
 //! | `FROM t, unnest(t.a) WITH ORDINALITY`, `ARRAY(SELECT …)`                         | what `lateral` says                                          |
+//! | `FROM json_each(j)`, `json_to_record(j) AS r (a int)`                            | what `records` says                                          |
+//! | `0.1 + 0.2`                                                                      | `0.3`                                                        |
 //! | `VALUES ((SELECT …))`                                                            | `SELECT (SELECT …)`                                          |
 //! | `FETCH FIRST n ROWS ONLY`                                                        | `LIMIT n`                                                    |
 //! | `(a, b) = (c, d)`, `ROW(a) IS NULL`                                              | its fields compared                                          |
@@ -31,18 +33,22 @@
 //! | `RIGHT JOIN b USING (k)`                                                         | its condition, and what stands for `k`                       |
 //! | `1`, `length(x)` in a select list                                                | as INTEGER                                                   |
 //! | `sum(v), sum(v::numeric)`                                                        | what `same_names` says                                       |
+//! | `CASE WHEN c THEN pg_try_advisory_lock(k) END`                                   | what `effects` says                                          |
 //! | `a ASOF JOIN b MATCH_CONDITION (c) ON d`                                         | a left join that `execution::asof_join` recognizes           |
 
 pub mod any_all;
 mod calls;
 pub mod casts;
+mod decimals;
 mod distinct_arrays;
 mod distinct_from;
 mod documents;
+mod effects;
 pub mod integers;
 mod lateral;
 mod operators;
 mod projected_subqueries;
+mod records;
 mod row_values;
 mod same_names;
 mod set_operations;
@@ -121,9 +127,7 @@ impl VisitorMut for Sugar {
     }
 
     fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<Error> {
-        set_returning::pairs(factor);
-        lateral::factor(factor);
-        match table_functions::factor(factor) {
+        match lateral::factor(factor).and_then(|()| table_functions::factor(factor)) {
             Ok(()) => ControlFlow::Continue(()),
             Err(error) => ControlFlow::Break(error),
         }
@@ -131,13 +135,15 @@ impl VisitorMut for Sugar {
 
     fn post_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<Error> {
         distinct_from::rebind(expr);
+        decimals::fold(expr);
         operators::operator(expr);
         lateral::array(expr);
         calls::escaped(expr);
         if let Some(found) = calls::substring(expr) {
             *expr = found;
         }
-        if let Err(error) = casts::cast(expr).and_then(|()| row_values::compare(expr)) {
+        let rewritten = casts::cast(expr).and_then(|()| row_values::compare(expr));
+        if let Err(error) = rewritten.and_then(|()| effects::guard(expr)) {
             return ControlFlow::Break(error);
         }
         match expr {
@@ -212,21 +218,19 @@ fn span(literal: &mut ast::Expr) {
 }
 
 /// Returns the name of a function and its plain arguments.
-fn call(function: &ast::Function) -> Option<(String, Vec<&ast::Expr>)> {
+pub(crate) fn call(function: &ast::Function) -> Option<(String, Vec<&ast::Expr>)> {
     let [name] = function.name.0.as_slice() else { return None };
     let ast::FunctionArguments::List(list) = &function.args else { return None };
-    let plain = |arg: &ast::FunctionArg| -> Option<*const ast::Expr> {
-        match arg {
-            ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Some(expr),
-            _ => None,
-        }
-    };
-    let all_plain = list.args.iter().all(|arg| plain(arg).is_some()) && list.clauses.is_empty();
-    let args = list.args.iter().filter_map(|arg| match arg {
+    let args = list.args.iter().map(plain).collect::<Option<_>>()?;
+    list.clauses.is_empty().then(|| (name.as_ident().map(fold).unwrap_or_default(), args))
+}
+
+/// Returns an argument that is an expression without a name.
+pub(crate) fn plain(arg: &ast::FunctionArg) -> Option<&ast::Expr> {
+    match arg {
         ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Some(expr),
         _ => None,
-    });
-    all_plain.then(|| (name.as_ident().map(fold).unwrap_or_default(), args.collect()))
+    }
 }
 
 /// Writes `mod(a, b)` as an operator.

@@ -11,6 +11,7 @@
 //! | `rewriting`    | the passes over a query, in their order                                   |
 //! | `desugar`      | spellings that stand for other SQL                                        |
 //! | `column_names` | the names that PostgreSQL gives to columns of a result                    |
+//! | `integer_columns` | the columns of a result that clients get in 32 bits                    |
 //! | `nesting`      | how deep a statement may be                                               |
 //! | `normalize`    | queries without their constants: one plan serves all that differ in these |
 //! | `relations`    | the tables that a statement names, and what WITH hides of them            |
@@ -26,6 +27,7 @@ pub mod column_names;
 pub mod desugar;
 pub mod dialect;
 pub mod locking;
+pub mod integer_columns;
 pub mod nesting;
 pub mod normalize;
 pub mod parameters;

@@ -6,11 +6,14 @@ use std::ops::ControlFlow;
 use datafusion::arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Visit, VisitorMut};
+use expressions::rules::untyped_literals::CHOOSING;
 use expressions::value::parameter::placeholder;
+use expressions::value::pg_type;
 use expressions::value::types::{NUMERIC, short_name, sql_type};
 
 use crate::ast::cast_to;
 use crate::desugar;
+use crate::desugar::integers::is_int4;
 use crate::visit::{visit, visit_mut};
 
 /// What the place of a parameter tells of its type: PostgreSQL's short name of it, behind `_` that of an array of it.
@@ -86,9 +89,9 @@ const ARGUMENTS: [(&str, usize, usize, &str); 30] = [
     ("ceil", 1, 0, "float8"),
     ("power", 2, 0, "float8"),
     ("power", 2, 1, "float8"),
-    ("pg_advisory_lock", 1, 0, "int8"),
-    ("pg_advisory_unlock", 1, 0, "int8"),
-    ("pg_try_advisory_lock", 1, 0, "int8"),
+    ("pg_cancel_backend", 1, 0, "int4"),
+    ("pg_terminate_backend", 0, 0, "int4"),
+    ("pg_terminate_backend", 2, 1, "int8"),
 ];
 
 impl Place {
@@ -156,6 +159,17 @@ impl Places {
     fn arguments(&mut self, function: &ast::Function) {
         let ast::FunctionArguments::List(list) = &function.args else { return };
         let name = function.name.to_string().to_lowercase();
+        let values = || list.args.iter().filter_map(desugar::plain);
+        if CHOOSING.contains(&name.as_str())
+            && values().any(is_int4)
+            && values().all(|value| is_int4(value) || is_untyped(value))
+        {
+            values().for_each(|value| self.note(Some(value), Some("int4")));
+        }
+        if name.starts_with("pg_advisory_") || name.starts_with("pg_try_advisory_") {
+            let of_key = if list.args.len() == 1 { "int8" } else { "int4" };
+            values().for_each(|value| self.note(Some(value), Some(of_key)));
+        }
         let of_name = ARGUMENTS.iter().filter(|(of, ..)| *of == name);
         for (_, count, at, type_name) in of_name {
             if let Some(ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr))) =
@@ -244,6 +258,33 @@ pub fn with_types(query: DfStatement, declared: &[Option<DataType>]) -> DfStatem
             DfStatement::Statement(statement)
         }
         other => other,
+    }
+}
+
+/// Makes `SELECT $1` return the type that the client declared by its OID, where the parameter is read as a text.
+pub fn cast_selected(query: &mut DfStatement, oids: &[u32]) {
+    let DfStatement::Statement(statement) = query else { return };
+    let ast::Statement::Query(query) = statement.as_mut() else { return };
+    let ast::SetExpr::Select(select) = query.body.as_mut() else { return };
+    let cast = |expr: &ast::Expr| {
+        let ast::Expr::Value(value) = expr else { return None };
+        let ast::Value::Placeholder(name) = &value.value else { return None };
+        let data_type = match oids.get(placeholder(name)? - 1)?.cast_signed() {
+            pg_type::UUID => ast::DataType::Uuid,
+            pg_type::JSON => ast::DataType::JSON,
+            pg_type::JSONB => ast::DataType::JSONB,
+            pg_type::TIME => ast::DataType::Time(None, ast::TimezoneInfo::None),
+            _ => return None,
+        };
+        Some(cast_to(expr.clone(), data_type))
+    };
+    for item in &mut select.projection {
+        if let ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } =
+            item
+            && let Some(cast) = cast(expr)
+        {
+            *expr = cast;
+        }
     }
 }
 

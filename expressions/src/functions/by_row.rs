@@ -2,6 +2,7 @@
 //!
 //! A table says what each is called, takes and makes.
 
+use std::cell::Cell;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ use datafusion::logical_expr::{
 };
 
 use crate::error::{self, Error};
+use crate::functions::size_limits::{BATCH_BYTES_MAX, check};
 use crate::functions::{as_number, no_such_call, scalar_if};
 use crate::value::array::parse_array;
 
@@ -243,6 +245,12 @@ impl ScalarUDFImpl for ByRow {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let constant = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
         let rows = if constant { 1 } else { args.number_rows };
+        // Constants are repeated for each row.
+        for arg in args.args.iter().filter(|_| !constant) {
+            if let ColumnarValue::Scalar(ScalarValue::Utf8(Some(text))) = arg {
+                check(rows, |_| text.len() as i64)?;
+            }
+        }
         let arrays = args.args.iter().map(|arg| arg.to_array(rows)).collect::<Result<Vec<_>>>()?;
         let made = self.made(&arrays, rows)?;
         if arrays.is_empty() {
@@ -268,9 +276,13 @@ impl ByRow {
             let is_null = is_strict && (0..arrays.len()).any(|at| row.is_null(at));
             (!is_null).then_some(row)
         });
+        let bytes = MadeBytes::default();
         Ok(match self.definition.make {
             Make::Document(make) | Make::Text(make) => {
-                Arc::new(each::<_, StringArray>(rows, |row| within_limit(make(row)?))?)
+                Arc::new(each::<_, StringArray>(rows, |row| {
+                    let text = make(row)?;
+                    bytes.add(&text).map(|()| text)
+                })?)
             }
             Make::Bool(make) => Arc::new(each::<_, BooleanArray>(rows, make)?),
             Make::Integer(make) => Arc::new(each::<_, Int32Array>(rows, make)?),
@@ -282,7 +294,9 @@ impl ByRow {
             Make::Texts(make) => {
                 let mut lists = ListBuilder::new(StringBuilder::new());
                 for row in rows {
-                    lists.append_option(row.map(|row| make(&row)).transpose()?);
+                    let texts = row.map(|row| make(&row)).transpose()?;
+                    bytes.add(texts.iter().flatten().flatten())?;
+                    lists.append_option(texts);
                 }
                 Arc::new(lists.finish())
             }
@@ -317,9 +331,18 @@ fn pairs(rows: impl Iterator<Item = error::Result<Option<Pairs>>>) -> Result<Arr
     Ok(Arc::new(ListArray::try_new(item, offsets, Arc::new(items), nulls)?))
 }
 
-fn within_limit(text: Option<String>) -> error::Result<Option<String>> {
-    if text.as_ref().is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
-        return Err(Error::new("54000", "requested length too large"));
+/// The bytes of the texts that were made of one batch.
+#[derive(Default)]
+struct MadeBytes(Cell<i64>);
+
+impl MadeBytes {
+    fn add<'a>(&self, texts: impl IntoIterator<Item = &'a String>) -> error::Result<()> {
+        for text in texts {
+            self.0.set(self.0.get() + text.len() as i64);
+            if text.len() > TEXT_BYTES_MAX || self.0.get() > BATCH_BYTES_MAX {
+                return Err(Error::new("54000", "requested length too large"));
+            }
+        }
+        Ok(())
     }
-    Ok(text)
 }

@@ -6,6 +6,7 @@
 //! | `edits` | `jsonb_set` and the like, and the operators that change  |
 //! | `made`  | documents made of values: `to_json`, `json_build_object` |
 //! | `paths` | SQL/JSON paths                                           |
+//! | `records` | the columns of `json_to_record`                        |
 //!
 //! A function whose name begins with `jsonb` gives its document in the form of `jsonb`, others give it as it was written or
 //! as PostgreSQL writes `json`. What is no JSON is 22P02; a key or path that is not there gives NULL.
@@ -14,6 +15,7 @@ mod edits;
 mod made;
 mod parts;
 mod paths;
+mod records;
 
 use std::sync::Arc;
 
@@ -52,6 +54,11 @@ pub const KEYS: &str = "__json_keys";
 pub const FIELDS: &str = "__json_fields";
 pub const FIELDS_TEXT: &str = "__json_fields_text";
 
+/// The columns of `json_to_record` are casts of these: for JSON, for arrays, for other types.
+pub const RECORD_JSON: &str = "__json_record_json";
+pub const RECORD_ARRAY: &str = "__json_record_array";
+pub const RECORD_TEXT: &str = "__json_record_text";
+
 /// What `jsonb_path_query` makes rows of.
 pub const PATH_ROWS: &str = "__jsonb_path_rows";
 /// `a @? path` and `a @@ path` are calls of these.
@@ -78,7 +85,7 @@ pub(super) fn scalar() -> Vec<Arc<ScalarUDF>> {
 }
 
 fn all() -> impl Iterator<Item = &'static Definition> {
-    parts::ALL.iter().chain(edits::ALL).chain(made::ALL).chain(paths::ALL)
+    parts::ALL.iter().chain(edits::ALL).chain(made::ALL).chain(paths::ALL).chain(records::ALL)
 }
 
 /// Reads an argument as a document.

@@ -76,7 +76,10 @@ fn time_of_day(row: &Row<'_>, from: usize) -> Result<i64> {
     let (hour, minute, second) = (part(0), part(1), row.number(from + 2));
     let fits =
         (0..=24).contains(&hour) && (0..60).contains(&minute) && (0.0..=60.0).contains(&second);
+    if !fits {
+        return Err(no_time(row, from));
+    }
     // Microseconds, as PostgreSQL's: a double has no more digits.
     let ns = (hour * 3_600 + minute * 60) * 1_000_000_000 + (second * 1e6).round() as i64 * 1_000;
-    if fits && ns <= DAY_NS { Ok(ns) } else { Err(no_time(row, from)) }
+    if ns <= DAY_NS { Ok(ns) } else { Err(no_time(row, from)) }
 }

@@ -50,10 +50,13 @@ pub fn cast_function(type_name: &str) -> Option<&'static str> {
 }
 
 /// Returns the name of a column's type.
-pub(super) fn type_name(field: &Field) -> &'static str {
+pub(super) fn type_name(field: &Field) -> String {
+    if let DataType::List(item) = field.data_type() {
+        return format!("{}[]", type_name(item).trim_end_matches("[]"));
+    }
     let found = type_oid(field);
     let known = KINDS.iter().find(|(_, known, ..)| *known == found);
-    known.map_or_else(|| pg_name(field.data_type()), |(name, ..)| *name)
+    known.map_or_else(|| pg_name(field.data_type()), |(name, ..)| *name).to_owned()
 }
 
 pub(super) fn scalar() -> Vec<Arc<ScalarUDF>> {

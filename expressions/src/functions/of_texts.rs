@@ -1,6 +1,7 @@
 //! Functions of texts that take numbers as well, as their digits: `starts_with(1234, 12)`.
 //!
-//! PostgreSQL refuses such calls; the programs that come from the original CnosDB have them.
+//! PostgreSQL refuses such calls; the programs that come from the original CnosDB have them. Likewise `coalesce` takes
+//! the text of an array beside an array: `coalesce(names, '{}')`.
 
 use std::sync::Arc;
 
@@ -36,9 +37,12 @@ const OF_TEXTS: [&str; 19] = [
     "upper",
 ];
 
-/// Lets a function of texts take numbers; any other stays as it is.
+/// Those whose arrays may be texts.
+const OF_ARRAYS: [&str; 2] = ["array_concat", "coalesce"];
+
+/// Lets a function of texts take numbers, and one of arrays texts; any other stays as it is.
 pub(super) fn lenient(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
-    if !OF_TEXTS.contains(&function.name()) {
+    if !OF_TEXTS.contains(&function.name()) && !OF_ARRAYS.contains(&function.name()) {
         return function;
     }
     let signature = Signature::user_defined(function.signature().volatility);
@@ -74,6 +78,12 @@ impl ScalarUDFImpl for OfTexts {
     }
 
     fn coerce_types(&self, found: &[DataType]) -> Result<Vec<DataType>> {
+        if OF_ARRAYS.contains(&self.name()) {
+            let array = found.iter().find(|found| matches!(found, DataType::List(_)));
+            let read =
+                |one: &DataType| array.filter(|_| *one == DataType::Utf8).unwrap_or(one).clone();
+            return self.inner.coerce_types(&found.iter().map(read).collect::<Vec<_>>());
+        }
         let refused = match self.coerced(found) {
             Ok(wanted) => return Ok(wanted),
             Err(error) => error,
@@ -105,6 +115,17 @@ impl ScalarUDFImpl for OfTexts {
 
     fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
         self.inner.simplify(args, info)
+    }
+
+    fn short_circuits(&self) -> bool {
+        self.inner.short_circuits()
+    }
+
+    fn conditional_arguments<'a>(
+        &self,
+        args: &'a [Expr],
+    ) -> Option<(Vec<&'a Expr>, Vec<&'a Expr>)> {
+        self.inner.conditional_arguments(args)
     }
 
     fn documentation(&self) -> Option<&Documentation> {

@@ -224,8 +224,8 @@ impl ScalarUDFImpl for Postgres {
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         if self.kind == Kind::PgTypeof {
-            let name = args.arg_fields.first().map_or("unknown", |field| objects::type_name(field));
-            return Ok(ColumnarValue::Scalar(ScalarValue::from(name)));
+            let name = args.arg_fields.first().map(|field| objects::type_name(field));
+            return Ok(ColumnarValue::Scalar(ScalarValue::Utf8(name)));
         }
         let arrays = ColumnarValue::values_to_arrays(&args.args)?;
         let made: ArrayRef = match self.kind {
@@ -462,6 +462,10 @@ fn age(later: i64, earlier: i64) -> Option<IntervalMonthDayNano> {
 
 fn to_char(arrays: &[ArrayRef], is_constant: bool) -> Result<StringArray> {
     let patterns = arrays[1].as_string::<i32>();
+    let zone = match arrays[0].data_type() {
+        DataType::Timestamp(_, Some(zone)) => Some(Zone::named(zone).unwrap_or_default()),
+        _ => None,
+    };
     let row = |row: usize| {
         if arrays.iter().any(|array| array.is_null(row)) {
             return Ok(None);
@@ -472,9 +476,9 @@ fn to_char(arrays: &[ArrayRef], is_constant: bool) -> Result<StringArray> {
                 let span = arrays[0].as_primitive::<IntervalMonthDayNanoType>().value(row);
                 return by_pattern(&Shown::interval(span), pattern).map(Some);
             }
-            DataType::Timestamp(_, zone) => {
+            DataType::Timestamp(..) => {
                 let ns = arrays[0].as_primitive::<TimestampNanosecondType>().value(row);
-                return by_pattern(&shown(ns, zone.as_deref()), pattern).map(Some);
+                return by_pattern(&shown(ns, zone.as_ref()), pattern).map(Some);
             }
             DataType::Decimal128(..) => {
                 Number::Exact(arrays[0].as_primitive::<Decimal128Type>().value_as_string(row))
@@ -492,8 +496,8 @@ fn to_char(arrays: &[ArrayRef], is_constant: bool) -> Result<StringArray> {
 }
 
 /// Returns what the clocks of a zone show.
-fn shown(ns: i64, zone: Option<&str>) -> Shown {
-    let Some(zone) = zone.map(|zone| Zone::named(zone).unwrap_or_default()) else {
+fn shown(ns: i64, zone: Option<&Zone>) -> Shown {
+    let Some(zone) = zone else {
         return Shown::time(&DateTime::from_timestamp_nanos(ns).naive_utc(), None);
     };
     let offset = zone.offset_at(ns);

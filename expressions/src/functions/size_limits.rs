@@ -16,7 +16,7 @@ use crate::functions::of_texts::lenient;
 
 /// The longest text a function makes, and all it makes of one batch.
 const TEXT_BYTES_MAX: i64 = 64 << 20;
-const BATCH_BYTES_MAX: i64 = 512 << 20;
+pub(super) const BATCH_BYTES_MAX: i64 = 512 << 20;
 /// They may make far more than they are given.
 const BOUNDED: [&str; 10] = [
     "repeat",

@@ -132,6 +132,21 @@ fn call(function: Checked, args: Vec<Expr>) -> Expr {
     Expr::ScalarFunction(ScalarFunction { func, args })
 }
 
+/// Makes one call of `a + b + c`, which is computed from the left. Nested calls take the cube of their depth to plan.
+fn chained(function: Checked, mut left: Expr, right: Expr) -> Expr {
+    if let Expr::ScalarFunction(called) = &mut left
+        && called
+            .func
+            .inner()
+            .downcast_ref::<CheckedNumbers>()
+            .is_some_and(|own| own.function == function)
+    {
+        called.args.push(right);
+        return left;
+    }
+    call(function, vec![left, right])
+}
+
 /// Returns the function that makes 0 of -0, which other nodes find by its name.
 pub(crate) fn unsigned_zero_function() -> ScalarUDF {
     ScalarUDF::from(CheckedNumbers::new(Checked::UnsignedZero))
@@ -252,12 +267,12 @@ fn rewrite_expr(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> 
             if checked(op).is_some() && is_integer(&left) && is_integer(&right) =>
         {
             let function = checked(op).unwrap_or(Checked::Add);
-            Transformed::yes(call(function, vec![*left, *right]))
+            Transformed::yes(chained(function, *left, *right))
         }
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::StringConcat, right })
             if is_text(&left) && is_text(&right) =>
         {
-            Transformed::yes(call(Checked::Concat, vec![*left, *right]))
+            Transformed::yes(chained(Checked::Concat, *left, *right))
         }
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Divide, right })
             if is_float(&left) && is_float(&right) =>
@@ -445,23 +460,7 @@ struct CheckedNumbers {
 
 impl CheckedNumbers {
     fn new(function: Checked) -> Self {
-        let arity = match function {
-            Checked::Add
-            | Checked::Subtract
-            | Checked::Multiply
-            | Checked::Concat
-            | Checked::Divide
-            | Checked::DivideNumeric
-            | Checked::Since => 2,
-            Checked::Length
-            | Checked::Negate
-            | Checked::NegateDouble
-            | Checked::UnsignedZero
-            | Checked::RoundDouble
-            | Checked::RoundNumeric
-            | Checked::ToDouble => 1,
-        };
-        Self { function, signature: Signature::any(arity, Volatility::Immutable) }
+        Self { function, signature: Signature::variadic_any(Volatility::Immutable) }
     }
 }
 
@@ -510,11 +509,22 @@ impl ScalarUDFImpl for CheckedNumbers {
         }
         let all_scalar = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
         let computed = match args.args.as_slice() {
-            [left, right] => {
-                with_datum(left, |left| with_datum(right, |right| self.two(left, right)))
+            [left, right, rest @ ..] => {
+                let first =
+                    with_datum(left, |left| with_datum(right, |right| self.two(left, right)));
+                // One value is a constant, or the only row.
+                let next = |left: ArrayRef, right| {
+                    with_datum(right, |right| match left.len() {
+                        1 if self.function != Checked::Concat => {
+                            self.two(&Scalar::new(&left), right)
+                        }
+                        _ => self.two(&left, right),
+                    })
+                };
+                first.and_then(|first| rest.iter().try_fold(first, next))
             }
             [one] => with_datum(one, |one| self.one(one.get().0)),
-            _ => return Err(Error::internal("one or two arguments").into()),
+            _ => return Err(Error::internal("an argument").into()),
         };
         let array = computed.map_err(|error| match error {
             ArrowError::ArithmeticOverflow(_) => {

@@ -19,7 +19,7 @@ use datafusion::optimizer::AnalyzerRule;
 use crate::error::Error;
 use crate::functions::{scalar_if, text_input};
 use crate::rules::walk::{columns_read, rewrite_expressions};
-use crate::value::array::parse_array;
+use crate::value::array::parse_nested;
 use crate::value::text::typed_column;
 use crate::value::time_zone::Zone;
 
@@ -155,8 +155,13 @@ impl ScalarUDFImpl for ArrayOf {
                 lists.append_null();
                 continue;
             };
-            let malformed = || Error::new("22P02", format!("malformed array literal: \"{text}\""));
-            lists.append_value(parse_array(text).ok_or_else(malformed)?);
+            let array = parse_nested(text)?;
+            if array.lengths.len() > 1 {
+                // The type of a column fixes its dimensions before any row is read.
+                let error = Error::unsupported("an array of several dimensions in a computed text");
+                return Err(error.hint("cast a literal, or write ARRAY[[…], […]]").into());
+            }
+            lists.append_value(array.elements);
         }
         scalar_if(&args.args, Arc::new(lists.finish()))
     }

@@ -18,7 +18,7 @@ use datafusion::optimizer::AnalyzerRule;
 use crate::rules::walk::{columns_read, for_each_expression, rewrite_expressions};
 
 /// Functions that return one of their arguments.
-const CHOOSING: [&str; 6] = ["coalesce", "greatest", "ifnull", "least", "nullif", "nvl"];
+pub const CHOOSING: [&str; 6] = ["coalesce", "greatest", "ifnull", "least", "nullif", "nvl"];
 
 /// Gives literals in quotes their type.
 #[derive(Debug)]
@@ -113,14 +113,15 @@ fn align<'a>(
         Beside::Compared => wanted == DataType::Boolean,
         Beside::Chosen => wanted == DataType::Boolean || wanted.is_numeric(),
     };
-    if !is_wanted {
+    let is_array = matches!(wanted, DataType::List(_));
+    if !is_wanted && !is_array {
         return false;
     }
     let mut any = false;
     for literal in literals {
         let Expr::Literal(value, _) = &*literal else { continue };
         // What is no such value stays a text, and makes texts of the others.
-        if beside == Beside::Chosen && value.cast_to(&wanted).is_err() {
+        if beside == Beside::Chosen && !is_array && value.cast_to(&wanted).is_err() {
             return any;
         }
         *literal = Expr::Cast(Cast::new(Box::new(std::mem::take(literal)), wanted.clone()));

@@ -1,51 +1,92 @@
 //! Arrays as PostgreSQL writes them in texts.
 
+use std::iter::Peekable;
+use std::str::Chars;
+
+use crate::error::{Error, Result};
+
 /// The most elements of an array that is read.
 pub const ELEMENTS_MAX: usize = 100_000;
+/// The most dimensions, as in PostgreSQL.
+const DIMENSIONS_MAX: usize = 6;
+
+/// An array of any number of dimensions.
+#[derive(Debug)]
+pub struct ArrayText {
+    /// The length of each dimension, the outermost first.
+    pub lengths: Vec<usize>,
+    /// All elements, in the order of the text.
+    pub elements: Vec<Option<String>>,
+}
 
 /// Reads the text of an array of one dimension, `{a,"b c",NULL}`, of at most [`ELEMENTS_MAX`] elements.
 pub fn parse_array(text: &str) -> Option<Vec<Option<String>>> {
-    let inner = text.trim().strip_prefix('{')?.strip_suffix('}')?;
-    let mut elements = Vec::new();
-    let mut rest = inner.chars().peekable();
-    if inner.trim().is_empty() {
-        return Some(elements);
+    parse_nested(text).ok().filter(|array| array.lengths.len() == 1).map(|array| array.elements)
+}
+
+/// Reads the text of an array that may be nested: `{{1,2},{3,4}}`.
+///
+/// # Errors
+/// 22P02, also where the arrays within differ in length.
+pub fn parse_nested(text: &str) -> Result<ArrayText> {
+    let (mut rest, mut elements) = (text.trim().chars().peekable(), Vec::new());
+    let lengths = braces(&mut rest, &mut elements, 1).filter(|_| rest.next().is_none());
+    let malformed = || Error::new("22P02", format!("malformed array literal: \"{text}\""));
+    let lengths = lengths.ok_or_else(malformed)?;
+    Ok(ArrayText { lengths: if elements.is_empty() { vec![0] } else { lengths }, elements })
+}
+
+/// Reads `{…}` and returns the lengths of its dimensions.
+fn braces(
+    rest: &mut Peekable<Chars<'_>>,
+    elements: &mut Vec<Option<String>>,
+    depth: usize,
+) -> Option<Vec<usize>> {
+    rest.next_if_eq(&'{').filter(|_| depth <= DIMENSIONS_MAX)?;
+    skip_blanks(rest);
+    if rest.next_if_eq(&'}').is_some() {
+        return Some(vec![0]);
     }
+    let (mut count, mut first) = (0, None);
     loop {
-        while rest.next_if(|c| c.is_whitespace()).is_some() {}
-        let mut element = String::new();
-        let is_quoted = rest.next_if_eq(&'"').is_some();
-        if is_quoted {
-            loop {
-                match rest.next()? {
-                    '"' => break,
-                    '\\' => element.push(rest.next()?),
-                    other => element.push(other),
-                }
-            }
-            while rest.next_if(|c| c.is_whitespace()).is_some() {}
-        } else {
-            while let Some(c) = rest.next_if(|c| *c != ',') {
-                match c {
-                    '{' | '}' | '"' => return None,
-                    '\\' => element.push(rest.next()?),
-                    other => element.push(other),
-                }
-            }
-            element.truncate(element.trim_end().len());
-            if element.is_empty() {
-                return None;
-            }
+        skip_blanks(rest);
+        let mut lengths = Vec::new();
+        match rest.peek()? {
+            '{' => lengths = braces(rest, elements, depth + 1)?,
+            _ => elements.push(element(rest)?),
         }
-        let is_null = !is_quoted && element.eq_ignore_ascii_case("null");
-        if elements.len() == ELEMENTS_MAX {
+        if *first.get_or_insert_with(|| lengths.clone()) != lengths || elements.len() > ELEMENTS_MAX
+        {
             return None;
         }
-        elements.push((!is_null).then_some(element));
-        match rest.next() {
-            None => return Some(elements),
-            Some(',') => {}
-            Some(_) => return None,
+        count += 1;
+        skip_blanks(rest);
+        match rest.next()? {
+            '}' => return Some([vec![count], lengths].concat()),
+            ',' => {}
+            _ => return None,
         }
     }
+}
+
+fn element(rest: &mut Peekable<Chars<'_>>) -> Option<Option<String>> {
+    let mut element = String::new();
+    if rest.next_if_eq(&'"').is_some() {
+        loop {
+            match rest.next()? {
+                '"' => return Some(Some(element)),
+                '\\' => element.push(rest.next()?),
+                other => element.push(other),
+            }
+        }
+    }
+    while let Some(c) = rest.next_if(|c| !matches!(c, ',' | '{' | '}' | '"')) {
+        element.push(if c == '\\' { rest.next()? } else { c });
+    }
+    element.truncate(element.trim_end().len());
+    (!element.is_empty()).then(|| (!element.eq_ignore_ascii_case("null")).then_some(element))
+}
+
+fn skip_blanks(rest: &mut Peekable<Chars<'_>>) {
+    while rest.next_if(|c| c.is_whitespace()).is_some() {}
 }

@@ -7,6 +7,10 @@ use std::borrow::Cow;
 
 use crate::error::{Error, Result};
 
+/// The most bytes of JSON that a function makes of one row.
+pub const BYTES_MAX: usize = 16 << 20;
+/// The most values of a document that is read: as many as [`BYTES_MAX`] can hold.
+const VALUES_MAX: usize = BYTES_MAX / 2;
 /// How deep a document may be nested.
 const DEPTH_MAX: usize = 500;
 /// The most digits that an exponent of a number may stand for.
@@ -53,12 +57,17 @@ pub enum Style {
     Spaced,
 }
 
+/// Returns the error of a document beyond [`BYTES_MAX`].
+pub fn too_large() -> Error {
+    Error::new("54000", format!("JSON of more than {} MiB is too large", BYTES_MAX >> 20))
+}
+
 /// Reads a document.
 ///
 /// # Errors
 /// 22P02 for what is no JSON, 54001 for what is nested too deeply.
 pub fn parse(text: &str) -> Result<Part<'_>> {
-    let mut reader = Reader { text, at: 0 };
+    let mut reader = Reader { text, at: 0, values: 0 };
     let part = reader.value(0)?;
     reader.skip_blanks();
     if reader.at < text.len() { Err(reader.invalid()) } else { Ok(part) }
@@ -83,12 +92,23 @@ pub fn written(value: &Json<'_>, style: Style) -> String {
 /// Brings a value into the form of `jsonb`.
 ///
 /// # Errors
-/// 22003 for a number that is no `numeric`.
+/// 22003 for a number that is no `numeric`, 54000 if the numbers take too many bytes without their exponents.
 pub fn sorted(value: Json<'_>) -> Result<Json<'_>> {
+    sort(value, &mut 0)
+}
+
+fn sort<'a>(value: Json<'a>, digits: &mut usize) -> Result<Json<'a>> {
     Ok(match value {
-        Json::Number(number) => Json::Number(numeric(&number)?.into()),
+        Json::Number(number) => {
+            let number = numeric(&number)?;
+            *digits += number.len();
+            if *digits > BYTES_MAX {
+                return Err(too_large());
+            }
+            Json::Number(number.into())
+        }
         Json::Array(elements) => {
-            let elements = elements.into_iter().map(|part| Ok(sorted(part.value)?.into()));
+            let elements = elements.into_iter().map(|part| Ok(sort(part.value, digits)?.into()));
             Json::Array(elements.collect::<Result<_>>()?)
         }
         Json::Object(fields) => {
@@ -97,7 +117,7 @@ pub fn sorted(value: Json<'_>) -> Result<Json<'_>> {
             let mut fields = fields;
             fields.sort_by(|(a, _), (b, _)| by_key(a, b));
             for (key, part) in fields {
-                let part = sorted(part.value)?.into();
+                let part = sort(part.value, digits)?.into();
                 match kept.last_mut() {
                     Some((last, kept)) if *last == key => *kept = part,
                     _ => kept.push((key, part)),
@@ -196,7 +216,7 @@ fn digits(number: &str) -> (bool, String, i64) {
     let all = format!("{whole}{behind}");
     let kept = all.trim_start_matches('0');
     let zeros = (all.len() - kept.len()) as i64;
-    let point = whole.len() as i64 + exponent.parse::<i64>().unwrap_or(i64::MAX / 2) - zeros;
+    let point = (whole.len() as i64 - zeros).saturating_add(exponent.parse().unwrap_or(i64::MAX));
     match kept.trim_end_matches('0') {
         "" => (false, String::new(), 0),
         kept => (is_negative, kept.to_owned(), point),
@@ -209,7 +229,7 @@ fn numeric(number: &str) -> Result<String> {
     let (sign, unsigned) = number.strip_prefix('-').map_or(("", number), |rest| ("-", rest));
     let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
     let exponent: i64 = exponent.parse().map_err(|_| out_of_range())?;
-    if exponent.abs() > ZEROS_MAX {
+    if exponent.saturating_abs() > ZEROS_MAX {
         return Err(out_of_range());
     }
     let (whole, behind) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -281,14 +301,15 @@ pub fn put_text(text: &str, out: &mut String) {
 }
 
 /// Writes a document over several lines, four blanks a level, as `jsonb_pretty` does.
-#[must_use]
-pub fn pretty(value: &Json<'_>) -> String {
+///
+/// # Errors
+/// 54000 beyond [`BYTES_MAX`].
+pub fn pretty(value: &Json<'_>) -> Result<String> {
     let mut text = String::new();
-    put_pretty(value, 0, &mut text);
-    text
+    put_pretty(value, 0, &mut text).map(|()| text)
 }
 
-fn put_pretty(value: &Json<'_>, depth: usize, out: &mut String) {
+fn put_pretty(value: &Json<'_>, depth: usize, out: &mut String) -> Result<()> {
     let line = |depth: usize, out: &mut String| {
         out.push('\n');
         out.push_str(&"    ".repeat(depth));
@@ -299,7 +320,7 @@ fn put_pretty(value: &Json<'_>, depth: usize, out: &mut String) {
             for (at, element) in elements.iter().enumerate() {
                 out.push_str(if at > 0 { "," } else { "" });
                 line(depth + 1, out);
-                put_pretty(&element.value, depth + 1, out);
+                put_pretty(&element.value, depth + 1, out)?;
             }
             line(depth, out);
             out.push(']');
@@ -311,18 +332,20 @@ fn put_pretty(value: &Json<'_>, depth: usize, out: &mut String) {
                 line(depth + 1, out);
                 put_text(key, out);
                 out.push_str(": ");
-                put_pretty(&part.value, depth + 1, out);
+                put_pretty(&part.value, depth + 1, out)?;
             }
             line(depth, out);
             out.push('}');
         }
         other => put(other, Style::Spaced, out),
     }
+    if out.len() > BYTES_MAX { Err(too_large()) } else { Ok(()) }
 }
 
 struct Reader<'a> {
     text: &'a str,
     at: usize,
+    values: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -351,6 +374,10 @@ impl<'a> Reader<'a> {
     fn value(&mut self, depth: usize) -> Result<Part<'a>> {
         if depth > DEPTH_MAX {
             return Err(Error::new("54001", "a JSON document is nested too deeply"));
+        }
+        self.values += 1;
+        if self.values > VALUES_MAX {
+            return Err(too_large());
         }
         self.skip_blanks();
         let start = self.at;
@@ -460,8 +487,7 @@ impl<'a> Reader<'a> {
         loop {
             let rest = &self.text[self.at..];
             let end = rest.find(|c: char| matches!(c, '"' | '\\') || c < ' ');
-            let end =
-                end.ok_or_else(|| Reader { text: self.text, at: self.text.len() }.invalid())?;
+            let end = end.ok_or_else(|| Reader { at: self.text.len(), ..*self }.invalid())?;
             if let Some(made) = &mut made {
                 made.push_str(&rest[..end]);
             }
@@ -600,7 +626,7 @@ mod tests {
 
     #[test]
     fn a_pretty_document_has_a_line_for_each_part() {
-        let text = pretty(&parse(r#"[{"f1": 1}, []]"#).unwrap().value);
+        let text = pretty(&parse(r#"[{"f1": 1}, []]"#).unwrap().value).unwrap();
         assert_eq!(text, "[\n    {\n        \"f1\": 1\n    },\n    [\n    ]\n]");
     }
 }

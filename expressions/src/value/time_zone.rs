@@ -230,7 +230,7 @@ fn written_otherwise(text: &str) -> Option<(NaiveDateTime, &str)> {
 pub fn parse_date(text: &str, zone: &Zone, now_ns: i64) -> Result<i32, Fault> {
     let days = match special(text.trim(), zone, now_ns).and_then(|ns| zone.wall(ns)) {
         Some(wall) => wall.and_utc().timestamp().div_euclid(86_400),
-        None => date_time::read(text, Wanted::Date)?.days.ok_or(Fault::Syntax)?,
+        None => read_without_zone(text, Wanted::Date)?.days.ok_or(Fault::Syntax)?,
     };
     i32::try_from(days).map_err(|_| Fault::Range)
 }
@@ -244,9 +244,21 @@ pub fn parse_time_of_day(text: &str, zone: &Zone, now_ns: i64) -> Result<i64, Fa
         let offset = i64::from(zone.offset_at(now_ns)) * 1_000_000_000;
         return Ok(now_ns.saturating_add(offset).rem_euclid(DAY_NS));
     }
-    let of_day = date_time::read(text, Wanted::TimeOfDay)?.of_day.ok_or(Fault::Syntax)?;
+    let of_day = read_without_zone(text, Wanted::TimeOfDay)?.of_day.ok_or(Fault::Syntax)?;
     // Times of day have no 24:00 here.
     if of_day < DAY_NS { Ok(of_day) } else { Err(Fault::Range) }
+}
+
+/// Reads a date or a time of day. A zone has no effect on it, but must exist.
+fn read_without_zone(text: &str, wanted: Wanted) -> Result<date_time::Written<'_>, Fault> {
+    let written = date_time::read(text, wanted)?;
+    if written.zone.is_none_or(is_place) { Ok(written) } else { Err(Fault::Syntax) }
+}
+
+/// Returns whether what follows a time is an offset, a zone or nothing.
+fn is_place(text: &str) -> bool {
+    let text = text.trim();
+    text.is_empty() || offset(text).is_some() || named_after(text).is_some()
 }
 
 /// Finds the zone that is named behind a time: by a name, not by hours.
@@ -278,10 +290,6 @@ pub fn parse_wall(text: &str, zone: &Zone, now_ns: i64) -> Option<i64> {
     if let Some(found) = special(text, zone, now_ns) {
         return found.checked_add(i64::from(zone.offset_at(found)) * 1_000_000_000);
     }
-    let is_place = |text: &str| {
-        let text = text.trim();
-        text.is_empty() || offset(text).is_some() || named_after(text).is_some()
-    };
     let known = |(_, place): &(NaiveDateTime, &str)| is_place(place);
     let usual = wall_time(text).filter(known);
     let (wall, _) = usual.or_else(|| written_otherwise(text).filter(known))?;

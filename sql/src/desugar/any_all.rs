@@ -10,7 +10,7 @@ use datafusion::common::ScalarValue;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, VisitorMut};
 use expressions::error::{Error, Result};
-use expressions::value::array::{ELEMENTS_MAX, parse_array};
+use expressions::value::array::{ELEMENTS_MAX, parse_nested};
 use expressions::value::parameter::placeholder;
 
 use crate::ast::{cast_to, template};
@@ -119,9 +119,7 @@ impl Expanding<'_> {
 }
 
 fn array_of(text: &str) -> Result<Vec<ast::Expr>> {
-    let elements = parse_array(text);
-    let elements = elements.ok_or_else(|| malformed(text))?;
-    Ok(elements.into_iter().map(literal).collect())
+    Ok(parse_nested(text).map_err(|_| malformed(text))?.elements.into_iter().map(literal).collect())
 }
 
 /// Makes a literal, which gets the type of what it is compared with.
@@ -194,7 +192,7 @@ fn values(value: &ScalarValue) -> Result<Vec<ast::Expr>> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use expressions::value::array::parse_array;
 
     #[test]
     fn the_text_of_an_array_is_read_as_postgresql_writes_it() {

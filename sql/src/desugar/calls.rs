@@ -26,6 +26,7 @@ use expressions::rules::timestamps::TIMEZONE;
 use expressions::value::regex::of_like;
 
 use crate::ast::cast_to;
+use crate::desugar::integers::is_int4;
 use crate::desugar::operators::{binary, case};
 use crate::desugar::{call, fraction, function, literal_text, number, quoted, text};
 
@@ -84,25 +85,30 @@ pub(super) fn respelt(written: &ast::Function) -> Option<Expr> {
             let instant = DataType::Timestamp(None, ast::TimezoneInfo::Tz);
             Some(cast_to(of("make_timestamp")?, instant))
         }
-        ("encode", [bytes, form]) => {
-            // A literal is read as bytes.
-            let bytes = match literal_text(bytes) {
-                Some(_) => cast_to(bytes.clone(), DataType::Bytea),
-                None => bytes.clone(),
-            };
-            Some(match literal_text(form) {
-                Some("escape") => function(ESCAPED, vec![bytes]),
-                Some("base64") => function("encode", vec![bytes, text("base64pad")]),
-                _ => function("encode", vec![bytes, form.clone()]),
-            })
-        }
+        ("encode", [bytes, form]) => Some(encoded(bytes, form)),
         ("decode", [bytes, form]) if literal_text(form) == Some("escape") => {
             Some(cast_to(bytes.clone(), DataType::Bytea))
+        }
+        ("pg_typeof", [value]) if is_int4(value) => {
+            Some(function(&name, vec![integer(value.clone())]))
         }
         ("isfinite", [time]) => {
             Some(Expr::Nested(Box::new(binary(nested(time), BinaryOperator::Eq, nested(time)))))
         }
         _ => None,
+    }
+}
+
+fn encoded(bytes: &Expr, form: &Expr) -> Expr {
+    // A literal is read as bytes.
+    let bytes = match literal_text(bytes) {
+        Some(_) => cast_to(bytes.clone(), DataType::Bytea),
+        None => bytes.clone(),
+    };
+    match literal_text(form) {
+        Some("escape") => function(ESCAPED, vec![bytes]),
+        Some("base64") => function("encode", vec![bytes, text("base64pad")]),
+        _ => function("encode", vec![bytes, form.clone()]),
     }
 }
 

@@ -14,7 +14,7 @@
 use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Value};
 use expressions::error::{Error, Result};
 use expressions::functions::{json, objects};
-use expressions::value::array::parse_array;
+use expressions::value::array::parse_nested;
 
 use crate::ast::cast_to;
 use crate::desugar::{function, literal_text, text};
@@ -106,20 +106,27 @@ pub fn element_type(element: &ast::ArrayElemTypeDef) -> Option<&DataType> {
     }
 }
 
-fn array(literal: &str, element_type: &DataType) -> Result<Expr> {
-    let malformed = || Error::new("22P02", format!("malformed array literal: \"{literal}\""));
-    let elements = parse_array(literal).ok_or_else(malformed)?;
+/// As in PostgreSQL, the text decides how many dimensions there are, not the type.
+fn array(literal: &str, of: &DataType) -> Result<Expr> {
+    if let DataType::Array(inner) = of
+        && let Some(inner) = element_type(inner)
+    {
+        return array(literal, inner);
+    }
+    let read = parse_nested(literal)?;
     let element = |element: Option<String>| {
-        cast_to(
-            element.map_or_else(
-                || Expr::Value(Value::Null.with_empty_span()),
-                |element| text(&element),
-            ),
-            element_type.clone(),
-        )
+        cast_to(element.map_or_else(|| Expr::value(Value::Null), |one| text(&one)), of.clone())
     };
-    let elem = elements.into_iter().map(element).collect();
-    Ok(Expr::Array(ast::Array { elem, named: true }))
+    let brackets = |elem: Vec<Expr>| Expr::Array(ast::Array { elem, named: true });
+    let mut elements: Vec<Expr> = read.elements.into_iter().map(element).collect();
+    if elements.is_empty() {
+        let of = ast::ArrayElemTypeDef::SquareBracket(Box::new(of.clone()), None);
+        return Ok(cast_to(brackets(elements), DataType::Array(of)));
+    }
+    for length in read.lengths[1..].iter().rev() {
+        elements = elements.chunks(*length).map(|row| brackets(row.to_vec())).collect();
+    }
+    Ok(brackets(elements))
 }
 
 /// Makes bytes of a text with escapes: `\\` and three octal digits.

@@ -66,7 +66,7 @@ fn narrow_expression(expr: &mut Expr) {
 }
 
 /// Returns whether PostgreSQL computes an expression in 32 bits, as far as its text tells.
-fn is_int4(expr: &Expr) -> bool {
+pub(crate) fn is_int4(expr: &Expr) -> bool {
     match expr {
         Expr::Value(value) => {
             matches!(&value.value, ast::Value::Number(digits, _) if digits.parse::<i32>().is_ok())

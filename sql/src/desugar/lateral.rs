@@ -3,9 +3,11 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast;
+use expressions::error::{Error, Result};
 use expressions::functions::array_of::ARRAY_OF;
 
 use crate::ast::template;
+use crate::desugar::records::{self, RECORD, Records};
 use crate::desugar::{derived, function};
 use crate::parser::fold;
 use crate::visit::visit_expressions;
@@ -13,9 +15,11 @@ use crate::visit::visit_expressions;
 /// What the column of numbers is called.
 const ORDINALITY: &str = "ordinality";
 
-/// Writes a function in FROM as a subquery where its arguments are columns, or its rows are numbered.
-pub(super) fn factor(factor: &mut ast::TableFactor) {
-    let (name, args, alias, is_numbered) = match factor {
+/// A function in FROM: its name, arguments and alias, and whether its rows are numbered.
+type Call = (ast::ObjectName, Vec<ast::FunctionArg>, Option<ast::TableAlias>, bool);
+
+fn call_of(factor: &ast::TableFactor) -> Option<Call> {
+    Some(match factor {
         ast::TableFactor::Table { name, args: Some(args), alias, with_ordinality, .. } => {
             (name.clone(), args.args.clone(), alias.clone(), *with_ordinality)
         }
@@ -33,54 +37,75 @@ pub(super) fn factor(factor: &mut ast::TableFactor) {
             let name = ast::ObjectName::from(vec![ast::Ident::new("unnest")]);
             (name, args.map(ast::FunctionArg::Unnamed).collect(), alias.clone(), *with_ordinality)
         }
-        _ => return,
-    };
-    if !is_numbered && !args.iter().any(reads_columns) {
-        return;
-    }
+        _ => return None,
+    })
+}
+
+/// Writes a function in FROM as a subquery where its arguments are columns, or its rows are numbered or records.
+pub(super) fn factor(factor: &mut ast::TableFactor) -> Result<()> {
+    let Some((name, args, alias, is_numbered)) = call_of(factor) else { return Ok(()) };
     let called = name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default();
-    let call = |args: Vec<ast::FunctionArg>| {
-        let mut call = function("", Vec::new());
-        if let ast::Expr::Function(function) = &mut call {
-            function.name = name.clone();
-            if let ast::FunctionArguments::List(list) = &mut function.args {
-                list.args = args;
-            }
+    let mut alias = alias.unwrap_or_else(|| super::table_functions::named_alias(&called));
+    let declared = std::mem::take(&mut alias.columns);
+    let records = records::of(&called, &declared)?;
+    let is_lateral =
+        matches!(factor, ast::TableFactor::Function { .. }) || args.iter().any(reads_columns);
+    if !is_numbered && !is_lateral && records.is_none() {
+        return Ok(());
+    }
+    let (columns, from) = match records {
+        Some(Records { source, columns }) => {
+            let expr = call(vec![ast::Ident::new(source)].into(), args);
+            let rows = vec![ast::SelectItem::ExprWithAlias { expr, alias: RECORD.into() }];
+            (columns, vec![derived(select(rows, Vec::new()), "__records")])
         }
-        call
+        // Several arrays stand side by side.
+        None if called == "unnest" => {
+            let column = |(at, arg)| {
+                let usual = if at == 0 {
+                    alias.name.clone()
+                } else {
+                    ast::Ident::new(format!("unnest_{at}"))
+                };
+                (call(name.clone(), vec![arg]), usual)
+            };
+            (args.into_iter().enumerate().map(column).collect(), Vec::new())
+        }
+        None => (vec![(call(name, args), alias.name.clone())], Vec::new()),
     };
-    // Several arrays stand side by side.
-    let calls = match called.as_str() {
-        "unnest" => args.into_iter().map(|arg| call(vec![arg])).collect(),
-        _ => vec![call(args)],
+    let (width, named) = (columns.len() + usize::from(is_numbered), declared.len());
+    if named > width {
+        let table = fold(&alias.name);
+        let message = format!(
+            "table \"{table}\" has {width} columns available but {named} columns specified"
+        );
+        return Err(Error::new("42P10", message));
+    }
+    let mut names = declared.into_iter().map(|column| column.name);
+    let mut item = |(expr, usual)| ast::SelectItem::ExprWithAlias {
+        expr,
+        alias: names.next().unwrap_or(usual),
     };
-    let alias = alias.unwrap_or_else(|| ast::TableAlias {
-        explicit: true,
-        name: ast::Ident::new(&called),
-        columns: Vec::new(),
-        at: None,
-    });
-    let named = |at: usize| match alias.columns.get(at) {
-        Some(column) => column.name.clone(),
-        None if at == 0 => alias.name.clone(),
-        None => ast::Ident::new(format!("{called}_{at}")),
-    };
-    let item = |(at, expr)| ast::SelectItem::ExprWithAlias { expr, alias: named(at) };
-    let width = calls.len();
-    let mut query = select(calls.into_iter().enumerate().map(item).collect(), Vec::new());
+    let mut query = select(columns.into_iter().map(&mut item).collect(), from);
     if is_numbered {
-        let numbers = alias.columns.get(width).map(|column| column.name.clone());
-        let numbers = numbers.unwrap_or_else(|| ast::Ident::new(ORDINALITY));
         let all = ast::SelectItem::Wildcard(ast::WildcardAdditionalOptions::default());
-        let number = ast::SelectItem::ExprWithAlias { expr: row_number(), alias: numbers };
+        let number = item((row_number(), ORDINALITY.into()));
         query = select(vec![all, number], vec![derived(query, "__numbered")]);
     }
-    let alias = ast::TableAlias { columns: Vec::new(), ..alias };
-    let mut relation = derived(query, &called).relation;
-    if let ast::TableFactor::Derived { lateral, alias: made, .. } = &mut relation {
-        (*lateral, *made) = (true, Some(alias));
+    let (subquery, alias) = (Box::new(query), Some(alias));
+    *factor = ast::TableFactor::Derived { lateral: is_lateral, subquery, alias, sample: None };
+    Ok(())
+}
+
+fn call(name: ast::ObjectName, args: Vec<ast::FunctionArg>) -> ast::Expr {
+    let mut call = function("", Vec::new());
+    if let ast::Expr::Function(function) = &mut call {
+        function.name = name;
+        if let ast::FunctionArguments::List(list) = &mut function.args {
+            list.args = args;
+        }
     }
-    *factor = relation;
+    call
 }
 
 /// Writes `ARRAY(SELECT …)` as a call whose argument is the subquery, and `ARRAY[a, b]` as a call too: in the brackets the

@@ -6,7 +6,6 @@
 //! | `regexp_split_to_table(s, p)`, `string_to_table(s, d)`    | `unnest(regexp_split_to_array(s, p))` …              |
 //! | `regexp_matches(s, p, 'g')`                               | `unnest` of all matches                              |
 //! | `generate_subscripts(a, 1)`                               | `unnest(generate_series(1, cardinality(a)))`         |
-//! | `FROM json_each(j)`                                       | its keys and its values                              |
 //! | `FROM json_array_elements(j) AS e`                        | its column is `e`, or `value` where the query says so |
 
 use std::ops::ControlFlow;
@@ -15,8 +14,8 @@ use datafusion::sql::sqlparser::ast::{self, Expr, TableFactor};
 use expressions::functions::json;
 use expressions::functions::regex::ALL_MATCHES;
 
-use crate::ast::{cast_to, template};
-use crate::desugar::{call, derived, function, number, text};
+use crate::ast::cast_to;
+use crate::desugar::{call, function, number};
 use crate::parser::fold;
 use crate::visit::visit_expressions;
 
@@ -52,7 +51,10 @@ fn among(functions: &[(&str, &'static str)], name: &str) -> Option<&'static str>
 pub(super) fn rows(written: &ast::Function) -> Option<Expr> {
     let (name, args) = call(written)?;
     let array = among(&ROWS, &name).or_else(|| among(&PAIRS, &name))?;
-    let args: Vec<Expr> = args.into_iter().cloned().collect();
+    let mut args: Vec<Expr> = args.into_iter().cloned().collect();
+    if let Some(document) = args.first_mut().filter(|_| name.starts_with("jsonb_")) {
+        *document = function(json::BINARY, vec![document.clone()]);
+    }
     let array = match (name.as_str(), args.as_slice()) {
         ("generate_subscripts", [array, ..]) => {
             let count = function("cardinality", vec![array.clone()]);
@@ -62,31 +64,6 @@ pub(super) fn rows(written: &ast::Function) -> Option<Expr> {
         _ => function(array, args),
     };
     Some(function("unnest", vec![array]))
-}
-
-/// Gives the rows of `json_each` in FROM their two columns.
-pub(super) fn pairs(factor: &mut TableFactor) {
-    let TableFactor::Table { name, alias, args: Some(args), .. } = factor else { return };
-    let called = name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default();
-    let Some(array) = among(&PAIRS, &called) else { return };
-    let plain = args.args.iter().filter_map(|arg| match arg {
-        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Some(expr.clone()),
-        _ => None,
-    });
-    let rows = function("unnest", vec![function(array, plain.collect())]);
-    let column = |name: &str| ast::SelectItem::ExprWithAlias {
-        expr: function("get_field", vec![rows.clone(), text(name)]),
-        alias: ast::Ident::new(name),
-    };
-    let mut query = template();
-    if let ast::SetExpr::Select(select) = query.body.as_mut() {
-        select.projection = vec![column("key"), column(VALUE)];
-    }
-    let mut relation = derived(query, &called).relation;
-    if let (TableFactor::Derived { alias: made, .. }, Some(alias)) = (&mut relation, alias) {
-        *made = Some(alias.clone());
-    }
-    *factor = relation;
 }
 
 /// Names the column of JSON elements in FROM as the query calls it: by the alias, or `value`.
@@ -108,7 +85,9 @@ pub(super) fn name_elements(select: &mut ast::Select) {
         })
     };
     for factor in factors() {
-        let TableFactor::Table { name, alias, args: Some(_), .. } = factor else {
+        let (TableFactor::Table { name, alias, args: Some(_), .. }
+        | TableFactor::Function { name, alias, .. }) = factor
+        else {
             names.push(None);
             continue;
         };
@@ -125,7 +104,11 @@ pub(super) fn name_elements(select: &mut ast::Select) {
             .chain(from.joins.iter_mut().map(|join| &mut join.relation))
     });
     for (factor, name) in factors.zip(names) {
-        if let (TableFactor::Table { alias, .. }, Some(name)) = (factor, name) {
+        if let (
+            TableFactor::Table { alias, .. } | TableFactor::Function { alias, .. },
+            Some(name),
+        ) = (factor, name)
+        {
             let column = ast::TableAliasColumnDef { name: ast::Ident::new(VALUE), data_type: None };
             let name = alias.take().map_or_else(|| ast::Ident::new(name), |alias| alias.name);
             *alias =

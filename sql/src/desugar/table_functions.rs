@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{self, Visitor, VisitorMut};
 use expressions::error::{Error, Result};
 
 use crate::ast::{cast_to, template};
-use crate::desugar::{function, literal_text};
+use crate::desugar::{function, literal_text, plain};
 use crate::parser::catalog_queries::PG_CATALOG;
 use crate::parser::fold;
 use crate::visit::{visit, visit_mut};
@@ -46,12 +46,9 @@ pub(super) fn factor(factor: &mut ast::TableFactor) -> Result<()> {
     {
         return Err(Error::unsupported("TABLESAMPLE").hint("use sample(column, count)"));
     }
-    let ast::TableFactor::Table { name, alias, args, with_ordinality, .. } = factor else {
+    let ast::TableFactor::Table { name, alias, args, .. } = factor else {
         return Ok(());
     };
-    if args.is_some() && *with_ordinality {
-        return Err(Error::unsupported("WITH ORDINALITY").hint("use row_number()"));
-    }
     let mut called = name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default();
     if let Some(called_with) = args.as_mut()
         && called == SUBSCRIPTS
@@ -89,7 +86,7 @@ pub(super) fn factor(factor: &mut ast::TableFactor) -> Result<()> {
     Ok(())
 }
 
-fn named_alias(name: &str) -> ast::TableAlias {
+pub(super) fn named_alias(name: &str) -> ast::TableAlias {
     ast::TableAlias { explicit: true, name: ast::Ident::new(name), columns: Vec::new(), at: None }
 }
 
@@ -209,13 +206,6 @@ fn as_whole(expr: &mut ast::Expr) {
 }
 
 fn plain_mut(arg: &mut ast::FunctionArg) -> Option<&mut ast::Expr> {
-    match arg {
-        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Some(expr),
-        _ => None,
-    }
-}
-
-fn plain(arg: &ast::FunctionArg) -> Option<&ast::Expr> {
     match arg {
         ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Some(expr),
         _ => None,

@@ -66,7 +66,7 @@ pub(super) const ALL: &[Definition] = &[
     ),
     of_one(
         "jsonb_pretty",
-        Make::Text(|row| Ok(Some(json::pretty(&json::sorted(document(row, 0)?.value)?)))),
+        Make::Text(|row| json::pretty(&json::sorted(document(row, 0)?.value)?).map(Some)),
     ),
     Definition {
         takes: Takes::Texts(2, 2),
@@ -148,7 +148,7 @@ fn raw(part: &Part<'_>) -> String {
 }
 
 /// Returns a text without its quotes and escapes, and NULL for `null`.
-fn unquoted(part: &Part<'_>) -> Option<String> {
+pub(super) fn unquoted(part: &Part<'_>) -> Option<String> {
     match &part.value {
         Json::Null => None,
         Json::Text(text) => Some(text.to_string()),
