@@ -158,6 +158,25 @@ impl fmt::Display for Output {
     }
 }
 
+/// Returns whether a query calls a function such as `random()`, so that outer rows cannot share its result.
+fn is_volatile(plan: &LogicalPlan) -> bool {
+    let is_call = |expr: &Expr| Ok(expr.is_volatile_node());
+    let stop_if = |found| if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue };
+    let walked = plan.apply_with_subqueries(|node| {
+        if let LogicalPlan::Extension(extension) = node
+            && extension
+                .node
+                .as_any()
+                .downcast_ref::<Apply>()
+                .is_some_and(|apply| is_volatile(&apply.inner))
+        {
+            return Ok(TreeNodeRecursion::Stop);
+        }
+        node.apply_expressions(|expr| expr.exists(is_call).map(stop_if))
+    });
+    matches!(walked, Ok(TreeNodeRecursion::Stop))
+}
+
 /// Writes the nodes of a plan in one line, the last one first.
 fn line(plan: &LogicalPlan) -> String {
     let mut nodes = Vec::new();

@@ -108,14 +108,16 @@ pub(crate) fn newest(distinct: DistinctOn) -> Result<Transformed<LogicalPlan>> {
 /// Returns the keys' number and the order, where the newest row of each series is all that can matter.
 fn asked_for(distinct: &DistinctOn) -> Result<Option<(usize, Vec<SortExpr>)>> {
     let Some(sorts) = &distinct.sort_expr else { return Ok(None) };
-    let (scan, filters) = match distinct.input.as_ref() {
-        LogicalPlan::TableScan(scan) => (scan, Vec::new()),
-        LogicalPlan::Filter(filter) => match filter.input.as_ref() {
-            LogicalPlan::TableScan(scan) => (scan, split_conjunction(&filter.predicate)),
-            _ => return Ok(None),
-        },
-        _ => return Ok(None),
+    let (mut input, filters) = match distinct.input.as_ref() {
+        LogicalPlan::Filter(filter) => {
+            (filter.input.as_ref(), split_conjunction(&filter.predicate))
+        }
+        input => (input, Vec::new()),
     };
+    while let LogicalPlan::SubqueryAlias(alias) = input {
+        input = &alias.input;
+    }
+    let LogicalPlan::TableScan(scan) = input else { return Ok(None) };
     let provider = source_as_provider(&scan.source)?;
     let Some(table) = provider.downcast_ref::<TskvTable>() else { return Ok(None) };
     // What the scan does not filter itself would choose among the newest rows.

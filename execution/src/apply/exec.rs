@@ -1,4 +1,5 @@
-//! The operator that runs an inner query for the values of each outer row. Rows with equal values share a run.
+//! The operator that runs an inner query for the values of each outer row. Rows with equal values share a run, unless it
+//! is volatile.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -274,7 +275,9 @@ impl Runs {
         }
         self.runs += 1;
         let answer = Answer { run: self.runs, rows: rows_given };
-        self.known.insert(rows.keys[at].clone(), answer.clone());
+        if rows.outer.is_empty() || !self.node.inner.is_volatile {
+            self.known.insert(rows.keys[at].clone(), answer.clone());
+        }
         Ok(answer)
     }
 

@@ -22,6 +22,7 @@ use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::apply::is_volatile;
 use crate::apply::parameters::{OuterValues, reads_parameters};
 use crate::cancellation::interruptible;
 use crate::plan_nodes::PlannedPlan;
@@ -37,6 +38,8 @@ const PLANS_MAX: usize = 8;
 #[derive(Debug)]
 pub(super) struct InnerQuery {
     plan: LogicalPlan,
+    /// Whether two runs with equal values may differ.
+    pub(super) is_volatile: bool,
     state: SessionState,
     values: OuterValues,
     /// Where its tables are read; `None` where it reads none of the cluster.
@@ -67,7 +70,14 @@ impl InnerQuery {
             LogicalPlan::TableScan(_) => Ok(Transformed::no(node)),
             node => values.read_by(node),
         });
-        Ok(Self { plan: plan.data()?, state, values, cluster, kept: Mutex::default() })
+        Ok(Self {
+            plan: plan.data()?,
+            is_volatile: is_volatile(inner),
+            state,
+            values,
+            cluster,
+            kept: Mutex::default(),
+        })
     }
 
     /// Runs the query with these values, until it has given so many rows.

@@ -7,6 +7,8 @@ use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, LogicalPlan, Operator};
 
+use crate::apply::is_volatile;
+
 /// Where a subquery stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Place {
@@ -35,7 +37,10 @@ pub(super) fn is_left(expr: &Expr, place: Place, input: &LogicalPlan) -> bool {
         Expr::OuterReferenceColumn(_, column) => input.schema().has_column(column),
         _ => true,
     };
-    subquery.subquery.all_out_ref_exprs().iter().all(is_of_input) && is_planned(expr, place)
+    let outer = subquery.subquery.all_out_ref_exprs();
+    outer.iter().all(is_of_input)
+        && is_planned(expr, place)
+        && (outer.is_empty() || !is_volatile(&subquery.subquery))
 }
 
 fn is_planned(expr: &Expr, place: Place) -> bool {

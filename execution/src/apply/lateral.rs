@@ -14,7 +14,7 @@ use crate::apply::joined::is_joined;
 use crate::apply::lower::lower_expressions;
 use crate::apply::newest::{NewestRows, newest_rows};
 use crate::apply::parameters::Parameters;
-use crate::apply::{Apply, Output, newest};
+use crate::apply::{Apply, Output, is_volatile, newest};
 
 /// Lowers a join whose right side reads columns of the left one, and subqueries in the condition of an inner join.
 pub(super) fn lower(join: Join) -> Result<Transformed<LogicalPlan>> {
@@ -34,6 +34,7 @@ pub(super) fn lower(join: Join) -> Result<Transformed<LogicalPlan>> {
     let is_within = |column: &Column| join.left.schema().has_column(column);
     if outer_columns(lateral).iter().all(is_within)
         && is_joined(&lateral.subquery)
+        && !is_volatile(&lateral.subquery)
         && !(keeps_all && has_condition)
     {
         return Ok(Transformed::no(LogicalPlan::Join(join)));

@@ -13,6 +13,7 @@ use datafusion::logical_expr::{
     Sort, SortExpr, ident,
 };
 
+use crate::apply::is_volatile;
 use crate::first_rows::newest;
 
 /// The newest rows, and what an outer row has in common with its own.
@@ -35,7 +36,7 @@ pub(super) fn newest_rows(subquery: &LogicalPlan, name: &str) -> Result<Option<N
         }
     }
     let exprs = || list.iter().chain(order.iter().map(|sort| &sort.expr));
-    if keys.is_empty() || exprs().any(Expr::contains_outer) {
+    if keys.is_empty() || exprs().any(Expr::contains_outer) || is_volatile(subquery) {
         return Ok(None);
     }
     let input = match conjunction(rest) {
