@@ -25,6 +25,7 @@
 //! | `read`        | the scans that a query needs                                            |
 //! | `read_any`    | the scans of any replica, the first that answers                        |
 //! | `compaction`  | compactions, one at a time                                              |
+//! | `coordination` | advisory locks, and messages between sessions                          |
 //! | `series_limit` | how many series a tenant may have                                     |
 //! | `measures`    | what can be measured of this node's data                                |
 //! | `own_files`   | small files of a node, replaced whole                                   |
@@ -42,6 +43,7 @@ mod change;
 mod commit;
 mod commit_gate;
 mod compaction;
+mod coordination;
 mod disk_space;
 mod end;
 mod error;
@@ -83,13 +85,19 @@ use model::{Clock, NodeId, VnodeId};
 use replication::transport::NodeNetwork;
 use replication::{GroupConfig, Network, RaftService};
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tskv::disk::Disk;
 use tskv::wal::{Wal, WalConfig};
 use tskv::{DecodedCache, MemcacheGauge, SeriesCache};
 
 pub use change::ChangeLock;
 pub use commit::Transaction;
+use coordination::Coordination;
+pub use coordination::lock_table::{
+    ADVISORY_LOCKS_MAX, Claim, LockKey, LockMode, LockOutcome, LockOwner,
+};
+pub use coordination::locks::{AdvisoryLocks, OnLockLost};
+pub use coordination::relay::Relay;
 use disk_space::DiskSpace;
 pub use end::EndedBucket;
 pub use error::{Error, Result};
@@ -181,6 +189,7 @@ pub struct Cluster {
     pub(crate) compared: repair::Compared,
     pub(crate) open_times: Arc<read_any::OpenTimes>,
     pub(crate) hand_off: Arc<HandOff>,
+    pub(crate) coordination: Coordination,
     pub(crate) known_time: KnownTime,
     pub(crate) space: DiskSpace,
     /// Vnodes that others rebuild, as they lost entries of their log.
@@ -193,6 +202,7 @@ pub struct ClusterNode {
     cluster: Arc<Cluster>,
     stop: oneshot::Sender<()>,
     upkeep: JoinHandle<()>,
+    coordinating: JoinSet<()>,
 }
 
 impl Cluster {
@@ -240,6 +250,8 @@ impl ClusterNode {
                 Arc::clone(&disk),
                 config.reserve_bytes_max,
             );
+            let (coordination, coordinating) =
+                Coordination::start(config.node, session, &meta, network.as_ref());
             let cluster = Arc::new_cyclic(|this| Cluster {
                 this: Weak::clone(this),
                 coordinator: commit::Coordinator::default(),
@@ -251,6 +263,7 @@ impl ClusterNode {
                 compared: repair::Compared::default(),
                 open_times: Arc::default(),
                 hand_off: Arc::new(hand_off),
+                coordination,
                 known_time,
                 space,
                 lost_entries,
@@ -273,7 +286,7 @@ impl ClusterNode {
             }
             let (stop, stopped) = oneshot::channel();
             let upkeep = tokio::spawn(upkeep::run(Arc::clone(&cluster), stopped));
-            Ok(Self { cluster, stop, upkeep })
+            Ok(Self { cluster, stop, upkeep, coordinating })
         })
     }
 
@@ -283,9 +296,10 @@ impl ClusterNode {
     }
 
     /// Stops upkeep, groups and log, in this order.
-    pub fn close(self) -> BoxFuture<'static, ()> {
+    pub fn close(mut self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             drop(self.stop);
+            self.coordinating.shutdown().await;
             self.cluster.compactions.stop();
             if let Err(error) = self.upkeep.await {
                 tracing::error!(%error, "upkeep panicked");

@@ -169,6 +169,18 @@ impl MetaClient {
         self.here.as_ref().map(|here| here.watched())
     }
 
+    /// Returns the term in which the member of this process leads, as far as it knows.
+    pub fn leading_term(&self) -> Option<u64> {
+        let group = &self.here.as_ref()?.group;
+        group.leads().then(|| group.status().term)
+    }
+
+    /// Returns whether a majority confirms that the member of this process leads.
+    pub async fn confirms_lead(&self) -> bool {
+        let Some(here) = &self.here else { return false };
+        here.group.read_barrier().await.is_ok()
+    }
+
     /// Asks the member of this process, else those of others, one after another.
     async fn ask(&self, request: Request) -> std::result::Result<Response, String> {
         if let Some(here) = &self.here {

@@ -105,7 +105,7 @@ pub(crate) enum Event {
 #[derive(Debug)]
 pub(crate) struct MetaService {
     node: NodeId,
-    group: Arc<Group>,
+    pub(crate) group: Arc<Group>,
     catalog: watch::Receiver<Arc<Catalog>>,
     /// The group keeps it: once that is closed nobody does.
     machine: Weak<MetaMachine>,

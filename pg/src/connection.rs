@@ -46,6 +46,8 @@ use crate::simple::transaction_status;
 
 /// How long a client has to prove who it is.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a client that does not read can delay the end of its connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest message before the login, and after it.
 const STARTUP_BYTES_MAX: usize = 8 << 10;
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
@@ -184,9 +186,9 @@ impl Connection {
     {
         self.open_session(params)?;
         let session = self.session()?;
-        let (pid, secret) = self.shared.pids.generate(client);
+        let (_, secret) = self.shared.pids.generate(client);
+        let pid = session.register().map_err(|error| user_error(error, "FATAL"))?;
         client.set_pid_and_secret_key(pid, secret.clone());
-        session.note_pid(pid);
         let key = (pid, secret.to_bytes().to_vec());
         self.shared.cancels.lock().insert(key.clone(), session.cancel_handle());
         if self.key.set(key).is_err() {
@@ -388,10 +390,12 @@ async fn close_fatally(socket: &mut Socket, error: PgWireError) {
     info.severity = "FATAL".to_owned();
     info.severity_nonlocalized = Some("FATAL".to_owned());
     let message = PgWireBackendMessage::ErrorResponse(info.into());
-    if let Err(error) = socket.send(message).await {
-        tracing::debug!(%error, "the client is gone");
-    }
-    if let Err(error) = socket.close().await {
+    let close = async {
+        socket.send(message).await?;
+        socket.close().await
+    };
+    let closed = timeout_at(Instant::now() + CLOSE_TIMEOUT, close).await;
+    if let Err(error) = closed.unwrap_or_else(|late| Err(late.into())) {
         tracing::debug!(%error, "the client is gone");
     }
 }
@@ -432,7 +436,9 @@ impl Connection {
         let deadline = limit.map(|limit| Instant::now() + limit);
         let listens = is_ready && socket.transaction_status() == TransactionStatus::Idle;
         loop {
+            self.check_not_terminated()?;
             tokio::select! {
+                () = session.terminated() => {}
                 incoming = inbox.next(socket, MESSAGE_BYTES_MAX, session.client_encoding()) => {
                     return Ok(incoming);
                 }
@@ -441,8 +447,14 @@ impl Connection {
                     return Err(fatal("57P01", message));
                 }
                 () = session.notified(), if listens => {
-                    self.send_notifications(socket).await?;
-                    socket.flush().await?;
+                    let send = async {
+                        self.send_notifications(socket).await?;
+                        PgWireResult::Ok(socket.flush().await?)
+                    };
+                    tokio::select! {
+                        sent = send => sent?,
+                        () = session.terminated() => {}
+                    }
                 }
                 () = until(deadline) => {
                     return late.map_or(Ok(None), |late| Err(user_error(late, "FATAL")));
@@ -458,13 +470,31 @@ impl Connection {
         PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
     {
         if client.transaction_status() != TransactionStatus::Idle {
+            self.session()?.flush_released_locks().await;
             return Ok(());
         }
         for Notification { pid, channel, payload } in self.session()?.take_notifications() {
             let told = NotificationResponse::new(pid, channel, payload);
             client.feed(PgWireBackendMessage::NotificationResponse(told)).await?;
         }
+        self.session()?.flush_released_locks().await;
         Ok(())
+    }
+
+    fn check_not_terminated(&self) -> PgWireResult<()> {
+        let checked = self.session.get().map_or(Ok(()), |session| session.check_not_terminated());
+        checked.map_err(|error| user_error(error, "FATAL"))
+    }
+
+    /// Fails when the session is terminated, unless it is changing rows: then it ends after that statement.
+    async fn interrupted(&self) -> PgWireResult<()> {
+        if let Some(session) = self.session.get() {
+            session.terminated().await;
+            if !session.applies() {
+                return self.check_not_terminated();
+            }
+        }
+        std::future::pending().await
     }
 
     /// Tells a client of an error. Returns whether the connection goes on.
@@ -474,7 +504,7 @@ impl Connection {
         error: PgWireError,
         is_extended: bool,
     ) -> std::io::Result<bool> {
-        let info: ErrorInfo = error.into();
+        let info: ErrorInfo = self.check_not_terminated().err().unwrap_or(error).into();
         let is_fatal = info.is_fatal();
         let error = PgWireError::UserError(Box::new(info));
         if is_fatal {
@@ -571,6 +601,7 @@ pub(crate) async fn serve(
         let (a, b, c, d, e) = (handlers(), handlers(), handlers(), handlers(), handlers());
         let processed = tokio::select! {
             processed = process_message(message, &mut socket, a, b, c, d, e) => processed,
+            interrupted = connection.interrupted() => interrupted,
             () = gone(&watch) => return Ok(()),
         };
         is_ready = is_last && matches!(socket.state(), State::ReadyForQuery);

@@ -2,6 +2,8 @@
 
 pub(crate) mod advisory_locks;
 pub(crate) mod audit;
+pub(crate) mod backends;
+pub(crate) mod messages;
 pub(crate) mod metrics;
 pub(crate) mod notifications;
 pub(crate) mod plans;
@@ -37,8 +39,8 @@ use tokio::runtime::Handle;
 use crate::access::login_delay::Logins;
 use crate::access::public_key::PublicKey;
 use crate::access::scram::Verifier;
-use crate::database::advisory_locks::AdvisoryLocks;
 use crate::database::audit::Audit;
+use crate::database::backends::Backends;
 use crate::database::notifications::Listeners;
 use crate::database::plans::PlanCache;
 use crate::database::quotas::Quotas;
@@ -96,7 +98,7 @@ pub struct Database {
     stages: Option<Stages>,
     plans: PlanCache,
     listeners: Arc<Listeners>,
-    advisory_locks: Arc<AdvisoryLocks>,
+    backends: Arc<Backends>,
 }
 
 impl Database {
@@ -128,6 +130,7 @@ impl Database {
             template = stages.in_template(template)?;
         }
         let (running, usage) = (Arc::default(), Usage::default());
+        let (listeners, backends) = messages::receive(cluster.relay(), &meta);
         Ok(Arc::new(Self {
             meta,
             cluster,
@@ -143,8 +146,8 @@ impl Database {
             quotas,
             stages,
             plans: PlanCache::default(),
-            listeners: Arc::default(),
-            advisory_locks: Arc::default(),
+            listeners,
+            backends,
         }))
     }
 
@@ -180,8 +183,8 @@ impl Database {
         &self.listeners
     }
 
-    pub(crate) fn advisory_locks(&self) -> &Arc<AdvisoryLocks> {
-        &self.advisory_locks
+    pub(crate) fn backends(&self) -> &Arc<Backends> {
+        &self.backends
     }
 
     pub(crate) fn plans(&self) -> &PlanCache {

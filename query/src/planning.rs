@@ -17,12 +17,14 @@
 
 pub(crate) mod checked;
 mod external_names;
+pub(crate) mod integers;
 mod missing_functions;
 mod oid_arrays;
+mod parameters;
 pub(crate) mod plan_cache;
 pub(crate) mod views;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
@@ -44,7 +46,6 @@ use execution::table::BoundValues;
 use execution::table::context::{ScanContext, TransactionScans};
 use expressions::error::{Error, Result, nearest};
 use expressions::value::named::NamedColumns;
-use expressions::value::parameter::placeholder;
 use expressions::value::types::NUMERIC;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
@@ -60,6 +61,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::database::threads::{leave_connection_thread, run_inline_first};
 use crate::planning::missing_functions::with_stand_in;
+use crate::planning::parameters::parameters_of;
 use crate::session::Session;
 use crate::session::settings::STAGE_ROWS;
 
@@ -77,6 +79,17 @@ pub(crate) struct PlannedQuery {
 
 fn is_out_of_memory(error: &DataFusionError) -> bool {
     matches!(error.find_root(), DataFusionError::ResourcesExhausted(_))
+}
+
+/// Runs a query whose rows go to the client.
+pub(crate) async fn answer(
+    session: &Arc<Session>,
+    statement: &Statement,
+    params: &[ScalarValue],
+) -> Result<SendableRecordBatchStream> {
+    let rows = query(session, statement, params).await?;
+    let Statement::Query(query) = statement else { return Ok(rows) };
+    Ok(integers::narrowed_rows(query, rows))
 }
 
 /// Runs a query with parameters; what may take long on the threads of queries: one that never yields holds
@@ -449,21 +462,4 @@ impl Session {
         }
         declared
     }
-}
-
-/// Returns the type of each parameter: declared, else inferred, else text.
-fn parameters_of(plan: &LogicalPlan, declared: &[Option<DataType>]) -> Result<Vec<DataType>> {
-    let inferred: BTreeMap<usize, Option<DataType>> = plan
-        .get_parameter_types()?
-        .into_iter()
-        .filter_map(|(name, data_type)| Some((placeholder(&name)?, data_type)))
-        .collect();
-    let count = inferred.keys().next_back().copied().unwrap_or(0).max(declared.len());
-    let of = |number: usize| {
-        let declared = declared.get(number - 1).and_then(Clone::clone);
-        let inferred = || inferred.get(&number).cloned().flatten();
-        let found = declared.or_else(inferred).filter(|found| *found != DataType::Null);
-        found.unwrap_or(DataType::Utf8)
-    };
-    Ok((1..=count).map(of).collect())
 }

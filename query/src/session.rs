@@ -1,6 +1,7 @@
 //! One client's state: who it is, where it is, what it set.
 
 pub(crate) mod advisory;
+mod backend;
 pub(crate) mod connect;
 pub(crate) mod functions;
 pub(crate) mod notice;
@@ -35,8 +36,8 @@ use crate::catalog::pg_catalog::SystemCatalog;
 use crate::catalog::pg_catalog::names::CatalogNames;
 use crate::catalog::temporary::TemporaryTables;
 use crate::database::Database;
-use crate::database::advisory_locks::{Owner, Until};
-use crate::database::notifications::{Mailbox, Notification};
+use crate::database::advisory_locks::Until;
+use crate::database::notifications::Notification;
 use crate::database::quotas::Admission;
 use crate::database::running::{CopyProgress, Running};
 use crate::database::usage::{Counters, RouteUsage, UsageKey};
@@ -101,13 +102,7 @@ impl Session {
         let settings = Arc::new(Mutex::new(settings));
         let (shared, shown) = (Arc::clone(&database), Arc::clone(&settings));
         let system = Arc::new(SystemCatalog::new(shared, identity, tenant.clone(), shown));
-        let (locks, listeners) = (database.advisory_locks(), database.listeners());
-        let actor = Actor {
-            owner: Arc::new(Owner::new(Arc::clone(locks), identity.tenant)),
-            mailbox: Arc::new(Mailbox::new(Arc::clone(listeners), identity.tenant)),
-            settings: Arc::clone(&settings),
-            has_other_nodes: false,
-        };
+        let actor = Actor::new(&database, identity, &settings);
         Ok(Self {
             database,
             identity,
@@ -116,7 +111,7 @@ impl Session {
             settings,
             system,
             temporary: Arc::default(),
-            running: Arc::default(),
+            running: Arc::clone(&actor.backend.running),
             running_now: Mutex::default(),
             notices: Mutex::default(),
             transaction: Mutex::default(),
@@ -172,21 +167,6 @@ impl Session {
     /// Returns whether the client is sent nine digits of a second, not six.
     pub fn sends_nanoseconds(&self) -> bool {
         self.settings.lock().sends_nanoseconds()
-    }
-
-    /// Returns whether there are sessions on other nodes, which do not hear this one.
-    pub(crate) fn has_other_nodes(&self) -> bool {
-        self.catalog().nodes().nth(1).is_some()
-    }
-
-    /// Notes the process id by which clients know the session.
-    pub fn note_pid(&self, pid: i32) {
-        self.actor.mailbox.pid.store(pid, Ordering::Relaxed);
-    }
-
-    /// Returns the number by which clients know the session.
-    pub(crate) fn pid(&self) -> i32 {
-        self.actor.mailbox.pid.load(Ordering::Relaxed)
     }
 
     /// Waits until [`Session::take_notifications`] may have something to tell.
@@ -442,8 +422,7 @@ impl Session {
             settings: Arc::clone(&self.settings),
         };
         register_functions(&mut state, &names)?;
-        let has_other_nodes = self.has_other_nodes();
-        advisory::register(&mut state, &Actor { has_other_nodes, ..self.actor.clone() })?;
+        advisory::register(&mut state, &self.actor)?;
         state.mark_start_execution();
         // As PostgreSQL's clock: its drivers read no finer.
         let now = &mut state.execution_props_mut().query_execution_start_time;

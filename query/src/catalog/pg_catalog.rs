@@ -8,6 +8,7 @@
 //! | `relations` | the tenant's rows of `pg_class`, `pg_attribute`, `pg_index` …            |
 //! | `listings`  | the tenant's rows of `pg_tables`, `pg_views`, `pg_indexes` …             |
 //! | `server`    | users, settings, running statements, extensions, time zones              |
+//! | `sessions`  | advisory locks, idle connections                                         |
 //! | `names`     | objects by name and by OID: what `regclass` and `regtype` mean           |
 //! | `types`     | types and functions as PostgreSQL writes them                            |
 //!
@@ -21,6 +22,7 @@ pub(crate) mod objects;
 mod relations;
 pub(crate) mod rows;
 mod server;
+mod sessions;
 pub(crate) mod types;
 
 use std::collections::HashMap;
@@ -190,6 +192,9 @@ impl SchemaProvider for SystemCatalog {
     }
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
+        if name == sessions::PG_LOCKS {
+            return Ok(Some(Arc::new(sessions::locks(self).await?)));
+        }
         Ok(self.table_of(name)?)
     }
 

@@ -1,153 +1,140 @@
-//! Advisory locks of this node's sessions: what applications lock by numbers of their own.
-//! Invariant: a lock is held by one session alone, or shared by all that hold it.
+//! The advisory locks of one session: how often it took each, and until when. The cluster decides who gets a lock.
+//! Invariant: the session holds a lock in the cluster exactly while it has a count of it here.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use cluster::{
+    ADVISORY_LOCKS_MAX, AdvisoryLocks, Claim, LockKey, LockMode, LockOutcome, LockOwner, OnLockLost,
+};
+use execution::storage_error::storage_error;
 use expressions::error::{Error, Result};
-use model::TenantId;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
-/// The most things that are locked at once.
-const LOCKS_MAX: usize = 1 << 18;
+use crate::database::backends::Backend;
 
-/// What is locked: a number, or a pair of smaller ones, which never meet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum Key {
-    One(i64),
-    Pair(i32, i32),
-}
-
-/// How something is locked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum Mode {
-    Exclusive,
-    Shared,
-}
-
-/// Until when a lock is held, if nobody gives it up before.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+/// Until when a lock is held, if it is not released before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Until {
     SessionEnds,
     BlockEnds,
 }
 
-/// How often each session holds a lock, by how and until when.
-type Holders = HashMap<(u64, Mode, Until), u32>;
-
-/// All advisory locks.
-#[derive(Debug, Default)]
-pub(crate) struct AdvisoryLocks {
-    state: Mutex<State>,
-    /// Tells those who wait that a lock may be free.
-    freed: Notify,
+/// What a session does if another is in the way.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum IfBusy {
+    GiveUp,
+    /// At most so long.
+    Wait(Option<Duration>),
 }
 
-#[derive(Debug, Default)]
-struct State {
-    next_owner: u64,
-    held: HashMap<(TenantId, Key), Holders>,
-}
-
-/// A session, as one who locks.
+/// A session as the owner of locks.
 #[derive(Debug)]
 pub(crate) struct Owner {
     locks: Arc<AdvisoryLocks>,
-    tenant: TenantId,
-    id: u64,
+    backend: Arc<Backend>,
+    id: OnceLock<LockOwner>,
+    /// Indexed by [`Until`].
+    counts: Mutex<HashMap<Claim, [u64; 2]>>,
+    /// The partitions of a query take locks one after another.
+    turn: tokio::sync::Mutex<()>,
+    has_released: AtomicBool,
 }
 
 impl Owner {
-    pub(crate) fn new(locks: Arc<AdvisoryLocks>, tenant: TenantId) -> Self {
-        let id = {
-            let mut state = locks.state.lock();
-            state.next_owner += 1;
-            state.next_owner
-        };
-        Self { locks, tenant, id }
+    pub(crate) fn new(locks: Arc<AdvisoryLocks>, backend: Arc<Backend>) -> Self {
+        let (id, counts, turn, has_released) = Default::default();
+        Self { locks, backend, id, counts, turn, has_released }
     }
 
-    /// Takes a lock if nobody else is in the way. Returns whether it did.
-    ///
-    /// # Errors
-    /// 53200 for too many locks.
-    pub(crate) fn try_lock(&self, key: Key, mode: Mode, until: Until) -> Result<bool> {
-        let mut state = self.locks.state.lock();
-        if state.held.len() >= LOCKS_MAX {
-            return Err(Error::new("53200", format!("more than {LOCKS_MAX} advisory locks")));
-        }
-        let holders = state.held.entry((self.tenant, key)).or_default();
-        let is_in_the_way = |(id, theirs, _): &(u64, Mode, Until)| {
-            *id != self.id && (mode == Mode::Exclusive || *theirs == Mode::Exclusive)
-        };
-        if holders.keys().any(is_in_the_way) {
-            return Ok(false);
-        }
-        *holders.entry((self.id, mode, until)).or_default() += 1;
-        Ok(true)
+    fn claim(&self, key: LockKey, mode: LockMode) -> Claim {
+        let owner = *self.id.get_or_init(|| self.locks.new_owner(self.backend.pid()));
+        Claim { tenant: self.backend.who.tenant, key, mode, owner }
     }
 
-    /// Takes a lock as soon as nobody else is in the way.
+    /// Takes a lock. Returns whether it did.
     ///
     /// # Errors
-    /// 55P03 where that takes longer than `limit`.
+    /// 55P03 after too long a wait, 40P01 in a deadlock, 53200 for too many locks, 57P03 without a meta leader.
     pub(crate) async fn lock(
         &self,
-        (key, mode, until): (Key, Mode, Until),
-        limit: Option<Duration>,
-    ) -> Result<()> {
-        let taken = async {
-            loop {
-                // Listened to before the attempt, so that no release is missed.
-                let freed = self.locks.freed.notified();
-                tokio::pin!(freed);
-                freed.as_mut().enable();
-                if self.try_lock(key, mode, until)? {
-                    return Ok(());
-                }
-                freed.await;
+        key: LockKey,
+        mode: LockMode,
+        until: Until,
+        if_busy: IfBusy,
+    ) -> Result<bool> {
+        let (claim, _turn) = (self.claim(key, mode), self.turn.lock().await);
+        if let Some(counts) = self.counts.lock().get_mut(&claim) {
+            counts[until as usize] += 1;
+            return Ok(true);
+        }
+        let backend = Arc::clone(&self.backend);
+        let on_lost: OnLockLost = Arc::new(move || {
+            let error =
+                Error::new("57P01", "terminating connection because its advisory locks were lost");
+            backend.terminate(error.hint(
+                "the leader of the catalog changed or is unreachable: connect and lock again",
+            ));
+        });
+        let outcome = match if_busy {
+            IfBusy::GiveUp => self.locks.try_take(claim, &on_lost).await,
+            IfBusy::Wait(None) => self.locks.take(claim, &on_lost).await,
+            IfBusy::Wait(Some(limit)) => {
+                let taken = tokio::time::timeout(limit, self.locks.take(claim, &on_lost)).await;
+                taken.map_err(|_| Error::new("55P03", "canceling statement due to lock timeout"))?
             }
         };
-        match limit {
-            None => taken.await,
-            Some(limit) => tokio::time::timeout(limit, taken).await.unwrap_or_else(|_| {
-                Err(Error::new("55P03", "canceling statement due to lock timeout"))
-            }),
+        match outcome.map_err(storage_error)? {
+            LockOutcome::Granted => {
+                self.counts.lock().entry(claim).or_default()[until as usize] += 1;
+                Ok(true)
+            }
+            LockOutcome::Busy => Ok(false),
+            LockOutcome::Deadlock => Err(Error::new("40P01", "deadlock detected")
+                .hint("take advisory locks in the same order in all sessions")),
+            LockOutcome::Full => {
+                Err(Error::new("53200", format!("more than {ADVISORY_LOCKS_MAX} advisory locks")))
+            }
         }
     }
 
-    /// Gives up a lock once. Returns whether the session held it.
-    pub(crate) fn unlock(&self, key: Key, mode: Mode) -> bool {
-        let mut state = self.locks.state.lock();
-        let Some(holders) = state.held.get_mut(&(self.tenant, key)) else { return false };
-        let own = (self.id, mode, Until::SessionEnds);
-        let Some(count) = holders.get_mut(&own) else { return false };
-        *count -= 1;
-        if *count == 0 {
-            holders.remove(&own);
+    /// Releases a lock once. Returns whether the session held it.
+    pub(crate) fn unlock(&self, key: LockKey, mode: LockMode) -> bool {
+        let (claim, mut all) = (self.claim(key, mode), self.counts.lock());
+        let at = Until::SessionEnds as usize;
+        let Some(counts) = all.get_mut(&claim).filter(|counts| counts[at] > 0) else {
+            return false;
+        };
+        counts[at] -= 1;
+        if *counts == [0, 0] {
+            all.remove(&claim);
+            self.release(claim);
         }
-        if holders.is_empty() {
-            state.held.remove(&(self.tenant, key));
-        }
-        drop(state);
-        self.locks.freed.notify_waiters();
         true
     }
 
-    /// Gives up all locks that are held until then.
+    /// Releases all locks that are held until then.
     pub(crate) fn unlock_all(&self, until: Until) {
-        let mut state = self.locks.state.lock();
-        if state.held.is_empty() {
-            return;
-        }
-        state.held.retain(|_, holders| {
-            holders.retain(|(id, _, theirs), _| *id != self.id || *theirs != until);
-            !holders.is_empty()
+        let mut all = self.counts.lock();
+        let unused = all.extract_if(|_, counts| {
+            counts[until as usize] = 0;
+            *counts == [0, 0]
         });
-        drop(state);
-        self.locks.freed.notify_waiters();
+        unused.for_each(|(claim, _)| self.release(claim));
+    }
+
+    fn release(&self, claim: Claim) {
+        self.locks.release(claim);
+        self.has_released.store(true, Ordering::Release);
+    }
+
+    /// Waits until sessions on other nodes can take what this one released.
+    pub(crate) async fn flush(&self) {
+        if self.has_released.swap(false, Ordering::AcqRel) {
+            self.locks.flush().await;
+        }
     }
 }
 
@@ -155,42 +142,5 @@ impl Drop for Owner {
     fn drop(&mut self) {
         self.unlock_all(Until::BlockEnds);
         self.unlock_all(Until::SessionEnds);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const KEY: Key = Key::One(7);
-
-    #[tokio::test]
-    async fn one_session_alone_or_several_that_share_hold_a_lock() {
-        let locks = Arc::<AdvisoryLocks>::default();
-        let session = |tenant| Arc::new(Owner::new(Arc::clone(&locks), TenantId(tenant)));
-        let (one, other, stranger) = (session(1), session(1), session(2));
-        let take = |owner: &Owner, mode| owner.try_lock(KEY, mode, Until::SessionEnds).unwrap();
-        assert!(take(&one, Mode::Exclusive) && take(&one, Mode::Exclusive));
-        assert!(take(&stranger, Mode::Exclusive));
-        assert!(!take(&other, Mode::Shared));
-        let limit = Some(Duration::from_millis(1));
-        let late = other.lock((KEY, Mode::Shared, Until::SessionEnds), limit).await;
-        assert_eq!(late.unwrap_err().sqlstate, "55P03");
-        let waiting = {
-            let other = Arc::clone(&other);
-            tokio::spawn(
-                async move { other.lock((KEY, Mode::Shared, Until::BlockEnds), None).await },
-            )
-        };
-        tokio::task::yield_now().await;
-        assert!(one.unlock(KEY, Mode::Exclusive));
-        assert!(!waiting.is_finished());
-        assert!(one.unlock(KEY, Mode::Exclusive) && !one.unlock(KEY, Mode::Exclusive));
-        waiting.await.unwrap().unwrap();
-        assert!(take(&one, Mode::Shared) && !take(&one, Mode::Exclusive));
-        other.unlock_all(Until::BlockEnds);
-        assert!(take(&one, Mode::Exclusive));
-        drop(one);
-        assert!(take(&other, Mode::Exclusive));
     }
 }

@@ -1,14 +1,18 @@
-//! What sessions of this node tell each other: LISTEN and NOTIFY.
-//! Invariant: a session hears what is told to it once, in the order in which it was told.
+//! LISTEN and NOTIFY: the listeners of this node, and what waits for each.
+//! Invariant: a listener gets the notifications of each sender once, in order. One that falls too far behind is terminated.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Weak};
 
+use cluster::Relay;
 use expressions::error::{Error, Result};
 use model::TenantId;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
+
+use crate::database::backends::Backend;
+use crate::database::messages::broadcast;
 
 /// The most notifications that wait for one session.
 const WAITING_MAX: usize = 10_000;
@@ -19,7 +23,7 @@ const PAYLOAD_BYTES_MAX: usize = 7_999;
 const CHANNELS_MAX: usize = 1_024;
 
 /// What a session told all that listen on a channel.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notification {
     /// The process id of the session that told it.
     pub pid: i32,
@@ -31,15 +35,43 @@ pub struct Notification {
 
 /// The sessions that listen.
 #[derive(Debug, Default)]
-pub(crate) struct Listeners(Mutex<Vec<Weak<Mailbox>>>);
+pub(crate) struct Listeners {
+    mailboxes: Mutex<Vec<Weak<Mailbox>>>,
+    /// The way to those of other nodes.
+    relay: Weak<Relay>,
+}
+
+impl Listeners {
+    pub(super) fn new(relay: Weak<Relay>) -> Self {
+        Self { mailboxes: Mutex::default(), relay }
+    }
+
+    /// Hands notifications to a tenant's listeners on this node.
+    pub(super) fn deliver(&self, tenant: TenantId, notifications: &[Notification]) {
+        let all: Vec<_> = self.mailboxes.lock().iter().filter_map(Weak::upgrade).collect();
+        for listener in all.iter().filter(|one| one.backend.who.tenant == tenant) {
+            let channels = listener.channels.lock();
+            let mut heard = listener.heard.lock();
+            for one in notifications.iter().filter(|one| channels.contains(&one.channel)) {
+                if heard.len() >= WAITING_MAX {
+                    let message = format!(
+                        "terminating connection because {WAITING_MAX} notifications are unread"
+                    );
+                    listener.backend.terminate(Error::new("54000", message));
+                    break;
+                }
+                heard.push_back(one.clone());
+                listener.arrived.notify_one();
+            }
+        }
+    }
+}
 
 /// What one session listens to, hears and is about to tell.
 #[derive(Debug)]
 pub(crate) struct Mailbox {
     listeners: Arc<Listeners>,
-    tenant: TenantId,
-    /// By which clients know the session.
-    pub(crate) pid: AtomicI32,
+    backend: Arc<Backend>,
     channels: Mutex<BTreeSet<String>>,
     heard: Mutex<VecDeque<Notification>>,
     arrived: Notify,
@@ -48,11 +80,10 @@ pub(crate) struct Mailbox {
 }
 
 impl Mailbox {
-    pub(crate) fn new(listeners: Arc<Listeners>, tenant: TenantId) -> Self {
+    pub(crate) fn new(listeners: Arc<Listeners>, backend: Arc<Backend>) -> Self {
         Self {
             listeners,
-            tenant,
-            pid: AtomicI32::default(),
+            backend,
             channels: Mutex::default(),
             heard: Mutex::default(),
             arrived: Notify::new(),
@@ -71,7 +102,9 @@ impl Mailbox {
             return Err(Error::new("53400", message));
         }
         if channels.is_empty() {
-            self.listeners.0.lock().push(Arc::downgrade(self));
+            let mut all = self.listeners.mailboxes.lock();
+            all.retain(|one| one.strong_count() > 0);
+            all.push(Arc::downgrade(self));
         }
         channels.insert(channel.to_owned());
         Ok(())
@@ -86,7 +119,7 @@ impl Mailbox {
         }
         if channels.is_empty() {
             let own = std::ptr::from_ref(self);
-            self.listeners.0.lock().retain(|other| other.as_ptr() != own);
+            self.listeners.mailboxes.lock().retain(|other| other.as_ptr() != own);
         }
     }
 
@@ -104,7 +137,7 @@ impl Mailbox {
         if payload.len() > PAYLOAD_BYTES_MAX {
             return Err(Error::new("22023", "payload string too long"));
         }
-        let pid = self.pid.load(Ordering::Relaxed);
+        let pid = self.backend.pid();
         let told = Notification { pid, channel: channel.to_owned(), payload: payload.to_owned() };
         if !in_block {
             return self.deliver(vec![told]);
@@ -140,27 +173,10 @@ impl Mailbox {
         if told.is_empty() {
             return Ok(());
         }
-        let listeners: Vec<Arc<Self>> = {
-            let mut all = self.listeners.0.lock();
-            all.retain(|one| one.strong_count() > 0);
-            all.iter().filter_map(Weak::upgrade).filter(|one| one.tenant == self.tenant).collect()
-        };
-        let mut is_full = false;
-        for listener in listeners {
-            let channels = listener.channels.lock();
-            let mut heard = listener.heard.lock();
-            let own = told.iter().filter(|one| channels.contains(&one.channel));
-            for one in own {
-                if heard.len() >= WAITING_MAX {
-                    is_full = true;
-                    break;
-                }
-                heard.push_back(one.clone());
-            }
-            listener.arrived.notify_one();
-        }
-        if is_full {
-            return Err(Error::new("54000", "too many notifications in the NOTIFY queue"));
+        let tenant = self.backend.who.tenant;
+        self.listeners.deliver(tenant, &told);
+        if let Some(relay) = self.listeners.relay.upgrade() {
+            told.into_iter().for_each(|one| broadcast(&relay, tenant, one));
         }
         Ok(())
     }
@@ -179,11 +195,28 @@ impl Mailbox {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::access::Identity;
+
+    fn mailbox(listeners: &Arc<Listeners>, tenant: u32) -> Arc<Mailbox> {
+        let backend = Backend::new(Identity { user: model::UserId(1), tenant: TenantId(tenant) });
+        Arc::new(Mailbox::new(Arc::clone(listeners), Arc::new(backend)))
+    }
+
+    #[test]
+    fn a_listener_that_reads_nothing_is_terminated_before_it_misses_a_notification() {
+        let listeners = Arc::default();
+        let (listener, sender) = (mailbox(&listeners, 1), mailbox(&listeners, 1));
+        listener.listen("news").unwrap();
+        (0..WAITING_MAX).for_each(|_| sender.tell("news", "", false).unwrap());
+        assert!(listener.backend.check().is_ok());
+        sender.tell("news", "", false).unwrap();
+        assert_eq!(listener.backend.check().unwrap_err().sqlstate, "54000");
+    }
 
     #[test]
     fn who_listens_hears_what_is_told_in_its_tenant() {
         let listeners = Arc::<Listeners>::default();
-        let session = |tenant| Arc::new(Mailbox::new(Arc::clone(&listeners), TenantId(tenant)));
+        let session = |tenant| mailbox(&listeners, tenant);
         let (one, other, stranger) = (session(1), session(1), session(2));
         for listener in [&one, &stranger] {
             listener.listen("news").unwrap();

@@ -1,8 +1,11 @@
-//! Functions by which sessions agree with each other: `pg_advisory_lock` and its kin, `pg_notify`.
+//! Functions that act on other sessions: `pg_advisory_lock` and its kin, `pg_notify`, `pg_cancel_backend` and
+//! `pg_terminate_backend`. Add one that waits: also touch `sql/src/desugar/effects.rs`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
+use cluster::{LockKey as Key, LockMode as Mode};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringArray};
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::Result;
@@ -14,10 +17,17 @@ use datafusion::logical_expr::{
 };
 use expressions::error::Error;
 use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
 
-use crate::database::advisory_locks::{Key, Mode, Owner, Until};
+use crate::access::Identity;
+use crate::database::advisory_locks::{IfBusy, Owner, Until};
+use crate::database::backends::{Backend, Signal};
 use crate::database::notifications::Mailbox;
+use crate::database::{Database, messages};
 use crate::session::settings::Settings;
+
+/// How often `pg_terminate_backend` with a timeout asks whether the connection has ended.
+const PROBE_PAUSE: Duration = Duration::from_millis(20);
 
 /// What a function does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -29,6 +39,7 @@ enum Action {
     Unlock(Mode),
     UnlockAll,
     Notify,
+    Signal(Signal),
 }
 
 impl Action {
@@ -36,13 +47,14 @@ impl Action {
         match self {
             Self::UnlockAll => vec![TypeSignature::Nullary],
             Self::Notify => vec![TypeSignature::Exact(vec![DataType::Utf8, DataType::Utf8])],
+            Self::Signal(Signal::Cancel) => vec![TypeSignature::Exact(vec![DataType::Int64])],
             // One number of 64 bits or two of 32, as which literals come here too.
             _ => [1, 2].map(|count| TypeSignature::Exact(vec![DataType::Int64; count])).into(),
         }
     }
 }
 
-const FUNCTIONS: [(&str, Action); 12] = [
+const FUNCTIONS: [(&str, Action); 14] = [
     ("pg_advisory_lock", Action::Lock(Mode::Exclusive, Until::SessionEnds)),
     ("pg_advisory_lock_shared", Action::Lock(Mode::Shared, Until::SessionEnds)),
     ("pg_advisory_xact_lock", Action::Lock(Mode::Exclusive, Until::BlockEnds)),
@@ -55,16 +67,42 @@ const FUNCTIONS: [(&str, Action); 12] = [
     ("pg_advisory_unlock_shared", Action::Unlock(Mode::Shared)),
     ("pg_advisory_unlock_all", Action::UnlockAll),
     ("pg_notify", Action::Notify),
+    ("pg_cancel_backend", Action::Signal(Signal::Cancel)),
+    ("pg_terminate_backend", Action::Signal(Signal::Terminate)),
 ];
 
 /// What the functions act on, compared by being the same session.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Actor {
     pub(crate) owner: Arc<Owner>,
     pub(crate) mailbox: Arc<Mailbox>,
     pub(crate) settings: Arc<Mutex<Settings>>,
-    /// Whether there are sessions on other nodes, which know nothing of this one.
-    pub(crate) has_other_nodes: bool,
+    pub(crate) backend: Arc<Backend>,
+    database: Arc<Database>,
+}
+
+impl Actor {
+    pub(super) fn new(
+        database: &Arc<Database>,
+        who: Identity,
+        settings: &Arc<Mutex<Settings>>,
+    ) -> Self {
+        let backend = Arc::new(Backend::new(who));
+        let locks = Arc::clone(database.cluster().advisory_locks());
+        Self {
+            owner: Arc::new(Owner::new(locks, Arc::clone(&backend))),
+            mailbox: Arc::new(Mailbox::new(Arc::clone(database.listeners()), Arc::clone(&backend))),
+            settings: Arc::clone(settings),
+            backend,
+            database: Arc::clone(database),
+        }
+    }
+}
+
+impl std::fmt::Debug for Actor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Actor").field(&self.backend.pid()).finish()
+    }
 }
 
 impl PartialEq for Actor {
@@ -87,7 +125,9 @@ pub(crate) fn register(state: &mut SessionState, actor: &Actor) -> Result<()> {
         let signature = Signature::one_of(action.arguments(), Volatility::Volatile);
         let function = Function { name, action, signature, actor: actor.clone() };
         let function = match action {
-            Action::Lock(..) => AsyncScalarUDF::new(Arc::new(function)).into_scalar_udf(),
+            Action::Lock(..) | Action::Try(..) | Action::Signal(_) => {
+                AsyncScalarUDF::new(Arc::new(function)).into_scalar_udf()
+            }
             _ => ScalarUDF::from(function),
         };
         state.register_udf(Arc::new(function))?;
@@ -114,7 +154,7 @@ impl ScalarUDFImpl for Function {
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
         Ok(match self.action {
-            Action::Try(..) | Action::Unlock(_) => DataType::Boolean,
+            Action::Try(..) | Action::Unlock(_) | Action::Signal(_) => DataType::Boolean,
             // PostgreSQL's void, whose text is empty.
             _ => DataType::Utf8,
         })
@@ -137,12 +177,8 @@ impl ScalarUDFImpl for Function {
                 let unlocked: BooleanArray = keys(&arrays)?.into_iter().map(unlock).collect();
                 Arc::new(unlocked)
             }
-            Action::Lock(mode, until) | Action::Try(mode, until) => {
-                self.check_alone()?;
-                let take =
-                    |key: Option<Key>| key.map(|key| owner.try_lock(key, mode, until)).transpose();
-                let taken = keys(&arrays)?.into_iter().map(take);
-                Arc::new(taken.collect::<std::result::Result<BooleanArray, Error>>()?)
+            Action::Lock(..) | Action::Try(..) | Action::Signal(_) => {
+                return Err(Error::internal(format!("{} is asynchronous", self.name)).into());
             }
         };
         Ok(ColumnarValue::Array(answers))
@@ -152,29 +188,62 @@ impl ScalarUDFImpl for Function {
 #[async_trait]
 impl AsyncScalarUDFImpl for Function {
     async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let Action::Lock(mode, until) = self.action else { return self.invoke_with_args(args) };
-        self.check_alone()?;
         let arrays = each_row(&args)?;
-        let limit = self.actor.settings.lock().lock_timeout();
-        for key in keys(&arrays)?.into_iter().flatten() {
-            self.actor.owner.lock((key, mode, until), limit).await?;
+        let (mode, until, if_busy) = match self.action {
+            Action::Lock(mode, until) => {
+                (mode, until, IfBusy::Wait(self.actor.settings.lock().lock_timeout()))
+            }
+            Action::Try(mode, until) => (mode, until, IfBusy::GiveUp),
+            Action::Signal(signal) => return self.signal_each(&arrays, signal).await,
+            _ => return self.invoke_with_args(args),
+        };
+        let mut taken = Vec::new();
+        for key in keys(&arrays)? {
+            taken.push(match key {
+                Some(key) => Some(self.actor.owner.lock(key, mode, until, if_busy).await?),
+                None => None,
+            });
         }
-        Ok(ColumnarValue::Array(nothing(&arrays, args.number_rows)))
+        Ok(ColumnarValue::Array(match if_busy {
+            IfBusy::Wait(_) => nothing(&arrays, args.number_rows),
+            IfBusy::GiveUp => Arc::new(BooleanArray::from(taken)),
+        }))
     }
 }
 
 impl Function {
-    /// Refuses what other nodes would have to know of.
-    fn check_alone(&self) -> Result<()> {
-        if !self.actor.has_other_nodes {
-            return Ok(());
+    async fn signal_each(&self, arrays: &[ArrayRef], signal: Signal) -> Result<ColumnarValue> {
+        let mut answers = Vec::new();
+        for row in 0..arrays[0].len() {
+            let number = |array: &ArrayRef| array.as_primitive::<Int64Type>().value(row);
+            let (pid, timeout_ms) = (number(&arrays[0]), arrays.get(1).map_or(0, number));
+            answers.push(match i32::try_from(pid) {
+                _ if arrays.iter().any(|array| array.is_null(row)) => None,
+                Ok(pid) => Some(self.signal(pid, signal, timeout_ms).await?),
+                Err(_) => Some(false),
+            });
         }
-        let error = Error::unsupported(format!("{} in a cluster of several nodes", self.name));
-        Err(error.hint("each node would have locks and notifications of its own").into())
+        Ok(ColumnarValue::Array(Arc::new(BooleanArray::from(answers))))
+    }
+
+    /// Returns whether the connection exists and, if there is a timeout, has ended within it.
+    async fn signal(&self, pid: i32, signal: Signal, timeout_ms: i64) -> Result<bool> {
+        let negative = |_| Error::new("22003", "\"timeout\" must not be negative");
+        let timeout = Duration::from_millis(u64::try_from(timeout_ms).map_err(negative)?);
+        let Actor { database, backend, .. } = &self.actor;
+        let send = |signal| messages::signal(database, backend.who, pid, signal);
+        let (exists, since) = (send(signal).await?, Instant::now());
+        backend.check()?;
+        while exists && !timeout.is_zero() && send(Signal::Probe).await? {
+            if since.elapsed() >= timeout {
+                return Ok(false);
+            }
+            sleep(PROBE_PAUSE).await;
+        }
+        Ok(exists)
     }
 
     fn notify(&self, arrays: &[ArrayRef]) -> Result<()> {
-        self.check_alone()?;
         let (channels, payloads) = (arrays[0].as_string::<i32>(), arrays[1].as_string::<i32>());
         let in_block = self.actor.settings.lock().is_in_block();
         for (channel, payload) in channels.iter().zip(payloads) {

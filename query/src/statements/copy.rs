@@ -31,7 +31,7 @@ pub(crate) async fn copy(
     let encoding = options.encoding.unwrap_or_else(|| session.client_encoding());
     if *to {
         session.check(Need::See)?;
-        let rows = planning::query(session, &query_of(source)?, params).await?;
+        let rows = planning::answer(session, &query_of(source)?, params).await?;
         let schema = rows.schema();
         let names: Vec<&str> = schema.fields().iter().map(|one| one.name().as_str()).collect();
         let quoted = options.force_quote.places(&names, "FORCE_QUOTE")?;

@@ -90,6 +90,7 @@ impl Session {
     ) -> Result<Output> {
         let token = CancellationToken::new();
         *self.running.lock() = token.clone();
+        self.check_not_terminated()?;
         let running = self.note_running(statement, &token);
         *self.running_now.lock() = Arc::downgrade(&running);
         let timeout = self.settings.lock().statement_timeout();
@@ -195,7 +196,7 @@ impl Session {
         match statement {
             Statement::Query(_) => {
                 self.check(Need::See)?;
-                Ok(Output::Rows(planning::query(self, statement, params).await?))
+                Ok(Output::Rows(planning::answer(self, statement, params).await?))
             }
             Statement::Insert(insert) => {
                 Ok(output::changed("INSERT", insert::insert(self, insert, params).await?))

@@ -10,13 +10,13 @@ use expressions::value::types::NUMERIC;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use sql::column_names::{names, renamed};
-use sql::parameters::{Place, declared_by_place, places, with_types};
+use sql::parameters::{Place, cast_selected, declared_by_place, places, with_types};
 use sql::parser::parse_one;
 use sql::statement::Statement;
 
 use crate::database::threads::{caught, run_inline_first};
 use crate::planning;
-use crate::planning::plan_cache;
+use crate::planning::{integers, plan_cache};
 use crate::session::Session;
 use crate::session::prepared::Prepared;
 use crate::statements::{copy_into, show, temporary};
@@ -25,7 +25,7 @@ use crate::write::{change, insert};
 
 impl Session {
     /// Parses a statement and finds out its parameters and columns. `declared` are the types the
-    /// client gave, by parameter.
+    /// client gave, by parameter, and `oids` their OIDs.
     ///
     /// # Errors
     /// What is wrong with the text or the names in it.
@@ -33,19 +33,24 @@ impl Session {
         self: &'a Arc<Self>,
         text: &'a str,
         declared: &'a [Option<DataType>],
+        oids: &'a [u32],
     ) -> BoxFuture<'a, Result<Prepared>> {
-        Box::pin(self.prepare_text(text, declared))
+        Box::pin(self.prepare_text(text, declared, oids))
     }
 
     async fn prepare_text(
         self: &Arc<Self>,
         text: &str,
         declared: &[Option<DataType>],
+        oids: &[u32],
     ) -> Result<Prepared> {
-        let Some(statement) = parse_one(text)? else {
+        let Some(mut statement) = parse_one(text)? else {
             return Ok(Prepared::default());
         };
         self.check_not_failed(&statement)?;
+        if let Statement::Query(query) = &mut statement {
+            cast_selected(query, oids);
+        }
         let prepare = |statement: Statement| {
             if !is_planned(&statement) {
                 return caught(self.prepare_statement(statement, declared)).boxed();
@@ -62,7 +67,7 @@ impl Session {
             other => other,
         }?;
         prepared.casts = places.into_iter().map(Place::type_name).collect();
-        Ok(prepared)
+        Ok(integers::described(prepared))
     }
 
     /// Finds out the parameters and columns of a parsed statement.

@@ -37,6 +37,7 @@ pub(crate) async fn prepare(
     let declared = types.iter().map(|sql_type| arrow_type(sql_type).map(Some));
     let declared = declared.collect::<Result<Vec<_>>>()?;
     let prepared = session.prepare_statement(statement.clone(), &declared).await?;
+    let prepared = planning::integers::described(prepared);
     session.keep_prepared(name, &Arc::new(prepared))?;
     Ok(Output::Done("PREPARE"))
 }
@@ -105,7 +106,7 @@ async fn declare(
     if session.kept.cursors.lock().len() >= CURSORS_MAX {
         return Err(Error::new("53400", format!("more than {CURSORS_MAX} open cursors")));
     }
-    let stream = planning::query(session, query, &[]).await?;
+    let stream = planning::answer(session, query, &[]).await?;
     let schema = stream.schema();
     let rows = Arc::new(Mutex::new(CursorRows { stream, rest: None }));
     session.kept.cursors.lock().insert(name.to_owned(), Cursor { schema, hold, rows });

@@ -16,6 +16,7 @@ mod cancel;
 mod clients;
 mod clocks;
 mod cluster;
+mod coordination;
 mod damaged_catalog;
 mod damaged_log;
 mod files;

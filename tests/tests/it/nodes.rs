@@ -68,6 +68,11 @@ impl Nodes {
         }
     }
 
+    /// Adds settings for the nodes that start from now on.
+    pub(crate) fn add_settings(&mut self, settings: &str) {
+        self.settings.push_str(settings);
+    }
+
     /// Starts one node more.
     pub(crate) fn add(&mut self) {
         self.rpc_ports.push(free_port());

@@ -104,7 +104,9 @@ fn users(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) {
 /// The statements that run, as far as who is here may see them.
 fn activity(rows: &mut Rows<'_>, system: &SystemCatalog) {
     let tenant = tenant_oid(system.identity.tenant);
-    for one in running::visible(&system.database, system.identity) {
+    let active = running::visible(&system.database, system.identity);
+    super::sessions::idle(rows, system, &active.iter().map(|one| one.pid).collect());
+    for one in active {
         let since = i64::try_from(one.since.elapsed().as_nanos()).unwrap_or(i64::MAX);
         let began = instant(system.database.now_ns().saturating_sub(since));
         rows.add([

@@ -156,10 +156,7 @@ impl std::hash::Hash for Function {
 
 /// Makes the function that a lookup is.
 pub(super) fn function(lookup: &'static Lookup) -> Arc<ScalarUDF> {
-    // What has an effect must not run while a query is planned.
-    let has_effect = matches!(lookup.name, "pg_cancel_backend" | "pg_terminate_backend");
-    let volatility = if has_effect { Volatility::Volatile } else { Volatility::Stable };
-    let signature = Signature::user_defined(volatility);
+    let signature = Signature::user_defined(Volatility::Stable);
     Arc::new(ScalarUDF::from(Function { lookup, signature }))
 }
 

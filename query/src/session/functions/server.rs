@@ -1,10 +1,9 @@
-//! Functions that tell of the server: sizes, since when it runs, transactions, other sessions.
+//! Functions that tell of the server: sizes, since when it runs, transactions.
 
 use expressions::error::Error;
 use expressions::value::pg_type::{BOOL, INT4, INT8, OID, TEXT, TIMESTAMPTZ, XID8};
 
 use crate::catalog::pg_catalog::objects::tenant_oid;
-use crate::database::running::visible;
 use crate::session::functions::catalog::truth;
 use crate::session::functions::lookups::{Answer, Call, Lookup};
 
@@ -29,8 +28,6 @@ pub(super) const LOOKUPS: &[Lookup] = &[
         Ok(Some((version(call) - since).to_string()))
     }),
     Lookup::new("pg_backend_pid", (0, 0), INT4, |call| Ok(Some(call.session.pid.to_string()))),
-    Lookup::new("pg_cancel_backend", (1, 1), BOOL, cancel),
-    Lookup::new("pg_terminate_backend", (1, 2), BOOL, cancel),
     Lookup::new("pg_my_temp_schema", (0, 0), OID, |_| Ok(zero())),
     Lookup::new("pg_is_other_temp_schema", (1, 1), BOOL, |_| Ok(Some(truth(false)))),
     Lookup::new("pg_jit_available", (0, 0), BOOL, |_| Ok(Some(truth(false)))),
@@ -83,15 +80,4 @@ fn started(call: &Call<'_>) -> Answer {
     let started = call.session.names.system.database.started_ns();
     let time = chrono::DateTime::from_timestamp_micros(started / 1_000).unwrap_or_default();
     Ok(Some(time.format("%Y-%m-%dT%H:%M:%S%.6fZ").to_string()))
-}
-
-/// Stops what a session runs, where who asks may: an owner of the tenant any, others their own.
-fn cancel(call: &Call<'_>) -> Answer {
-    let system = &call.session.names.system;
-    // Statements over HTTP have none.
-    let pid = call.number(0).filter(|pid| *pid != 0);
-    let running = visible(&system.database, system.identity);
-    let found: Vec<_> = running.iter().filter(|one| Some(one.pid) == pid).collect();
-    found.iter().for_each(|one| one.token.cancel());
-    Ok(Some(truth(!found.is_empty())))
 }

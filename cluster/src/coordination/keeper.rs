@@ -1,0 +1,164 @@
+//! The leading meta member keeps all advisory locks in memory, on leases (Gray and Cheriton, 1989).
+//!
+//! Invariant: a lock goes to another session only after its holder's node has given it up or has seen its lease end.
+//! So a lease is renewed only while a majority confirms the leader, and a new leader first lets all leases run out.
+// FORMAT: docs/formats/rpc.md, v1
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use meta::MetaClient;
+use model::{NodeId, TenantId};
+use parking_lot::Mutex;
+use replication::transport::{Answer, Service};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::coordination::lock_table::{Claim, LockOutcome, LockTable, Renewal};
+use crate::peers::{decode, encode};
+
+/// The service's name.
+pub(super) const LOCKS: &str = "locks";
+/// How often leases are renewed and checked, and waiters look for deadlocks.
+pub(super) const ROUND: Duration = Duration::from_secs(1);
+/// A node relies on its locks for so long after it sent a renewal.
+pub(super) const LEASE: Duration = Duration::from_secs(5);
+/// The keeper honours a lease for so long: the node needs a round to notice its end, and time to end sessions.
+const LEASE_KEPT: Duration = Duration::from_secs(7);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Request {
+    /// Apply the renewal, then grant the claim if it is free.
+    Renew(Renewal, Option<Claim>),
+    /// Answer when the claim is free, or after a round.
+    Wait(Claim),
+    List(TenantId),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Response {
+    /// Without an outcome if nothing was claimed, or if leases of an earlier leader may still run.
+    Renewed(Option<LockOutcome>),
+    LeaseLost,
+    Waited {
+        is_deadlocked: bool,
+    },
+    Claims(Vec<(Claim, bool)>),
+    NotLeader,
+}
+
+/// Answers requests for locks while this node leads the meta group.
+#[derive(Debug)]
+pub(super) struct Keeper {
+    pub(super) node: NodeId,
+    pub(super) meta: MetaClient,
+    state: Mutex<State>,
+    released: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The last term in which this node led.
+    term: Option<u64>,
+    grants_from: Option<Instant>,
+    table: LockTable,
+}
+
+/// Ends a wait, also one that is cancelled.
+struct Waiting<'a>(&'a Keeper, Claim);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.state.lock().table.end_wait(self.1);
+    }
+}
+
+impl Keeper {
+    pub(super) fn new(node: NodeId, meta: MetaClient) -> Self {
+        Self { node, meta, state: Mutex::default(), released: Notify::new() }
+    }
+
+    pub(super) fn is_alone(&self) -> bool {
+        self.meta.catalog().nodes().all(|node| node.id == self.node)
+    }
+
+    /// Notices a new term early, so that the first request for a lock need not wait for old leases.
+    pub(super) async fn watch_term(self: Arc<Self>) {
+        loop {
+            let known = self.state.lock().term;
+            if self.meta.leading_term() > known {
+                self.confirm_term().await;
+            }
+            sleep(ROUND).await;
+        }
+    }
+
+    /// Returns whether a majority confirms this node as leader. A new term starts without locks.
+    async fn confirm_term(&self) -> bool {
+        let term = self.meta.leading_term();
+        if term.is_none() || !self.meta.confirms_lead().await || self.meta.leading_term() != term {
+            return false;
+        }
+        let mut state = self.state.lock();
+        if term > state.term {
+            let grants_from = (!self.is_alone()).then(|| Instant::now() + LEASE_KEPT);
+            *state = State { term, grants_from, table: LockTable::default() };
+        }
+        state.table.expire(Instant::now());
+        true
+    }
+
+    pub(super) async fn answer(&self, request: &Request) -> Response {
+        if !self.confirm_term().await {
+            return Response::NotLeader;
+        }
+        match request {
+            Request::Renew(renewal, claim) => self.renew(renewal, *claim),
+            Request::Wait(claim) => self.wait(*claim).await,
+            Request::List(tenant) => Response::Claims(self.state.lock().table.claims(*tenant)),
+        }
+    }
+
+    fn renew(&self, renewal: &Renewal, claim: Option<Claim>) -> Response {
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        // This node's sessions cannot be cut off from it.
+        let until = (renewal.node != self.node).then(|| now + LEASE_KEPT);
+        if !state.table.renew(renewal, until) {
+            return Response::LeaseLost;
+        }
+        if !renewal.released.is_empty() {
+            self.released.notify_waiters();
+        }
+        let claim = claim.filter(|_| state.grants_from.is_none_or(|from| from <= now));
+        Response::Renewed(claim.map(|claim| state.table.take(claim)))
+    }
+
+    async fn wait(&self, claim: Claim) -> Response {
+        let deadline = Instant::now() + ROUND;
+        self.state.lock().table.begin_wait(claim);
+        let _waiting = Waiting(self, claim);
+        loop {
+            // Made before the check, so that no release is missed.
+            let released = self.released.notified();
+            if !self.state.lock().table.is_blocked(claim) {
+                return Response::Waited { is_deadlocked: false };
+            }
+            if timeout_at(deadline, released).await.is_err() {
+                // In one step, so that a cycle has one victim.
+                let mut state = self.state.lock();
+                state.table.end_wait(claim);
+                return Response::Waited { is_deadlocked: state.table.is_deadlocked(claim) };
+            }
+        }
+    }
+}
+
+impl Service for Keeper {
+    fn call(self: Arc<Self>, request: Bytes) -> BoxFuture<'static, Answer> {
+        async move { Ok(encode(&self.answer(&decode(&request)?.0).await, &[])) }.boxed()
+    }
+}
