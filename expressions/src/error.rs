@@ -1,5 +1,7 @@
 //! Errors as PostgreSQL reports them: SQLSTATE, message, hint, position.
 
+mod wording;
+
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::SchemaError;
@@ -165,6 +167,13 @@ fn position(text: &str, line: usize, column: usize) -> Option<usize> {
 
 impl From<DataFusionError> for Error {
     fn from(error: DataFusionError) -> Self {
+        if let DataFusionError::Plan(message)
+        | DataFusionError::NotImplemented(message)
+        | DataFusionError::Internal(message) = error.find_root()
+            && let Some(reworded) = wording::reworded(message)
+        {
+            return reworded;
+        }
         match error.find_root() {
             DataFusionError::External(inner) => match inner.downcast_ref::<Self>() {
                 Some(own) => own.clone(),
