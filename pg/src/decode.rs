@@ -3,8 +3,8 @@
 use arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use pgwire::api::Type;
 use query::{
-    ELEMENTS_MAX, Encoding, Error, NUMERIC, Result, ScalarValue, Zone, parse_array, parse_instant,
-    parse_wall, spell_interval, uuid,
+    ELEMENTS_MAX, Encoding, Error, NUMERIC, Result, ScalarValue, Zone, parse_array, parse_date,
+    parse_instant, parse_wall, spell_interval, uuid,
 };
 
 const EPOCH_2000_US: i64 = 946_684_800_000_000;
@@ -139,6 +139,10 @@ fn from_text(text: &str, wanted: &DataType, clock: &Clock) -> Result<ScalarValue
             };
             let elements = elements.into_iter().map(element).collect::<Result<Vec<_>>>()?;
             Ok(list(&elements, item.data_type()))
+        }
+        DataType::Date32 => {
+            let days = parse_date(text, &clock.zone, clock.now_ns);
+            Ok(ScalarValue::Date32(Some(days.map_err(|fault| fault.error(text, "date"))?)))
         }
         DataType::Interval(_) => {
             let words = spell_interval(text).unwrap_or_else(|| text.to_owned());

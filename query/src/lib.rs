@@ -46,7 +46,7 @@ pub use expressions::value::interval::in_words as spell_interval;
 pub use expressions::value::pg_type::type_oid;
 pub use expressions::value::quoting;
 pub use expressions::value::text::{TypedColumn, time_of_day, typed_column, typed_columns};
-pub use expressions::value::time_zone::{Zone, parse_instant, parse_wall};
+pub use expressions::value::time_zone::{Zone, parse_date, parse_instant, parse_wall};
 pub use expressions::value::types::NUMERIC;
 pub use files::rows::text::{TextForm, TextStyle};
 pub use files::rows::{RowFormat, RowWriter};

@@ -158,23 +158,30 @@ impl Places {
 
     fn arguments(&mut self, function: &ast::Function) {
         let ast::FunctionArguments::List(list) = &function.args else { return };
-        let name = function.name.to_string().to_lowercase();
-        let values = || list.args.iter().filter_map(desugar::plain);
-        if CHOOSING.contains(&name.as_str())
+        self.call(&function.name, &list.args);
+    }
+
+    fn call(&mut self, name: &ast::ObjectName, args: &[ast::FunctionArg]) {
+        let name = name.to_string().to_lowercase();
+        let values = || args.iter().filter_map(desugar::plain);
+        if (CHOOSING.contains(&name.as_str()) || name == "generate_series")
             && values().any(is_int4)
             && values().all(|value| is_int4(value) || is_untyped(value))
         {
             values().for_each(|value| self.note(Some(value), Some("int4")));
         }
+        if name == "generate_series" && values().any(is_of_time) {
+            let types = ["timestamptz", "timestamptz", "interval"];
+            values().zip(types).for_each(|(value, of)| self.note(Some(value), Some(of)));
+        }
         if name.starts_with("pg_advisory_") || name.starts_with("pg_try_advisory_") {
-            let of_key = if list.args.len() == 1 { "int8" } else { "int4" };
+            let of_key = if args.len() == 1 { "int8" } else { "int4" };
             values().for_each(|value| self.note(Some(value), Some(of_key)));
         }
         let of_name = ARGUMENTS.iter().filter(|(of, ..)| *of == name);
         for (_, count, at, type_name) in of_name {
-            if let Some(ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr))) =
-                list.args.get(*at)
-                && (*count == 0 || *count == list.args.len())
+            if let Some(ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr))) = args.get(*at)
+                && (*count == 0 || *count == args.len())
             {
                 self.note(Some(expr), Some(type_name));
             }
@@ -194,6 +201,13 @@ impl ast::Visitor for Places {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_table_factor(&mut self, factor: &ast::TableFactor) -> ControlFlow<()> {
+        if let ast::TableFactor::Table { name, args: Some(args), .. } = factor {
+            self.call(name, &args.args);
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_expr(&mut self, expr: &ast::Expr) -> ControlFlow<()> {
         match expr {
             ast::Expr::Cast { expr, data_type, .. } => self.note(Some(expr), type_name(data_type)),
@@ -209,6 +223,15 @@ impl ast::Visitor for Places {
         }
         ControlFlow::Continue(())
     }
+}
+
+/// Returns whether an expression is written as an interval or a timestamp.
+fn is_of_time(expr: &ast::Expr) -> bool {
+    use ast::DataType::{Interval, Timestamp};
+    matches!(
+        expr,
+        ast::Expr::Interval(_) | ast::Expr::Cast { data_type: Interval { .. } | Timestamp(..), .. }
+    )
 }
 
 /// Returns whether an expression gets its type from where it stands: a parameter or a text.

@@ -6,7 +6,8 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{Column, JoinType, Result, ScalarValue};
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
-    Expr, Extension, Filter, Join, LogicalPlan, LogicalPlanBuilder, Subquery, SubqueryAlias,
+    Expr, Extension, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, Subquery,
+    SubqueryAlias, ident,
 };
 use expressions::error::Error;
 
@@ -16,7 +17,7 @@ use crate::apply::newest::{NewestRows, newest_rows};
 use crate::apply::parameters::Parameters;
 use crate::apply::{Apply, Output, is_volatile, newest};
 
-/// Lowers a join whose right side reads columns of the left one, and subqueries in the condition of an inner join.
+/// Lowers a join whose right side reads columns of the left one, and subqueries in the condition of a join.
 pub(super) fn lower(join: Join) -> Result<Transformed<LogicalPlan>> {
     let Some(lateral) = lateral(&join.right) else { return lower_condition(join) };
     let has_condition = join.filter.as_ref().is_some_and(|filter| !is_true(filter));
@@ -170,6 +171,9 @@ fn lower_condition(join: Join) -> Result<Transformed<LogicalPlan>> {
         expr.exists(|expr| Ok(is_subquery(expr)))
     };
     let found = join.filter.as_ref().map(has_subquery).transpose()?.unwrap_or(false);
+    if found && matches!(join.join_type, JoinType::Left | JoinType::Right | JoinType::Full) {
+        return lower_outer_condition(join);
+    }
     if !found || join.join_type != JoinType::Inner {
         return Ok(Transformed::no(LogicalPlan::Join(join)));
     }
@@ -179,4 +183,38 @@ fn lower_condition(join: Join) -> Result<Transformed<LogicalPlan>> {
     };
     let filter = Filter::try_new(condition, Arc::new(LogicalPlan::Join(join)))?;
     lower_expressions(LogicalPlan::Filter(filter)).map(|lowered| Transformed::yes(lowered.data))
+}
+
+/// Computes each correlated subquery in the condition of an outer join as a column of the side that it reads.
+fn lower_outer_condition(join: Join) -> Result<Transformed<LogicalPlan>> {
+    let (mut sides, mut count) = ([Arc::clone(&join.left), Arc::clone(&join.right)], 0);
+    let compute = |expr: Expr| {
+        let outer = match &expr {
+            Expr::ScalarSubquery(subquery) => outer_columns(subquery),
+            Expr::Exists(exists) => outer_columns(&exists.subquery),
+            _ => Vec::new(),
+        };
+        let has_all =
+            |side: &Arc<LogicalPlan>| outer.iter().all(|column| side.schema().has_column(column));
+        let Some(at) = sides.iter().position(has_all).filter(|_| !outer.is_empty()) else {
+            return Ok(Transformed::no(expr));
+        };
+        count += 1;
+        let name = format!("__on_{count}");
+        let columns = sides[at].schema().columns().into_iter().map(Expr::Column);
+        let list = columns.chain([expr.alias(&name)]).collect();
+        let list = Projection::try_new(list, Arc::clone(&sides[at]))?;
+        sides[at] = Arc::new(lower_expressions(LogicalPlan::Projection(list))?.data);
+        Ok(Transformed::yes(ident(name)))
+    };
+    let filter = join.filter.clone().unwrap_or_default().transform_down(compute)?;
+    if !filter.transformed {
+        return Ok(Transformed::no(LogicalPlan::Join(join)));
+    }
+    let [left, right] = sides.map(Arc::unwrap_or_clone);
+    let on =
+        join.on.iter().map(|(left, right)| left.clone().eq(right.clone())).chain([filter.data]);
+    let joined = LogicalPlanBuilder::from(left).join_on(right, join.join_type, on)?;
+    let columns = join.schema.columns().into_iter().map(Expr::Column);
+    joined.project(columns)?.build().map(Transformed::yes)
 }

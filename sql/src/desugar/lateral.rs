@@ -9,6 +9,7 @@ use expressions::functions::array_of::ARRAY_OF;
 use crate::ast::template;
 use crate::desugar::records::{self, RECORD, Records};
 use crate::desugar::{derived, function};
+use crate::parameters::places;
 use crate::parser::fold;
 use crate::visit::visit_expressions;
 
@@ -50,7 +51,9 @@ pub(super) fn factor(factor: &mut ast::TableFactor) -> Result<()> {
     let records = records::of(&called, &declared)?;
     let is_lateral =
         matches!(factor, ast::TableFactor::Function { .. }) || args.iter().any(reads_columns);
-    if !is_numbered && !is_lateral && records.is_none() {
+    // DataFusion's own series needs its bounds before parameters have values.
+    let has_parameters = called == "generate_series" && !places(&args).is_empty();
+    if !is_numbered && !is_lateral && !has_parameters && records.is_none() {
         return Ok(());
     }
     let (columns, from) = match records {

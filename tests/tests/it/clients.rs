@@ -231,6 +231,13 @@ fn asyncpg_has_typed_parameters_cursors_notifications_and_pools() {
     assert!(python("asyncpg_client.py", &[server.url()]).ends_with("ok\n"));
 }
 
+#[test]
+fn types_tags_and_errors_on_the_wire_are_those_of_postgresql() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    assert!(python("conformance.py", &[server.url()]).ends_with("ok\n"));
+}
+
 /// `CNOSDB_COMPARED_STATEMENTS` sets how many, `CNOSDB_COMPARED_SEED` where the random numbers begin.
 #[test]
 fn random_statements_are_answered_as_postgresql_answers_them() {
@@ -318,6 +325,9 @@ fn psql_connects_over_tls_and_checks_the_certificate() {
     };
     assert_eq!(check(&connect("verify-full")), "safe\n");
     assert_eq!(check(&connect("disable")), "safe\n", "loopback needs no TLS");
+    let alter = ["-X", "-c", "ALTER USER root PASSWORD 'long-enough'", &server.url()];
+    check(&Command::new("psql").args(alter).output().unwrap());
+    assert_eq!(check(&connect("require&channel_binding=require&password=long-enough")), "safe\n");
     // HTTP is encrypted throughout once there is a certificate.
     let plain = tests::http(server.http_port, "GET /api/v1/ping", &[], b"");
     assert!(plain.is_err_and(|error| error.kind() != std::io::ErrorKind::ConnectionRefused));

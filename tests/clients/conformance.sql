@@ -1,0 +1,120 @@
+-- Statements that conformance.py sends to CnosDB and to PostgreSQL 15, one a line.
+CREATE TABLE m (time timestamptz NOT NULL, host text NOT NULL, v float8, n int8 NOT NULL DEFAULT 7, ok boolean, s text, CONSTRAINT k PRIMARY KEY (time, host))
+INSERT INTO m VALUES ('2024-01-01 00:00Z', 'a', 1.5, 1, true, '{x,y}'), ('2024-01-01 01:30:00.123456Z', 'a', 2.5, 2, false, '{}'), ('2024-01-02 13:00Z', 'b', NULL, 3, NULL, NULL)
+
+-- Parameters
+SELECT $1::int, $2::timestamptz, to_timestamp($3), ($4)::text[] LIMIT $5
+INSERT INTO m (time, host, v) VALUES ($1::timestamptz, lower($2), $3::float8)
+INSERT INTO m VALUES ($1, $2, $3, $4, $5, $6) RETURNING n
+INSERT INTO m (time, host, v) VALUES ($1, $2, $3) ON CONFLICT (time, host) DO UPDATE SET n = $4
+SELECT n FROM m WHERE time > $1 AND host = $2 AND v BETWEEN $3 AND $4 AND n IN ($5) AND ok = $6 AND n = ANY ($7)
+UPDATE m SET v = $1, n = coalesce($2, n) WHERE host = $3
+DELETE FROM m WHERE time < $1
+SELECT coalesce($1, 5), coalesce($2, v), greatest(time, $3), CASE WHEN ok THEN $4 ELSE n END FROM m
+SELECT pg_try_advisory_xact_lock($1), pg_try_advisory_lock($2, $3), pg_terminate_backend($4)
+SELECT g FROM generate_series(1, $1) g
+
+-- Results
+SELECT 1, -1, 2147483648, 'a', true, NULL, 1 + 2, ARRAY[1, 2], coalesce(NULL, 1), CASE WHEN true THEN 1 END
+SELECT time, time::date, time::time, time - '2024-01-01Z'::timestamptz, v::numeric(6, 2), v, V FROM m ORDER BY n
+SELECT DATE '2024-01-05', TIME '04:05', INTERVAL '1 day', 1.50::numeric
+SELECT '2024-01-05 01:02:03.123456001Z'::timestamptz
+SELECT generate_series(1, 2)
+SELECT * FROM generate_series(1, 2) AS g (i)
+SELECT g, g::bigint * 2000000000 FROM generate_series(1, 2) g
+SELECT generate_series(1, 2::bigint)
+SELECT pg_typeof(1)::text, pg_typeof('{a}'::text[])::text, pg_typeof(INTERVAL '1 day')::text
+SELECT '{}'::int[], '{{a},{b}}'::text[][], coalesce(NULL::int[], '{1}')
+
+-- Tags, cursors, notifications
+BEGIN
+DECLARE c CURSOR FOR SELECT g FROM generate_series(1, 5) g
+MOVE 2 IN c
+FETCH 2 FROM c
+CLOSE c
+ABORT
+SHOW timezone
+PREPARE p (int) AS SELECT 1
+PREPARE p AS SELECT 2
+DEALLOCATE p
+EXECUTE p
+LISTEN news
+NOTIFY news, 'a'
+BEGIN; NOTIFY news, 'b'; NOTIFY news, 'b'; COMMIT
+UNLISTEN *
+
+-- Errors
+SELECT avg(host) FROM m
+SELECT sum(ok) FROM m
+SELECT sqrt(time) FROM m
+SELECT date_bin(1, 2)
+SELECT ok + 1 FROM m
+SELECT time = ok FROM m
+SELECT coalesce(time, ok) FROM m
+SELECT CASE WHEN ok THEN time ELSE ok END FROM m
+SELECT time FROM m UNION SELECT ok FROM m
+SELECT n FROM m WHERE n
+SELECT host, n FROM m GROUP BY host
+SELECT n FROM m, m AS other
+SELECT 'x'::int
+SELECT host::boolean FROM m
+SELECT time::boolean FROM m
+SELECT 100000::smallint
+SELECT n / 0 FROM m
+SELECT (SELECT n FROM m)
+SELECT n FROM m WHERE sum(n) > 1
+SELECT n FROM m ORDER BY 9
+SELECT n FROM m LIMIT -1
+SELECT n FROM m OFFSET -1
+SELECT n LIKE 'a' FROM m
+SELECT n AND ok FROM m
+SELECT NOT time FROM m
+SELECT -host FROM m
+SELECT time IN (true) FROM m
+SELECT time BETWEEN ok AND ok FROM m
+SELECT time * time FROM m
+SELECT sum(sum(n)) FROM m
+SELECT n FROM m WHERE rank() OVER () > 1
+SELECT n FROM m GROUP BY 9
+SELECT DISTINCT host FROM m ORDER BY n
+
+-- Subqueries
+SELECT d.host, l.* FROM (SELECT DISTINCT host FROM m) d, LATERAL (SELECT time, n FROM m r WHERE r.host = d.host ORDER BY time DESC LIMIT 1) l ORDER BY 1
+SELECT l.* FROM (VALUES ('a'), ('z')) d (host) LEFT JOIN LATERAL (SELECT * FROM m r WHERE host = d.host ORDER BY r.time DESC LIMIT 1) l ON true ORDER BY n
+SELECT n, (SELECT b.n FROM m b WHERE b.time < a.time ORDER BY b.time DESC LIMIT 1) FROM m a ORDER BY time
+SELECT n FROM m a WHERE n >= ALL (SELECT n FROM m b WHERE b.host = a.host) OR NOT EXISTS (SELECT 1 FROM m b WHERE b.v > a.v) ORDER BY n
+SELECT host, (SELECT count(*) FROM m b WHERE b.host <> a.host) FROM m a GROUP BY host HAVING max(n) > (SELECT min(n) FROM m b WHERE b.host = a.host)
+SELECT n FROM m a ORDER BY (SELECT count(*) FROM m b WHERE b.n > a.n)
+SELECT a.n, b.n FROM m a LEFT JOIN m b ON b.n = (SELECT max(n) FROM m c WHERE c.host = a.host) ORDER BY 1
+SELECT a.n, b.n FROM m a LEFT JOIN m b ON b.n = (SELECT n FROM m c WHERE c.time < a.time ORDER BY time DESC LIMIT 1) ORDER BY 1
+SELECT max((SELECT count(*) FROM m b WHERE b.n <= a.n)) FROM m a
+SELECT n, ARRAY(SELECT b.n FROM m b WHERE b.n < a.n UNION SELECT a.n ORDER BY 1) FROM m a ORDER BY n
+
+-- Expressions
+SELECT n FROM m WHERE ok = 't'
+SELECT host || '%' LIKE host || '/%' ESCAPE '/', 'ab' LIKE host || '/%' ESCAPE '/' FROM m
+SELECT date_bin('1 day', time, '2024-01-01Z'), count(*) FROM m GROUP BY ROLLUP (date_bin('1 day', time, '2024-01-01Z')) ORDER BY 1
+SELECT avg(time - '2024-01-01Z'::timestamptz) FROM m
+SELECT percentile_cont(ARRAY[0.5, 0.9]) WITHIN GROUP (ORDER BY v) FROM m
+SELECT host::bytea, s::text[] FROM m ORDER BY n
+SELECT n, '1/8/1999 12:05 AM'::timestamp FROM m WHERE time = 'Jan 2, 2024 1:00 PM'
+
+-- Writes
+INSERT INTO m (time, host, v) VALUES ('2024-01-03Z', 'c', 1) RETURNING *
+INSERT INTO m (time, host, v) VALUES ('2024-01-03Z', 'c', 2) ON CONFLICT DO NOTHING RETURNING v
+INSERT INTO m (time, host, v) VALUES ('2024-01-03Z', 'c', 3) ON CONFLICT (time, host) DO UPDATE SET v = m.v + excluded.v RETURNING v, n
+INSERT INTO m (time, host, v) VALUES ('2024-01-03Z', 'c', 3) ON CONFLICT ON CONSTRAINT k DO NOTHING
+INSERT INTO m (time, host, n) VALUES ('2024-01-04Z', 'c', NULL)
+UPDATE m SET n = NULL WHERE host = 'c'
+UPDATE m SET n = DEFAULT, v = v + 1 WHERE host = 'c' RETURNING n, v * 2 AS twice
+DELETE FROM m WHERE host = 'c' RETURNING host, v
+CREATE VIEW w AS SELECT n FROM m
+ALTER TABLE w RENAME TO renamed
+SELECT count(*) FROM renamed
+
+-- Settings
+SET TIME ZONE INTERVAL '+05:30' HOUR TO MINUTE; SELECT min(time) FROM m
+SET TIME ZONE INTERVAL '+00:00' HOUR TO MINUTE; SELECT min(time) FROM m
+SET synchronize_seqscans = off; SHOW synchronize_seqscans
+SET myapp."user" = 'ann'; SELECT current_setting('myapp.user'), current_setting('myapp.other', true)
+SET nope = 1
