@@ -450,6 +450,10 @@ impl Cluster {
         }
     }
 
+    fn commit_state(&self, transaction: TransactionId) -> Response {
+        if self.is_committing(transaction) { Response::Busy } else { Response::Done }
+    }
+
     async fn answer(self: &Arc<Self>, request: Request, payload: Bytes) -> Result<Response> {
         let done = |result: Result<()>| result.map(|()| Response::Done);
         Ok(match request {
@@ -463,10 +467,7 @@ impl Cluster {
                 self.lock_here(self.vnode_by_id(vnode).await?, lock, lease).await?
             }
             Request::CheckLock { lock } => done(self.check_lock_here(lock).await)?,
-            Request::Committing { transaction } if self.is_committing(transaction) => {
-                Response::Busy
-            }
-            Request::Committing { .. } => Response::Done,
+            Request::Committing { transaction } => self.commit_state(transaction),
             Request::PauseCommits { pause, tables, lease } => {
                 self.gate.pause(pause, tables, lease).await;
                 Response::Done
@@ -518,10 +519,9 @@ impl Cluster {
             Request::Sleep { vnode, term, index } => {
                 done(self.sleep_apart(vnode, (term, index)).await)?
             }
-            Request::HandOver { vnode, to } => {
-                let hosted = self.vnode_by_id(vnode).await?;
-                done(self.hand_over_here(&hosted, to, LOCK_PATIENCE).await)?
-            }
+            Request::HandOver { vnode, to } => done(
+                self.hand_over_here(&*self.vnode_by_id(vnode).await?, to, LOCK_PATIENCE).await,
+            )?,
         })
     }
 

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use cluster::{HeldChange, RowChange, Transaction};
 use meta::{Command, NewColumn};
 use model::{Codec, ColumnKind, TimeRange, ValueType};
 use rand::rngs::StdRng;
@@ -58,7 +59,10 @@ async fn fill(folder: &Path) -> (Vec<String>, Rows) {
             let within = TimeRange { min: 100, max: 130 };
             let lock = node.cluster().lock_for_change(database, within).await.unwrap();
             let deleted = points(&[(1, 106, 0), (2, 107, 0)]);
-            node.cluster().delete_rows(&lock, without_fields(deleted)).await.unwrap();
+            let change = RowChange::DeleteRows(without_fields(deleted).into());
+            let changes = vec![HeldChange { database: node.database(), change }];
+            let transaction = Transaction { changes, lock: Some(lock), ..Transaction::default() };
+            node.cluster().commit(transaction).await.unwrap();
         }
     }
     let told = (node.tables(), node.rows().await.unwrap());
