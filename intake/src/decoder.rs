@@ -310,6 +310,11 @@ impl Decoder {
                 let cell = fields[self.sources[at]].cell(text)?;
                 let pushed = match (cell, self.date) {
                     (Cell::Null, _) if column.not_null => return Err(Error::null(&column.name)),
+                    (Cell::Text(""), _)
+                        if column.kind == ColumnKind::Time && self.format == Format::Csv =>
+                    {
+                        return Err(Error::null(&column.name));
+                    }
                     (Cell::Text(clock), Some(date)) if column.kind == ColumnKind::Time => {
                         let date =
                             text.get(fields[date].start..fields[date].end).unwrap_or_default();

@@ -163,5 +163,5 @@ impl Input {
 /// Validates UTF-8; the error names the option for other encodings.
 pub(crate) fn text(bytes: &[u8]) -> Result<&str> {
     let hint = "name the encoding with the option encoding 'WIN1252', 'LATIN1' or 'LATIN9'";
-    crate::encoding::utf8(bytes).map_err(|error| error.hint(hint))
+    crate::encoding::utf8(bytes).map_err(|error| error.needs(hint))
 }

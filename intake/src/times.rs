@@ -123,7 +123,7 @@ impl<'a> NumericDate<'a> {
     pub(crate) fn order(&self) -> Option<DateOrder> {
         match self.parts {
             [..=12, 13..=31, _] => Some(DateOrder::MonthFirst),
-            [13..=31, ..=12, 32..] => Some(DateOrder::DayFirst),
+            [13..=31, ..=12, 32..=9_999] => Some(DateOrder::DayFirst),
             _ => None,
         }
     }

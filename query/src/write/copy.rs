@@ -55,6 +55,7 @@ pub enum CopyFormat {
 pub struct CopyIn {
     database: Arc<Database>,
     decoder: Decoder,
+    /// `None` for a file, whose statement reports on all its files.
     remarks: Option<Remarks>,
     builder: RowsBuilder,
     /// Parsing goes on while the rows before are stored.
@@ -221,6 +222,7 @@ impl CopyIn {
         with_kept(
             error,
             &match self.stored_lines {
+                0 if self.remarks.is_none() => "no row of this file is kept".to_owned(),
                 0 => "no row is kept".to_owned(),
                 line => format!("rows up to line {line} are kept"),
             },
