@@ -21,7 +21,6 @@ use pgwire::api::cancel::CancelHandler;
 use pgwire::api::{ClientInfo, PgWireConnectionState as State, PidSecretKeyGenerator};
 use pgwire::error::{ErrorInfo, PgWireError, PgWireResult};
 use pgwire::messages::cancel::CancelRequest;
-use pgwire::messages::extendedquery::MESSAGE_TYPE_BYTE_SYNC;
 use pgwire::messages::response::{NoticeResponse, NotificationResponse, TransactionStatus};
 use pgwire::messages::startup::{
     Authentication, NegotiateProtocolVersion, ParameterStatus, PasswordMessageFamily, Startup,
@@ -592,7 +591,7 @@ pub(crate) async fn serve(
         };
         // A statement that Sync follows at once commits by itself, unless others came before it.
         if matches!(message, PgWireFrontendMessage::Execute(_))
-            && inbox.next_kind() != Some(MESSAGE_TYPE_BYTE_SYNC)
+            && !inbox.is_sync_next()
             && let Some(session) = connection.session.get()
         {
             session.begin_implicit();

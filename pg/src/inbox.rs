@@ -35,9 +35,14 @@ impl Inbox {
         Self { buffer: std::mem::take(socket.read_buffer_mut()) }
     }
 
-    /// Returns the kind of the message that follows, where it is here already.
-    pub(crate) fn next_kind(&self) -> Option<u8> {
-        self.buffer.first().copied()
+    /// Returns whether Sync has arrived with nothing before it but Close and Flush, which some drivers send there.
+    pub(crate) fn is_sync_next(&self) -> bool {
+        let mut rest = &self.buffer[..];
+        while let [b'C' | b'H', a, b, c, d, ..] = *rest {
+            let length = u32::from_be_bytes([a, b, c, d]) as usize;
+            rest = rest.get(1 + length..).unwrap_or_default();
+        }
+        rest.first() == Some(&b'S')
     }
 
     /// Returns the next message; `None` where the client has gone. It may be dropped and called again.

@@ -26,6 +26,8 @@ const MERGED_BYTES_MAX: usize = 4 << 20;
 const BUILDER_ROWS: usize = 1_024;
 /// About what an array takes beside its values.
 const ARRAY_BYTES: usize = 192;
+/// The hint for a transaction that is too large.
+const SMALLER: &str = "commit more often, or load with autocommit on";
 
 #[derive(Debug)]
 pub(crate) struct Held(Mutex<State>);
@@ -43,7 +45,7 @@ struct State {
     epoch: u64,
     /// The committed schema of each table when the transaction first changed it.
     tables: HashMap<TableId, Arc<TableSchema>>,
-    /// The setting at the last change.
+    /// The strongest setting of any change.
     consistency: Consistency,
     /// Whether the transaction is one COPY, which commits a part whenever it is full.
     is_load: bool,
@@ -165,7 +167,9 @@ impl Holder {
         for table in new.iter().filter_map(|change| shared.table_by_id(change.table())) {
             state.tables.entry(table.id).or_insert_with(|| Arc::clone(table));
         }
-        state.consistency = consistency;
+        if state.changes.is_empty() || strength(consistency) > strength(state.consistency) {
+            state.consistency = consistency;
+        }
         Arc::make_mut(&mut state.changes).extend(new);
         if state.changes.len() - state.sealed.count >= UNMERGED_MAX {
             let tail = merged(state.truncate(state.sealed))?;
@@ -177,7 +181,14 @@ impl Holder {
     }
 }
 
-const SMALLER: &str = "commit more often, or load with autocommit on";
+fn strength(consistency: Consistency) -> u8 {
+    match consistency {
+        Consistency::Any => 0,
+        Consistency::One => 1,
+        Consistency::Quorum => 2,
+        Consistency::All => 3,
+    }
+}
 
 /// Takes memory for a transaction.
 pub(super) fn reserve(memory: &MemoryReservation, bytes: usize) -> Result<()> {
