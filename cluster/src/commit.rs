@@ -17,6 +17,7 @@ use crate::Cluster;
 use crate::change::ChangeLock;
 use crate::error::{Error, Result};
 use crate::held::{HeldChange, Placed, SetChanges, check_size};
+use crate::replaced::bucket_guards;
 use crate::write::Consistency;
 pub(crate) use two_phase::Coordinator;
 
@@ -77,13 +78,28 @@ impl Cluster {
 
     async fn run_commit(self: Arc<Self>, transaction: Transaction) -> Result<()> {
         let Transaction { changes, mut lock, catalog, consistency } = transaction;
-        let (ddl, has_read) = (flatten(catalog), lock.is_some());
+        let (mut ddl, has_read) = (flatten(catalog), lock.is_some());
         if changes.is_empty() && ddl.is_empty() {
             return Ok(());
         }
-        if lock.as_ref().is_some_and(|lock| !lock.covers(&self.meta.catalog())) {
-            return Err(Error::LockLost);
+        if let Some(lock) = &lock {
+            let catalog = self.meta.catalog();
+            if !lock.covers(&catalog) {
+                return Err(Error::LockLost);
+            }
+            ddl.extend(bucket_guards(&catalog, &ddl));
         }
+        // A table that the transaction creates is known to nobody else.
+        let is_new = |table| {
+            ddl.iter().any(|command| matches!(command, Command::WithId { id, .. } if *id == table))
+        };
+        let keyless = changes.iter().filter_map(|held| match &held.change {
+            crate::RowChange::Write(points) if points.keyless && !is_new(points.table) => {
+                Some(points.table)
+            }
+            _ => None,
+        });
+        let keyless: Vec<_> = keyless.collect();
         if !self.has_transactions().await {
             if !ddl.is_empty() {
                 self.meta.submit(&Command::All(ddl)).await?;
@@ -98,9 +114,10 @@ impl Cluster {
             }
             match Box::pin(self.attempt(&changes, &placed, &ddl, lock.take())).await {
                 Ok(applied) if consistency == Consistency::All => {
+                    self.check_not_replaced(&keyless).await?;
                     return self.wait_for_replicas(&placed, applied).await;
                 }
-                Ok(_) => return Ok(()),
+                Ok(_) => return self.check_not_replaced(&keyless).await,
                 Err(Error::Ended { bucket }) => {
                     if let Some(refused) = placed.values().find(|one| one.bucket.id == bucket) {
                         self.wait_for_end(&refused.bucket).await?;

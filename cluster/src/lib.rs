@@ -63,6 +63,7 @@ mod read_mark;
 mod read_view;
 mod remote_scan;
 mod repair;
+mod replaced;
 mod replica_set;
 mod router;
 mod series_limit;

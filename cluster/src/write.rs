@@ -74,10 +74,14 @@ impl Cluster {
         consistency: Consistency,
     ) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
+            let keyless = batches.iter().filter(|points| points.keyless);
+            let keyless: Vec<_> = keyless.map(|points| points.table).collect();
             let parts = self.place_all(database, batches).await?;
             let count = parts.len();
             let refused = self.write_parts(parts, consistency).await?;
-            let Some(bucket) = refused.first().map(|part| part.bucket.id) else { return Ok(()) };
+            let Some(bucket) = refused.first().map(|part| part.bucket.id) else {
+                return self.check_not_replaced(&keyless).await;
+            };
             let some_are_in = refused.len() < count;
             match Box::pin(self.write_again(database, refused, consistency)).await {
                 Err(error) if some_are_in && !matches!(error, Error::Partial { .. }) => {
@@ -87,7 +91,8 @@ impl Cluster {
                         kind: error.kind(),
                     })
                 }
-                written => written,
+                Err(error) => Err(error),
+                Ok(()) => self.check_not_replaced(&keyless).await,
             }
         })
     }

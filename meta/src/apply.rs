@@ -34,7 +34,7 @@ use nodes::{
 use policies::define_policy;
 use tables::{alter_table, create_table, drop_table};
 use tenants::{define_tenant, new_tenant};
-use transactions::{create_with_id, expect_table, reserve_table};
+use transactions::{create_with_id, expect_buckets, expect_table, reserve_table};
 use users::{alter_user, create_user, drop_user};
 use views::{NewView, create_view};
 
@@ -103,6 +103,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::EnableTransactions => changes.counters.transactions = true,
         Command::ReserveTable => return Ok(reserve_table(changes)),
         Command::WithId { id, create } => create_with_id(catalog, id, *create, changes)?,
+        Command::ExpectBuckets { database, newest } => expect_buckets(catalog, database, newest)?,
         Command::ExpectTable { table, version } => expect_table(catalog, table, version)?,
         Command::Bootstrap { verifier } => bootstrap(catalog, verifier, changes)?,
         Command::NewSession => {

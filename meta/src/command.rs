@@ -52,6 +52,13 @@ pub enum Command {
         /// The version it must have.
         version: u32,
     },
+    /// Changes nothing; refused if the database has a newer bucket.
+    ExpectBuckets {
+        /// The database.
+        database: DatabaseId,
+        /// The highest id of its known buckets.
+        newest: Option<BucketId>,
+    },
     /// Makes a tenant.
     CreateTenant {
         /// Its name.
@@ -335,6 +342,7 @@ impl Command {
                 | Self::EnableTransactions
                 | Self::Settle(_)
                 | Self::ExpectTable { .. }
+                | Self::ExpectBuckets { .. }
                 | Self::DropBucket { .. }
                 | Self::RemoveVnode { .. }
         )

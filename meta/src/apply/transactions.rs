@@ -1,6 +1,6 @@
 //! DDL that a transaction defers to its commit: reserved ids, guards, and the private copy of the catalog.
 
-use model::{ErrorKind, TableId};
+use model::{BucketId, DatabaseId, ErrorKind, TableId, TimeRange};
 
 use super::{Changes, apply, dispatch, nested};
 use crate::catalog::Catalog;
@@ -52,4 +52,15 @@ pub(super) fn expect_table(catalog: &Catalog, id: TableId, version: u32) -> Resu
         None => format!("table {id} was dropped by another session"),
     };
     Err(Error::refused(ErrorKind::Conflict, message))
+}
+
+pub(super) fn expect_buckets(
+    catalog: &Catalog,
+    database: DatabaseId,
+    newest: Option<BucketId>,
+) -> Result<()> {
+    if catalog.buckets(database, TimeRange::ALL).iter().all(|bucket| Some(bucket.id) <= newest) {
+        return Ok(());
+    }
+    Err(Error::refused(ErrorKind::Conflict, "another session has written to a new bucket"))
 }

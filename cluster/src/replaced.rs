@@ -1,0 +1,47 @@
+//! Keeps rows from being lost while a table without a key is replaced by a copy, as ADD PRIMARY KEY does.
+//!
+//! The transaction that drops the table has checked its rows under the change locks. Two kinds of writers escape that
+//! check: those that make a new bucket before it commits, and those that reach the old table afterwards.
+
+use std::time::Duration;
+
+use meta::{Catalog, Command};
+use model::{ErrorKind, TableId, TimeRange};
+
+use crate::Cluster;
+use crate::error::{Error, Result};
+
+/// How long a writer waits for the newest catalog. Writes go on while the catalog has no majority.
+const CATALOG_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Returns commands that refuse a transaction if the database of such a table gets a bucket that `locked` has not.
+pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
+    let guard = |command: &Command| {
+        let Command::DropTable { table } = command else { return None };
+        let database = locked.table_by_id(*table).filter(|table| table.keyless)?.database;
+        let newest = locked.buckets(database, TimeRange::ALL).iter().map(|bucket| bucket.id).max();
+        Some(Command::ExpectBuckets { database, newest })
+    };
+    ddl.iter().filter_map(guard).collect()
+}
+
+impl Cluster {
+    /// Fails a write that is applied if one of its tables without a key is gone: the copy may lack its rows.
+    pub(crate) async fn check_not_replaced(&self, keyless: &[TableId]) -> Result<()> {
+        if keyless.is_empty() {
+            return Ok(());
+        }
+        if Box::pin(tokio::time::timeout(CATALOG_PATIENCE, self.meta.refresh())).await.is_err() {
+            tracing::debug!("a write is checked against the cached catalog");
+        }
+        let catalog = self.meta.catalog();
+        match keyless.iter().find(|table| catalog.table_was_dropped(**table)) {
+            None => Ok(()),
+            Some(table) => Err(Error::Partial {
+                parts: format!("table {table}"),
+                first: "it was dropped or given a primary key meanwhile".to_owned(),
+                kind: ErrorKind::Conflict,
+            }),
+        }
+    }
+}
