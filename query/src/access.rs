@@ -89,7 +89,7 @@ fn role_may(tenant: &Tenant, name: &str, need: Need) -> bool {
 }
 
 /// Returns the most that was granted on an object, or on the database it is in.
-fn granted(role: &CustomRole, object: Object) -> Option<Level> {
+pub(crate) fn granted(role: &CustomRole, object: Object) -> Option<Level> {
     let covers = |granted: GrantObject| match granted {
         GrantObject::Database(database) => database == object.database,
         GrantObject::Table(table) => Some(table) == object.table,
@@ -149,6 +149,7 @@ mod tests {
             Statement::Update(_) => "update",
             Statement::Truncate(_) => "truncate",
             Statement::Compact(_) => "compact",
+            Statement::Lock(_) => "lock",
             Statement::Kill(_) => "kill",
             Statement::CreateTemporary(_) => "create temp table",
             Statement::CreateTableAs(_) => "create table as",
@@ -168,7 +169,7 @@ mod tests {
             Statement::Rollback => "rollback",
             Statement::Savepoint(_) => "savepoint",
             Statement::Prepare(..) => "prepare",
-            Statement::Execute(..) => "execute",
+            Statement::Execute(..) | Statement::ExplainExecute(_) => "execute",
             Statement::Deallocate(_) => "deallocate",
             Statement::Declare(..) => "declare",
             Statement::Fetch(..) => "fetch",
@@ -201,13 +202,13 @@ mod tests {
             Definition::CreateView { .. } => "create view",
             Definition::DropView { .. } => "drop view",
             Definition::CreateTable { .. } | Definition::CreateTableLike { .. } => "create table",
-            Definition::AlterTable { .. } => "alter table",
+            Definition::AlterTable { .. } | Definition::Owner { .. } => "alter table",
             Definition::DropTable { .. } => "drop table",
         }
     }
 
     /// As many as the two functions above name.
-    const KINDS: usize = 52;
+    const KINDS: usize = 53;
 
     #[test]
     fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {

@@ -43,7 +43,7 @@ pub use execution::stages::{ChannelTo, STAGE_SERVICE, StageNetwork};
 pub use expressions::error::{Error, Result};
 pub use expressions::value::array::{ELEMENTS_MAX, parse_array};
 pub use expressions::value::interval::in_words as spell_interval;
-pub use expressions::value::pg_type::type_oid;
+pub use expressions::value::pg_type::{origin, type_oid};
 pub use expressions::value::quoting;
 pub use expressions::value::text::{TypedColumn, time_of_day, typed_column, typed_columns};
 pub use expressions::value::time_zone::{Zone, parse_date, parse_instant, parse_wall};

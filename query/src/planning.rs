@@ -5,7 +5,6 @@
 //! | on         | by                                                                                             |
 //! |------------|------------------------------------------------------------------------------------------------|
 //! | its tokens | `sql::parser`: limits, LATEST ON         |
-//! | its text   | `sql::parser`: queries of pg_catalog that clients are known to send |
 //! | its tree   | `sql::parameters`: types that a client declared                                                |
 //! |            | `sql::refused`, names of temporary tables, views, how many relations, how deep, `= ANY`        |
 //! |            | `sql::rewriting`: pg_catalog, names of columns, spellings, how deep once more                  |
@@ -20,6 +19,7 @@ mod external_names;
 pub(crate) mod integers;
 mod missing_functions;
 mod oid_arrays;
+mod origins;
 mod parameters;
 pub(crate) mod plan_cache;
 pub(crate) mod views;
@@ -46,6 +46,7 @@ use execution::table::BoundValues;
 use execution::table::context::{ScanContext, TransactionScans};
 use expressions::error::{Error, Result, nearest};
 use expressions::value::named::NamedColumns;
+use expressions::value::pg_type::{OID, type_oid};
 use expressions::value::types::NUMERIC;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
@@ -75,6 +76,21 @@ pub(crate) struct PlannedQuery {
     pub(crate) parameters: Vec<DataType>,
     /// The numbers of those that are arrays whose elements the plan compares with.
     arrays: BTreeSet<usize>,
+}
+
+impl PlannedQuery {
+    /// Returns "oid" in the place of each parameter that is compared with an OID; to Arrow that is an integer.
+    pub(crate) fn oid_parameters(&self) -> Vec<Option<&'static str>> {
+        if !self.parameters.contains(&DataType::Int32) {
+            return Vec::new();
+        }
+        let fields = self.plan.get_parameter_fields().unwrap_or_default();
+        let name = |(at, read_as): (usize, &DataType)| {
+            let field = fields.get(&format!("${}", at + 1))?.as_ref()?;
+            (*read_as == DataType::Int32 && type_oid(field) == OID).then_some("oid")
+        };
+        self.parameters.iter().enumerate().map(name).collect()
+    }
 }
 
 fn is_out_of_memory(error: &DataFusionError) -> bool {
@@ -311,7 +327,8 @@ impl Session {
         let plan = planned.plan.clone();
         let plan = plan.replace_params_with_values(&ParamValues::from(nulls))?;
         let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
-        Ok(oid_arrays::declared(&planned.plan, plan.schema().inner()))
+        let schema = oid_arrays::declared(&planned.plan, plan.schema().inner());
+        Ok(origins::noted(self, &planned.plan, &schema))
     }
 
     async fn physical_plan_in(

@@ -29,7 +29,6 @@ use expressions::value::quoting;
 use crate::ast::select_all;
 use crate::desugar::literal_text;
 use crate::dialect::DIALECT;
-use crate::parser::catalog_queries::catalog_replacement;
 use crate::statement::{
     Access, Compacted, ISOLATION, Modes, READ_ONLY, Savepoint, Show, Statement,
 };
@@ -60,12 +59,6 @@ pub fn parse(text: &str) -> Result<Vec<Statement>> {
             let error = parser.parser.expected::<()>("end of statement", next);
             return Err(Failure::from(error).into_error(text));
         }
-    }
-    if let [Statement::Query(query)] = statements.as_mut_slice()
-        && let DfStatement::Statement(asked) = query.as_ref()
-        && let Some(replaced) = catalog_replacement(text, asked)
-    {
-        **query = DfStatement::Statement(Box::new(replaced));
     }
     Ok(statements)
 }
@@ -377,6 +370,7 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
             Ok(Statement::Use(name(p)?))
         }
         ("INSERT", _) => insert(p),
+        ("LOCK", _) => tables::lock(p),
         ("COMPACT", _) => compact(p),
         ("KILL", "JOB") => nodes::kill_job(p),
         ("KILL", _) => {
@@ -431,6 +425,9 @@ fn reset(p: &mut Parser<'_>) -> Parsed<Statement> {
 }
 
 fn query(statement: DfStatement) -> Parsed<Statement> {
+    if let Some(explain) = prepared::explained(&statement) {
+        return Ok(Statement::ExplainExecute(Box::new(explain)));
+    }
     let inner = match &statement {
         DfStatement::Explain(explain) => explain.statement.as_ref(),
         other => other,

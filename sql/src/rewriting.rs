@@ -4,7 +4,7 @@ use datafusion::sql::parser::{ExplainStatement, Statement as DfStatement};
 use expressions::error::Result;
 
 use crate::column_names::name_columns;
-use crate::parser::catalog_queries::mentions_catalog;
+use crate::parser::catalog_queries;
 use crate::{desugar, nesting};
 
 /// Writes a query in words that DataFusion plans.
@@ -13,9 +13,8 @@ use crate::{desugar, nesting};
 /// Spellings that are used in a wrong way, and what is nested too deeply.
 pub fn rewrite_query(query: DfStatement) -> Result<DfStatement> {
     Ok(match query {
-        DfStatement::Statement(statement) => {
-            let rewritten = mentions_catalog(&statement).map(Box::new);
-            let mut statement = rewritten.unwrap_or(statement);
+        DfStatement::Statement(mut statement) => {
+            catalog_queries::rewrite(&mut statement)?;
             name_columns(&mut statement);
             desugar::rewrite(&mut statement)?;
             nesting::check(&mut statement)?;

@@ -2,6 +2,7 @@
 
 pub mod definition;
 
+use datafusion::common::format::ExplainStatementOptions;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 
@@ -100,6 +101,10 @@ pub enum Statement {
     Close(Option<String>),
     /// DISCARD ALL.
     DiscardAll,
+    /// EXPLAIN of a prepared statement.
+    ExplainExecute(Box<ExplainExecute>),
+    /// LOCK TABLE … IN ACCESS SHARE MODE.
+    Lock(Vec<Vec<String>>),
     /// LISTEN, UNLISTEN, NOTIFY.
     Channel(ChannelAction),
     /// DISCARD TEMP and the like: its tag.
@@ -378,3 +383,11 @@ pub const ISOLATION: &str = "transaction_isolation";
 
 /// The setting with the isolation level of later transactions.
 pub const ISOLATION_DEFAULT: &str = "default_transaction_isolation";
+
+/// `EXPLAIN (options) EXECUTE name (arguments)`.
+#[derive(Clone, Debug)]
+pub struct ExplainExecute {
+    pub options: ExplainStatementOptions,
+    pub name: String,
+    pub arguments: Vec<ast::Expr>,
+}

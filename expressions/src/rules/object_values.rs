@@ -5,6 +5,7 @@ use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::functions::unicode::expr_fn::substring;
 use datafusion::logical_expr::expr::{Between, Cast, InList, ScalarFunction};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawFieldAccessExpr};
 use datafusion::logical_expr::{
@@ -158,7 +159,7 @@ fn cast_of(expr: Box<Expr>, field: FieldRef, schema: &DFSchema) -> Transformed<E
     }
 }
 
-/// Counts the subscripts of `int2vector` and `oidvector` from 0, as PostgreSQL does.
+/// Counts the subscripts of `int2vector`, `oidvector` and `name` from 0, as PostgreSQL does.
 #[derive(Debug)]
 pub struct VectorSubscripts;
 
@@ -169,9 +170,12 @@ impl ExprPlanner for VectorSubscripts {
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawFieldAccessExpr>> {
         let RawFieldAccessExpr { field_access, expr } = access;
-        let of_vector = expr.to_field(schema).is_ok_and(|(_, field)| is_vector(type_oid(&field)));
+        let found = expr.to_field(schema).map(|(_, field)| type_oid(&field)).unwrap_or_default();
         let field_access = match field_access {
-            GetFieldAccess::ListIndex { key } if of_vector => {
+            GetFieldAccess::ListIndex { key } if found == pg::NAME => {
+                return Ok(PlannerResult::Planned(substring(expr, *key + lit(1_i64), lit(1_i64))));
+            }
+            GetFieldAccess::ListIndex { key } if is_vector(found) => {
                 GetFieldAccess::ListIndex { key: Box::new(*key + lit(1_i64)) }
             }
             other => other,

@@ -13,6 +13,9 @@ use crate::value::named::is_named;
 /// The key of a field's metadata that holds the OID of its type.
 pub const PG_TYPE: &str = "pg.type";
 
+/// The key that holds the OID of the table that a column comes from, and its number there.
+const ORIGIN: &str = "pg.origin";
+
 macro_rules! oids {
     ($($name:ident = $oid:literal),+ $(,)?) => {
         $(#[allow(missing_docs, reason = "PostgreSQL's name says it")] pub const $name: i32 = $oid;)+
@@ -50,6 +53,19 @@ pub fn pg_field(name: &str, type_oid: i32, nullable: bool) -> Field {
 /// Returns the metadata of a field of a type that Arrow does not tell.
 pub fn pg_metadata(type_oid: i32) -> HashMap<String, String> {
     HashMap::from([(PG_TYPE.to_owned(), type_oid.to_string())])
+}
+
+/// Notes the OID of the table that a column of a result comes from, and its number there.
+pub fn with_origin(field: &Field, (table, column): (i32, i16)) -> Field {
+    let mut field = field.clone();
+    field.metadata_mut().insert(ORIGIN.to_owned(), format!("{table} {column}"));
+    field
+}
+
+/// Returns what [`with_origin`] has noted.
+pub fn origin(field: &Field) -> Option<(i32, i16)> {
+    let (table, column) = field.metadata().get(ORIGIN)?.split_once(' ')?;
+    Some((table.parse().ok()?, column.parse().ok()?))
 }
 
 fn oid_of(data_type: &DataType) -> i32 {

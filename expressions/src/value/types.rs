@@ -25,6 +25,8 @@ pub fn column_type(data_type: &ast::DataType) -> Result<ColumnType> {
     match data_type {
         Sql::BigInt(_) | Sql::Int8(_) => value(ValueType::I64),
         Sql::BigIntUnsigned(_) => value(ValueType::U64),
+        // How pg_catalog, and so a dump, writes BIGINT UNSIGNED.
+        Sql::Numeric(ast::ExactNumberInfo::PrecisionAndScale(20, 0)) => widened(ValueType::U64),
         Sql::SmallInt(_) | Sql::Int2(_) | Sql::Int(_) | Sql::Integer(_) | Sql::Int4(_) => {
             widened(ValueType::I64)
         }

@@ -4,6 +4,7 @@
 //! |-------------|--------------------------------------------------------------------------|
 //! | `exported`  | what PostgreSQL says of its own types, functions and system tables       |
 //! | `objects`   | what a tenant has, under OIDs                                            |
+//! | `acl`       | roles and their grants, as access control lists                          |
 //! | `rows`      | rows of system tables, and how they become columns                       |
 //! | `relations` | the tenant's rows of `pg_class`, `pg_attribute`, `pg_index` …            |
 //! | `listings`  | the tenant's rows of `pg_tables`, `pg_views`, `pg_indexes` …             |
@@ -15,6 +16,7 @@
 //! Invariant: a session sees the objects of its own tenant alone. Rows of the catalog are made when a table is first read
 //! and kept until the catalog changes.
 
+pub(crate) mod acl;
 pub(crate) mod exported;
 pub(crate) mod listings;
 pub(crate) mod names;
@@ -27,7 +29,7 @@ pub(crate) mod types;
 
 use std::collections::HashMap;
 use std::fmt::Debug;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -42,6 +44,7 @@ use crate::catalog::deferred::Deferred;
 use crate::catalog::pg_catalog::exported::{PG_CATALOG_OID, exported};
 use crate::catalog::pg_catalog::objects::{Objects, user_oid};
 use crate::catalog::pg_catalog::rows::Rows;
+use crate::catalog::temporary::TemporaryTables;
 use crate::database::Database;
 
 /// The settings of a session, for `pg_settings`.
@@ -57,6 +60,9 @@ pub(crate) struct SystemCatalog {
     pub(crate) identity: Identity,
     /// The name the tenant was entered by.
     pub(crate) name: String,
+    /// The database name of the connection, if it is another: drivers look for it in `pg_database`.
+    pub(crate) alias: OnceLock<String>,
+    pub(crate) temporary: Arc<TemporaryTables>,
     settings: Arc<dyn ShownSettings>,
     kept: Mutex<Kept>,
     deferred: Mutex<Option<Arc<Deferred>>>,
@@ -66,6 +72,8 @@ pub(crate) struct SystemCatalog {
 #[derive(Debug, Default)]
 struct Kept {
     version: Option<u64>,
+    /// The ids of the temporary tables among the objects.
+    temporary: Vec<u32>,
     objects: Option<Arc<Objects>>,
     /// Behind the trait, because a `MemTable` in a session is slow to compile (docs/building.md).
     tables: HashMap<String, Arc<dyn TableProvider>>,
@@ -83,6 +91,8 @@ impl SystemCatalog {
             database,
             identity,
             name,
+            alias: OnceLock::new(),
+            temporary: Arc::default(),
             settings,
             kept: Mutex::default(),
             deferred: Mutex::default(),
@@ -112,11 +122,13 @@ impl SystemCatalog {
     /// Returns what the tenant has now.
     pub(crate) fn objects(&self) -> Arc<Objects> {
         let catalog = self.catalog();
+        let tables = self.temporary.listed();
+        let temporary: Vec<u32> = tables.iter().map(|table| table.id).collect();
         let mut kept = self.kept.lock();
-        if kept.version != Some(catalog.version()) {
-            *kept = Kept { version: Some(catalog.version()), ..Kept::default() };
+        if kept.version != Some(catalog.version()) || kept.temporary != temporary {
+            *kept = Kept { version: Some(catalog.version()), temporary, ..Kept::default() };
         }
-        let made = || Arc::new(Objects::of(&catalog, self.identity.tenant));
+        let made = || Arc::new(Objects::of(&catalog, self.identity, &tables));
         Arc::clone(kept.objects.get_or_insert_with(made))
     }
 
@@ -139,18 +151,22 @@ impl SystemCatalog {
     }
 
     pub(crate) fn role(&self, oid: i32) -> Option<String> {
-        self.users().into_iter().find(|one| one.0 == oid).map(|one| one.1)
+        let user = self.users().into_iter().find(|one| one.0 == oid).map(|one| one.1);
+        user.or_else(|| Some(self.objects().roles.iter().find(|one| one.oid == oid)?.name.clone()))
     }
 
     pub(crate) fn role_named(&self, name: &str) -> Option<i32> {
-        self.users().into_iter().find(|one| one.1 == name).map(|one| one.0)
+        let user = self.users().into_iter().find(|one| one.1 == name).map(|one| one.0);
+        user.or_else(|| Some(self.objects().roles.iter().find(|one| one.name == name)?.oid))
     }
 
     /// Returns whether the tenant answers to a name.
     pub(crate) fn is_named(&self, name: &str) -> bool {
         let catalog = self.catalog();
         let own = catalog.tenant_by_id(self.identity.tenant);
-        self.name == name || own.is_some_and(|own| own.name == name)
+        self.name == name
+            || self.alias.get().is_some_and(|alias| alias == name)
+            || own.is_some_and(|own| own.name == name)
     }
 
     fn table_of(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, Error> {
@@ -166,7 +182,8 @@ impl SystemCatalog {
             return batches(None, rows.finish()?).map(Some);
         }
         let objects = self.objects();
-        let of_version = |kept: &Kept| kept.version == Some(objects.version);
+        let of_version =
+            |kept: &Kept| kept.objects.as_ref().is_some_and(|own| Arc::ptr_eq(own, &objects));
         let kept = self.kept.lock();
         if let Some(kept) = kept.tables.get(name).filter(|_| of_version(&kept)) {
             return Ok(Some(Arc::clone(kept)));

@@ -78,6 +78,13 @@ impl TemporaryTables {
         self.0.lock().get(name).cloned()
     }
 
+    /// Returns the tables that the user made.
+    pub(crate) fn listed(&self) -> Vec<Arc<TemporaryTable>> {
+        let tables = self.0.lock();
+        let listed = tables.iter().filter(|(name, _)| !name.starts_with(HIDDEN));
+        listed.map(|(_, table)| Arc::clone(table)).collect()
+    }
+
     /// Refuses rows for which the session has no room.
     pub(crate) fn check_room(&self, bytes: usize) -> Result<()> {
         let held: usize = self.0.lock().values().map(|table| table.bytes()).sum();

@@ -41,7 +41,11 @@ impl Database {
         };
         let identity = Identity { user: user.id, tenant: tenant.id };
         let entry = Entry { identity, user: user.name.clone(), tenant: entered_as, database };
-        Session::new(Arc::clone(self), entry)
+        let session = Session::new(Arc::clone(self), entry)?;
+        if name != session.tenant {
+            session.system.alias.get_or_init(|| name.to_owned());
+        }
+        Ok(session)
     }
 }
 

@@ -109,6 +109,16 @@ fn of_data(definition: &Definition) -> String {
             let changes: Vec<String> = actions.iter().map(of_column).collect();
             format!("ALTER TABLE {} {}", dotted(table), changes.join(", "))
         }
+        Definition::Owner { object, user } => {
+            let object = match object {
+                GrantedOn::Table(table) => format!("TABLE {}", dotted(table)),
+                GrantedOn::Database(of) => format!("DATABASE {}", name(of)),
+            };
+            format!(
+                "ALTER {object} OWNER TO {}",
+                user.as_deref().map_or("CURRENT_USER".into(), name)
+            )
+        }
         _ => "a definition".to_owned(),
     }
 }
@@ -121,6 +131,7 @@ fn of_column(action: &AlterTableAction) -> String {
         AlterTableAction::RenameColumn(from, to) => {
             format!("RENAME COLUMN {} TO {}", name(from), name(to))
         }
+        AlterTableAction::PrimaryKey(key) => format!("ADD PRIMARY KEY ({})", key.join(", ")),
         AlterTableAction::Rename(to) => format!("RENAME TO {}", name(to)),
         AlterTableAction::Codec(column, _) => format!("ALTER {} SET CODEC", name(column)),
         AlterTableAction::NotNull(column, true) => format!("ALTER {} SET NOT NULL", name(column)),

@@ -1,6 +1,7 @@
 //! Definitions: checks who asks, names what is meant, and lets the catalog decide.
 
 mod databases;
+mod primary_key;
 mod tables;
 mod tenants;
 
@@ -9,11 +10,12 @@ use std::sync::Arc;
 use expressions::error::{Error, Result};
 use meta::{Command, NewUser, User, UserChange};
 use model::UserId;
-use sql::statement::definition::{Definition, UserAction, UserOptions};
+use sql::statement::definition::{Definition, GrantedOn, UserAction, UserOptions};
 
-use crate::access::Need;
 use crate::access::public_key::PublicKey;
 use crate::access::scram::make_verifier;
+use crate::access::{Need, Object};
+use crate::catalog::pg_catalog::listings::OWNER;
 use crate::session::Session;
 use crate::session::notice::Notice;
 use crate::statements::output::Output;
@@ -59,6 +61,7 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
         Def::AlterTable { name, if_exists, actions } => {
             session.alter_table((name, *if_exists), actions).await
         }
+        Def::Owner { object, user } => session.set_owner(object, user.as_deref()),
         Def::DropTable { names, if_exists } => session.drop_tables(names, *if_exists).await,
     }
 }
@@ -78,6 +81,24 @@ impl Session {
     pub(crate) fn user_id(&self, name: &str) -> Result<UserId> {
         let catalog = self.catalog();
         catalog.user(name).map(|user| user.id).ok_or_else(|| missing("user", name))
+    }
+
+    /// Accepts the OWNER TO of dumps and migrations. Objects have no owner of their own, so it changes nothing.
+    fn set_owner(&self, object: &GrantedOn, user: Option<&str>) -> Result<Output> {
+        let (object, tag) = match object {
+            GrantedOn::Table(name) => (self.relation_object(name)?, "ALTER TABLE"),
+            GrantedOn::Database(name) => {
+                (Object::database(self.user_database(name)?.id), "ALTER SCHEMA")
+            }
+        };
+        self.check(Need::Define(object))?;
+        let user = user.unwrap_or(self.user_name());
+        if user != OWNER {
+            let message =
+                format!("OWNER TO \"{user}\" has no effect: use GRANT to give privileges");
+            self.notice(Notice::warning("01000", message));
+        }
+        Ok(Output::Done(tag))
     }
 
     async fn define_user(&self, definition: &Definition) -> Result<Output> {

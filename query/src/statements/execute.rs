@@ -31,8 +31,8 @@ use crate::session::Session;
 use crate::session::notice::Notice;
 use crate::statements::output::Output;
 use crate::statements::{
-    channels, copy, copy_into, ddl, nodes, output, prepared, running, show, temporary, transaction,
-    views,
+    channels, copy, copy_into, ddl, explain, lock, nodes, output, prepared, running, show,
+    temporary, transaction, views,
 };
 use crate::write::{change, insert};
 
@@ -217,6 +217,8 @@ impl Session {
             Statement::CreateTemporary(new) => Box::pin(temporary::create(self, new)).await,
             Statement::CreateTableAs(table) => Box::pin(views::create_table_as(self, table)).await,
             Statement::Compact(what) => show::compact(self, what).await,
+            Statement::ExplainExecute(asked) => Box::pin(explain::explain(self, asked)).await,
+            Statement::Lock(names) => lock::lock(self, names),
             Statement::Kill(id) => running::kill(self, *id),
             Statement::Nodes(statement) => Box::pin(nodes::change(self, statement)).await,
             Statement::Show(shown) => Box::pin(show::show(self, shown)).await,
@@ -333,6 +335,7 @@ fn counted(statement: &Statement) -> Option<Counted> {
     match statement {
         Statement::Query(_)
         | Statement::Execute(..)
+        | Statement::ExplainExecute(_)
         | Statement::Declare(..)
         | Statement::CreateTemporary(_) => Some(Counted::Queries),
         Statement::Insert(_)

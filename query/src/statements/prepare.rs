@@ -19,7 +19,7 @@ use crate::planning;
 use crate::planning::{integers, plan_cache};
 use crate::session::Session;
 use crate::session::prepared::Prepared;
-use crate::statements::{copy_into, show, temporary};
+use crate::statements::{copy_into, explain, show, temporary};
 use crate::write::insert::parameter_columns;
 use crate::write::{change, insert};
 
@@ -66,7 +66,10 @@ impl Session {
             }
             other => other,
         }?;
-        prepared.casts = places.into_iter().map(Place::type_name).collect();
+        prepared.casts.resize(places.len(), None);
+        for (cast, place) in prepared.casts.iter_mut().zip(places) {
+            *cast = place.type_name().or(*cast);
+        }
         Ok(integers::described(prepared))
     }
 
@@ -93,15 +96,18 @@ impl Session {
                 let declared = declared_by_place(&places, declared);
                 let declared = &self.with_numerics(&query, declared).await;
                 let query = with_types(*query, declared);
+                // Descriptions of catalog queries, which have OIDs, are not cached.
+                let mut casts = Vec::new();
                 let describe = Box::pin(async {
                     let planned = planning::plan_with_parameters(self, &query, declared).await?;
                     let columns = renamed(&self.coerced(&planned)?, &names(&query));
+                    casts = planned.oid_parameters();
                     Ok((planned.parameters, columns))
                 });
                 let (parameters, columns) =
                     plan_cache::description(self, &query, declared, describe).await?;
                 let statement = Some(Arc::new(Statement::Query(Box::new(query))));
-                Ok(Prepared { statement, parameters, columns: Some(columns), casts: Vec::new() })
+                Ok(Prepared { statement, parameters, columns: Some(columns), casts })
             }
             Statement::Insert(insert) => {
                 let parameters = self.insert_parameters(&insert, declared).await?;
@@ -129,6 +135,7 @@ impl Session {
                 let columns = match &other {
                     Statement::CopyInto(copy) => copy_into::columns(copy)?,
                     Statement::Show(shown) => Some(show::schema(shown)),
+                    Statement::ExplainExecute(asked) => Some(explain::schema(asked)),
                     other => self.kept.columns(other)?,
                 };
                 Ok(Prepared { statement: Some(Arc::new(other)), columns, ..Prepared::default() })

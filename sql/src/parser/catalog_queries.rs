@@ -1,166 +1,274 @@
-//! Queries of pg_catalog, as clients write them, in words that DataFusion can plan.
+//! Rewrites what only queries of pg_catalog use: system columns, and functions in FROM that take its arrays apart.
 
-use std::collections::HashMap;
 use std::ops::ControlFlow;
-use std::sync::LazyLock;
 
-use datafusion::sql::sqlparser::ast::{self, Visitor, VisitorMut};
-use datafusion_pg_catalog::pg_catalog::PG_CATALOG_TABLES;
-use datafusion_pg_catalog::sql::PostgresCompatibilityParser;
-use datafusion_pg_catalog::sql::rules;
+use datafusion::sql::sqlparser::ast::{self, VisitorMut};
+use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use expressions::error::{Error, Result};
 
-use crate::desugar::{function, text};
-use crate::visit::{visit, visit_mut};
+use crate::ast::parts;
+use crate::desugar::{derived, function, text};
+use crate::dialect::DIALECT;
+use crate::parser::fold;
+use crate::visit::visit_mut;
 
 /// The schema that describes the others.
 pub const PG_CATALOG: &str = "pg_catalog";
 
-static REWRITER: LazyLock<PostgresCompatibilityParser> =
-    LazyLock::new(PostgresCompatibilityParser::new);
+/// Columns of the catalog that hold transaction ids.
+const TRANSACTION_IDS: [&str; 6] =
+    ["xmin", "transactionid", "relfrozenxid", "datfrozenxid", "backend_xid", "backend_xmin"];
 
-/// Returns what stands in for a query that a client is known to send and that cannot be planned:
-/// told by its text, and answered without reading pg_catalog at all.
-pub(crate) fn catalog_replacement(text: &str, asked: &ast::Statement) -> Option<ast::Statement> {
-    // What it is rewritten by is not fit for queries in general.
-    if !text.contains("pg_") || !reads_catalog(asked) {
-        return None;
-    }
-    let replaced = REWRITER.parse(text).ok()?.pop()?;
-    (!reads_catalog(&replaced)).then_some(replaced)
+/// Functions in FROM with several columns, as queries. `$1` is the argument.
+const ROW_FUNCTIONS: [(&str, &str); 3] = [
+    (
+        "pg_options_to_table",
+        "SELECT split_part(o, '=', 1) AS option_name,
+           CASE WHEN strpos(o, '=') > 0 THEN substr(o, strpos(o, '=') + 1) END AS option_value
+         FROM (SELECT unnest($1) AS o) AS __options",
+    ),
+    (
+        "aclexplode",
+        "SELECT e['grantor']::oid AS grantor, e['grantee']::oid AS grantee, e['privilege_type'] AS privilege_type,
+           e['is_grantable'] AS is_grantable FROM (SELECT aclexplode($1) AS e) AS __acl",
+    ),
+    (
+        "_pg_expandarray",
+        "SELECT e['x'] AS x, e['n'] AS n FROM (SELECT _pg_expandarray($1) AS e) AS __elements",
+    ),
+];
+
+/// `aclexplode` in a select list: its rows as texts, and such a text as a record.
+const ACL_ROWS: &str = "unnest(__privileges(array_to_string($1, ',')))";
+const ACL_RECORD: &str =
+    "named_struct('grantor', split_part($1, ' ', 1)::int, 'grantee', split_part($1, ' ', 2)::int,
+    'privilege_type', split_part($1, ' ', 3), 'is_grantable', false)";
+
+/// Rewrites a statement.
+///
+/// # Errors
+/// 0A000 for nested calls of `aclexplode`.
+pub fn rewrite(statement: &mut ast::Statement) -> Result<()> {
+    visit_mut(statement, &mut CatalogQuery::default()).break_value().map_or(Ok(()), Err)
 }
 
-/// Returns the statement as it can be planned where it asks pg_catalog, as clients write it; `None`
-/// where it does not: the rewriting is not fit for queries in general.
-pub fn mentions_catalog(statement: &ast::Statement) -> Option<ast::Statement> {
-    let rules: [&dyn rules::SqlStatementRewriteRule; 4] = [
-        &rules::AliasDuplicatedProjectionRewrite,
-        &rules::ResolveUnqualifiedIdentifier,
-        &rules::RewriteArrayAnyAllOperation,
-        &rules::StripCallableQualifier,
-    ];
-    reads_catalog(statement).then(|| {
-        let mut rewritten = rules.iter().fold(statement.clone(), |made, rule| rule.rewrite(made));
-        let mut columns = SystemColumns::of(&rewritten);
-        if visit_mut(&mut rewritten, &mut columns).is_break() {
-            tracing::debug!("a catalog query was not rewritten");
-        }
-        rewritten
-    })
+/// A relation in FROM.
+struct Source {
+    alias: String,
+    /// Its name, if it is a table of pg_catalog.
+    system_table: Option<String>,
 }
 
-/// Returns whether a statement reads pg_catalog.
-fn reads_catalog(statement: &ast::Statement) -> bool {
-    struct Mentions;
-    impl Visitor for Mentions {
-        type Break = ();
-
-        fn pre_visit_relation(&mut self, relation: &ast::ObjectName) -> ControlFlow<()> {
-            let parts: Vec<_> = relation.0.iter().filter_map(|part| part.as_ident()).collect();
-            let system = match parts.as_slice() {
-                [table] => PG_CATALOG_TABLES.contains(&table.value.as_str()),
-                [.., schema, _] => schema.value == PG_CATALOG,
-                [] => false,
-            };
-            if system { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        }
-    }
-    visit(statement, &mut Mentions).is_break()
+#[derive(Default)]
+struct CatalogQuery {
+    /// The relations of each enclosing query and SELECT, the innermost last.
+    scopes: Vec<Vec<Source>>,
 }
 
-/// Columns of catalog tables that no list of columns has: `tableoid`, and `xmin`, the transaction that a row was last written
-/// by. Tools read what changed since one they remember, so that it is always the present one.
-struct SystemColumns {
-    /// The tables that are read, by the names they go by.
-    tables: HashMap<String, String>,
-}
-
-impl SystemColumns {
-    fn of(statement: &ast::Statement) -> Self {
-        struct Tables(HashMap<String, String>);
-        impl Visitor for Tables {
-            type Break = ();
-
-            fn pre_visit_table_factor(&mut self, factor: &ast::TableFactor) -> ControlFlow<()> {
-                if let ast::TableFactor::Table { name, alias, args: None, .. } = factor
-                    && let Some(table) = name.0.last().and_then(|part| part.as_ident())
-                {
-                    let known_as = alias.as_ref().map_or(table, |alias| &alias.name);
-                    self.0.insert(known_as.value.clone(), name.to_string());
+fn sources(from: &[ast::TableWithJoins]) -> Vec<Source> {
+    let mut found = Vec::new();
+    for table in from {
+        let joined = table.joins.iter().map(|join| &join.relation);
+        for factor in std::iter::once(&table.relation).chain(joined) {
+            match factor {
+                ast::TableFactor::Table { name, alias, args: None, .. } => {
+                    let name = parts(name).unwrap_or_default();
+                    let system_table = match name.as_slice() {
+                        [table] if table.starts_with("pg_") => Some(table.clone()),
+                        [.., schema, table] if schema == PG_CATALOG => Some(table.clone()),
+                        _ => None,
+                    };
+                    // These views have an ordinary column `xmin`, or no system columns.
+                    let system_table = system_table.filter(|table| {
+                        table != "pg_replication_slots" && !table.starts_with("pg_stat_")
+                    });
+                    let alias = alias.as_ref().map(|alias| fold(&alias.name));
+                    let alias = alias.or_else(|| name.last().cloned()).unwrap_or_default();
+                    found.push(Source { alias, system_table });
                 }
-                ControlFlow::Continue(())
+                ast::TableFactor::NestedJoin { table_with_joins, .. } => {
+                    found.extend(sources(std::slice::from_ref(table_with_joins)));
+                }
+                ast::TableFactor::Derived { alias: Some(alias), .. } => {
+                    found.push(Source { alias: fold(&alias.name), system_table: None });
+                }
+                _ => {}
             }
         }
-        let mut found = Tables(HashMap::new());
-        let visited = visit(statement, &mut found);
-        debug_assert!(visited.is_continue(), "nothing stops it");
-        Self { tables: found.0 }
     }
+    found
+}
 
-    /// Returns what stands for such a column.
-    fn value(&self, expr: &ast::Expr) -> Option<ast::Expr> {
-        let (table, column) = match expr {
-            ast::Expr::Identifier(column) => (None, column),
-            ast::Expr::CompoundIdentifier(names) => match names.as_slice() {
-                [.., table, column] => (Some(table), column),
-                _ => return None,
-            },
-            _ => return None,
-        };
-        match column.value.as_str() {
-            "xmin" => Some(function("__xid", vec![function("txid_current", Vec::new())])),
-            "tableoid" => {
-                let mut only = self.tables.values().filter(|_| self.tables.len() == 1);
-                let name = match table {
-                    Some(table) => self.tables.get(&table.value),
-                    None => only.next(),
-                };
-                let class = function("__regclass", vec![text(name?)]);
-                Some(function("__oid", vec![class]))
-            }
+/// Splits a column reference into its table, if any, and its name.
+fn column(expr: &ast::Expr) -> Option<(Option<&ast::Ident>, &ast::Ident)> {
+    match expr {
+        ast::Expr::Identifier(column) => Some((None, column)),
+        ast::Expr::CompoundIdentifier(names) => match names.as_slice() {
+            [.., table, column] => Some((Some(table), column)),
             _ => None,
-        }
-    }
-
-    fn is_transaction(expr: &ast::Expr) -> bool {
-        let name = match expr {
-            ast::Expr::Identifier(name) => Some(name),
-            ast::Expr::CompoundIdentifier(names) => names.last(),
-            ast::Expr::Cast { data_type, .. } => return data_type.to_string() == "xid",
-            _ => None,
-        };
-        name.is_some_and(|name| name.value == "xmin")
+        },
+        _ => None,
     }
 }
 
-impl VisitorMut for SystemColumns {
-    type Break = ();
-
-    fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<()> {
-        let ast::SetExpr::Select(select) = query.body.as_mut() else {
-            return ControlFlow::Continue(());
+impl CatalogQuery {
+    /// Returns the table of pg_catalog that a column with this qualifier belongs to.
+    fn system_table(&self, qualifier: Option<&ast::Ident>) -> Option<&str> {
+        let source = match (qualifier.map(fold), self.scopes.last()?.as_slice()) {
+            (Some(alias), _) => {
+                self.scopes.iter().rev().flatten().find(|one| one.alias == alias)?
+            }
+            (None, [only]) => only,
+            (None, _) => return None,
         };
+        source.system_table.as_deref()
+    }
+
+    /// Returns the value of `tableoid` or `xmin`. Tools read the rows that changed since a transaction they remember, so
+    /// `xmin` is always the present one.
+    fn system_column(&self, expr: &ast::Expr) -> Option<ast::Expr> {
+        let (qualifier, name) = column(expr)?;
+        if name.value.eq_ignore_ascii_case("xmin") {
+            self.system_table(qualifier)?;
+            return Some(function("__xid", vec![function("txid_current", Vec::new())]));
+        }
+        if name.value.eq_ignore_ascii_case("tableoid") {
+            let class = function("__regclass", vec![text(self.system_table(qualifier)?)]);
+            return Some(function("__oid", vec![class]));
+        }
+        None
+    }
+}
+
+fn is_transaction_id(expr: &ast::Expr) -> bool {
+    match expr {
+        ast::Expr::Cast { data_type, .. } => data_type.to_string().eq_ignore_ascii_case("xid"),
+        _ => column(expr).is_some_and(|(_, name)| TRANSACTION_IDS.contains(&fold(name).as_str())),
+    }
+}
+
+/// Parses a text of this file and puts an expression in the place of its `$1`.
+fn filled<T: ast::VisitMut>(
+    text: &str,
+    parse: fn(&mut Parser<'static>) -> std::result::Result<T, ParserError>,
+    argument: &ast::Expr,
+) -> ControlFlow<Error, T> {
+    let mut parsed =
+        match Parser::new(&DIALECT).try_with_sql(text).and_then(|mut parser| parse(&mut parser)) {
+            Ok(parsed) => parsed,
+            Err(error) => return ControlFlow::Break(Error::internal(error)),
+        };
+    visit_mut(&mut parsed, &mut Argument(argument))?;
+    ControlFlow::Continue(parsed)
+}
+
+struct Argument<'a>(&'a ast::Expr);
+
+impl VisitorMut for Argument<'_> {
+    type Break = Error;
+
+    fn post_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<Error> {
+        if matches!(expr, ast::Expr::Value(one) if matches!(one.value, ast::Value::Placeholder(_)))
+        {
+            expr.clone_from(self.0);
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+impl VisitorMut for CatalogQuery {
+    type Break = Error;
+
+    // ORDER BY is outside of the SELECT whose relations it names.
+    fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<Error> {
+        let select = query.body.as_select();
+        self.scopes.push(select.map(|select| sources(&select.from)).unwrap_or_default());
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &mut ast::Query) -> ControlFlow<Error> {
+        self.scopes.pop();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Error> {
+        self.scopes.push(sources(&select.from));
         for item in &mut select.projection {
-            let ast::SelectItem::UnnamedExpr(expr) = item else { continue };
-            if let Some(value) = self.value(expr) {
-                let name = expr.to_string();
-                let alias = ast::Ident::new(name.rsplit('.').next().unwrap_or_default());
-                *item = ast::SelectItem::ExprWithAlias { expr: value, alias };
+            if let ast::SelectItem::UnnamedExpr(expr) = item
+                && let (Some(value), Some((_, name))) = (self.system_column(expr), column(expr))
+            {
+                *item = ast::SelectItem::ExprWithAlias { expr: value, alias: name.clone() };
             }
         }
         ControlFlow::Continue(())
     }
 
-    fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
-        if let ast::Expr::Function(called) = expr
-            && called.name.to_string().eq_ignore_ascii_case("age")
-            && let ast::FunctionArguments::List(list) = &called.args
-            && let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(of))] =
-                list.args.as_slice()
-            && Self::is_transaction(of)
-        {
-            called.name = ast::ObjectName::from(vec![ast::Ident::new("xid_age")]);
+    fn post_visit_select(&mut self, _: &mut ast::Select) -> ControlFlow<Error> {
+        self.scopes.pop();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<Error> {
+        let (ast::TableFactor::Table {
+            name,
+            alias,
+            args: Some(ast::TableFunctionArgs { args, .. }),
+            with_ordinality: false,
+            ..
         }
-        if let Some(value) = self.value(expr) {
+        | ast::TableFactor::Function { name, alias, args, with_ordinality: false, .. }) = &*factor
+        else {
+            return ControlFlow::Continue(());
+        };
+        let called = name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default();
+        if let Some((_, query)) = ROW_FUNCTIONS.iter().find(|(known, _)| *known == called)
+            && let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(argument))] = &args[..]
+        {
+            let query = *filled(query, Parser::parse_query, argument)?;
+            let mut relation = derived(query, &called).relation;
+            if let ast::TableFactor::Derived { lateral, alias: made, .. } = &mut relation {
+                (*lateral, *made) = (true, alias.clone().or(made.take()));
+            }
+            *factor = relation;
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<Error> {
+        if let ast::Expr::Function(call) = expr {
+            match (parts(&call.name).unwrap_or_default().as_slice(), &call.args) {
+                ([schema, _], _) if schema == PG_CATALOG || schema == "information_schema" => {
+                    call.name.0.remove(0);
+                }
+                ([name], ast::FunctionArguments::List(list)) if name == "age" => {
+                    if let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(of))] =
+                        &list.args[..]
+                        && is_transaction_id(of)
+                    {
+                        call.name = ast::ObjectName::from(vec![ast::Ident::new("xid_age")]);
+                    }
+                }
+                ([name], ast::FunctionArguments::List(list)) if name == "aclexplode" => {
+                    if let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(of))] =
+                        &list.args[..]
+                    {
+                        // The argument is repeated, so that nested calls would multiply the text.
+                        if of.to_string().to_lowercase().contains("aclexplode") {
+                            return ControlFlow::Break(Error::unsupported(
+                                "aclexplode within its own argument",
+                            ));
+                        }
+                        *expr = filled(
+                            ACL_RECORD,
+                            Parser::parse_expr,
+                            &filled(ACL_ROWS, Parser::parse_expr, of)?,
+                        )?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        if let Some(value) = self.system_column(expr) {
             *expr = value;
         }
         ControlFlow::Continue(())

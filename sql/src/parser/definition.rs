@@ -13,7 +13,8 @@ use crate::parser::{
 };
 use crate::statement::Statement;
 use crate::statement::definition::{
-    AlterDatabaseOption, Definition, TenantAction, TenantOptions, UserAction, UserOptions,
+    AlterDatabaseOption, Definition, GrantedOn, TenantAction, TenantOptions, UserAction,
+    UserOptions,
 };
 
 /// Options whose machinery does not exist yet: named, so that nobody believes they work.
@@ -280,6 +281,9 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
         }
         "DATABASE" | "SCHEMA" => {
             let name = name(p)?;
+            if take_all(p, &["OWNER", "TO"]) {
+                return owner(p, GrantedOn::Database(name));
+            }
             expect(p, "SET")?;
             let option = database_option(p)?;
             definition(Definition::AlterDatabase { name, option })
@@ -287,6 +291,12 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
         "TABLE" | "VIEW" => tables::alter(p),
         other => Err(Error::unsupported(format!("ALTER {other}")).into()),
     }
+}
+
+/// Reads the user after OWNER TO.
+pub(super) fn owner(p: &mut Parser<'_>, object: GrantedOn) -> Parsed<Statement> {
+    let is_own = ["CURRENT_USER", "CURRENT_ROLE", "SESSION_USER"].iter().any(|word| take(p, word));
+    definition(Definition::Owner { object, user: if is_own { None } else { Some(name(p)?) } })
 }
 
 fn alter_tenant(p: &mut Parser<'_>) -> Parsed<TenantAction> {

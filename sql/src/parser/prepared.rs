@@ -6,8 +6,8 @@ use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use expressions::error::Error;
 
-use crate::parser::{Parsed, expect, name, standard, take, take_all, word};
-use crate::statement::{FetchCount, Statement};
+use crate::parser::{Parsed, expect, fold, name, standard, take, take_all, word};
+use crate::statement::{ExplainExecute, FetchCount, Statement};
 
 pub(super) fn prepared(statement: ast::Statement) -> Parsed<Statement> {
     use ast::Statement as Sql;
@@ -29,6 +29,21 @@ pub(super) fn execute(p: &mut Parser<'_>) -> Parsed<Statement> {
         p.expect_token(&Token::RParen)?;
     }
     Ok(Statement::Execute(name, arguments))
+}
+
+/// Recognizes `EXPLAIN … EXECUTE`.
+pub(super) fn explained(statement: &DfStatement) -> Option<ExplainExecute> {
+    let DfStatement::Explain(explain) = statement else { return None };
+    let DfStatement::Statement(inner) = explain.statement.as_ref() else { return None };
+    let ast::Statement::Execute { name: Some(name), parameters, .. } = inner.as_ref() else {
+        return None;
+    };
+    let [name] = name.0.as_slice() else { return None };
+    Some(ExplainExecute {
+        options: explain.options.clone(),
+        name: fold(name.as_ident()?),
+        arguments: parameters.clone(),
+    })
 }
 
 /// Reads `ALL` or a name.

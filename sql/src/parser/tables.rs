@@ -1,4 +1,4 @@
-//! Reads CREATE TABLE, ALTER TABLE and SELECT … INTO.
+//! Reads CREATE TABLE, ALTER TABLE, LOCK TABLE and SELECT … INTO.
 
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
@@ -9,10 +9,10 @@ use expressions::value::types::{ColumnType, column_type};
 use model::{Codec, ValueType};
 
 use crate::ast::{all_rows, parts};
-use crate::parser::definition::{definition, if_exists, if_not_exists, names};
+use crate::parser::definition::{definition, if_exists, if_not_exists, names, owner};
 use crate::parser::{Parsed, expect, name, object_name, take, take_all, word};
 use crate::statement::definition::{
-    AlterTableAction, ColumnDefinition, Definition, NewColumnKind, TableLike,
+    AlterTableAction, ColumnDefinition, Definition, GrantedOn, NewColumnKind, TableLike,
 };
 use crate::statement::{NewTemporary, Statement, TableAs, TemporaryContents};
 use crate::written::written_expression;
@@ -356,6 +356,9 @@ fn in_order(mut columns: Vec<ColumnDefinition>, has_tags: bool) -> Vec<ColumnDef
 pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     let if_exists = if_exists(p);
     let name = object_name(p)?;
+    if !if_exists && take_all(p, &["OWNER", "TO"]) {
+        return owner(p, GrantedOn::Table(name));
+    }
     let mut actions = vec![action(p)?];
     while p.consume_token(&Token::Comma) {
         actions.push(action(p)?);
@@ -369,12 +372,19 @@ fn action(p: &mut Parser<'_>) -> Parsed<AlterTableAction> {
         return Ok(AlterTableAction::Add { column: tag_column(name(p)?), if_not_exists });
     }
     if take_all(p, &["ADD", "FIELD"]) || take_all(p, &["ADD", "COLUMN"]) || take(p, "ADD") {
+        if takes_key(p)? {
+            return Ok(AlterTableAction::PrimaryKey(names(p)?));
+        }
         let if_not_exists = if_not_exists(p);
         let (column, is_key) = column(p)?;
         if is_key {
             return Err(Error::unsupported("PRIMARY KEY of a column that is added").into());
         }
         return Ok(AlterTableAction::Add { column, if_not_exists });
+    }
+    if take_all(p, &["DROP", "CONSTRAINT"]) {
+        let hint = "a table keeps its key: CREATE TABLE … AS makes a copy without one";
+        return Err(Error::unsupported("DROP CONSTRAINT").hint(hint).into());
     }
     if take_all(p, &["DROP", "COLUMN"]) || take_all(p, &["DROP", "FIELD"]) || take(p, "DROP") {
         let if_exists = if_exists(p);
@@ -419,4 +429,20 @@ fn alter_column(p: &mut Parser<'_>, column: String) -> Parsed<AlterTableAction> 
         return Ok(AlterTableAction::Default(column, default_value(p)?));
     }
     Err(Error::unsupported("ALTER of a column's type").into())
+}
+
+/// Reads `LOCK [TABLE] name, … IN ACCESS SHARE MODE [NOWAIT]`.
+pub(super) fn lock(p: &mut Parser<'_>) -> Parsed<Statement> {
+    p.advance_token();
+    take(p, "TABLE");
+    let mut names = vec![object_name(p)?];
+    while p.consume_token(&Token::Comma) {
+        names.push(object_name(p)?);
+    }
+    if !take_all(p, &["IN", "ACCESS", "SHARE", "MODE"]) {
+        let error = Error::unsupported("LOCK in another mode than ACCESS SHARE");
+        return Err(error.hint("use pg_advisory_xact_lock").into());
+    }
+    take(p, "NOWAIT");
+    Ok(Statement::Lock(names))
 }

@@ -99,6 +99,11 @@ pub enum Definition {
         if_exists: bool,
         actions: Vec<AlterTableAction>,
     },
+    /// `ALTER … OWNER TO`; `None` is the user of the session.
+    Owner {
+        object: GrantedOn,
+        user: Option<String>,
+    },
     DropTable {
         names: Vec<Vec<String>>,
         if_exists: bool,
@@ -261,6 +266,8 @@ pub enum AlterTableAction {
         name: String,
         if_exists: bool,
     },
+    /// ADD PRIMARY KEY, with its columns.
+    PrimaryKey(Vec<String>),
     RenameColumn(String, String),
     Rename(String),
     Codec(String, model::Codec),

@@ -68,7 +68,9 @@ impl Source<'_> {
     fn readable(&self) -> impl Iterator<Item = &Relation> {
         let catalog = self.system.catalog();
         let who: Identity = self.system.identity;
-        let reads = move |one: &&Relation| check(&catalog, who, Need::Read(one.object)).is_ok();
+        let reads = move |one: &&Relation| {
+            check(&catalog, who, one.object.map_or(Need::See, Need::Read)).is_ok()
+        };
         self.objects.relations.iter().filter(reads)
     }
 
@@ -104,6 +106,7 @@ impl Source<'_> {
         for one in self.readable() {
             let (kind, takes_rows) = match one.kind {
                 RelationKind::Table => ("BASE TABLE", "YES"),
+                RelationKind::Temporary => ("LOCAL TEMPORARY", "YES"),
                 RelationKind::View => ("VIEW", "NO"),
                 RelationKind::External => ("FOREIGN", "NO"),
             };
@@ -136,7 +139,7 @@ impl Source<'_> {
 
     fn columns(&self, rows: &mut Rows<'_>) {
         for one in self.readable() {
-            let updatable = if one.kind == RelationKind::Table { "YES" } else { "NO" };
+            let updatable = if one.takes_rows() { "YES" } else { "NO" };
             for (at, column) in one.columns.iter().enumerate() {
                 let own = [
                     ("column_type", column.own.0.into()),
@@ -158,6 +161,7 @@ impl Source<'_> {
                 let column = Attribute {
                     name: column.name.clone(),
                     type_oid: column.type_oid,
+                    digits: None,
                     not_null: column.not_null,
                     default: None,
                     own: ("FIELD", String::new()),
@@ -180,7 +184,9 @@ impl Source<'_> {
             pg::INT8 => (Some(64), Some(2), Some(0)),
             pg::FLOAT4 => (Some(24), Some(2), None),
             pg::FLOAT8 => (Some(53), Some(2), None),
-            pg::NUMERIC => (None, Some(10), None),
+            pg::NUMERIC => {
+                (column.digits.map(|one| one.0), Some(10), column.digits.map(|one| one.1))
+            }
             _ => (None, None, None),
         };
         let is_time = matches!(column.type_oid, pg::TIMESTAMP | pg::TIMESTAMPTZ | pg::INTERVAL);
@@ -252,8 +258,9 @@ impl Source<'_> {
     /// Returns what who asks may do with a relation.
     fn allowed(&self, one: &Relation) -> impl Iterator<Item = &'static str> {
         let catalog = self.system.catalog();
-        let writes = one.kind == RelationKind::Table
-            && check(&catalog, self.system.identity, Need::Write(one.object)).is_ok();
+        let writes = one.takes_rows()
+            && check(&catalog, self.system.identity, one.object.map_or(Need::See, Need::Write))
+                .is_ok();
         PRIVILEGES.into_iter().filter(move |privilege| writes || *privilege == "SELECT")
     }
 

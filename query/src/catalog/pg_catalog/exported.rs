@@ -35,6 +35,10 @@ pub(crate) struct Exported {
     batches: HashMap<String, OnceLock<RecordBatch>>,
     types: OnceLock<Vec<TypeRow>>,
     relations: OnceLock<Vec<RelationRow>>,
+    /// The places in `relations`, ordered by schema and name.
+    relations_by_name: OnceLock<Vec<usize>>,
+    /// The OID of the object, of its system table, the column and the comment; ordered.
+    descriptions: OnceLock<Vec<(i32, i32, i32, String)>>,
     reserved: OnceLock<HashSet<String>>,
     functions: OnceLock<Functions>,
 }
@@ -109,6 +113,8 @@ impl Exported {
             batches,
             types: OnceLock::new(),
             relations: OnceLock::new(),
+            relations_by_name: OnceLock::new(),
+            descriptions: OnceLock::new(),
             reserved: OnceLock::new(),
             functions: OnceLock::new(),
         };
@@ -204,7 +210,7 @@ impl Exported {
         self.rows(table).map(move |row| places.map(|at| unescaped(row[at]).unwrap_or_default()))
     }
 
-    /// Returns system tables, views and indexes.
+    /// Returns system tables, views and indexes, ordered by OID as they were exported.
     pub(crate) fn relations(&self) -> &[RelationRow] {
         self.relations.get_or_init(|| {
             let row = |row: Vec<&str>| RelationRow {
@@ -219,11 +225,34 @@ impl Exported {
     }
 
     pub(crate) fn relation(&self, oid: i32) -> Option<&RelationRow> {
-        self.relations().iter().find(|row| row.oid == oid)
+        let all = self.relations();
+        all.binary_search_by_key(&oid, |row| row.oid).ok().map(|at| &all[at])
     }
 
     pub(crate) fn relation_named(&self, schema: i32, name: &str) -> Option<&RelationRow> {
-        self.relations().iter().find(|row| row.schema == schema && row.name == name)
+        let all = self.relations();
+        let key = |at: &usize| (all[*at].schema, all[*at].name.as_str());
+        let places = self.relations_by_name.get_or_init(|| {
+            let mut places: Vec<usize> = (0..all.len()).collect();
+            places.sort_unstable_by_key(key);
+            places
+        });
+        places.binary_search_by_key(&(schema, name), key).ok().map(|at| &all[places[at]])
+    }
+
+    /// Returns the comment on an object of a system table, or of any; `column` is 0 for the object itself.
+    pub(crate) fn description(&self, oid: i32, table: Option<i32>, column: i32) -> Option<&str> {
+        let all = self.descriptions.get_or_init(|| {
+            let rows = self.fields("pg_description", [0, 1, 2, 3]);
+            rows.map(|[oid, table, column, text]| {
+                (number(&oid), number(&table), number(&column), text.into_owned())
+            })
+            .collect()
+        });
+        let mut own =
+            all[all.partition_point(|row| row.0 < oid)..].iter().take_while(|row| row.0 == oid);
+        own.find(|row| row.2 == column && table.is_none_or(|table| table == row.1))
+            .map(|row| row.3.as_str())
     }
 
     /// Returns whether a name must be quoted, for it is a keyword that stands for itself.
@@ -236,7 +265,7 @@ impl Exported {
         reserved.contains(name)
     }
 
-    /// Returns the types.
+    /// Returns the types, ordered by OID as they were exported.
     pub(crate) fn types(&self) -> &[TypeRow] {
         self.types.get_or_init(|| {
             let row = |row: Vec<&str>| TypeRow {
@@ -251,7 +280,8 @@ impl Exported {
     }
 
     pub(crate) fn type_by_oid(&self, oid: i32) -> Option<&TypeRow> {
-        self.types().iter().find(|row| row.oid == oid)
+        let all = self.types();
+        all.binary_search_by_key(&oid, |row| row.oid).ok().map(|at| &all[at])
     }
 
     fn all_functions(&self) -> &Functions {

@@ -11,6 +11,7 @@ use crate::catalog::pg_catalog::SystemCatalog;
 use crate::catalog::pg_catalog::exported::{Exported, FunctionRow, PG_CATALOG_OID, exported};
 use crate::catalog::pg_catalog::objects::Relation;
 use crate::catalog::pg_catalog::types;
+use crate::catalog::temporary::TEMPORARY_SCHEMA;
 use crate::catalog::{INFORMATION_SCHEMA, PG_CATALOG};
 
 /// The catalog of a tenant, and the database that names without one are looked up in.
@@ -80,18 +81,11 @@ impl CatalogNames {
             _ => return Ok(None),
         };
         let of_system = |schema| exported.relation_named(schema, name).map(|found| found.oid);
-        let of_tenant = |schema: &str| {
-            let in_schema = objects.relations.iter().filter(|one| one.schema_name == schema);
-            let mut found = in_schema.filter_map(|one| {
-                if one.name == *name {
-                    return Some(one.oid);
-                }
-                (one.key_name == *name && !one.key.is_empty()).then(|| one.key_index())
-            });
-            found.next()
-        };
+        let of_tenant = |schema: &str| objects.oid_of(schema, name);
         Ok(match schema {
-            None => of_system(PG_CATALOG_OID).or_else(|| of_tenant(&self.schema)),
+            None => of_tenant(TEMPORARY_SCHEMA)
+                .or_else(|| of_system(PG_CATALOG_OID))
+                .or_else(|| of_tenant(&self.schema)),
             Some(PG_CATALOG) => of_system(PG_CATALOG_OID),
             Some(INFORMATION_SCHEMA) => of_system(exported.information_schema),
             Some(schema) if !objects.namespaces.iter().any(|one| one.name == schema) => {
@@ -180,7 +174,7 @@ impl CatalogNames {
     /// Writes a name, with its schema where it is another than the session's.
     fn qualified(&self, schema: &str, name: &str) -> Option<String> {
         let name = quoted(name).ok()?;
-        if schema == self.schema || schema == PG_CATALOG {
+        if schema == self.schema || schema == PG_CATALOG || schema == TEMPORARY_SCHEMA {
             return Some(name);
         }
         Some(format!("{}.{name}", quoted(schema).ok()?))

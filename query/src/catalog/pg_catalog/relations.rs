@@ -5,8 +5,11 @@ use std::collections::HashMap;
 use expressions::error::Result;
 use expressions::value::pg_type::{TEXT, TEXT_ARRAY, TIMESTAMPTZ};
 
+use crate::catalog::pg_catalog::acl;
 use crate::catalog::pg_catalog::exported::Exported;
-use crate::catalog::pg_catalog::objects::{Attribute, OWNER_OID, Objects, Relation, RelationKind};
+use crate::catalog::pg_catalog::objects::{
+    Attribute, OWNER_OID, Objects, PUBLIC, Relation, RelationKind,
+};
 use crate::catalog::pg_catalog::rows::{Cell, Rows};
 
 /// The access methods of tables and of indexes.
@@ -17,6 +20,12 @@ const DEFAULT_COLLATION: i32 = 100;
 /// How texts and instants are ordered in an index.
 const TEXT_OPS: i32 = 3_126;
 const TIMESTAMPTZ_OPS: i32 = 3_127;
+
+/// The system tables that `pg_depend` and `pg_description` refer to.
+const PG_CLASS: i32 = 1_259;
+const PG_CONSTRAINT: i32 = 2_606;
+const PG_NAMESPACE: i32 = 2_615;
+const PG_REWRITE: i32 = 2_618;
 
 /// Adds the rows of one of these tables. Returns whether it is one of them.
 pub(super) fn add(
@@ -29,10 +38,15 @@ pub(super) fn add(
         "pg_namespace" => {
             for one in &objects.namespaces {
                 let owner = ("nspowner", OWNER_OID.into());
-                rows.add([("oid", one.oid.into()), ("nspname", (&one.name).into()), owner]);
+                rows.add([
+                    ("oid", one.oid.into()),
+                    ("nspname", (&one.name).into()),
+                    owner,
+                    ("nspacl", Cell::texts(one.acl.as_deref())),
+                ]);
             }
         }
-        "pg_class" => objects.relations.iter().for_each(|one| classes(rows, one)),
+        "pg_class" => objects.relations.iter().for_each(|one| classes(rows, one, objects)),
         "pg_attribute" => {
             let layouts = layouts(exported);
             objects.relations.iter().for_each(|one| attributes(rows, one, &layouts));
@@ -41,12 +55,29 @@ pub(super) fn add(
         "pg_attrdef" => objects.relations.iter().for_each(|one| defaults(rows, one)),
         "pg_index" => objects.relations.iter().for_each(|one| index(rows, one)),
         "pg_constraint" => objects.relations.iter().for_each(|one| constraint(rows, one)),
+        "pg_rewrite" => objects.relations.iter().for_each(|one| rule(rows, one)),
+        "pg_depend" => objects.relations.iter().for_each(|one| dependencies(rows, one, objects)),
+        "pg_description" => {
+            // Without it pg_dump writes a statement that removes the comment.
+            for one in objects.namespaces.iter().filter(|one| one.name == PUBLIC) {
+                let text = ("description", "standard public schema".into());
+                rows.add([("objoid", one.oid.into()), ("classoid", PG_NAMESPACE.into()), text]);
+            }
+        }
+        "pg_auth_members" => {
+            for role in &objects.roles {
+                for member in &role.members {
+                    let grantor = ("grantor", OWNER_OID.into());
+                    rows.add([("roleid", role.oid.into()), ("member", (*member).into()), grantor]);
+                }
+            }
+        }
         _ => return Ok(false),
     }
     Ok(true)
 }
 
-fn classes(rows: &mut Rows<'_>, one: &Relation) {
+fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
     let common = |oid: i32, name| {
         [
             ("oid", oid.into()),
@@ -55,12 +86,16 @@ fn classes(rows: &mut Rows<'_>, one: &Relation) {
             ("relowner", OWNER_OID.into()),
             ("relfilenode", oid.into()),
             ("reltuples", (-1_i32).into()),
-            ("relpersistence", "p".into()),
+            ("relpersistence", if one.kind == RelationKind::Temporary { "t" } else { "p" }.into()),
             ("relispopulated", true.into()),
         ]
     };
     let is_view = one.kind == RelationKind::View;
+    // A view reads with the privileges of its user.
+    let acl =
+        one.object.filter(|_| !is_view).and_then(|table| acl::of_table(&objects.roles, table));
     let own = [
+        ("relacl", Cell::texts(acl.as_deref())),
         ("reltype", one.row_type().into()),
         ("relam", if is_view { 0 } else { HEAP }.into()),
         ("relhasindex", (!one.key.is_empty()).into()),
@@ -106,7 +141,10 @@ fn attributes(rows: &mut Rows<'_>, one: &Relation, layouts: &Layouts) {
             ("attlen", part(0)),
             ("attnum", (at + 1).into()),
             ("attcacheoff", (-1_i32).into()),
-            ("atttypmod", (-1_i32).into()),
+            (
+                "atttypmod",
+                column.digits.map_or(-1, |(precision, scale)| (precision << 16) + scale + 4).into(),
+            ),
             ("attbyval", part(1)),
             ("attalign", part(2)),
             ("attstorage", part(3)),
@@ -208,4 +246,49 @@ fn constraint(rows: &mut Rows<'_>, one: &Relation) {
         ("connoinherit", true.into()),
         ("conkey", Cell::array(&one.key)),
     ]);
+}
+
+fn rule(rows: &mut Rows<'_>, one: &Relation) {
+    let Some(definition) = &one.definition else { return };
+    rows.add([
+        ("oid", one.view_rule().into()),
+        ("rulename", "_RETURN".into()),
+        ("ev_class", one.oid.into()),
+        ("ev_type", "1".into()),
+        ("ev_enabled", "O".into()),
+        ("is_instead", true.into()),
+        ("ev_qual", "<>".into()),
+        ("ev_action", definition.into()),
+    ]);
+}
+
+/// Adds what a relation needs; pg_dump orders its statements by this.
+fn dependencies(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
+    let mut add = |from: (i32, i32), to: (i32, i32, i16), kind: &str| {
+        rows.add([
+            ("classid", from.0.into()),
+            ("objid", from.1.into()),
+            ("refclassid", to.0.into()),
+            ("refobjid", to.1.into()),
+            ("refobjsubid", to.2.into()),
+            ("deptype", kind.into()),
+        ]);
+    };
+    add((PG_CLASS, one.oid), (PG_NAMESPACE, one.schema, 0), "n");
+    for column in &one.key {
+        add((PG_CONSTRAINT, one.key_constraint()), (PG_CLASS, one.oid, *column), "a");
+    }
+    if !one.key.is_empty() {
+        add((PG_CLASS, one.key_index()), (PG_CONSTRAINT, one.key_constraint(), 0), "i");
+    }
+    if one.kind == RelationKind::View {
+        add((PG_REWRITE, one.view_rule()), (PG_CLASS, one.oid, 0), "i");
+    }
+    for name in &one.reads {
+        if let [.., schema, name] = name.as_slice()
+            && let Some(read) = objects.oid_of(schema, name)
+        {
+            add((PG_REWRITE, one.view_rule()), (PG_CLASS, read, 0), "n");
+        }
+    }
 }

@@ -63,11 +63,24 @@ impl Cell<'_> {
         Cell(Some(format!("{{{}}}", elements.join(",")).into()))
     }
 
+    /// Writes an array of texts, or NULL.
+    pub(crate) fn texts(texts: Option<&[String]>) -> Self {
+        texts.map(text_array).into()
+    }
+
     /// Writes an `int2vector` or `oidvector`.
     pub(crate) fn vector<T: ToString>(elements: impl IntoIterator<Item = T>) -> Self {
         let elements: Vec<String> = elements.into_iter().map(|one| one.to_string()).collect();
         Cell(Some(elements.join(" ").into()))
     }
+}
+
+/// Writes an array of texts.
+pub(crate) fn text_array(texts: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let escaped =
+        texts.into_iter().map(|text| text.as_ref().replace('\\', "\\\\").replace('"', "\\\""));
+    let quoted: Vec<String> = escaped.map(|text| format!("\"{text}\"")).collect();
+    format!("{{{}}}", quoted.join(","))
 }
 
 impl<'a> From<Option<Cow<'a, str>>> for Cell<'a> {

@@ -7,7 +7,7 @@ use expressions::value::zone_rules;
 
 use crate::catalog::pg_catalog::SystemCatalog;
 use crate::catalog::pg_catalog::exported::Exported;
-use crate::catalog::pg_catalog::objects::{OWNER_OID, tenant_oid, user_oid};
+use crate::catalog::pg_catalog::objects::{ALIAS_OID, OWNER_OID, tenant_oid, user_oid};
 use crate::catalog::pg_catalog::rows::{Cell, Rows};
 use crate::database::running;
 
@@ -59,25 +59,34 @@ pub(super) fn add(
 
 /// The tenant, and nothing else: others do not exist for who is here.
 fn databases(rows: &mut Rows<'_>, system: &SystemCatalog) {
-    rows.add([
-        ("oid", tenant_oid(system.identity.tenant).into()),
-        ("datname", (&system.name).into()),
-        ("datdba", OWNER_OID.into()),
-        ("encoding", UTF8.into()),
-        ("datlocprovider", "c".into()),
-        ("datallowconn", true.into()),
-        ("datconnlimit", (-1_i32).into()),
-        ("dattablespace", PG_DEFAULT.into()),
-        ("datcollate", "C.UTF-8".into()),
-        ("datctype", "C.UTF-8".into()),
-    ]);
+    let own = (tenant_oid(system.identity.tenant), &system.name);
+    for (oid, name) in std::iter::once(own).chain(system.alias.get().map(|name| (ALIAS_OID, name)))
+    {
+        rows.add([
+            ("oid", oid.into()),
+            ("datname", name.into()),
+            ("datdba", OWNER_OID.into()),
+            ("encoding", UTF8.into()),
+            ("datlocprovider", "c".into()),
+            ("datallowconn", true.into()),
+            ("datconnlimit", (-1_i32).into()),
+            ("dattablespace", PG_DEFAULT.into()),
+            ("datcollate", "C.UTF-8".into()),
+            ("datctype", "C.UTF-8".into()),
+        ]);
+    }
 }
 
 fn roles(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) {
     let password = if name == "pg_roles" { "********".into() } else { Cell::NULL };
-    for (oid, name, admin) in system.users() {
+    let (users, objects) = (system.users(), system.objects());
+    // Names are unique here, but a user and a role may share one.
+    let roles = objects.roles.iter().filter(|role| users.iter().all(|user| user.1 != role.name));
+    let roles = roles.map(|role| ((role.oid, role.name.clone(), false), false));
+    for ((oid, name, admin), logs_in) in users.iter().map(|user| (user.clone(), true)).chain(roles)
+    {
         let flags = ["rolsuper", "rolcreaterole", "rolcreatedb", "rolbypassrls"];
-        let always = [("rolinherit", true), ("rolcanlogin", true), ("rolreplication", false)];
+        let always = [("rolinherit", true), ("rolcanlogin", logs_in), ("rolreplication", false)];
         let flags = flags.map(|flag| (flag, admin)).into_iter().chain(always);
         rows.add(flags.map(|(flag, value)| (flag, value.into())).chain([
             ("oid", oid.into()),

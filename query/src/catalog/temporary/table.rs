@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, UInt64Array};
 use datafusion::arrow::compute::concat_batches;
@@ -20,6 +21,9 @@ use parking_lot::Mutex;
 /// The column of a row's number, where rows are wanted with it.
 pub(crate) const NUMBER: &str = "?number?";
 
+/// The id of the next table.
+static NEXT_ID: AtomicU32 = AtomicU32::new(0);
+
 /// What the rows of a table must obey.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Constraints {
@@ -27,6 +31,8 @@ pub(crate) struct Constraints {
     pub(crate) not_null: Vec<usize>,
     /// Sets of columns, by place, whose values no two rows share unless one is NULL.
     pub(crate) unique: Vec<Vec<usize>>,
+    /// The columns of the primary key, by place; they are among `unique`.
+    pub(crate) key: Vec<usize>,
     /// Columns of text of no more than so many characters, by place.
     pub(crate) lengths: Vec<(usize, usize)>,
 }
@@ -34,9 +40,11 @@ pub(crate) struct Constraints {
 /// A temporary table.
 #[derive(Debug)]
 pub(crate) struct TemporaryTable {
+    /// Tells it from an earlier table of its name.
+    pub(crate) id: u32,
     name: String,
     schema: SchemaRef,
-    constraints: Constraints,
+    pub(crate) constraints: Constraints,
     rows: Mutex<Rows>,
 }
 
@@ -67,7 +75,7 @@ impl TemporaryTable {
         let held = MemoryConsumer::new(format!("temporary table {name}")).register(pool);
         let taken = vec![HashSet::new(); constraints.unique.len()];
         let rows = Mutex::new(Rows { batches: Arc::default(), taken, held: Arc::new(held) });
-        Self { name, schema, constraints, rows }
+        Self { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), name, schema, constraints, rows }
     }
 
     pub(crate) fn columns(&self) -> &SchemaRef {

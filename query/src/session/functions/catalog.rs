@@ -7,9 +7,10 @@ use expressions::value::pg_type::{
 };
 use sql::parser::catalog_queries::PG_CATALOG;
 
-use crate::catalog::pg_catalog::exported::{FunctionRow, exported};
+use crate::catalog::pg_catalog::exported::{FunctionRow, PG_CATALOG_OID, exported};
 use crate::catalog::pg_catalog::listings::{index_definition, key_list, own_index_definition};
 use crate::catalog::pg_catalog::names::quoted;
+use crate::catalog::pg_catalog::rows::text_array;
 use crate::catalog::pg_catalog::types;
 use crate::session::functions::lookups::{Answer, Call, Lookup};
 
@@ -39,11 +40,12 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("pg_get_functiondef", (1, 1), TEXT, |call| {
         of_function(call, |found| types::function_definition(exported()?, found))
     }),
+    Lookup::new("pg_indexam_has_property", (2, 2), BOOL, index_method_property),
     Lookup::new("pg_describe_object", (3, 3), TEXT, describe_object),
     Lookup::new("obj_description", (1, 2), TEXT, object_description),
     Lookup::new("shobj_description", (2, 2), TEXT, |_| Ok(None)),
     Lookup::new("col_description", (2, 2), TEXT, |call| {
-        description(call, &call.text(1), "pg_class")
+        description(call, call.number(1).unwrap_or_default(), "pg_class")
     }),
     Lookup::new("pg_relation_is_publishable", (1, 1), BOOL, |call| {
         let oid = call.relation(0)?;
@@ -63,7 +65,7 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("current_schemas", (1, 1), NAME_ARRAY, |call| {
         let own = &call.session.names.schema;
         let implicit = (call.text(0) == "t").then_some(PG_CATALOG);
-        Ok(Some(array(implicit.into_iter().chain([own.as_str()]))))
+        Ok(Some(text_array(implicit.into_iter().chain([own.as_str()]))))
     }),
     Lookup::new("pg_partition_ancestors", (1, 1), OID, |call| call.relation(0).map(text)),
     Lookup::new("pg_tablespace_location", (1, 1), TEXT, |_| Ok(Some(String::new()))),
@@ -101,13 +103,6 @@ pub(super) fn truth(is_true: bool) -> String {
 
 fn text(value: impl ToString) -> Option<String> {
     Some(value.to_string())
-}
-
-/// Writes an array of names.
-fn array<'a>(names: impl Iterator<Item = &'a str>) -> String {
-    let escaped = names.map(|name| name.replace('\\', "\\\\").replace('"', "\\\""));
-    let quoted: Vec<String> = escaped.map(|name| format!("\"{name}\"")).collect();
-    format!("{{{}}}", quoted.join(","))
 }
 
 fn format_type(call: &Call<'_>) -> Answer {
@@ -209,17 +204,19 @@ fn describe_object(call: &Call<'_>) -> Answer {
 }
 
 fn object_description(call: &Call<'_>) -> Answer {
-    description(call, "0", &call.text(1))
+    description(call, 0, &call.text(1))
 }
 
 /// Returns what PostgreSQL says of an object of its own; `part` is the number of a column, or 0.
-fn description(call: &Call<'_>, part: &str, table: &str) -> Answer {
-    let (exported, object) = (exported()?, call.text(0));
-    let class = exported.relations().iter().find(|one| one.name == table);
-    let class = class.map(|found| found.oid.to_string());
-    let is_it = |[found, of, column, _]: &[std::borrow::Cow<'_, str>; 4]| {
-        *found == object && *column == part && class.as_ref().is_none_or(|class| class == of)
-    };
-    let mut found = exported.fields("pg_description", [0, 1, 2, 3]);
-    Ok(found.find(is_it).map(|[.., text]| text.into_owned()))
+fn description(call: &Call<'_>, part: i32, table: &str) -> Answer {
+    let (exported, oid) = (exported()?, call.number(0).unwrap_or_default());
+    let table = exported.relation_named(PG_CATALOG_OID, table).map(|found| found.oid);
+    Ok(exported.description(oid, table, part).map(str::to_owned))
+}
+
+/// Answers `pg_indexam_has_property` for B-trees, the only indexes here.
+fn index_method_property(call: &Call<'_>) -> Answer {
+    const BTREE: i32 = 403;
+    let known = ["can_order", "can_unique", "can_multi_col", "can_exclude", "can_include"];
+    Ok((call.number(0) == Some(BTREE) && known.contains(&&*call.text(1))).then(|| truth(true)))
 }

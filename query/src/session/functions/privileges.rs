@@ -1,10 +1,11 @@
 //! `has_table_privilege` and the like: whether a user may do something, by the rules of `access`.
 
 use expressions::error::{Error, Result};
-use expressions::value::pg_type::BOOL;
+use expressions::value::pg_type::{ACLITEM_ARRAY, BOOL, TEXT_ARRAY};
 
 use crate::access::{Identity, Need, Object, check};
-use crate::catalog::pg_catalog::objects::schema_oid;
+use crate::catalog::pg_catalog::acl;
+use crate::catalog::pg_catalog::rows::text_array;
 use crate::session::functions::catalog::truth;
 use crate::session::functions::lookups::{Answer, Call, Lookup};
 
@@ -20,6 +21,8 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("has_tablespace_privilege", (2, 3), BOOL, of_own),
     Lookup::new("has_type_privilege", (2, 3), BOOL, of_own),
     Lookup::new("pg_has_role", (2, 3), BOOL, of_role),
+    Lookup::new("acldefault", (2, 2), ACLITEM_ARRAY, default_acl),
+    Lookup::new("__privileges", (1, 1), TEXT_ARRAY, privileges_of_acl),
 ];
 
 /// Returns whose privileges are asked for, and where the argument is that names the object; `rest` arguments follow it.
@@ -66,9 +69,11 @@ fn of_relation(call: &Call<'_>, rest: usize) -> Answer {
         return if is_system { holds(call, who, reads) } else { Ok(None) };
     };
     holds(call, who, |one| match one {
-        "SELECT" => Some(Need::Read(found.object)),
-        "INSERT" | "UPDATE" | "DELETE" | "TRUNCATE" => Some(Need::Write(found.object)),
-        "REFERENCES" | "TRIGGER" => Some(Need::Define(found.object)),
+        "SELECT" => Some(found.object.map_or(Need::See, Need::Read)),
+        "INSERT" | "UPDATE" | "DELETE" | "TRUNCATE" => {
+            Some(found.object.map_or(Need::See, Need::Write))
+        }
+        "REFERENCES" | "TRIGGER" => Some(found.object.map_or(Need::See, Need::Define)),
         _ => None,
     })
 }
@@ -87,11 +92,11 @@ fn of_schema(call: &Call<'_>) -> Answer {
         return if wanted.is_some() { Ok(None) } else { Err(missing) };
     };
     let objects = system.objects();
-    let own = objects.namespaces.iter().find(|one| schema_oid(one.database) == *oid);
+    let own = objects.namespaces.iter().find(|one| one.oid == *oid);
     holds(call, who, |one| match one {
         "USAGE" => Some(Need::See),
         "CREATE" => Some(match own {
-            Some(own) => Need::Define(Object::database(own.database)),
+            Some(own) => own.database.map(Object::database).map_or(Need::See, Need::Define),
             None => Need::Administer,
         }),
         _ => None,
@@ -121,7 +126,7 @@ fn of_own(call: &Call<'_>) -> Answer {
     })
 }
 
-/// A user is a member of itself; an administrator may do what any can.
+/// A user is a member of itself and of its role; an administrator may do what any can.
 fn of_role(call: &Call<'_>) -> Answer {
     let (who, at) = who(call, 1)?;
     let system = &call.session.names.system;
@@ -134,5 +139,37 @@ fn of_role(call: &Call<'_>) -> Answer {
     let role = role.ok_or_else(missing)?;
     let catalog = system.catalog();
     let user = catalog.user_by_id(who.user);
-    Ok(Some(truth(user.is_some_and(|user| user.admin || user.name == role))))
+    let own = catalog.tenant_by_id(who.tenant).and_then(|tenant| tenant.members.get(&who.user));
+    let is_member = matches!(own, Some(meta::Role::Custom(own)) if *own == role);
+    Ok(Some(truth(is_member || user.is_some_and(|user| user.admin || user.name == role))))
+}
+
+fn default_acl(call: &Call<'_>) -> Answer {
+    let (kind, owner) = (call.text(0), call.number(1).unwrap_or_default());
+    let owner = call.session.names.system.role(owner).unwrap_or_else(|| owner.to_string());
+    let unknown = || Error::new("22023", format!("unrecognized object type abbreviation: {kind}"));
+    Ok(Some(text_array(acl::default_of(&kind, &owner).ok_or_else(unknown)?)))
+}
+
+/// Returns "grantor grantee privilege" for each privilege of an ACL: the rows of `aclexplode`.
+fn privileges_of_acl(call: &Call<'_>) -> Answer {
+    let item = call.text(0);
+    let invalid =
+        || Error::new("22P02", format!("invalid input syntax for type aclitem: \"{item}\""));
+    let oid = |name: &str| match name {
+        "" => Ok(0),
+        _ => call
+            .session
+            .names
+            .system
+            .role_named(name)
+            .ok_or_else(|| Error::new("42704", format!("role \"{name}\" does not exist"))),
+    };
+    let mut rows = Vec::new();
+    for [grantee, letters, grantor] in acl::parse_items(&item).ok_or_else(invalid)? {
+        let (grantor, grantee) = (oid(&grantor)?, oid(&grantee)?);
+        let held = acl::PRIVILEGES.iter().filter(|(letter, _)| letters.contains(*letter));
+        rows.extend(held.map(|(_, name)| format!("{grantor} {grantee} {name}")));
+    }
+    Ok(Some(text_array(rows)))
 }

@@ -3,7 +3,7 @@
 use expressions::error::Error;
 use expressions::value::pg_type::{BOOL, INT4, INT8, OID, TEXT, TIMESTAMPTZ, XID8};
 
-use crate::catalog::pg_catalog::objects::tenant_oid;
+use crate::catalog::pg_catalog::objects::{ALIAS_OID, TEMPORARY_OID, tenant_oid};
 use crate::session::functions::catalog::truth;
 use crate::session::functions::lookups::{Answer, Call, Lookup};
 
@@ -19,6 +19,7 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("pg_postmaster_start_time", (0, 0), TIMESTAMPTZ, started),
     Lookup::new("pg_conf_load_time", (0, 0), TIMESTAMPTZ, started),
     Lookup::new("pg_is_in_recovery", (0, 0), BOOL, |_| Ok(Some(truth(false)))),
+    Lookup::new("pg_is_wal_replay_paused", (0, 0), BOOL, |_| Ok(Some(truth(false)))),
     // The catalog changes with its version: whoever looks for changes since a transaction finds them.
     Lookup::new("txid_current", (0, 0), INT8, |call| Ok(Some(version(call).to_string()))),
     Lookup::new("txid_current_if_assigned", (0, 0), INT8, |_| Ok(None)),
@@ -28,7 +29,10 @@ pub(super) const LOOKUPS: &[Lookup] = &[
         Ok(Some((version(call) - since).to_string()))
     }),
     Lookup::new("pg_backend_pid", (0, 0), INT4, |call| Ok(Some(call.session.pid.to_string()))),
-    Lookup::new("pg_my_temp_schema", (0, 0), OID, |_| Ok(zero())),
+    Lookup::new("pg_my_temp_schema", (0, 0), OID, |call| {
+        let has_none = call.session.names.system.temporary.listed().is_empty();
+        Ok(if has_none { zero() } else { Some(TEMPORARY_OID.to_string()) })
+    }),
     Lookup::new("pg_is_other_temp_schema", (1, 1), BOOL, |_| Ok(Some(truth(false)))),
     Lookup::new("pg_jit_available", (0, 0), BOOL, |_| Ok(Some(truth(false)))),
     // As over a Unix socket: what the server listens on is no client's concern.
@@ -55,7 +59,7 @@ fn bytes(call: &Call<'_>) -> u64 {
 fn database_size(call: &Call<'_>) -> Answer {
     let (system, name) = (&call.session.names.system, call.text(0));
     let is_own = match call.number(0) {
-        Some(oid) => oid == tenant_oid(system.identity.tenant),
+        Some(oid) => oid == tenant_oid(system.identity.tenant) || oid == ALIAS_OID,
         None => system.is_named(&name),
     };
     if !is_own {
@@ -71,7 +75,7 @@ fn relation_size(call: &Call<'_>) -> Answer {
     let Some(found) = objects.owning(oid) else {
         return Ok(call.session.names.relation_name(oid).and_then(|_| zero()));
     };
-    let table = found.object.table.filter(|_| found.oid == oid);
+    let table = found.object.and_then(|object| object.table).filter(|_| found.oid == oid);
     let bytes = table.map_or(0, |table| system.database.cluster().table_bytes_here(table));
     Ok(Some(bytes.to_string()))
 }

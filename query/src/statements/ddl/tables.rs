@@ -137,8 +137,7 @@ impl Session {
         if self.temporary.named(name).is_some() {
             return Err(Error::unsupported("ALTER of a temporary table"));
         }
-        if let ([AlterTableAction::Rename(to)], Some(view)) = (actions, self.view_to_rename(name)?)
-        {
+        if let ([AlterTableAction::Rename(to)], Some(view)) = (actions, self.stored_view(name)?) {
             return self.rename_view(&view, to).await;
         }
         let (database, table) = match self.user_table(name) {
@@ -148,6 +147,10 @@ impl Session {
             found => found?,
         };
         self.check(Need::Define(Object::table(database.id, table.id)))?;
+        if let [AlterTableAction::PrimaryKey(key)] = actions {
+            Box::pin(self.add_primary_key((database, &table), key)).await?;
+            return Ok(Output::Done(ALTER));
+        }
         let mut changes = Vec::new();
         for action in actions {
             changes.extend(self.change_of(&table, action)?);
@@ -243,6 +246,10 @@ impl Session {
             AlterTableAction::RenameColumn(from, to) => {
                 AlterTable::RenameColumn { from: from.clone(), to: to.clone() }
             }
+            AlterTableAction::PrimaryKey(_) => {
+                return Err(Error::unsupported("ADD PRIMARY KEY beside other actions")
+                    .hint("give it a statement of its own"));
+            }
             AlterTableAction::Rename(name) => AlterTable::Rename(name.clone()),
             AlterTableAction::Codec(column, codec) => {
                 AlterTable::Codec { column: column.clone(), codec: *codec }
@@ -308,7 +315,7 @@ impl Session {
         Ok(())
     }
 
-    fn view_to_rename(&self, name: &[String]) -> Result<Option<Arc<View>>> {
+    pub(crate) fn stored_view(&self, name: &[String]) -> Result<Option<Arc<View>>> {
         let (database, name) = self.split_table(name)?;
         let database = self.user_database(&database)?.id;
         Ok(self.catalog().view(database, name).cloned())

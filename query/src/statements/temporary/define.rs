@@ -77,6 +77,7 @@ pub(super) fn constraints_of(
                 ast::ColumnOption::Null => {}
                 ast::ColumnOption::NotNull => read.not_null.push(at),
                 ast::ColumnOption::PrimaryKey(_) => {
+                    read.key = vec![at];
                     read.not_null.push(at);
                     read.unique.push(vec![at]);
                 }
@@ -101,6 +102,7 @@ pub(super) fn constraints_of(
             ast::TableConstraint::PrimaryKey(key) => {
                 let places = places(&key.columns)?;
                 read.not_null.extend(&places);
+                read.key.clone_from(&places);
                 read.unique.push(places);
             }
             ast::TableConstraint::Unique(key) => read.unique.push(places(&key.columns)?),

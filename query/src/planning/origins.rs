@@ -1,0 +1,57 @@
+//! Finds the table and the column that a column of a result comes from. Drivers ask the catalog about them: whether the
+//! column may be NULL, which key identifies a row that the user edits.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{Schema, SchemaRef};
+use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan};
+use expressions::value::pg_type::with_origin;
+
+use crate::catalog::pg_catalog::objects::relation_oid;
+use crate::session::Session;
+
+/// Notes the origins in the columns of a plan's result.
+pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> SchemaRef {
+    let fields =
+        schema.fields().iter().enumerate().map(|(at, field)| match origin(session, plan, at) {
+            Some(origin) => Arc::new(with_origin(field, origin)),
+            None => Arc::clone(field),
+        });
+    Arc::new(Schema::new_with_metadata(fields.collect::<Vec<_>>(), schema.metadata().clone()))
+}
+
+/// Returns none for the inner side of an outer join: drivers would take its columns for NOT NULL.
+fn origin(session: &Session, plan: &LogicalPlan, at: usize) -> Option<(i32, i16)> {
+    match plan {
+        LogicalPlan::TableScan(scan) => {
+            let (_, table) = session.user_table(&scan.table_name.to_vec()).ok()?;
+            let name = scan.projected_schema.fields().get(at)?.name();
+            let place = table.columns.iter().position(|column| column.name == *name)?;
+            Some((relation_oid(table.id), i16::try_from(place + 1).ok()?))
+        }
+        LogicalPlan::Projection(node) => {
+            let mut expr = node.expr.get(at)?;
+            while let Expr::Alias(alias) = expr {
+                expr = &alias.expr;
+            }
+            origin(
+                session,
+                &node.input,
+                node.input.schema().maybe_index_of_column(expr.try_as_col()?)?,
+            )
+        }
+        LogicalPlan::Join(node) => {
+            match (at.checked_sub(node.left.schema().fields().len()), node.join_type) {
+                (None, JoinType::Inner | JoinType::Left) => origin(session, &node.left, at),
+                (Some(at), JoinType::Inner | JoinType::Right) => origin(session, &node.right, at),
+                _ => None,
+            }
+        }
+        LogicalPlan::Sort(_)
+        | LogicalPlan::Limit(_)
+        | LogicalPlan::Filter(_)
+        | LogicalPlan::Distinct(Distinct::All(_))
+        | LogicalPlan::SubqueryAlias(_) => origin(session, plan.inputs().first()?, at),
+        _ => None,
+    }
+}

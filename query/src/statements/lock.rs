@@ -1,0 +1,28 @@
+//! LOCK TABLE … IN ACCESS SHARE MODE, as pg_dump sends it. It checks that the tables can be read. Readers hold no locks:
+//! a table that is dropped later fails the statement that reads it.
+
+use expressions::error::{Error, Result};
+
+use crate::access::{Need, Object};
+use crate::session::Session;
+use crate::statements::output::Output;
+
+pub(super) fn lock(session: &Session, names: &[Vec<String>]) -> Result<Output> {
+    for name in names.iter().filter(|name| session.temporary.named(name).is_none()) {
+        session.check(Need::Read(session.relation_object(name)?))?;
+    }
+    if !session.is_in_block() {
+        return Err(Error::new("25P01", "LOCK TABLE can only be used in transaction blocks"));
+    }
+    Ok(Output::Done("LOCK TABLE"))
+}
+
+impl Session {
+    /// Finds a table, a view or an external table, as privileges name it.
+    pub(super) fn relation_object(&self, name: &[String]) -> Result<Object> {
+        if let Some(view) = self.stored_view(name)? {
+            return Ok(Object::table(view.database, view.id));
+        }
+        self.user_table(name).map(|(database, table)| Object::table(database.id, table.id))
+    }
+}
