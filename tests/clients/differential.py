@@ -5,19 +5,14 @@
 Joins, subqueries with NULLs, frames of windows, grouping sets and sorts, over NaN, infinities, NULL and extreme numbers.
 """
 
-import contextlib
 import datetime
 import decimal
-import glob
 import math
-import os
-import pwd
 import random
-import subprocess
 import sys
-import tempfile
 
 import psycopg
+from servers import postgres
 
 DOUBLES = ["NULL", "'NaN'", "'Infinity'", "'-Infinity'", "0", "1.5", "2", "2.5", "-3.25", "1e17", "1e-300", "7"]
 SMALL = ["NULL", "0", "1", "2", "3", "-1", "10"]
@@ -27,29 +22,6 @@ KEYS = ["x", "y", "z", "w"]
 COLUMNS = "time timestamptz, k text, v double precision, n bigint, g bigint, s text, PRIMARY KEY (time, k)"
 # What a refusal of ours says: not supported, out of the range of a bigint.
 REFUSALS = {"0A000", "22003"}
-
-
-@contextlib.contextmanager
-def postgres():
-    """Starts PostgreSQL in a folder of its own; it listens on a socket there."""
-    binaries = max(map(os.path.dirname, glob.glob("/usr/lib/postgresql/*/bin/initdb")))
-    with tempfile.TemporaryDirectory() as folder:
-        become = []
-        if os.getuid() == 0:
-            # It refuses to be run by root.
-            user = pwd.getpwnam("postgres")
-            os.chown(folder, user.pw_uid, user.pw_gid)
-            become = ["setpriv", f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups"]
-        data = os.path.join(folder, "data")
-        initdb = [os.path.join(binaries, "initdb"), "-D", data, "--locale=C.UTF-8", "-U", "postgres", "--no-sync"]
-        subprocess.run(become + initdb, check=True, stdout=subprocess.DEVNULL, cwd=folder)
-        options = f"-c listen_addresses= -c unix_socket_directories={folder} -c fsync=off -c timezone=UTC"
-        control = become + [os.path.join(binaries, "pg_ctl"), "-D", data, "-w", "-l", os.path.join(folder, "log")]
-        subprocess.run(control + ["-o", options, "start"], check=True, stdout=subprocess.DEVNULL, cwd=folder)
-        try:
-            yield f"host={folder} user=postgres dbname=postgres"
-        finally:
-            subprocess.run(control + ["-m", "immediate", "stop"], check=True, stdout=subprocess.DEVNULL, cwd=folder)
 
 
 class Statements:

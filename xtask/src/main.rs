@@ -7,8 +7,9 @@ mod package;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-const USAGE: &str = "usage: cargo xtask ci | long | package [BINARIES]\n\
+const USAGE: &str = "usage: cargo xtask ci | clients [CLIENT …] | long | package [BINARIES]\n\
   ci        what CI runs\n\
+  clients   installs PostgreSQL's clients, runs them, and writes the tables of docs/clients.md\n\
   long      crash enumeration, kill -9 and power cuts in their long forms\n\
   package   builds the release binaries, or takes the binaries of a folder; makes a Debian package and an archive\n\
   \u{20}         in target/package, installs them in a copy of this system and tries them (as root)";
@@ -40,10 +41,22 @@ fn package(binaries: Option<String>) -> bool {
     }
 }
 
+/// Builds the server and runs the clients that are named, or all.
+fn clients() -> bool {
+    let target = std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned());
+    let mut arguments = vec![format!("{target}/debug/cnosdb")];
+    arguments.extend(std::env::args().skip(2));
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    // The targets of `make test`, so that nothing is built twice.
+    run("cargo", &["build", "--locked", "--workspace", "--all-targets"], &[])
+        && run("tests/clients/matrix.py", &arguments, &[])
+}
+
 fn main() -> ExitCode {
     let task = std::env::args().nth(1).unwrap_or_default();
     let done = match task.as_str() {
         "ci" => run(".ci/run", &[], &[]),
+        "clients" => clients(),
         "long" => {
             let test = |name: &str, envs: &[(&str, &str)]| {
                 let arguments = ["test", "--workspace", "--test", "*", name, "--", "--nocapture"];

@@ -238,6 +238,32 @@ fn types_tags_and_errors_on_the_wire_are_those_of_postgresql() {
     assert!(python("conformance.py", &[server.url()]).ends_with("ok\n"));
 }
 
+/// Runs a part of `cargo xtask clients`.
+fn matrix(names: &str) {
+    let server = binary("cnosdb").display().to_string();
+    python(
+        "matrix.py",
+        &std::iter::once(server).chain(names.split(' ').map(str::to_owned)).collect::<Vec<_>>(),
+    );
+}
+
+#[test]
+fn six_clients_connect_create_load_query_and_reflect() {
+    matrix("psql pgjdbc psycopg3 asyncpg sqlalchemy postgres_fdw");
+}
+
+#[test]
+fn statements_of_tools_are_answered_as_by_postgresql() {
+    matrix("grafana dbeaver datagrip pgadmin metabase prisma npgsql");
+}
+
+#[test]
+fn pg_dump_is_restored_here_and_into_postgresql() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    assert!(python("dump.py", &[server.url()]).ends_with("ok\n"));
+}
+
 /// `CNOSDB_COMPARED_STATEMENTS` sets how many, `CNOSDB_COMPARED_SEED` where the random numbers begin.
 #[test]
 fn random_statements_are_answered_as_postgresql_answers_them() {

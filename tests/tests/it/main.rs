@@ -31,6 +31,7 @@ mod manual;
 mod memory;
 mod nodes;
 mod power_cut;
+mod primary_key;
 mod prometheus;
 mod random_queries;
 mod reads;

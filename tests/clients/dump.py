@@ -1,0 +1,74 @@
+"""pg_dump of CnosDB is restored into CnosDB and into PostgreSQL, and PostgreSQL's dump of that into CnosDB again.
+
+    dump.py URL
+"""
+
+import subprocess
+import sys
+
+from servers import postgres
+
+ROLES = 'CREATE ROLE reader; CREATE ROLE "Writer 1";'
+# The view `a_first` sorts before the view that it reads.
+SOURCE = r"""
+CREATE DATABASE plant WITH SHARD 2;
+CREATE TABLE plant."Air 1" (v DOUBLE, n BIGINT NOT NULL DEFAULT 7, big BIGINT UNSIGNED, ok BOOLEAN, s STRING, TAGS(host, "Hall"));
+INSERT INTO plant."Air 1" VALUES
+  ('2020-01-01 00:00:00.000001Z', 'a', '', 'NaN', -9223372036854775808, 18446744073709551615, true, E'é\t\\.\n"'''),
+  ('2026-01-01 00:00Z', 'a', 'x', 1e-300, 1, NULL, NULL, ''), ('2026-01-01 00:00Z', 'b', 'x', NULL, 2, 0, false, NULL);
+CREATE TABLE orders (customer TEXT, time TIMESTAMPTZ DEFAULT now());
+INSERT INTO orders VALUES ('a', '2026-01-01 00:00Z'), ('a', '2026-01-01 00:00Z');
+CREATE TABLE nothing (v DOUBLE);
+CREATE VIEW plant.sums (name, total) AS SELECT host, count(*) FROM plant."Air 1" GROUP BY host;
+CREATE VIEW plant.a_first AS SELECT * FROM plant.sums WHERE total > 1;
+GRANT READ ON TABLE orders TO reader;
+GRANT WRITE ON DATABASE plant TO "Writer 1";
+"""
+CONTENTS = """
+COPY (SELECT * FROM plant."Air 1" ORDER BY n) TO STDOUT;
+TABLE orders; TABLE nothing; TABLE plant.a_first;
+SELECT table_name, column_name, data_type, column_default FROM information_schema.columns
+  WHERE table_schema IN ('plant', 'public') ORDER BY 1, ordinal_position;
+SELECT conname, pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid >= 16384 ORDER BY 1;
+SELECT relname, relacl FROM pg_class WHERE oid >= 16384 AND relkind = 'r' ORDER BY 1;
+"""
+
+
+def run(*command, given=b""):
+    done = subprocess.run(command, input=given, capture_output=True)
+    assert done.returncode == 0 and b"WARNING" not in done.stderr, f"{command}: {done.stderr.decode()}"
+    return done.stdout
+
+
+def psql(url, script, *options):
+    return run("psql", "-XAq", "-v", "ON_ERROR_STOP=1", *options, "-f", "-", url, given=script.encode()).decode()
+
+
+def tenant(name):
+    psql(sys.argv[1], f"CREATE TENANT {name}")
+    url = sys.argv[1].replace("/cnosdb", f"/{name}")
+    psql(url, f"CREATE DATABASE IF NOT EXISTS public; {ROLES}")
+    return url
+
+
+def check(url, wanted):
+    found = psql(url, CONTENTS)
+    assert found == wanted, f"{url} has\n{found}\ninstead of\n{wanted}"
+
+
+source = tenant("source")
+psql(source, SOURCE)
+wanted = psql(source, CONTENTS)
+with postgres() as theirs:
+    psql(theirs, ROLES)
+    psql(theirs, run("pg_dump", source).decode())
+    check(theirs, wanted)
+    back = tenant("back")
+    psql(back, run("pg_dump", "--column-inserts", theirs).decode(), "--single-transaction")
+    check(back, wanted)
+# What PostgreSQL cannot hold: nanoseconds, and NULL in a key.
+psql(source, """INSERT INTO plant."Air 1" (time, n) VALUES (1, 3), (2, 4)""")
+copy = tenant("restored")
+run("pg_restore", "--exit-on-error", "-d", copy, given=run("pg_dump", "--format=custom", source))
+check(copy, psql(source, CONTENTS))
+print("ok")

@@ -1,0 +1,59 @@
+"""Servers for a test, each on a free port and in a folder of its own. Both have the user root and the database cnosdb."""
+
+import contextlib
+import glob
+import os
+import pwd
+import re
+import socket
+import subprocess
+import tempfile
+
+
+def url_of(port):
+    return f"postgresql://root@127.0.0.1:{port}/cnosdb"
+
+
+@contextlib.contextmanager
+def postgres():
+    """Starts PostgreSQL and yields its URL."""
+    binaries = max(map(os.path.dirname, glob.glob("/usr/lib/postgresql/*/bin/initdb")))
+    with tempfile.TemporaryDirectory() as folder:
+        become = []
+        if os.getuid() == 0:
+            # It refuses to be run by root.
+            user = pwd.getpwnam("postgres")
+            os.chown(folder, user.pw_uid, user.pw_gid)
+            become = ["setpriv", f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups"]
+
+        def run(program, *arguments):
+            command = [*become, os.path.join(binaries, program), *arguments]
+            subprocess.run(command, check=True, stdout=subprocess.DEVNULL, cwd=folder)
+
+        run("initdb", "-D", "data", "--locale=C.UTF-8", "-U", "root", "--no-sync")
+        # The port stays bound until the server has it, so that nobody else is given it.
+        with socket.socket() as reserved:
+            reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            reserved.bind(("127.0.0.1", 0))
+            port = reserved.getsockname()[1]
+            options = f"-h 127.0.0.1 -p {port} -k {folder} -c fsync=off -c timezone=UTC -c jit=off"
+            run("pg_ctl", "-D", "data", "-w", "-l", "log", "-o", options, "start")
+        try:
+            run("createdb", "-h", folder, "-p", str(port), "-U", "root", "cnosdb")
+            yield url_of(port)
+        finally:
+            run("pg_ctl", "-D", "data", "-w", "-m", "immediate", "stop")
+
+
+@contextlib.contextmanager
+def cnosdb(binary):
+    """Starts CnosDB and yields its URL."""
+    with tempfile.TemporaryDirectory() as folder:
+        addresses = ["--pg-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"]
+        command = [binary, "run", *addresses, "--log", "error,openraft=off", "--data-dir", folder]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
+            try:
+                ready = next(line for line in server.stdout if line.startswith("Ready"))
+                yield url_of(re.search(r" -p (\d+)", ready)[1])
+            finally:
+                server.kill()
