@@ -167,7 +167,7 @@ impl Decoder {
     }
 
     /// Returns how many lines (rows, in binary) were read.
-    pub fn line(&self) -> u64 {
+    pub fn lines(&self) -> u64 {
         self.records.lines
     }
 

@@ -173,7 +173,7 @@ enum Numbers {
     },
     /// Such as `20240131` and `20240131060000`.
     DateDigits,
-    DayNumbers,
+    SerialDays,
 }
 
 /// Reads the times of one column.
@@ -199,7 +199,7 @@ impl TimeReader {
     pub(crate) fn new(calendar: Calendar, source: Source, options: &Options) -> Self {
         let source = if options.detects() { source } else { Source::Sql };
         let numbers = match options.unit_ns {
-            _ if options.has_day_numbers => Numbers::DayNumbers,
+            _ if options.has_day_numbers => Numbers::SerialDays,
             Some(ns) => Numbers::Given(ns),
             None if source == Source::Sql => Numbers::AsInSql,
             None => Numbers::Unknown,
@@ -361,7 +361,7 @@ impl TimeReader {
                     .date_digits(whole, fraction)
                     .ok_or_else(|| invalid(&whole.to_string()).hint(hint));
             }
-            Numbers::DayNumbers => {
+            Numbers::SerialDays => {
                 let time =
                     of_day_number(whole, fraction).and_then(|wall| (self.calendar.parse)(&wall));
                 return time.ok_or_else(|| out_of_range(TYPE, &whole.to_string()));

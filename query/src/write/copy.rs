@@ -199,7 +199,7 @@ impl CopyIn {
         if let Err(error) = make_buckets(&database, &target, &points).await {
             return Err(self.refused(error).await);
         }
-        self.lines_under_way = self.decoder.line();
+        self.lines_under_way = self.decoder.lines();
         self.storing = Some(tokio::spawn(async move { store(&database, &target, points).await }));
         Ok(())
     }
