@@ -389,6 +389,8 @@ impl Formats {
     pub const CONSTRAINTS: u32 = 3;
     /// The first version with transactions.
     pub const TRANSACTIONS: u32 = 4;
+    /// The first version in which names of tables and columns may contain a slash.
+    pub const SLASHES: u32 = 4;
 }
 
 /// A change of a node.

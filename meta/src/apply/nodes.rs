@@ -18,7 +18,10 @@ fn refuse<T>(kind: ErrorKind, message: impl Into<String>) -> Result<T> {
 
 /// Returns the version of the catalog's format that a node must read for a table.
 fn version_of(table: &TableSchema) -> u32 {
+    let has_slash =
+        table.name.contains('/') || table.columns.iter().any(|one| one.name.contains('/'));
     match table {
+        _ if has_slash => Formats::SLASHES,
         table if table.has_constraints() => Formats::CONSTRAINTS,
         table if table.keyless => Formats::KEYLESS,
         _ => 0,

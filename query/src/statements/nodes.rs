@@ -140,22 +140,6 @@ impl Session {
         Ok(lines.collect())
     }
 
-    /// Refuses what a node of an older version would not read.
-    pub(crate) async fn check_all_read(&self, reads: impl Fn(meta::Formats) -> bool) -> Result<()> {
-        let catalog = self.catalog();
-        if catalog.nodes().count() < 2 {
-            return Ok(());
-        }
-        let (_, reports) = self.database().meta().nodes().await.map_err(storage_error)?;
-        match reports.iter().find(|report| !reads(report.load.reads)) {
-            None => Ok(()),
-            Some(report) => {
-                let message = format!("node {} does not say that it reads this", report.node);
-                Err(Error::new("55000", message).hint("start it, in the version of the others"))
-            }
-        }
-    }
-
     /// Returns the replica sets of the tenant with their buckets.
     fn replica_sets(&self, catalog: &Catalog) -> Vec<(String, Arc<Bucket>, ReplicaSet)> {
         let mut sets = Vec::new();

@@ -65,7 +65,9 @@ impl Session {
                     written.kept += group.iter().map(|part| part.rows.len()).sum::<usize>();
                     continue;
                 };
-                if !error.is_of_rows() && !["42501", "42P01", "0A000"].contains(&error.sqlstate) {
+                if !error.is_of_rows()
+                    && !["42501", "42P01", "0A000", "55000"].contains(&error.sqlstate)
+                {
                     return Err(error);
                 }
                 if group.len() > 1 {

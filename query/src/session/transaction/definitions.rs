@@ -32,6 +32,9 @@ impl Session {
     pub(crate) fn submit_all(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<()>> {
         use Command::{CreateDatabase, CreateTenant, CreateUser};
         Box::pin(async move {
+            if commands.iter().any(gives_name_with_slash) {
+                self.check_all_read(|reads| reads.catalog >= meta::Formats::SLASHES).await?;
+            }
             match commands.as_slice() {
                 [] => Ok(()),
                 _ if self.held().is_none() => {
@@ -43,6 +46,22 @@ impl Session {
                 _ => self.defer(commands).await,
             }
         })
+    }
+
+    /// Refuses what a node of an older version would not read.
+    pub(crate) async fn check_all_read(&self, reads: impl Fn(meta::Formats) -> bool) -> Result<()> {
+        let catalog = self.catalog();
+        if catalog.nodes().count() < 2 {
+            return Ok(());
+        }
+        let (_, reports) = self.database().meta().nodes().await.map_err(storage_error)?;
+        match reports.iter().find(|report| !reads(report.load.reads)) {
+            None => Ok(()),
+            Some(report) => {
+                let message = format!("node {} does not say that it reads this", report.node);
+                Err(Error::new("55000", message).hint("start it, in the version of the others"))
+            }
+        }
     }
 
     /// Applies all commands or none to the shared catalog.
@@ -133,5 +152,21 @@ impl Created {
             }
             Self::User(user) => Some(Command::DropUser { user }),
         }
+    }
+}
+
+/// Older nodes refuse such a command, so that their catalog would differ from that of the others.
+fn gives_name_with_slash(command: &Command) -> bool {
+    use meta::AlterTable::{Add, Rename, RenameColumn};
+    match command {
+        Command::CreateTable { name, columns, .. } => {
+            name.contains('/') || columns.iter().any(|column| column.name.contains('/'))
+        }
+        Command::CreateView { name, .. }
+        | Command::AlterTable {
+            change: Add(meta::NewColumn { name, .. }) | Rename(name) | RenameColumn { to: name, .. },
+            ..
+        } => name.contains('/'),
+        _ => false,
     }
 }
