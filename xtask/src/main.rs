@@ -11,7 +11,7 @@ const USAGE: &str = "usage: cargo xtask ci | clients [CLIENT …] | long | packa
   ci        what CI runs\n\
   clients   installs PostgreSQL's clients, runs them, and writes the tables of docs/clients.md\n\
   long      crash enumeration, kill -9 and power cuts in their long forms\n\
-  package   builds the release binaries, or takes the binaries of a folder; makes a Debian package and an archive\n\
+  package   builds for packages, or takes the binaries of a folder; makes a Debian package and an archive\n\
   \u{20}         in target/package, installs them in a copy of this system and tries them (as root)";
 
 fn run(program: &str, arguments: &[&str], envs: &[(&str, &str)]) -> bool {
@@ -23,9 +23,9 @@ fn run(program: &str, arguments: &[&str], envs: &[(&str, &str)]) -> bool {
 /// Makes the packages and tries them.
 fn package(binaries: Option<String>) -> bool {
     let binaries = binaries.or_else(|| {
-        let build = ["build", "--release", "--locked", "--workspace", "--bins"];
+        let build = ["build", "--profile", "dist", "--locked", "--workspace", "--bins"];
         let target = std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned());
-        run("cargo", &build, &[]).then(|| format!("{target}/release"))
+        run("cargo", &build, &[]).then(|| format!("{target}/dist"))
     });
     let Some(binaries) = binaries else { return false };
     match package::make(Path::new(&binaries), Path::new("target/package")) {
