@@ -43,6 +43,8 @@ pub struct Apply {
     inner: Arc<LogicalPlan>,
     /// What the parameters of `inner` stand for, over `input`.
     outer: Vec<Expr>,
+    /// Whether the last of `outer` is a condition: where it is false, `inner` does not run and has no rows.
+    is_guarded: bool,
     output: Output,
     schema: DFSchemaRef,
 }
@@ -92,7 +94,7 @@ impl Apply {
                 build_join_schema(input.schema(), inner.schema(), &join_type)?
             }
         };
-        Ok(Self { input, inner, outer, output, schema: Arc::new(schema) })
+        Ok(Self { input, inner, outer, is_guarded: false, output, schema: Arc::new(schema) })
     }
 
     fn width(&self) -> usize {
@@ -143,7 +145,9 @@ impl UserDefinedLogicalNodeCore for Apply {
     }
 
     fn with_exprs_and_inputs(&self, exprs: Vec<Expr>, inputs: Vec<LogicalPlan>) -> Result<Self> {
-        Self::try_new(only(inputs)?, Arc::clone(&self.inner), exprs, self.output.clone())
+        let made =
+            Self::try_new(only(inputs)?, Arc::clone(&self.inner), exprs, self.output.clone())?;
+        Ok(Self { is_guarded: self.is_guarded, ..made })
     }
 }
 

@@ -91,6 +91,10 @@ fn column_name(expression: &ast::Expr) -> String {
             name => name,
         },
         ast::Expr::Nested(inner) => column_name(inner),
+        ast::Expr::CompoundFieldAccess { access_chain, .. } => match access_chain.last() {
+            Some(ast::AccessExpr::Dot(field)) => column_name(field),
+            _ => unknown(),
+        },
         ast::Expr::Case { else_result: Some(otherwise), .. }
             if is_column(otherwise) || matches!(**otherwise, ast::Expr::Function(_)) =>
         {

@@ -170,7 +170,10 @@ impl VisitorMut for Sugar {
             ast::Expr::Identifier(name) if without_parentheses(name).is_some() => {
                 *expr = without_parentheses(name).unwrap_or_else(wall_now);
             }
-            ast::Expr::CompoundFieldAccess { access_chain, .. } => {
+            ast::Expr::CompoundFieldAccess { root, access_chain } => {
+                if matches!(**root, ast::Expr::Nested(_)) {
+                    access_chain.iter_mut().for_each(field_by_text);
+                }
                 access_chain.iter_mut().for_each(with_ends);
             }
             ast::Expr::Interval(interval) if interval.leading_field.is_none() => {
@@ -328,6 +331,13 @@ fn without_parentheses(name: &ast::Ident) -> Option<ast::Expr> {
             Some(cast_to(wall_now(), ast::DataType::Time(None, ast::TimezoneInfo::None)))
         }
         _ => None,
+    }
+}
+
+/// Writes the name in `(record).field` as the text that the planner expects.
+fn field_by_text(access: &mut ast::AccessExpr) {
+    if let ast::AccessExpr::Dot(ast::Expr::Identifier(name)) = access {
+        *access = ast::AccessExpr::Dot(text(&fold(name)));
     }
 }
 

@@ -55,13 +55,14 @@ pub fn plan(
     let schema = node.input.schema();
     let props = session.execution_props();
     let outer = node.outer.iter().map(|expr| create_physical_expr(expr, schema, props, context));
-    Ok(Arc::new(ApplyExec::new(
+    let made = ApplyExec::new(
         input,
         outer.collect::<Result<_>>()?,
         Arc::new(InnerQuery::new(&node.inner, session)?),
         node.output.clone(),
         Arc::clone(node.schema.inner()),
-    )))
+    );
+    Ok(Arc::new(ApplyExec { is_guarded: node.is_guarded, ..made }))
 }
 
 /// Adds what an inner query gives to each row.
@@ -70,6 +71,7 @@ pub(crate) struct ApplyExec {
     input: Arc<dyn ExecutionPlan>,
     outer: Vec<Arc<dyn PhysicalExpr>>,
     inner: Arc<InnerQuery>,
+    is_guarded: bool,
     output: Output,
     properties: Arc<PlanProperties>,
     interrupt: Option<CancellationToken>,
@@ -89,7 +91,15 @@ impl ApplyExec {
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
-        Self { input, outer, inner, output, properties: Arc::new(properties), interrupt: None }
+        Self {
+            input,
+            outer,
+            inner,
+            is_guarded: false,
+            output,
+            properties: Arc::new(properties),
+            interrupt: None,
+        }
     }
 
     /// Returns the node with runs that `interrupt` stops.
@@ -266,7 +276,13 @@ impl Runs {
         let rows_max = if matches!(self.node.output, Output::Value(_)) { 2 } else { usize::MAX };
         let context = Arc::clone(&self.context);
         let interrupt = self.node.interrupt.as_ref();
-        let given = self.node.inner.rows(values, rows_max, context, interrupt).await?;
+        let is_skipped =
+            self.node.is_guarded && values.last() != Some(&ScalarValue::Boolean(Some(true)));
+        let given = if is_skipped {
+            Vec::new()
+        } else {
+            self.node.inner.rows(values, rows_max, context, interrupt).await?
+        };
         let rows_given = self.kept(&given)?;
         let bytes = rows_given.get_array_memory_size() + rows.keys[at].len();
         if self.memory.try_grow(bytes).is_err() {

@@ -8,7 +8,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, Tr
 use datafusion::common::{Column, JoinType, Result, ScalarValue};
 use datafusion::functions_aggregate::expr_fn::{bool_or, count};
 use datafusion::logical_expr::expr::{
-    Exists, InSubquery, ScalarFunction, SetComparison, SetQuantifier,
+    Case, Exists, InSubquery, ScalarFunction, SetComparison, SetQuantifier,
 };
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
@@ -72,7 +72,8 @@ pub(super) fn lower_expressions(plan: LogicalPlan) -> Result<Transformed<Logical
     let plan = with_outer_columns(plan)?;
     let inputs = plan.inputs();
     let [input] = inputs.as_slice() else { return Ok(Transformed::no(plan)) };
-    let mut lowering = Lowering { input: LogicalPlan::clone(input), place, made: Vec::new() };
+    let mut lowering =
+        Lowering { input: LogicalPlan::clone(input), place, made: Vec::new(), guard: None };
     let names = NamePreserver::new(&plan);
     let exprs = plan.expressions().into_iter().map(|expr| {
         let name = names.save(&expr);
@@ -124,8 +125,10 @@ struct Lowering {
     /// The input of the node, with the columns of what was lowered.
     input: LogicalPlan,
     place: Place,
-    /// What was lowered, and its column.
-    made: Vec<(Expr, Expr)>,
+    /// What was lowered, its guard, and its column.
+    made: Vec<(Expr, Option<Expr>, Expr)>,
+    /// True for the rows that reach the present branch of a CASE.
+    guard: Option<Expr>,
 }
 
 impl Lowering {
@@ -146,18 +149,56 @@ impl Lowering {
         expr.transform_down(|expr| self.subquery(expr)).data()
     }
 
+    /// Lowers a CASE so that a subquery in a result runs only for the rows that take this result.
+    fn case(&mut self, case: Case) -> Result<Expr> {
+        // The conditions so far, each with the result false.
+        let mut passed = Case::new(case.expr.clone(), Vec::new(), Some(Box::new(lit(false))));
+        let mut branches = Vec::new();
+        for (condition, result) in case.when_then_expr {
+            let mut taken = passed.clone();
+            taken.when_then_expr.push((condition.clone(), Box::new(lit(true))));
+            passed.when_then_expr.push((condition.clone(), Box::new(lit(false))));
+            branches.push((condition, Box::new(self.guarded(*result, taken)?)));
+        }
+        passed.else_expr = Some(Box::new(lit(true)));
+        let otherwise =
+            case.else_expr.map(|result| self.guarded(*result, passed).map(Box::new)).transpose()?;
+        Ok(Expr::Case(Case::new(case.expr, branches, otherwise)))
+    }
+
+    fn guarded(&mut self, result: Expr, taken: Case) -> Result<Expr> {
+        let guard = match self.guard.clone() {
+            Some(around) => when(around, Expr::Case(taken)).otherwise(lit(false))?,
+            None => Expr::Case(taken),
+        };
+        let around = self.guard.replace(guard);
+        let lowered = self.expr(result);
+        self.guard = around;
+        lowered
+    }
+
     fn subquery(&mut self, expr: Expr) -> Result<Transformed<Expr>> {
+        if let Expr::Case(case) = &expr
+            && holds_subquery(&expr)
+            && can_guard(case)
+        {
+            return Ok(Transformed::new(self.case(case.clone())?, true, TreeNodeRecursion::Jump));
+        }
         if is_left(&expr, self.place, &self.input) && array_of(&expr).is_none() {
             return Ok(Transformed::no(expr));
         }
-        if let Some((_, column)) = self.made.iter().find(|(known, _)| *known == expr) {
+        if let Some((.., column)) = self
+            .made
+            .iter()
+            .find(|(known, guard, _)| *known == expr && (guard.is_none() || *guard == self.guard))
+        {
             return Ok(Transformed::new(column.clone(), true, TreeNodeRecursion::Jump));
         }
         let name = format!("{COLUMN}{}", self.made.len());
         if let Expr::ScalarSubquery(subquery) = &expr
             && self.joins_newest(&subquery.subquery, &name)?
         {
-            self.made.push((expr, ident(&name)));
+            self.made.push((expr, None, ident(&name)));
             return Ok(Transformed::new(ident(name), true, TreeNodeRecursion::Jump));
         }
         let mut parameters = Parameters::of(&self.input);
@@ -186,12 +227,15 @@ impl Lowering {
                 None => return Ok(Transformed::no(expr)),
             },
         };
-        let outer = parameters.outer;
+        let mut outer = parameters.outer;
+        let guard = self.guard.clone().filter(|_| !outer.is_empty());
+        outer.extend(guard.clone());
         let input = std::mem::take(&mut self.input);
-        let node = Arc::new(Apply::try_new(input, Arc::new(inner), outer, output)?);
+        let apply = Apply::try_new(input, Arc::new(inner), outer, output)?;
+        let node = Arc::new(Apply { is_guarded: guard.is_some(), ..apply });
         self.input = LogicalPlan::Extension(Extension { node });
         let column = ident(name);
-        self.made.push((expr, column.clone()));
+        self.made.push((expr, guard, column.clone()));
         Ok(Transformed::new(column, true, TreeNodeRecursion::Jump))
     }
 }
@@ -213,6 +257,26 @@ impl Lowering {
         self.input = input.join_on(newest, JoinType::Left, newest::condition(&keys))?.build()?;
         Ok(true)
     }
+}
+
+/// Returns whether the conditions of a CASE can be computed a second time, before its subqueries.
+fn can_guard(case: &Case) -> bool {
+    let mut conditions =
+        case.expr.iter().chain(case.when_then_expr.iter().map(|(condition, _)| condition));
+    conditions.all(|condition| !condition.is_volatile() && !holds_subquery(condition))
+}
+
+fn holds_subquery(expr: &Expr) -> bool {
+    let is_subquery = |expr: &Expr| {
+        Ok(matches!(
+            expr,
+            Expr::ScalarSubquery(_)
+                | Expr::Exists(_)
+                | Expr::InSubquery(_)
+                | Expr::SetComparison(_)
+        ))
+    };
+    expr.exists(is_subquery).unwrap_or(true)
 }
 
 fn plan_of(subquery: &Arc<LogicalPlan>) -> LogicalPlan {
