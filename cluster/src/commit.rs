@@ -112,6 +112,10 @@ impl Cluster {
             if attempt > UNLOCKED_ATTEMPTS {
                 lock = Some(self.lock_sets(&[], &placed, None).await?);
             }
+            // It may have waited for the transaction that replaced one of its tables.
+            if keyless.iter().any(|table| self.meta.catalog().table_was_dropped(*table)) {
+                break;
+            }
             match Box::pin(self.attempt(&changes, &placed, &ddl, lock.take())).await {
                 Ok(applied) if consistency == Consistency::All => {
                     self.check_not_replaced(&keyless).await?;

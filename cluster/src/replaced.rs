@@ -11,8 +11,14 @@ use model::{ErrorKind, TableId, TimeRange};
 use crate::Cluster;
 use crate::error::{Error, Result};
 
-/// How long a writer waits for the newest catalog. Writes go on while the catalog has no majority.
+/// How long a writer waits for the newest catalog. Writes go on while the catalog has no majority, unless a
+/// copy of their table is being made.
 const CATALOG_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Returns the name that the copy of a table has until it replaces the table.
+pub fn copy_name(table: TableId) -> String {
+    format!("__add_primary_key_{table}")
+}
 
 /// Returns commands that refuse a transaction if the database of such a table gets a bucket that `locked` has not.
 pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
@@ -31,11 +37,17 @@ impl Cluster {
         if keyless.is_empty() {
             return Ok(());
         }
-        if Box::pin(tokio::time::timeout(CATALOG_PATIENCE, self.meta.refresh())).await.is_err() {
-            tracing::debug!("a write is checked against the cached catalog");
-        }
+        let is_newest = Box::pin(tokio::time::timeout(CATALOG_PATIENCE, self.meta.catch_up()))
+            .await
+            .unwrap_or(false);
         let catalog = self.meta.catalog();
-        match keyless.iter().find(|table| catalog.table_was_dropped(**table)) {
+        let may_be_gone = |id: &&TableId| match catalog.table_by_id(**id) {
+            Some(table) => {
+                !is_newest && catalog.table(table.database, &copy_name(table.id)).is_some()
+            }
+            None => catalog.table_was_dropped(**id),
+        };
+        match keyless.iter().find(may_be_gone) {
             None => Ok(()),
             Some(table) => Err(Error::Partial {
                 parts: format!("table {table}"),

@@ -104,6 +104,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::ReserveTable => return Ok(reserve_table(changes)),
         Command::WithId { id, create } => create_with_id(catalog, id, *create, changes)?,
         Command::ExpectBuckets { database, newest } => expect_buckets(catalog, database, newest)?,
+        Command::CopyGrants { from, to } => roles::copy_grants(catalog, (from, to), changes),
         Command::ExpectTable { table, version } => expect_table(catalog, table, version)?,
         Command::Bootstrap { verifier } => bootstrap(catalog, verifier, changes)?,
         Command::NewSession => {

@@ -116,6 +116,21 @@ impl MetaClient {
         })
     }
 
+    /// Waits for all that others have changed. Returns whether the cached catalog is known to have it.
+    pub fn catch_up(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            if self.transport.is_none() {
+                return true;
+            }
+            let Ok(Response::Version(version)) =
+                self.ask(Request::Version { passed_on: false }).await
+            else {
+                return false;
+            };
+            self.wait_for(version, Instant::now() + DEADLINE).await.is_ok()
+        })
+    }
+
     /// Takes tokens out of the bucket that all nodes share for a tenant. Returns how many there were.
     ///
     /// # Errors

@@ -59,6 +59,13 @@ pub enum Command {
         /// The highest id of its known buckets.
         newest: Option<BucketId>,
     },
+    /// Gives a table the grants of another.
+    CopyGrants {
+        /// The table that has them.
+        from: TableId,
+        /// The table that gets them instead of its own.
+        to: TableId,
+    },
     /// Makes a tenant.
     CreateTenant {
         /// Its name.

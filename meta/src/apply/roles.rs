@@ -1,6 +1,6 @@
 //! What concerns a tenant's members, its roles and what these may do.
 
-use model::ErrorKind;
+use model::{ErrorKind, TableId};
 
 use crate::catalog::{
     Catalog, CustomRole, Entity, Grant, GrantObject, Level, Role, SystemRole, Tenant,
@@ -67,6 +67,28 @@ pub(super) fn forget_object(catalog: &Catalog, object: GrantObject, changes: &mu
         let mut tenant = Tenant::clone(tenant);
         for role in tenant.roles.values_mut() {
             role.grants.retain(|grant| grant.object != object);
+        }
+        changes.put(Entity::Tenant(tenant));
+    }
+}
+
+pub(super) fn copy_grants(
+    catalog: &Catalog,
+    (from, to): (TableId, TableId),
+    changes: &mut Changes,
+) {
+    let (from, to) = (GrantObject::Table(from), GrantObject::Table(to));
+    let level = |role: &CustomRole| {
+        role.grants.iter().find(|grant| grant.object == from).map(|grant| grant.level)
+    };
+    for tenant in
+        catalog.tenants().filter(|tenant| tenant.roles.values().any(|role| level(role).is_some()))
+    {
+        let mut tenant = Tenant::clone(tenant);
+        for role in tenant.roles.values_mut() {
+            let copied = level(role).map(|level| Grant { object: to, level });
+            role.grants.retain(|grant| grant.object != to);
+            role.grants.extend(copied);
         }
         changes.put(Entity::Tenant(tenant));
     }

@@ -1,6 +1,6 @@
 //! ALTER TABLE … ADD PRIMARY KEY: copies the rows into a new table whose key columns are tags, and swaps the tables.
 //!
-//! Invariant: no row is lost. The swap is one transaction. It is made only if the copy has as many rows as were read, and
+//! Invariant: no row is lost. The swap is one transaction. It is made only if the copy has each row that was read, and
 //! COMMIT fails if others have changed these meanwhile. A write to the old table after the swap fails (`cluster::replaced`).
 
 use std::sync::Arc;
@@ -10,12 +10,14 @@ use datafusion::arrow::datatypes::Int64Type;
 use expressions::error::{Error, Result};
 use expressions::value::quoting;
 use futures::{StreamExt, TryStreamExt};
-use meta::{AlterTable, Command, GrantChange, GrantObject, MetaClient, NewColumn, TenantChange};
+use meta::{AlterTable, Command, MetaClient, NewColumn};
+use model::time::Span;
 use model::{Codec, Column, ColumnKind, TableSchema, ValueType};
 use sql::parser::parse_one;
 use sql::statement::Statement;
 
 use crate::access::{Need, Object};
+use crate::catalog::deferred::catalog_conflict;
 use crate::planning;
 use crate::session::Session;
 use crate::session::transaction::checks::ReadingLeaders;
@@ -44,7 +46,7 @@ impl Session {
             )
             .hint("upgrade all nodes"));
         }
-        let name = format!("__add_primary_key_{}", table.id);
+        let name = cluster::copy_name(table.id);
         // A crash may have left one.
         let mut commands = self
             .catalog()
@@ -71,16 +73,17 @@ impl Session {
         self.begin_implicit();
         self.start_holding().await?;
         let read = self.copy_rows(table, &target).await?;
-        let kept = self.count_rows(&target).await?;
-        if kept != read {
-            let message = format!(
-                "could not create unique index \"{}_pkey\": {read} rows have {kept} different keys",
-                table.name
-            );
-            return Err(Error::new("23505", message)
-                .hint("GROUP BY the key HAVING count(*) > 1 finds the duplicates"));
+        if self.count_rows(&target).await? != read {
+            self.refuse_duplicates(table, &target, key).await?;
+            // Else rows have expired since they were read.
+            if target.database.options.ttl == Span::Infinite {
+                return Err(catalog_conflict(format!(
+                    "the rows of \"{}\" have changed",
+                    table.name
+                )));
+            }
         }
-        self.submit_all(self.swap(table, &target.table)).await?;
+        self.submit_all(swap(table, &target.table)).await?;
         if is_alone {
             transaction::control(self, &Statement::Commit).await?;
         }
@@ -92,7 +95,7 @@ impl Session {
     async fn copy_rows(self: &Arc<Self>, from: &TableSchema, to: &Target) -> Result<i64> {
         let names: Vec<String> =
             from.columns.iter().map(|column| quoting::name(&column.name)).collect();
-        let all = select(&names.join(", "), &to.database, from)?;
+        let all = select(&names.join(", "), (&to.database, from), "")?;
         let mut rows = coalesce_batches(planning::checked::noted(self, (&all, &[]), true).await?);
         let mut count = 0;
         while let Some(batch) = rows.next().await {
@@ -103,7 +106,7 @@ impl Session {
                 .iter()
                 .zip(&to.columns)
                 .map(|(array, column)| convert(array, column, to));
-            // No clock: rows beyond the TTL are kept as long as their bucket is.
+            // No clock: a row that has expired since it was read is no error.
             let points = to.points(&arrays.collect::<Result<Vec<_>>>()?, i64::MIN)?;
             store(self.database(), to, points).await?;
         }
@@ -113,39 +116,45 @@ impl Session {
     async fn count_rows(self: &Arc<Self>, of: &Target) -> Result<i64> {
         let _leaders = ReadingLeaders::begin(self);
         let mut rows =
-            planning::query(self, &select("count(*)", &of.database, &of.table)?, &[]).await?;
+            planning::query(self, &select("count(*)", (&of.database, &of.table), "")?, &[]).await?;
         let batch = rows.try_next().await?.ok_or_else(|| Error::internal("a count has a row"))?;
         Ok(batch.column(0).as_primitive::<Int64Type>().value(0))
     }
 
-    /// Returns the commands that give the copy the name and the grants of the table.
-    fn swap(&self, table: &TableSchema, copy: &TableSchema) -> Vec<Command> {
-        let mut commands = drop_unchanged(table);
-        commands.push(Command::ExpectTable { table: copy.id, version: copy.version });
-        commands.push(Command::AlterTable {
-            table: copy.id,
-            change: AlterTable::Rename(table.name.clone()),
-        });
-        let (catalog, tenant) = (self.catalog(), self.identity().tenant);
-        for (name, role) in
-            catalog.tenant_by_id(tenant).into_iter().flat_map(|tenant| &tenant.roles)
-        {
-            for grant in
-                role.grants.iter().filter(|grant| grant.object == GrantObject::Table(table.id))
-            {
-                let grant = GrantChange {
-                    object: GrantObject::Table(copy.id),
-                    level: grant.level,
-                    revoke: false,
-                };
-                commands.push(Command::AlterTenant {
-                    tenant,
-                    change: TenantChange::Grant(name.clone(), grant),
-                });
+    async fn refuse_duplicates(
+        self: &Arc<Self>,
+        table: &TableSchema,
+        copy: &Target,
+        key: &[String],
+    ) -> Result<()> {
+        let _leaders = ReadingLeaders::begin(self);
+        let key = key.iter().map(|name| quoting::name(name)).collect::<Vec<_>>().join(", ");
+        let grouped = format!("GROUP BY {key} HAVING count(*) > 1");
+        let query = select("count(*)", (&copy.database, table), &grouped)?;
+        let mut rows = planning::query(self, &query, &[]).await?;
+        while let Some(batch) = rows.try_next().await? {
+            if batch.num_rows() > 0 {
+                let message = format!(
+                    "could not create unique index \"{}_pkey\": a key is duplicated",
+                    table.name
+                );
+                return Err(Error::new("23505", message).hint(format!("{grouped} finds it")));
             }
         }
-        commands
+        Ok(())
     }
+}
+
+/// Returns the commands that give the copy the name and the grants of the table.
+fn swap(table: &TableSchema, copy: &TableSchema) -> Vec<Command> {
+    let mut commands = vec![Command::CopyGrants { from: table.id, to: copy.id }];
+    commands.extend(drop_unchanged(table));
+    commands.push(Command::ExpectTable { table: copy.id, version: copy.version });
+    commands.push(Command::AlterTable {
+        table: copy.id,
+        change: AlterTable::Rename(table.name.clone()),
+    });
+    commands
 }
 
 impl Drop for Unfinished {
@@ -168,9 +177,13 @@ fn drop_unchanged(table: &TableSchema) -> Vec<Command> {
     ]
 }
 
-fn select(list: &str, database: &meta::Database, table: &TableSchema) -> Result<Statement> {
+fn select(
+    list: &str,
+    (database, table): (&meta::Database, &TableSchema),
+    rest: &str,
+) -> Result<Statement> {
     let text = format!(
-        "SELECT {list} FROM {}.{}",
+        "SELECT {list} FROM {}.{} {rest}",
         quoting::name(&database.name),
         quoting::name(&table.name)
     );
