@@ -36,6 +36,9 @@ use crate::statements::{
 };
 use crate::write::{change, insert};
 
+/// The tag of TRUNCATE.
+const TRUNCATE: &str = "TRUNCATE TABLE";
+
 fn canceled() -> Error {
     Error::new("57014", "canceling statement due to user request")
 }
@@ -211,8 +214,7 @@ impl Session {
                 Ok(output::changed("UPDATE", change::change(self, statement, params).await?))
             }
             Statement::Truncate(_) => {
-                change::change(self, statement, params).await?;
-                Ok(Output::Done("TRUNCATE TABLE"))
+                change::change(self, statement, params).await.and(Ok(Output::Done(TRUNCATE)))
             }
             Statement::CreateTemporary(new) => Box::pin(temporary::create(self, new)).await,
             Statement::CreateTableAs(table) => Box::pin(views::create_table_as(self, table)).await,
