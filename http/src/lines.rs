@@ -80,6 +80,7 @@ fn parse_piece(piece: Piece<'_>, precision: Precision, now_ns: i64) -> Parsed {
         }
     }
     parsed.batches = reading.finish();
+    order::let_last_lines_win(&mut parsed);
     parsed
 }
 
@@ -278,11 +279,8 @@ impl<'a> Reading<'a> {
     }
 
     fn finish(self) -> Vec<(RowBatch, Vec<u32>)> {
-        let places: Vec<_> = self.groups.iter().map(|group| group.series.clone()).collect();
-        let mut batches: Vec<_> =
-            self.groups.into_iter().map(|group| group.finish(&self.heads)).collect();
-        order::let_last_lines_win(&mut batches, &places, self.heads.len());
-        batches
+        let heads = self.heads;
+        self.groups.into_iter().map(|group| group.finish(&heads)).collect()
     }
 }
 

@@ -7,8 +7,7 @@ use arrow::datatypes::Float64Type;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use query::RowBatch;
-use serde::Deserializer;
-use serde::de::{SeqAccess, Visitor};
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::call::Call;
@@ -21,6 +20,8 @@ pub(crate) use point::add_line;
 
 /// The most points the answer names one by one.
 const REPORTED_MAX: usize = 100;
+/// The most bytes of a point in JSON.
+const POINT_BYTES_MAX: usize = 64 << 10;
 
 /// The points of a request.
 #[derive(Default)]
@@ -69,34 +70,28 @@ pub(crate) async fn put(call: Call) -> Result<Response, Failure> {
 }
 
 impl Points {
+    /// Reads a list point by point: as a whole its tree would take many times the memory of the body.
     fn read_json(&mut self, text: &str) -> serde_json::Result<()> {
-        if !text.trim_start().starts_with('[') {
-            return serde_json::from_str(text).map(|point| self.add(1, point));
-        }
-        let mut list = serde_json::Deserializer::from_str(text);
-        list.deserialize_seq(self)?;
-        list.end()
-    }
-
-    fn add(&mut self, number: usize, point: Value) {
-        if let Err(reason) = add_json(&mut self.samples, &point, self.unit) {
-            self.bad.push(number, &reason, || point);
-        }
-    }
-}
-
-/// Reads a list point by point: as a whole its tree would take many times the memory of the body.
-impl<'de> Visitor<'de> for &mut Points {
-    type Value = ();
-
-    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str("a list of points")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        // With the syntax checked, only commas and blanks lie between the points.
+        serde_json::from_str::<IgnoredAny>(text)?;
+        let list = text.trim().strip_prefix('[').and_then(|list| list.strip_suffix(']'));
+        let mut rest = list.unwrap_or(text);
         for number in 1.. {
-            let Some(point) = list.next_element()? else { break };
-            self.add(number, point);
+            let mut values = serde_json::Deserializer::from_str(rest).into_iter::<IgnoredAny>();
+            if values.next().transpose()?.is_none() {
+                break;
+            }
+            let (point, after) = rest.split_at(values.byte_offset());
+            rest = after.trim_start().trim_start_matches(',');
+            if point.len() > POINT_BYTES_MAX {
+                let reason = format!("a point of more than {POINT_BYTES_MAX} bytes");
+                self.bad.push(number, &reason, Value::default);
+                continue;
+            }
+            let point: Value = serde_json::from_str(point)?;
+            if let Err(reason) = add_json(&mut self.samples, &point, self.unit) {
+                self.bad.push(number, &reason, || point);
+            }
         }
         Ok(())
     }

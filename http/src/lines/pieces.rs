@@ -62,17 +62,22 @@ pub fn parse(body: &[u8], precision: Precision, now_ns: i64, threads: usize) -> 
 }
 
 impl Parsed {
+    /// Refuses the lines of a batch that is one too many.
+    pub(super) fn refuse_batch(&mut self, lines: &[u32]) {
+        self.good_count -= lines.len();
+        self.bad_count += lines.len();
+        let reason = format!("more than {GROUPS_MAX} tables and sets of fields");
+        let bad = |line: &u32| BadLine { number: *line as usize, reason: reason.clone() };
+        let left = REPORTED_MAX.saturating_sub(self.bad.len());
+        self.bad.extend(lines.iter().take(left).map(bad));
+    }
+
     /// Adds what later lines say.
     fn append(&mut self, later: Self) {
         let mut later = later;
         let room = GROUPS_MAX.saturating_sub(self.batches.len());
-        for (_, lines) in later.batches.drain(room.min(later.batches.len())..) {
-            later.good_count -= lines.len();
-            later.bad_count += lines.len();
-            let reason = format!("more than {GROUPS_MAX} tables and sets of fields");
-            let bad = |line: &u32| BadLine { number: *line as usize, reason: reason.clone() };
-            let left = REPORTED_MAX.saturating_sub(later.bad.len());
-            later.bad.extend(lines.iter().take(left).map(bad));
+        for (_, lines) in later.batches.split_off(room.min(later.batches.len())) {
+            later.refuse_batch(&lines);
         }
         later.bad.sort_by_key(|bad| bad.number);
         self.batches.extend(later.batches);

@@ -74,7 +74,14 @@ impl Session {
                     left.extend([group.split_off(group.len() / 2), group]);
                 } else if let Some(mut part) = group.pop() {
                     let (batch, len) = (part.batch, part.rows.len());
-                    if error.is_of_rows() && len > 1 && halvings[batch] < HALVINGS_MAX {
+                    // A quota can refuse one part after another was stored: that must not be written twice.
+                    let could_double = ["40003", "53400"].contains(&error.sqlstate)
+                        && is_keyless(self, &database, &batches[batch]);
+                    if error.is_of_rows()
+                        && !could_double
+                        && len > 1
+                        && halvings[batch] < HALVINGS_MAX
+                    {
                         halvings[batch] += 1;
                         let rows = part.rows.split_off(len / 2);
                         left.extend([vec![BatchRows { batch, rows }], vec![part]]);
@@ -95,7 +102,7 @@ fn groups(
     batches: &[RowBatch],
     written: &mut Written,
 ) -> Vec<Vec<BatchRows>> {
-    let (catalog, oldest) = (session.database().catalog(), oldest_kept(database, session.now_ns()));
+    let oldest = oldest_kept(database, session.now_ns());
     let (mut groups, mut room): (Vec<Vec<BatchRows>>, usize) = (Vec::new(), 0);
     for (batch, all) in batches.iter().enumerate() {
         let (rows, old): (Vec<u32>, Vec<u32>) =
@@ -107,7 +114,7 @@ fn groups(
             continue;
         }
         // A group that fails is written again in halves, which would double rows without a key: they go alone.
-        let keyless = catalog.table(database.id, &all.table).is_some_and(|table| table.keyless);
+        let keyless = is_keyless(session, database, all);
         let bytes = if keyless { TOGETHER_BYTES_MAX } else { all.bytes() };
         match groups.last_mut() {
             Some(group) if bytes < room => group.push(BatchRows { batch, rows }),
@@ -121,6 +128,10 @@ fn groups(
     groups
 }
 
+fn is_keyless(session: &Session, database: &meta::Database, batch: &RowBatch) -> bool {
+    session.catalog().table(database.id, &batch.table).is_some_and(|table| table.keyless)
+}
+
 /// Stores a group. All its rows are checked before any is written.
 async fn store(
     session: &Session,
@@ -128,8 +139,7 @@ async fn store(
     batches: &[RowBatch],
     group: &[BatchRows],
 ) -> Result<()> {
-    let chosen: Vec<_> =
-        group.iter().map(|part| batches[part.batch].select(&part.rows)).collect::<Result<_>>()?;
+    let chosen: Vec<_> = group.iter().map(|part| batches[part.batch].select(&part.rows)).collect();
     let chosen: Vec<&RowBatch> = chosen.iter().map(AsRef::as_ref).collect();
     let tables = columns::grown_tables(session, database, &chosen).await?;
     let mut all = Vec::with_capacity(chosen.len());

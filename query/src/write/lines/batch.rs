@@ -35,9 +35,12 @@ pub struct RowBatch {
 
 impl RowBatch {
     /// Returns some of the rows, given in ascending order, and their series.
-    pub(super) fn select(&self, rows: &[u32]) -> Result<Cow<'_, Self>> {
+    ///
+    /// # Panics
+    /// Where the batch has no such row.
+    pub fn select(&self, rows: &[u32]) -> Cow<'_, Self> {
         if rows.len() == self.times.len() {
-            return Ok(Cow::Borrowed(self));
+            return Cow::Borrowed(self);
         }
         let mut numbers: HashMap<u32, u32> = HashMap::new();
         let mut series = Vec::new();
@@ -51,15 +54,15 @@ impl RowBatch {
         let row_series = rows.iter().map(number).collect();
         let indexes = UInt32Array::from(rows.to_vec());
         let field = |(name, values): &(String, ArrayRef)| {
-            Ok((name.clone(), take(values, &indexes, None).map_err(Error::internal)?))
+            (name.clone(), take(values, &indexes, None).expect("the rows are of this batch"))
         };
-        Ok(Cow::Owned(Self {
+        Cow::Owned(Self {
             table: self.table.clone(),
             row_series,
             times: rows.iter().map(|row| self.times[*row as usize]).collect(),
-            fields: self.fields.iter().map(field).collect::<Result<_>>()?,
+            fields: self.fields.iter().map(field).collect(),
             series,
-        }))
+        })
     }
 
     /// Returns about how many bytes the rows take in the log.
