@@ -72,7 +72,8 @@ pub(super) fn register_node(
         }
     };
     let node = Node { id, identity, addr, name, zone, roles, state, reads };
-    if known.is_none_or(|known| **known != node) {
+    // Older members do not know `reads`, and all must agree on whether the catalog's version rises.
+    if known.is_none_or(|known| Node { reads, ..Node::clone(known) } != node) {
         changes.put(Entity::Node(node));
     }
     Ok(Reply::Node(id))

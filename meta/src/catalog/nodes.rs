@@ -22,7 +22,7 @@ pub struct Node {
     pub roles: NodeRoles,
     /// Whether it may get vnodes and keep them.
     pub state: NodeState,
-    /// What it could read when it last registered. Older meta members drop this, so apply decides nothing by it.
+    /// What it could read when its row last changed. Older meta members drop this, so apply decides nothing by it.
     #[serde(default)]
     pub reads: Formats,
 }
