@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::held::{HeldChange, Placed, SetChanges};
+use crate::held::{HeldChange, Placed, SetChanges, changes_of};
 use crate::leader::Search;
 use crate::peers::{LockId, Request, Response, done, failed, not_answered};
 use crate::service::LOCK_PATIENCE;
@@ -154,7 +154,7 @@ impl Cluster {
         let response = if holder.is_here() {
             let hosted = self.vnode(bucket, set).await?;
             match self.propose_here(&hosted, (bucket.id, lock, false), command).await {
-                Ok((outcome, index)) => Response::Proposed { outcome, index },
+                Ok((outcome, index)) => self.proposed(outcome, index),
                 Err(error @ Error::Replication(_)) => failed(&error),
                 Err(error) => return Err(error),
             }
@@ -183,7 +183,10 @@ impl Cluster {
         };
         match response {
             Response::Unknown { reason } => Err(Error::Unanswered(reason)),
-            response => applied(bucket.id, response),
+            response => {
+                self.note_answer(&response);
+                applied(bucket.id, response)
+            }
         }
     }
 }
@@ -196,6 +199,13 @@ impl ChangeLock {
     /// Returns whether no replica set was added to the times that were read.
     pub(crate) fn covers(&self, catalog: &Catalog) -> bool {
         sets_of(catalog, &self.read).iter().all(|(_, set)| self.holds(set.id))
+    }
+
+    /// Adds the locked replica sets that have no changes.
+    pub(crate) fn add_unwritten(&self, catalog: &Catalog, placed: &mut Placed) {
+        for (bucket, set) in self.sets.keys().filter_map(|id| catalog.replica_set(*id)) {
+            changes_of(placed, bucket, set);
+        }
     }
 
     /// Confirms the locks of replica sets that were only read. A proposal confirms the others.

@@ -9,7 +9,7 @@ mod two_phase;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meta::{Command, Formats};
+use meta::{Command, Formats, NodeLoad};
 use model::{ErrorKind, ReplicaSetId};
 use tskv::{adds_rows, encode_transaction, renumber};
 
@@ -56,9 +56,10 @@ impl Cluster {
             let reads = |formats: Formats| formats.catalog >= Formats::TRANSACTIONS;
             let reports = self.meta.nodes().await.map(|(_, reports)| reports).unwrap_or_default();
             let all_read = catalog.nodes().all(|node| {
-                node.id == self.config.node
-                    || reads(node.reads)
-                    || reports.iter().any(|one| one.node == node.id && reads(one.load.reads))
+                let heard = reports
+                    .iter()
+                    .find(|one| one.node == node.id && one.load != NodeLoad::default());
+                node.id == self.config.node || reads(heard.map_or(node.reads, |one| one.load.reads))
             });
             all_read && self.meta.submit(&Command::EnableTransactions).await.is_ok()
         })
@@ -107,7 +108,11 @@ impl Cluster {
             return self.apply_in_turn(&self.place_changes(&changes).await?.1, lock.as_ref()).await;
         }
         for attempt in 1..=ATTEMPTS_MAX {
-            let (_, placed) = self.place_changes(&changes).await?;
+            let (catalog, mut placed) = self.place_changes(&changes).await?;
+            if let Some(lock) = lock.as_ref().filter(|_| !ddl.is_empty()) {
+                // DDL relies on what was read until it is decided, and only a `prepare` outlasts a leader.
+                lock.add_unwritten(&catalog, &mut placed);
+            }
             check_size(&placed, "commit", COMMITTED_MIB_MAX)?;
             if attempt > UNLOCKED_ATTEMPTS {
                 lock = Some(self.lock_sets(&[], &placed, None).await?);

@@ -184,7 +184,7 @@ fn place(catalog: &Catalog, held: &HeldChange, placed: &mut Placed) -> Result<()
     Ok(())
 }
 
-fn changes_of<'a>(
+pub(crate) fn changes_of<'a>(
     placed: &'a mut Placed,
     bucket: &Arc<Bucket>,
     set: &ReplicaSet,

@@ -77,6 +77,7 @@ mod write;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -186,6 +187,8 @@ pub struct Cluster {
     pub(crate) held: Held,
     pub(crate) coordinator: commit::Coordinator,
     pub(crate) gate: commit_gate::CommitGate,
+    /// The newest version of the catalog that a transaction is known to name.
+    pub(crate) committed_catalog: AtomicU64,
     pub(crate) this: Weak<Self>,
     pub(crate) known_series: KnownSeries,
     pub(crate) compared: repair::Compared,
@@ -256,6 +259,7 @@ impl ClusterNode {
                 Coordination::start(config.node, session, &meta, network.as_ref());
             let cluster = Arc::new_cyclic(|this| Cluster {
                 this: Weak::clone(this),
+                committed_catalog: AtomicU64::new(0),
                 coordinator: commit::Coordinator::default(),
                 gate: commit_gate::CommitGate::default(),
                 vnodes: Vnodes::new(session, groups),

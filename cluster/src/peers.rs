@@ -148,6 +148,9 @@ pub(crate) enum Response {
     Proposed {
         outcome: u8,
         index: u64,
+        /// The newest version of the catalog that a transaction is known to name.
+        #[serde(default)]
+        catalog_version: u64,
     },
     Done,
     /// Not yet: ask again.

@@ -3,6 +3,7 @@
 //! The transaction that drops the table has checked its rows under the change locks. Two kinds of writers escape that
 //! check: those that make a new bucket before it commits, and those that reach the old table afterwards.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use meta::{Catalog, Command};
@@ -10,6 +11,7 @@ use model::{ErrorKind, TableId, TimeRange};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::peers::Response;
 
 /// How long a writer waits for the newest catalog. Writes go on while the catalog has no majority, unless a
 /// copy of their table is being made.
@@ -32,14 +34,34 @@ pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
 }
 
 impl Cluster {
+    /// Returns the answer to a proposal. It tells the writer whether its catalog may be too old.
+    pub(crate) fn proposed(&self, outcome: u8, index: u64) -> Response {
+        let catalog_version = self.committed_catalog.load(Ordering::Acquire);
+        Response::Proposed { outcome, index, catalog_version }
+    }
+
+    pub(crate) fn note_answer(&self, response: &Response) {
+        if let Response::Proposed { catalog_version, .. } = response {
+            self.note_catalog_version(*catalog_version);
+        }
+    }
+
+    pub(crate) fn note_catalog_version(&self, version: u64) {
+        self.committed_catalog.fetch_max(version, Ordering::AcqRel);
+    }
+
     /// Fails a write that is applied if one of its tables without a key is gone: the copy may lack its rows.
     pub(crate) async fn check_not_replaced(&self, keyless: &[TableId]) -> Result<()> {
         if keyless.is_empty() {
             return Ok(());
         }
-        let is_newest = Box::pin(tokio::time::timeout(CATALOG_PATIENCE, self.meta.catch_up()))
-            .await
-            .unwrap_or(false);
+        // The replacing transaction left its version in every replica set before this write was applied.
+        let is_recent =
+            self.meta.catalog().version() >= self.committed_catalog.load(Ordering::Acquire);
+        let is_newest = is_recent
+            || Box::pin(tokio::time::timeout(CATALOG_PATIENCE, self.meta.catch_up()))
+                .await
+                .unwrap_or(false);
         let catalog = self.meta.catalog();
         let may_be_gone = |id: &&TableId| match catalog.table_by_id(**id) {
             Some(table) => {

@@ -100,7 +100,10 @@ impl Cluster {
             .vnodes
             .open_now()
             .into_iter()
-            .map(|(member, hosted)| (VnodeId(member), hosted.beside.vnode.series()))
+            .map(|(member, hosted)| {
+                let vnode = &hosted.beside.vnode;
+                (VnodeId(member), vnode.prepared_series() + vnode.series())
+            })
             .collect();
         let mut fullest: HashMap<DatabaseId, usize> = HashMap::new();
         let mut of_written = None;

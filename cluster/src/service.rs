@@ -237,9 +237,14 @@ impl Cluster {
         if proposed.0 != Outcome::Busy.code() || is_prepare {
             return Ok(proposed);
         }
+        // Without the lock, so that a transaction that is stuck does not stop other writers.
+        let prepared = hosted.beside.vnode.prepared(Duration::ZERO);
+        Box::pin(wait_for_resolved(hosted, &prepared)).await?;
+        let series = Box::pin(self.reserve_series(hosted, &command)).await?;
         // Alone this time, so that a stream of transactions cannot starve it.
         let (guard, term) = Box::pin(exclude_writers(hosted)).await?;
-        let bounds = Bounds { term: Some(term), guard: Some(Box::new(guard)), durable: None };
+        let bounds =
+            Bounds { term: Some(term), guard: Some(Box::new((guard, series))), durable: None };
         self.propose_bounded(hosted, (bucket, false), bounds, command).await
     }
 
@@ -263,6 +268,7 @@ impl Cluster {
                 proposed = tokio::time::timeout(PROPOSAL_PATIENCE, &mut proposed) => proposed,
                 () = told(Some(durable)) => {
                     self.flush_if_full(hosted);
+                    self.note_catalog_version(hosted.beside.vnode.catalog_version());
                     broken_off.go_on();
                     proposed.close();
                     match proposed.try_recv() {
@@ -283,6 +289,7 @@ impl Cluster {
             replication::Error::NotReady(message)
         };
         let (reply, index) = proposed.map_err(late)??;
+        self.note_catalog_version(hosted.beside.vnode.catalog_version());
         self.flush_if_full(hosted);
         Ok((reply.first().copied().unwrap_or(u8::MAX), index))
     }
@@ -381,7 +388,7 @@ impl Cluster {
     /// Returns the index that holds all that a replica set has acknowledged.
     async fn read_index(&self, bucket: &Bucket, set: &ReplicaSet) -> Result<u64> {
         let here = |hosted: Arc<HostedVnode>| async move {
-            Ok((Response::Proposed { outcome: 0, index: read_index(&hosted).await? }, Bytes::new()))
+            Ok((self.proposed(0, read_index(&hosted).await?), Bytes::new()))
         };
         let request = |vnode| Request::ReadIndex { vnode };
         match self.ask_leader((bucket, set), request, &[], here).await?.1 {
@@ -461,7 +468,7 @@ impl Cluster {
                 let hosted = self.vnode_by_id(vnode).await?;
                 let how = (bucket, lock, only_durable);
                 let (outcome, index) = self.propose_here(&hosted, how, payload).await?;
-                Response::Proposed { outcome, index }
+                self.proposed(outcome, index)
             }
             Request::Lock { vnode, lock, lease } => {
                 self.lock_here(self.vnode_by_id(vnode).await?, lock, lease).await?
@@ -483,7 +490,7 @@ impl Cluster {
             }
             Request::ReadIndex { vnode } => {
                 let hosted = self.vnode_by_id(vnode).await?;
-                Response::Proposed { outcome: 0, index: read_index(&hosted).await? }
+                self.proposed(0, read_index(&hosted).await?)
             }
             Request::LastTime { vnode } => {
                 Response::LastTime(last_time(&*self.vnode_by_id(vnode).await?).await?)
@@ -593,11 +600,14 @@ async fn exclude_writers(hosted: &HostedVnode) -> Result<(OwnedRwLockWriteGuard<
 
 /// Waits for the transactions that may have committed before a scan arrived.
 async fn wait_for_commits(hosted: &HostedVnode, scan: SetScan<'_>) -> Result<()> {
-    let in_doubt: Vec<TransactionId> = hosted.beside.vnode.in_doubt(scan.request.table);
-    if in_doubt.is_empty() {
+    wait_for_resolved(hosted, &hosted.beside.vnode.in_doubt(scan.request.table)).await
+}
+
+async fn wait_for_resolved(hosted: &HostedVnode, transactions: &[TransactionId]) -> Result<()> {
+    if transactions.is_empty() {
         return Ok(());
     }
-    let resolved = hosted.beside.vnode.wait_for_resolved(&in_doubt);
+    let resolved = hosted.beside.vnode.wait_for_resolved(transactions);
     tokio::time::timeout(LOCK_PATIENCE, resolved).await.map_err(|_| Error::Busy)
 }
 

@@ -323,13 +323,14 @@ impl Cluster {
             async move {
                 let how = (bucket.id, None, only_durable);
                 let (outcome, index) = self.propose_here(&hosted, how, command).await?;
-                Ok((Response::Proposed { outcome, index }, Bytes::new()))
+                Ok((self.proposed(outcome, index), Bytes::new()))
             }
         };
         let bucket_id = bucket.id;
         let request =
             |vnode| Request::Propose { vnode, bucket: bucket_id, lock: None, only_durable };
         let (_, response, _) = self.ask_leader((bucket, set), request, &command, here).await?;
+        self.note_answer(&response);
         applied(bucket.id, response)
     }
 
@@ -367,7 +368,9 @@ pub(crate) fn fits_an_entry(command: &[u8]) -> Result<()> {
 
 /// Makes of a command's outcome what a writer is told: the index of its entry.
 pub(crate) fn applied(bucket: BucketId, response: Response) -> Result<u64> {
-    let Response::Proposed { outcome, index } = response else { return Err(response.into_error()) };
+    let Response::Proposed { outcome, index, .. } = response else {
+        return Err(response.into_error());
+    };
     match Outcome::from_code(outcome) {
         Some(Outcome::Applied | Outcome::AppliedBefore) => Ok(index),
         Some(Outcome::Ended) => Err(Error::Ended { bucket }),

@@ -4,7 +4,7 @@
 //! Invariant: nothing that conflicts with a prepared transaction is applied or prepared, so the order in which
 //! transactions are resolved does not change any value.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -38,6 +38,8 @@ struct Parts {
     commands: Vec<Bytes>,
     newest: Prepare,
     footprint: Footprint,
+    /// Hashes of the series that it will create, for limits only. A file does not keep them.
+    new_series: HashSet<u64>,
     /// Only tells recovery when to ask for the outcome.
     since: Instant,
 }
@@ -63,6 +65,16 @@ impl Vnode {
     pub fn in_doubt(&self, table: TableId) -> Vec<TransactionId> {
         let state = self.state.lock();
         state.prepared.ids(|parts| parts.newest.is_last && parts.footprint.tables.contains(&table))
+    }
+
+    /// Returns the newest version of the catalog that a committed transaction names.
+    pub fn catalog_version(&self) -> u64 {
+        self.schemas.committed_version()
+    }
+
+    /// Returns how many series the prepared transactions will create.
+    pub fn prepared_series(&self) -> usize {
+        self.state.lock().prepared.0.values().map(|parts| parts.new_series.len()).sum()
     }
 
     /// Waits until none of these transactions is prepared here.
@@ -113,11 +125,22 @@ impl Prepared {
             commands: Vec::new(),
             newest: part,
             footprint: Footprint::default(),
+            new_series: HashSet::new(),
             since: Instant::now(),
         });
         parts.newest = part;
         parts.commands.push(Bytes::copy_from_slice(command));
         changes.iter().for_each(|change| parts.footprint.add(change));
+    }
+
+    pub(crate) fn note_new_series(&mut self, transaction: TransactionId, hashes: HashSet<u64>) {
+        if let Some(parts) = self.0.get_mut(&transaction) {
+            parts.new_series.extend(hashes);
+        }
+    }
+
+    pub(crate) fn will_create(&self, hash: u64) -> bool {
+        self.0.values().any(|parts| parts.new_series.contains(&hash))
     }
 
     /// Removes a transaction and returns its commands.

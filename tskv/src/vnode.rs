@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use model::series_key::hash_bytes;
 use model::{Points, TableId, VnodeId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -314,7 +315,9 @@ impl Vnode {
                 self.commit(state, index, changes, (CommitStep::Whole, catalog_version))?;
             }
             // `apply` has kept its bytes.
-            Change::Prepare { .. } => {}
+            Change::Prepare { part, changes } => {
+                state.prepared.note_new_series(part.transaction, self.unknown_series(&changes)?);
+            }
             Change::Resolve(resolve) => self.resolve(state, index, resolve)?,
             Change::Checksum => {
                 self.pin_for_checksum(state, index);
@@ -422,13 +425,20 @@ impl Vnode {
     /// Bytes that are no command; a damaged segment of the index, what the disk says.
     pub fn new_series(&self, command: &Bytes) -> Result<usize> {
         let command = Command::decode(command).map_err(Error::Command)?;
+        let unknown = self.unknown_series(&[command.change])?;
+        let state = self.state.lock();
+        Ok(unknown.into_iter().filter(|hash| !state.prepared.will_create(*hash)).count())
+    }
+
+    /// Returns the hashes of the written series that the index does not have.
+    fn unknown_series(&self, changes: &[Change]) -> Result<HashSet<u64>> {
         let mut fresh = HashSet::new();
-        for points in command.change.written() {
+        for points in changes.iter().flat_map(Change::written) {
             let found = self.series.find(&points.series)?;
             let keys = points.series.iter().zip(found);
-            fresh.extend(keys.filter(|(_, id)| id.is_none()).map(|(key, _)| key));
+            fresh.extend(keys.filter(|(_, id)| id.is_none()).map(|(key, _)| hash_bytes(key)));
         }
-        Ok(fresh.len())
+        Ok(fresh)
     }
 
     /// Returns what the vnode holds.

@@ -240,16 +240,16 @@ enum Parts {
     Last,
 }
 
-/// Groups commands into parts of at most [`PART_BYTES`]; a larger one is a part by itself.
+/// Groups commands into parts of at most [`PART_BYTES`]; a larger one is a part by itself. There is always a part.
 fn pack(mut commands: &[Bytes]) -> Vec<&[Bytes]> {
     let mut parts = Vec::new();
-    while !commands.is_empty() {
+    while !commands.is_empty() || parts.is_empty() {
         let mut bytes = 0;
         let fitting = commands.iter().take_while(|command| {
             bytes += command.len();
             bytes <= PART_BYTES
         });
-        let (part, rest) = commands.split_at(fitting.count().max(1));
+        let (part, rest) = commands.split_at(fitting.count().max(1).min(commands.len()));
         parts.push(part);
         commands = rest;
     }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use cluster::{Error, HeldChange, ReadOptions, RowChange, Transaction};
-use meta::{AlterTable, Command, Commit, DatabaseChange, Formats, NewColumn, NewNode, Reply};
+use meta::{
+    AlterTable, Command, Commit, DatabaseChange, Formats, NewColumn, NewNode, NodeLoad, Reply,
+};
 use model::{Codec, ColumnKind, NodeId, TableId, TimeRange, TransactionId, ValueType};
 use tempfile::TempDir;
 
@@ -144,7 +146,11 @@ async fn transactions_wait_for_older_nodes_and_then_keep_them_out() {
     node.cluster().commit(writing(&node, 0..20, 1)).await.unwrap();
     assert_eq!(node.rows().await.unwrap().len(), 20);
     assert!(!node.cluster().has_transactions().await);
+    let version = node.client().catalog().version();
     node.client().submit(&register(Formats::OWN)).await.unwrap();
+    assert_eq!(node.client().catalog().version(), version, "older members see no change");
+    let load = NodeLoad { reads: Formats::OWN, ..NodeLoad::default() };
+    node.client().heartbeat(NodeId(2), load).await.unwrap();
     assert!(node.cluster().has_transactions().await);
     assert!(node.client().submit(&register(Formats::default())).await.is_err());
 }

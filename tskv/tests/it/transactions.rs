@@ -148,6 +148,17 @@ fn the_end_of_a_bucket_counts_prepared_rows_and_refuses_later_ones() {
 }
 
 #[test]
+fn the_new_series_of_prepared_parts_count_once() {
+    let mut store = TestVnode::open(&SimDisk::default()).unwrap();
+    store.propose(row(1, "a", 1)).unwrap();
+    store.propose(prepare(2, 1, &[row(0, "a", 2), row(0, "b", 2)])).unwrap();
+    let next = prepare(3, 1, &[row(0, "b", 3), row(0, "c", 3)]);
+    assert_eq!(store.vnode().new_series(&next).unwrap(), 1);
+    store.propose(next).unwrap();
+    assert_eq!(store.vnode().prepared_series(), 2);
+}
+
+#[test]
 fn an_image_replaces_the_prepared_transactions() {
     let disk = SimDisk::default();
     let (mut from, mut to) =
