@@ -19,7 +19,7 @@ pub(crate) struct Identity {
 }
 
 /// What is asked for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Need {
     /// To change users, tenants and nodes.
     Administer,
@@ -36,7 +36,7 @@ pub(crate) enum Need {
 }
 
 /// A database, or a table of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Object {
     pub(crate) database: DatabaseId,
     pub(crate) table: Option<TableId>,

@@ -290,7 +290,9 @@ impl Session {
     }
 
     pub(crate) fn check(&self, need: Need) -> Result<()> {
-        check(&self.catalog(), self.identity, need)
+        check(&self.catalog(), self.identity, need)?;
+        self.transaction.lock().note_need(need);
+        Ok(())
     }
 
     /// Finds a user table by its dotted name.

@@ -207,6 +207,20 @@ def changes_of_a_table_by_others_are_conflicts(one, other):
 
 
 @scenario
+def a_revocation_reaches_open_transactions(one, other):
+    one.execute("CREATE USER eve WITH PASSWORD = 'secret'")
+    for own, last in (("ALTER USER eve SET granted_admin = true", "SELECT * FROM tx.t"), ("TRUNCATE tx.t", "COMMIT")):
+        one.execute("ALTER USER eve SET granted_admin = true")
+        with psycopg.connect(sys.argv[1], user="eve", password="secret") as eve:
+            eve.execute(own)
+            one.execute("ALTER USER eve SET granted_admin = false")
+            with fails("42501"):
+                eve.execute(last)
+    one.execute("DROP USER eve")
+    has(one, a=1, b=2)
+
+
+@scenario
 def an_alter_table_that_times_out_leaves_no_column(one, other):
     one.execute("INSERT INTO t (time, k) SELECT n, 'c' FROM generate_series(1, 50000) g(n)")
     one.execute("SET statement_timeout = 5")

@@ -14,12 +14,14 @@ mod definitions;
 pub(crate) mod digest;
 pub(crate) mod held;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use expressions::error::{Error, Result};
 use futures::future::BoxFuture;
 
-use crate::catalog::deferred::Deferred;
+use crate::access::{Need, check};
+use crate::catalog::deferred::{Deferred, catalog_conflict};
 use crate::catalog::temporary::SavedTables;
 use crate::database::advisory_locks::Until;
 use crate::session::Session;
@@ -58,6 +60,10 @@ pub(crate) struct Transaction {
     start: Option<Savepoint>,
     savepoints: Vec<(String, Savepoint)>,
     created: Vec<Created>,
+    /// The privileges that its changes took.
+    needs: HashSet<Need>,
+    /// The users that it alters, as they were committed then.
+    altered_users: Vec<Arc<meta::User>>,
 }
 
 /// What gives a statement its meaning, apart from stored rows.
@@ -158,6 +164,19 @@ impl Session {
             let message =
                 "this statement commits by itself: some nodes run a version without transactions";
             self.notice(Notice::warning("25000", message));
+        }
+        Ok(())
+    }
+
+    /// Refuses a transaction whose user has lost a privilege that it used. The shared catalog decides: in the private
+    /// one, a deferred grant would outlive a revocation.
+    pub(crate) fn check_still_allowed(&self) -> Result<()> {
+        let (shared, transaction) = (self.database.catalog(), self.transaction.lock());
+        transaction.needs.iter().try_for_each(|need| check(&shared, self.identity, *need))?;
+        for user in &transaction.altered_users {
+            if shared.user_by_id(user.id).is_none_or(|now| now != user) {
+                return Err(catalog_conflict(format!("user \"{}\" was altered", user.name)));
+            }
         }
         Ok(())
     }
@@ -263,6 +282,12 @@ impl Session {
 }
 
 impl Transaction {
+    pub(super) fn note_need(&mut self, need: Need) {
+        if self.held.is_some() && !matches!(need, Need::Read(_) | Need::See) {
+            self.needs.insert(need);
+        }
+    }
+
     fn savepoint_index(&self, name: &str) -> Result<usize> {
         let found = self.savepoints.iter().rposition(|(known, _)| known == name);
         found.ok_or_else(|| Error::new("3B001", format!("savepoint \"{name}\" does not exist")))

@@ -62,6 +62,7 @@ pub(crate) fn admit<'a>(
         }
         if let Some(deferred) = session.deferred() {
             deferred.applied_to(&session.database().catalog())?;
+            session.check_still_allowed()?;
         }
         if change(statement).is_some() {
             session.start_holding().await?;

@@ -37,6 +37,7 @@ pub(crate) fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
         let mut attempts = 1;
         loop {
             let transaction = session.checked_transaction(&held).await?;
+            session.check_still_allowed()?;
             let has_definitions = !transaction.catalog.is_empty();
             session.refuse_cancel()?;
             session.transaction.lock().may_be_committed = true;

@@ -78,6 +78,14 @@ impl Session {
         {
             all.push(Command::ExpectTable { table: table.id, version: table.version });
         }
+        if let Some(Command::AlterUser { user, .. }) = commands.first()
+            && let Some(user) = self.database.catalog().user_by_id(*user)
+        {
+            let altered = &mut self.transaction.lock().altered_users;
+            if !altered.contains(user) {
+                altered.push(Arc::clone(user));
+            }
+        }
         for command in commands {
             if !matches!(command, Command::CreateTable { .. } | Command::CreateView { .. }) {
                 all.push(command);
