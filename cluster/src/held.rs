@@ -71,10 +71,19 @@ impl HeldChange {
         }
     }
 
-    fn touches(&self, wanted: TimeRange) -> bool {
+    fn touches(&self, request: &ScanRequest) -> bool {
+        let wanted = request.times;
+        let may_match = |key: &[u8]| {
+            request.filter.terms.iter().all(|(tag, values)| {
+                let own = model::series_key::tag(key, *tag).unwrap_or_default();
+                values.iter().any(|value| value.as_deref().unwrap_or_default() == own)
+            })
+        };
         match &self.change {
             RowChange::Write(points) | RowChange::DeleteRows(points) => {
                 points.times.iter().any(|time| wanted.contains(*time))
+                    && (points.rows() >= ROWS_MANY
+                        || points.series.iter().any(|key| may_match(key)))
             }
             RowChange::DeleteMatching { times, .. } => times.overlaps(&wanted),
         }
@@ -139,8 +148,7 @@ impl Cluster {
         held: &[HeldChange],
         request: &ScanRequest,
     ) -> Result<(Arc<Catalog>, Placed)> {
-        let is_seen =
-            |held: &&HeldChange| held.table() == request.table && held.touches(request.times);
+        let is_seen = |held: &&HeldChange| held.table() == request.table && held.touches(request);
         let seen: Vec<HeldChange> = held.iter().filter(is_seen).cloned().collect();
         let (catalog, placed) = self.place_changes(&seen).await?;
         check_size(&placed, "read", SCANNED_MIB_MAX)?;

@@ -25,6 +25,14 @@ impl Cluster {
     /// # Errors
     /// As [`Self::scan`].
     pub fn written_since<'a>(&'a self, mark: &'a ReadMark) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move { Ok(mark.is_outdated_by(&self.mark_again(mark).await?)) })
+    }
+
+    /// Returns the mark that the same scans would get now.
+    ///
+    /// # Errors
+    /// As [`Self::scan`].
+    pub fn mark_again<'a>(&'a self, mark: &'a ReadMark) -> BoxFuture<'a, Result<ReadMark>> {
         Box::pin(async move {
             // A term without values matches no series.
             let terms = vec![(ColumnId::TIME, Vec::new())];
@@ -37,15 +45,19 @@ impl Cluster {
                 values: Vec::new(),
                 order: Vec::new(),
             };
-            let now = self.scan(mark.database, &request, ReadFrom::Leader).await?.mark;
-            let is_dropped = mark.sets.iter().any(|(set, _)| now.applied(*set).is_none());
-            let mut sets = now.sets.iter();
-            Ok(is_dropped || sets.any(|(set, seen)| seen.changed > mark.applied(*set).unwrap_or(0)))
+            Ok(self.scan(mark.database, &request, ReadFrom::Leader).await?.mark)
         })
     }
 }
 
 impl ReadMark {
+    /// Returns whether the table may have changed until a later mark of the same buckets.
+    pub fn is_outdated_by(&self, now: &Self) -> bool {
+        let is_dropped = self.sets.iter().any(|(set, _)| now.applied(*set).is_none());
+        let mut sets = now.sets.iter();
+        is_dropped || sets.any(|(set, seen)| seen.changed > self.applied(*set).unwrap_or(0))
+    }
+
     fn applied(&self, set: ReplicaSetId) -> Option<u64> {
         self.sets.iter().find(|(id, _)| *id == set).map(|(_, seen)| seen.applied)
     }

@@ -239,9 +239,10 @@ impl Session {
     ) -> Result<SendableRecordBatchStream> {
         let transaction = self.transaction_scans();
         let scans = self.scan_context(transaction.clone());
-        if let Some((plan, context)) = self.kept_plan(query, &params, &scans).await
-            && scans.view.confirm().await.map_err(storage_error)?
-        {
+        while let Some((plan, context)) = self.kept_plan(query, &params, &scans).await {
+            if !scans.view.confirm().await.map_err(storage_error)? {
+                continue;
+            }
             if !plan_cache::reads_little(&plan) {
                 leave_connection_thread().await;
             }

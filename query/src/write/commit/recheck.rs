@@ -4,26 +4,37 @@
 //! same rows are returned, and no later query has read the table. So concurrent `SET n = n + 1` all succeed. Rows that
 //! have come to match meanwhile are left alone, as in PostgreSQL.
 
-use std::collections::HashSet;
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-use cluster::HeldChange;
+use cluster::{HeldChange, ReadMark};
 use execution::storage_error::storage_error;
 use execution::table::context::OpenedScan;
 use expressions::error::{Error, Result};
 use futures::TryStreamExt;
-use model::{DatabaseId, Points, TableId, TimeRange};
+use model::{BucketId, DatabaseId, Points, TableId, TimeRange};
 use sql::statement::Statement;
+use tokio::time::Instant;
 
 use crate::catalog::deferred::catalog_conflict;
 use crate::planning;
 use crate::session::Session;
 use crate::session::notice::Notice;
+use crate::session::transaction::TransactionState;
 use crate::session::transaction::checks::{Check, Expected, Matched, Reading, covers};
 use crate::session::transaction::digest::Digest;
 use crate::session::transaction::held::{points_of, with_points};
 use crate::write::change::{Computed, compute_unlocked, keys};
 use crate::write::{conflict, insert};
+
+/// Other writers wait during the check. Beyond so many statements, it gives up before their patience ends.
+const UNTIMED_STATEMENTS: usize = 100;
+const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The present marks of tables in some buckets, so that a batch of statements asks once.
+type Marks = HashMap<(TableId, Vec<BucketId>), ReadMark>;
 
 impl Session {
     /// Returns, for each database, the times that checked statements have read.
@@ -47,7 +58,9 @@ impl Session {
         let checks = self.transaction.lock().checks.all.clone();
         let scans = checks.iter().filter(|check| check.is_strict).map(|check| check.scans.all());
         let scans: Vec<Vec<OpenedScan>> = scans.filter(|scans| !scans.is_empty()).collect();
-        if scans.len() > 1 && !matches!(self.first_written(&scans.concat()).await, Ok(None)) {
+        if scans.len() > 1
+            && !matches!(self.first_written(&scans.concat(), &mut Marks::new()).await, Ok(None))
+        {
             let message = "tables were written while the transaction read them: its queries may have seen different rows";
             self.notice(Notice::warning("01000", message));
         }
@@ -62,8 +75,9 @@ impl Session {
         held: &[HeldChange],
         locked: &[(DatabaseId, TimeRange)],
     ) -> Result<Vec<HeldChange>> {
+        let (mut marks, started) = (Marks::new(), Instant::now());
         let unrepeatable = self.transaction.lock().checks.unrepeatable.all();
-        if let Some(table) = self.first_written(&unrepeatable).await? {
+        if let Some(table) = self.first_written(&unrepeatable, &mut marks).await? {
             return Err(self.conflict(table));
         }
         let checks = self.transaction.lock().checks.all.clone();
@@ -71,13 +85,22 @@ impl Session {
         let (mut changes, mut taken) = (Arc::new(Vec::new()), 0);
         // The tables whose changes differ from those that later statements saw.
         let mut revised: HashSet<TableId> = HashSet::new();
-        for check in checks {
+        for (index, check) in checks.into_iter().enumerate() {
+            let changed_nothing =
+                check.changes.is_empty() && matches!(check.expected, Expected::Matched(_));
+            if changed_nothing && !check.is_strict && revised.is_empty() {
+                continue;
+            }
             let scans = check.scans.all();
             let table = match scans.iter().find(|scan| revised.contains(&scan.table)) {
                 Some(scan) => Some(scan.table),
-                None => self.first_written(&scans).await?,
+                None => self.first_written(&scans, &mut marks).await?,
             };
             let Some(table) = table else { continue };
+            if index >= UNTIMED_STATEMENTS && started.elapsed() > RECHECK_TIMEOUT {
+                let hint = "checking its statements takes too long: commit more often";
+                return Err(self.conflict(table).hint(hint));
+            }
             Arc::make_mut(&mut changes).extend_from_slice(&held[taken..check.changes.start]);
             taken = check.changes.end;
             let old = &held[check.changes.clone()];
@@ -115,11 +138,23 @@ impl Session {
     }
 
     /// Returns the first table that may have been written since it was scanned.
-    async fn first_written(&self, scans: &[OpenedScan]) -> Result<Option<TableId>> {
+    async fn first_written(
+        &self,
+        scans: &[OpenedScan],
+        marks: &mut Marks,
+    ) -> Result<Option<TableId>> {
         let cluster = self.database().cluster();
-        for OpenedScan { table, mark, .. } in scans {
+        for OpenedScan { database, table, times, mark } in scans {
             let Some(mark) = mark else { return Ok(Some(*table)) };
-            if cluster.written_since(mark).await.map_err(storage_error)? {
+            let buckets = self.database().catalog().buckets(*database, *times);
+            let key = (*table, buckets.iter().map(|bucket| bucket.id).collect::<Vec<_>>());
+            let now = match marks.entry(key) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(free) => {
+                    free.insert(cluster.mark_again(mark).await.map_err(storage_error)?)
+                }
+            };
+            if mark.is_outdated_by(now) {
                 return Ok(Some(*table));
             }
         }
@@ -157,6 +192,15 @@ impl Session {
             (Expected::Matched(matched), _) => {
                 let new = compute_unlocked(self, statement, params).await?;
                 new.rows.returned.iter().try_for_each(|batch| rows.add(batch))?;
+                // A client without BEGIN expects no 40001 because rows keep coming in.
+                let takes_new_rows = !is_strict
+                    && new.rows.returned.is_none()
+                    && self.transaction_state() == TransactionState::Implicit;
+                let grown = Matched::Count(new.rows.count);
+                let matched = match matched {
+                    Matched::Count(count) if takes_new_rows && *count <= new.rows.count => &grown,
+                    matched => matched,
+                };
                 let has_others = new.rows.count != matched_count(matched, old);
                 of_same_rows(new, matched, old).filter(|_| !(is_strict && has_others))
             }
