@@ -400,10 +400,14 @@ async fn close_fatally(socket: &mut Socket, error: PgWireError) {
 }
 
 /// Ends when the client has gone away.
-async fn gone(watch: &std::net::TcpStream) {
+async fn gone(watch: &std::net::TcpStream, connection: &Connection) {
     let mut round = tokio::time::interval(GONE_ROUND);
     loop {
         round.tick().await;
+        // A commit keeps its advisory locks until it is done.
+        if connection.session.get().is_some_and(|session| session.applies()) {
+            continue;
+        }
         match watch.peek(&mut [0]) {
             Ok(0) => return,
             Ok(_) => {}
@@ -494,6 +498,22 @@ impl Connection {
             }
         }
         std::future::pending().await
+    }
+
+    /// Starts the transaction of a pipeline at its first Execute. A statement that Sync follows commits by itself.
+    async fn begin_pipeline(
+        &self,
+        message: &PgWireFrontendMessage,
+        inbox: &mut Inbox,
+        socket: &mut Socket,
+    ) {
+        if matches!(message, PgWireFrontendMessage::Execute(_))
+            && let Some(session) = self.session.get()
+            && session.transaction_state() == query::TransactionState::Idle
+            && !inbox.is_sync_next(socket).await
+        {
+            session.begin_implicit();
+        }
     }
 
     /// Tells a client of an error. Returns whether the connection goes on.
@@ -589,19 +609,13 @@ pub(crate) async fn serve(
             State::CopyInProgress(extended) => extended,
             _ => message.is_extended_query(),
         };
-        // A statement that Sync follows at once commits by itself, unless others came before it.
-        if matches!(message, PgWireFrontendMessage::Execute(_))
-            && !inbox.is_sync_next()
-            && let Some(session) = connection.session.get()
-        {
-            session.begin_implicit();
-        }
+        connection.begin_pipeline(&message, &mut inbox, &mut socket).await;
         let handlers = || Arc::clone(&connection);
         let (a, b, c, d, e) = (handlers(), handlers(), handlers(), handlers(), handlers());
         let processed = tokio::select! {
             processed = process_message(message, &mut socket, a, b, c, d, e) => processed,
             interrupted = connection.interrupted() => interrupted,
-            () = gone(&watch) => return Ok(()),
+            () = gone(&watch, &connection) => return Ok(()),
         };
         is_ready = is_last && matches!(socket.state(), State::ReadyForQuery);
         if let Err(error) = processed {

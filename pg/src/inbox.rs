@@ -3,6 +3,7 @@
 
 use std::ffi::CStr;
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use pgwire::api::{ClientInfo, PgWireConnectionState as State};
@@ -16,6 +17,8 @@ use crate::connection::Socket;
 
 /// The least room for what is read at once.
 const READ_BYTES: usize = 8 << 10;
+/// How long a Sync may take that was sent with its Execute but did not arrive with it.
+const SYNC_PATIENCE: Duration = Duration::from_millis(5);
 
 /// What came.
 pub(crate) enum Incoming {
@@ -36,7 +39,15 @@ impl Inbox {
     }
 
     /// Returns whether Sync has arrived with nothing before it but Close and Flush, which some drivers send there.
-    pub(crate) fn is_sync_next(&self) -> bool {
+    pub(crate) async fn is_sync_next(&mut self, socket: &mut Socket) -> bool {
+        if self.buffer.is_empty() {
+            self.buffer.reserve(READ_BYTES);
+            // The next read meets an error again.
+            drop(
+                tokio::time::timeout(SYNC_PATIENCE, socket.get_mut().read_buf(&mut self.buffer))
+                    .await,
+            );
+        }
         let mut rest = &self.buffer[..];
         while let [b'C' | b'H', a, b, c, d, ..] = *rest {
             let length = u32::from_be_bytes([a, b, c, d]) as usize;
