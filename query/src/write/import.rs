@@ -57,6 +57,16 @@ impl Import {
             remarks.tell(report);
             rows += loaded.map_err(|error| {
                 let error = in_file(error, &file.location);
+                if let Some(held) = self
+                    .session
+                    .held()
+                    .filter(|held| held.loaded_rows() > 0 && !held.changes().is_empty())
+                {
+                    return with_kept(
+                        error,
+                        &format!("of all files, the first {} rows are kept", held.loaded_rows()),
+                    );
+                }
                 self.with_kept(error, rows, |rows| {
                     format!("from the files before this one, {rows} rows are kept")
                 })

@@ -49,6 +49,8 @@ struct State {
     consistency: Consistency,
     /// Whether the transaction is one COPY, which commits a part whenever it is full.
     is_load: bool,
+    /// The rows of those parts.
+    loaded_rows: usize,
 }
 
 /// A place in the list of changes.
@@ -76,6 +78,7 @@ impl Held {
             tables: HashMap::new(),
             consistency: Consistency::default(),
             is_load: false,
+            loaded_rows: 0,
         }))
     }
 
@@ -93,6 +96,10 @@ impl Held {
 
     pub(crate) fn additions(&self) -> u64 {
         self.0.lock().additions
+    }
+
+    pub(crate) fn loaded_rows(&self) -> usize {
+        self.0.lock().loaded_rows
     }
 
     pub(crate) fn mark_as_load(&self) {
@@ -160,7 +167,10 @@ impl Holder {
         state.additions += 1;
         match state.reserve(new.iter().map(bytes_of).sum()) {
             Err(_) if state.is_load => {
-                return Ok([state.truncate(Position::default()), new].concat());
+                let part = [state.truncate(Position::default()), new].concat();
+                state.loaded_rows +=
+                    part.iter().filter_map(points_of).map(Points::rows).sum::<usize>();
+                return Ok(part);
             }
             reserved => reserved?,
         }
