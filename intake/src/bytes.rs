@@ -11,9 +11,9 @@ use crate::error::{Error, Result};
 /// The byte-order mark of UTF-8.
 pub(crate) const MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Returns a whole body as UTF-8 without a byte-order mark, with `\n` as its line end.
+/// Returns a whole body as UTF-8 without a byte-order mark. Line ends of old Macs become `\n`.
 ///
-/// The first line end decides: if it is `\n`, the rest is not looked at, and the body is borrowed.
+/// The first line end decides: if it is `\n` or `\r\n`, the rest is not looked at, and the body is borrowed.
 ///
 /// # Errors
 /// 22021 for invalid UTF-16.
@@ -30,22 +30,9 @@ pub fn clean_text(body: &[u8]) -> Result<Cow<'_, [u8]>> {
     let Some(end) = memchr2(b'\r', b'\n', &text).filter(|at| text[*at] == b'\r') else {
         return Ok(text);
     };
+    // Within quotes, or beside other line ends, a `\r` is not a line end of its own.
     let is_quoted = memchr::memchr_iter(b'"', &text[..end]).count() % 2 == 1;
-    if is_quoted {
-        return Ok(text);
-    }
-    if text.get(end + 1) == Some(&b'\n') {
-        let mut clean = Vec::with_capacity(text.len());
-        let mut start = 0;
-        for at in memchr::memmem::find_iter(&text, b"\r\n") {
-            clean.extend_from_slice(&text[start..at]);
-            start = at + 1;
-        }
-        clean.extend_from_slice(&text[start..]);
-        return Ok(Cow::Owned(clean));
-    }
-    // Beside other line ends, a lone `\r` is part of a value.
-    if memchr(b'\n', &text).is_some() {
+    if is_quoted || memchr(b'\n', &text).is_some() {
         return Ok(text);
     }
     Ok(text.iter().map(|byte| if *byte == b'\r' { b'\n' } else { *byte }).collect())

@@ -6,21 +6,18 @@
 use std::borrow::Cow;
 
 use arrow::datatypes::Field;
-use model::schema::COLUMNS_MAX;
 
 use crate::error::{Error, Result};
 use crate::input::{self, Input};
 use crate::names::pair;
 use crate::options::Options;
-use crate::records::{DELIMITERS, Dialect, Records, Syntax};
+use crate::records::{DELIMITERS, Dialect, FIELDS_MAX, Records, Syntax};
 use crate::report::Report;
 use crate::sample::{Sampled, is_number, is_time};
 use crate::times::ParseTime;
 
 /// The most lines above a header that are detected.
 const TITLE_LINES_MAX: usize = 50;
-/// The most fields of a line: files may have more columns than the table takes of them.
-const FIELDS_MAX: usize = 4 * COLUMNS_MAX;
 
 /// A CSV file, ready for its first row.
 pub(crate) struct Examined {
@@ -35,6 +32,8 @@ pub(crate) struct Examined {
 struct Line {
     /// How many lines stand above it.
     above: u64,
+    /// Whether it begins with a quote.
+    is_quoted: bool,
     fields: Vec<String>,
 }
 
@@ -113,8 +112,7 @@ impl Examined {
             && !lines.is_empty()
             && lines.iter().all(|line| line.fields.len() == names.len() + 1)
         {
-            if lines.iter().all(|line| line.fields[names.len()].is_empty()) && !is_numbered(&lines)
-            {
+            if lines.iter().all(|line| line.fields[names.len()].is_empty()) {
                 names.push(String::new());
             } else if is_numbered(&lines) {
                 names.insert(0, String::new());
@@ -133,10 +131,13 @@ impl Examined {
     }
 }
 
-/// Returns whether the first fields count from 1, as the row names of R do, which have no name in the header.
+/// Returns whether the first fields count from 1 in quotes, as the row names of R do, which have no name in the header.
 fn is_numbered(lines: &[Line]) -> bool {
     lines.len() > 1
-        && lines.iter().zip(1_u64..).all(|(line, number)| line.fields[0].parse() == Ok(number))
+        && lines
+            .iter()
+            .zip(1_u64..)
+            .all(|(line, number)| line.is_quoted && line.fields[0].parse() == Ok(number))
 }
 
 /// Reads lines up to the first error, which the reader of the rows will report.
@@ -145,7 +146,11 @@ fn read_lines(records: &mut Records, count: usize) -> Vec<Line> {
     while lines.len() < count && records.advance() == Ok(true) {
         if !records.is_blank() {
             let fields = records.values().take(FIELDS_MAX).map(Cow::into_owned).collect();
-            lines.push(Line { above: records.line - 1, fields });
+            lines.push(Line {
+                above: records.line - 1,
+                is_quoted: records.raw().starts_with(b"\""),
+                fields,
+            });
         }
     }
     lines

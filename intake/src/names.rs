@@ -199,7 +199,10 @@ impl Destination {
             if skips_others || report.options.renamed(&found.name).is_some() {
                 continue;
             }
-            let is_filler = found.values.is_empty() || (at == 0 && found.all(is_digits));
+            let is_filler = match &found.data_type {
+                Some(data_type) => data_type.is_integer(),
+                None => found.values.is_empty() || (at == 0 && found.all(is_digits)),
+            };
             if found.is_unnamed() && is_filler && report.options.detects() {
                 report.notices.push(format!("column {} has no name and is skipped", at + 1));
                 continue;

@@ -69,8 +69,14 @@ pub(crate) fn detect_style(mut values: Vec<&str>, options: &mut Options) {
         return;
     }
     values.retain(|value| STYLES.iter().any(|style| style.read(value).is_some_and(f64::is_finite)));
+    // One `21,5` among many `21.375` must not multiply those by 1,000: that takes a value such as `1.234,5`.
+    let points_may_group = options.decimal.or(options.thousands).is_some()
+        || values
+            .iter()
+            .any(|value| value.contains('.') && NumberStyle::PLAIN.read(value).is_none());
     let allowed = STYLES.into_iter().filter(|style| {
-        options.decimal.is_none_or(|given| given == style.decimal)
+        (points_may_group || style.thousands != Some('.'))
+            && options.decimal.is_none_or(|given| given == style.decimal)
             && options.thousands.is_none_or(|given| Some(given) == style.thousands)
     });
     let mut readings = allowed.filter_map(|style| {

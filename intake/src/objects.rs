@@ -12,7 +12,7 @@ use crate::cells::{Cell, CellReader, text};
 use crate::error::{Error, Result};
 use crate::input::Input;
 use crate::json::{JsonRecords, KEYS_MAX, Kind, Member};
-use crate::names::{Destination, Places, folded, pair};
+use crate::names::{Destination, Places, pair};
 use crate::options::Options;
 use crate::report::Report;
 use crate::rows::Rows;
@@ -56,11 +56,15 @@ impl PlacedObjects {
         for at in 0..self.records.members.len() {
             let key = key_of(at);
             let place = self.places.get(key).copied().unwrap_or_else(|| {
-                // A column that has a key already takes only other spellings of its name, not other units.
+                // A column that has a key already takes only its name in another case, and not beside that key.
                 let place = pair(&[key], &self.columns, options)[0].filter(|place| {
+                    let name = self.columns[*place].name();
+                    let is_present =
+                        (0..self.records.members.len()).any(|other| key_of(other) == name);
+                    let is_free = !self.places.values().any(|other| *other == Some(*place));
                     options.renamed(key).is_some()
-                        || folded(key) == folded(self.columns[*place].name())
-                        || !self.places.values().any(|other| *other == Some(*place))
+                        || key == name
+                        || (!is_present && (is_free || key.eq_ignore_ascii_case(name)))
                 });
                 if self.places.len() < KEYS_MAX && key.len() <= KEY_BYTES_MAX {
                     self.places.insert(key.to_owned(), place);

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use memchr::{memchr, memchr_iter, memchr2};
+use model::schema::COLUMNS_MAX;
 
 use crate::cells::Cell;
 use crate::error::{Error, Result};
@@ -13,6 +14,8 @@ use crate::times::{DateOrder, NumericDate};
 
 /// The delimiters that are detected, the most usual first.
 pub(crate) const DELIMITERS: [u8; 4] = *b",;\t|";
+/// The most fields of a line: files may have more columns than the table takes of them.
+pub(crate) const FIELDS_MAX: usize = 4 * COLUMNS_MAX;
 
 /// How special characters are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -198,7 +201,9 @@ impl Records {
 
     pub(crate) fn is_blank(&self) -> bool {
         let is_null_mark = self.dialect.syntax == Syntax::Text && !self.is_plain;
-        !is_null_mark && self.values().all(|value| value.trim().is_empty())
+        !is_null_mark
+            && self.fields.len() <= FIELDS_MAX
+            && self.values().all(|value| value.trim().is_empty())
     }
 
     /// Returns whether a record that is not a valid row carries no data: an empty row, or a comment in a file.
@@ -262,6 +267,14 @@ impl Records {
     }
 }
 
+/// One field beyond the limit is enough to have a line refused.
+#[inline]
+fn add_field(fields: &mut Vec<Field>, field: Field) {
+    if fields.len() <= FIELDS_MAX {
+        fields.push(field);
+    }
+}
+
 /// Returns the length of the first line.
 fn find_end(rest: &[u8], line_end: u8) -> usize {
     let end = if line_end == b'\n' { memchr(b'\n', rest) } else { memchr2(b'\n', b'\r', rest) };
@@ -308,7 +321,7 @@ fn split_csv(
                 text.pop();
             }
             let is_null = quoted_end.is_none() && text[start..] == dialect.null;
-            fields.push(Field { start, end: text.len(), is_null });
+            add_field(fields, Field { start, end: text.len(), is_null });
             if is_last {
                 return Some(at - 1);
             }
@@ -349,7 +362,7 @@ fn split_plain(line: &[u8], (delimiter, null): (u8, &[u8]), fields: &mut Vec<Fie
     let mut start = 0;
     let ends = memchr_iter(delimiter, line).chain(std::iter::once(line.len()));
     for end in ends {
-        fields.push(Field { start, end, is_null: &line[start..end] == null });
+        add_field(fields, Field { start, end, is_null: &line[start..end] == null });
         start = end + 1;
     }
 }
@@ -379,7 +392,7 @@ fn split_text(
                 if is_null {
                     text.truncate(start);
                 }
-                fields.push(Field { start, end: text.len(), is_null });
+                add_field(fields, Field { start, end: text.len(), is_null });
                 if end.is_none() {
                     return;
                 }

@@ -197,13 +197,14 @@ impl TimeReader {
     }
 
     pub(crate) fn new(calendar: Calendar, source: Source, options: &Options) -> Self {
-        let source = if options.detects() { source } else { Source::Sql };
         let numbers = match options.unit_ns {
             _ if options.has_day_numbers => Numbers::SerialDays,
             Some(ns) => Numbers::Given(ns),
             None if source == Source::Sql => Numbers::AsInSql,
+            None if !options.detects() => Numbers::Given(calendar.unit_ns),
             None => Numbers::Unknown,
         };
+        let source = if options.detects() { source } else { Source::Sql };
         let (order, patterns) = (options.date_order, options.time_patterns.clone());
         Self {
             calendar,

@@ -104,7 +104,10 @@ impl Inference {
 
     fn sample(&mut self, input: Input) -> Result<Vec<Sampled>> {
         if self.kind == TextKind::Json {
-            return JsonRecords::new(input).sample(self.rows_per_file);
+            // Keys have no order.
+            let mut sample = JsonRecords::new(input).sample(self.rows_per_file)?;
+            sample.sort_by(|one, other| one.name.cmp(&other.name));
+            return Ok(sample);
         }
         let mut report = Report::new(self.report.options.clone());
         let file = examine(input, &[], &self.calendar.parse, self.rows_per_file, &mut report)?;

@@ -116,7 +116,7 @@ class Files(unittest.TestCase):
     def test_the_form_of_a_file_is_found(self):
         self.same([load, inferred, declared], [
             CLEAN.replace(",", "\t").encode("utf-16"),
-            "sep=;\n" + GERMAN.replace("1200", "1.200"),
+            "sep=;\n" + GERMAN.replace("1200", "1.200,0"),
             CLEAN.replace("1200", '"1,200"'),
             "Rooms,,,,\nExported,2024-02-01,,,\n\n# by hand\n" + CLEAN + "# end\n",
             CLEAN.replace(",", ", "),
@@ -228,6 +228,14 @@ class Files(unittest.TestCase):
         db.execute("""COPY INTO 'seconds.parquet' FROM (SELECT extract(epoch FROM time)::bigint AS ts, room AS "Room",
                       temperature, n, note FROM air) WITH (overwrite)""")
         self.same([load], [(folder / "seconds.parquet").read_bytes()], ending="parquet")
+
+    def test_one_odd_value_or_name_changes_no_other(self):
+        self.refused('"21,5"', load, "time;temperature\n2024-01-30;21.375\n2024-01-31;21,5\n")
+        table = external("id,v\n1,10,\n2,20,\n")
+        self.assertEqual(query(f"SELECT id, v FROM {table} ORDER BY 1"), [(1, 10), (2, 20)])
+        self.same([declared], [LINES.replace('"n"', '"_n": "x", "N": "y", "n"')], ending="json")
+        db.execute("COPY INTO 'indexed.parquet' FROM (SELECT now() AS time, 'hall' AS __index_level_0__) WITH (overwrite)")
+        self.refused("names =", db.execute, "COPY INTO air FROM 'indexed.parquet'")
 
     def test_empty_quotes_are_null_except_for_texts(self):
         for way in copy, load, declared:

@@ -235,12 +235,12 @@ fn a_quote_that_is_never_closed_ends_at_the_limit_of_a_row() {
 
 #[test]
 fn a_body_is_cleaned_and_a_clean_one_borrowed() {
-    for line_end in ["\n", "\r\n", "\r"] {
+    for line_end in ["\n", "\r"] {
         for bytes in encodings(&"m v=1\nü v=2\n".replace('\n', line_end)) {
             assert_eq!(clean_text(&bytes).unwrap(), "m v=1\nü v=2\n".as_bytes());
         }
     }
-    for body in [&b"m v=1\nm s=\"a\r\nb\""[..], b"m s=\"a\rb\"", b"m s=\"a\r\nb\"\n"] {
+    for body in [&b"m v=1\r\nm s=\"a\r\nb\""[..], b"m s=\"a\rb\"", b"m s=\"a\r\nb\"\n"] {
         assert!(std::ptr::eq(&*clean_text(body).unwrap(), body));
     }
     assert_eq!(clean_text(b"\xff\xfem").unwrap_err().sqlstate, "22021");
