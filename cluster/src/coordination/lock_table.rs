@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::coordination::Stamp;
 
-/// The most keys that are locked at once.
+/// The most keys that one tenant locks at once.
 pub const ADVISORY_LOCKS_MAX: usize = 1 << 18;
 
 /// What is locked.
@@ -88,7 +88,7 @@ struct Lease {
 #[derive(Debug, Default)]
 pub(super) struct LockTable {
     leases: HashMap<NodeId, Lease>,
-    held: HashMap<(TenantId, LockKey), Vec<Claim>>,
+    held: HashMap<TenantId, HashMap<LockKey, Vec<Claim>>>,
     awaited: HashMap<LockOwner, Claim>,
 }
 
@@ -107,10 +107,11 @@ impl LockTable {
         }
         self.leases.insert(*node, Lease { opened: *opened, last: *stamp, until });
         for claim in released {
-            let Some(holders) = self.held.get_mut(&(claim.tenant, claim.key)) else { continue };
+            let keys = self.held.entry(claim.tenant).or_default();
+            let Some(holders) = keys.get_mut(&claim.key) else { continue };
             holders.retain(|held| held != claim);
             if holders.is_empty() {
-                self.held.remove(&(claim.tenant, claim.key));
+                keys.remove(&claim.key);
             }
         }
         true
@@ -124,10 +125,12 @@ impl LockTable {
     }
 
     fn release_node(&mut self, node: NodeId) {
-        self.held.retain(|_, holders| {
-            holders.retain(|held| held.owner.node != node);
-            !holders.is_empty()
-        });
+        for keys in self.held.values_mut() {
+            keys.retain(|_, holders| {
+                holders.retain(|held| held.owner.node != node);
+                !holders.is_empty()
+            });
+        }
     }
 
     /// Grants a lock unless another session is in the way.
@@ -135,10 +138,11 @@ impl LockTable {
         if self.is_blocked(claim) {
             return LockOutcome::Busy;
         }
-        if self.held.len() >= ADVISORY_LOCKS_MAX {
+        let keys = self.held.entry(claim.tenant).or_default();
+        if keys.len() >= ADVISORY_LOCKS_MAX {
             return LockOutcome::Full;
         }
-        self.held.entry((claim.tenant, claim.key)).or_default().push(claim);
+        keys.entry(claim.key).or_default().push(claim);
         LockOutcome::Granted
     }
 
@@ -150,8 +154,8 @@ impl LockTable {
         let conflicts = move |held: &&Claim| {
             held.owner != claim.owner && [held.mode, claim.mode].contains(&LockMode::Exclusive)
         };
-        let holders = self.held.get(&(claim.tenant, claim.key)).into_iter().flatten();
-        holders.filter(conflicts).map(|held| held.owner)
+        let holders = self.held.get(&claim.tenant).and_then(|keys| keys.get(&claim.key));
+        holders.into_iter().flatten().filter(conflicts).map(|held| held.owner)
     }
 
     pub(super) fn begin_wait(&mut self, claim: Claim) {
@@ -176,7 +180,8 @@ impl LockTable {
 
     /// Lists the claims of a tenant, and whether each is granted.
     pub(super) fn claims(&self, tenant: TenantId) -> Vec<(Claim, bool)> {
-        let held = self.held.values().flatten().map(|claim| (*claim, true));
+        let held =
+            self.held.values().flat_map(HashMap::values).flatten().map(|claim| (*claim, true));
         let awaited = self.awaited.values().map(|claim| (*claim, false));
         held.chain(awaited).filter(|(claim, _)| claim.tenant == tenant).collect()
     }
