@@ -544,7 +544,8 @@ fn setting(set: ast::Set) -> Parsed<Statement> {
     Ok(match set {
         ast::Set::SingleAssignment { scope, variable, values, .. } => {
             let all: Vec<String> = values.iter().map(text).collect();
-            let (name, value) = (variable.to_string().to_lowercase(), value(all.join(", ")));
+            let name = crate::ast::parts(&variable)?.join(".").to_lowercase();
+            let value = value(all.join(", "));
             match scope {
                 Some(ast::ContextModifier::Local) => Statement::SetLocal(name, value),
                 _ if name == READ_ONLY || name == ISOLATION => Statement::SetLocal(name, value),

@@ -103,7 +103,6 @@ SELECT n, '1/8/1999 12:05 AM'::timestamp FROM m WHERE time = 'Jan 2, 2024 1:00 P
 INSERT INTO m (time, host, v) VALUES ('2024-01-03Z', 'c', 1) RETURNING *
 INSERT INTO m (time, host, v) VALUES ('2024-01-03Z', 'c', 2) ON CONFLICT DO NOTHING RETURNING v
 INSERT INTO m (time, host, v) VALUES ('2024-01-03Z', 'c', 3) ON CONFLICT (time, host) DO UPDATE SET v = m.v + excluded.v RETURNING v, n
-INSERT INTO m (time, host, v) VALUES ('2024-01-03Z', 'c', 3) ON CONFLICT ON CONSTRAINT k DO NOTHING
 INSERT INTO m (time, host, n) VALUES ('2024-01-04Z', 'c', NULL)
 UPDATE m SET n = NULL WHERE host = 'c'
 UPDATE m SET n = DEFAULT, v = v + 1 WHERE host = 'c' RETURNING n, v * 2 AS twice

@@ -55,6 +55,7 @@ fn exact(expr: &Expr) -> Option<BigDecimal> {
                 BinaryOperator::Divide if has_fraction && !right.is_zero() => {
                     Some(&left / &right).filter(|quotient| quotient * &right == left)?
                 }
+                BinaryOperator::Divide if !right.is_zero() => (left / right).with_scale(0),
                 _ => return None,
             }
         }
