@@ -33,7 +33,6 @@
 //! | `RIGHT JOIN b USING (k)`                                                         | its condition, and what stands for `k`                       |
 //! | `1`, `length(x)` in a select list                                                | as INTEGER                                                   |
 //! | `sum(v), sum(v::numeric)`                                                        | what `same_names` says                                       |
-//! | `CASE WHEN c THEN pg_try_advisory_lock(k) END`                                   | what `effects` says                                          |
 //! | `a ASOF JOIN b MATCH_CONDITION (c) ON d`                                         | a left join that `execution::asof_join` recognizes           |
 
 pub mod any_all;
@@ -43,7 +42,6 @@ mod decimals;
 mod distinct_arrays;
 mod distinct_from;
 mod documents;
-mod effects;
 pub mod integers;
 mod lateral;
 mod operators;
@@ -142,8 +140,7 @@ impl VisitorMut for Sugar {
         if let Some(found) = calls::substring(expr) {
             *expr = found;
         }
-        let rewritten = casts::cast(expr).and_then(|()| row_values::compare(expr));
-        if let Err(error) = rewritten.and_then(|()| effects::guard(expr)) {
+        if let Err(error) = casts::cast(expr).and_then(|()| row_values::compare(expr)) {
             return ControlFlow::Break(error);
         }
         match expr {

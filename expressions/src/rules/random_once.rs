@@ -1,20 +1,18 @@
 //! An analyzer rule: what is random is computed once for each row that it is written of.
 //!
 //! DataFusion moves a condition on a grouped `random()` below the groups and computes it anew there (its issue
-//! 25415), and one that reads no column past groups and joins, so that it chooses among other rows. It also drops a
-//! column that nobody reads, even if computing it takes a lock.
+//! 25415), and one that reads no column past groups and joins, so that it chooses among other rows.
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{
-    Aggregate, Expr, Filter, LogicalPlan, LogicalPlanBuilder, SubqueryAlias, cast, lit,
-};
+use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan, LogicalPlanBuilder};
 use datafusion::optimizer::AnalyzerRule;
+
+use crate::rules::effects;
 
 /// The column of what a condition came to.
 const CHOSEN: &str = "__chosen";
@@ -25,7 +23,11 @@ pub struct RandomOnce;
 
 impl AnalyzerRule for RandomOnce {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewrite = |plan| match plan {
+        let rewrite = |plan: LogicalPlan| match plan {
+            plan if effects::are_nested_in(&plan) => {
+                effects::computed_first(plan).map(Transformed::yes)
+            }
+            LogicalPlan::SubqueryAlias(node) => effects::kept(node),
             LogicalPlan::Aggregate(node) if node.group_expr.iter().any(is_random_key) => {
                 computed_first(node).map(Transformed::yes)
             }
@@ -34,7 +36,6 @@ impl AnalyzerRule for RandomOnce {
             {
                 chosen_once(node).map(Transformed::yes)
             }
-            LogicalPlan::SubqueryAlias(node) => with_effects_kept(node),
             other => Ok(Transformed::no(other)),
         };
         plan.transform_up_with_subqueries(rewrite).data()
@@ -43,29 +44,6 @@ impl AnalyzerRule for RandomOnce {
     fn name(&self) -> &'static str {
         "random_once"
     }
-}
-
-/// Reads the columns of a subquery that lock, notify or signal, in a condition that always holds.
-fn with_effects_kept(mut node: SubqueryAlias) -> Result<Transformed<LogicalPlan>> {
-    let mut conditions = Vec::new();
-    if let LogicalPlan::Projection(list) = node.input.as_ref() {
-        for (at, expr) in list.expr.iter().enumerate() {
-            if expr.exists(|expr| Ok(has_effect(expr)))? {
-                let column = Expr::Column(Column::from(list.schema.qualified_field(at)));
-                conditions.push(cast(column.is_null(), DataType::Int32).gt_eq(lit(0_i32)));
-            }
-        }
-    }
-    let Some(condition) = conjunction(conditions) else {
-        return Ok(Transformed::no(LogicalPlan::SubqueryAlias(node)));
-    };
-    node.input = Arc::new(LogicalPlan::Filter(Filter::try_new(condition, node.input)?));
-    Ok(Transformed::yes(LogicalPlan::SubqueryAlias(node)))
-}
-
-fn has_effect(expr: &Expr) -> bool {
-    expr.is_volatile_node()
-        && matches!(expr, Expr::ScalarFunction(call) if call.name().starts_with("pg_"))
 }
 
 fn is_random_key(key: &Expr) -> bool {

@@ -1,0 +1,179 @@
+//! Calls that lock, unlock or signal run once for each row that reaches them. A part of the rule `random_once`.
+//!
+//! DataFusion runs asynchronous functions for all rows before the expression around them, copies the conditions of CASE,
+//! and drops columns that nobody reads. So each call becomes a column of its own, and gets NULL, with which it does
+//! nothing, for the rows that CASE, `coalesce`, AND and OR keep from it.
+
+use std::mem::take;
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{Column, Result};
+use datafusion::logical_expr::expr::Case;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, Filter, LogicalPlan, Operator, Projection, SubqueryAlias, cast, ident, lit,
+    when,
+};
+
+/// What the columns are called, with a number behind it.
+const COLUMN: &str = "__effect_";
+
+/// Returns whether a node has such calls within other expressions.
+pub(super) fn are_nested_in(plan: &LogicalPlan) -> bool {
+    let is_nested = |expr: &Expr| match expr {
+        Expr::Alias(alias) => !is_effect(&alias.expr) && has_effect(expr),
+        expr => !is_effect(expr) && has_effect(expr),
+    };
+    match plan {
+        LogicalPlan::Projection(node) => node.expr.iter().any(is_nested),
+        LogicalPlan::Filter(node) => has_effect(&node.predicate),
+        LogicalPlan::Aggregate(node) => node.aggr_expr.iter().any(has_effect),
+        _ => false,
+    }
+}
+
+/// Computes the calls of a node in projections below it.
+pub(super) fn computed_first(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let input = LogicalPlan::clone(plan.inputs()[0]);
+    let mut below = Below { input, is_filter: matches!(plan, LogicalPlan::Filter(_)) };
+    let (names, mut exprs) = (NamePreserver::new(&plan), Vec::new());
+    for expr in plan.expressions() {
+        let name = names.save(&expr);
+        exprs.push(name.restore(below.lower(expr, &lit(true))?));
+    }
+    let lowered = plan.with_new_exprs(exprs, vec![below.input])?;
+    if !matches!(plan, LogicalPlan::Filter(_)) {
+        return Ok(lowered);
+    }
+    let columns = plan.schema().columns().into_iter().map(Expr::Column).collect();
+    Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(lowered))?))
+}
+
+/// Reads the columns of a subquery that lock, notify or signal, in a condition that always holds.
+pub(super) fn kept(mut node: SubqueryAlias) -> Result<Transformed<LogicalPlan>> {
+    let acts = |expr: &Expr| match expr {
+        Expr::Column(column) => Ok(column.name.starts_with(COLUMN)),
+        Expr::ScalarFunction(call) => Ok(is_effect(expr) || call.name() == "pg_notify"),
+        _ => Ok(false),
+    };
+    let mut conditions = Vec::new();
+    if let LogicalPlan::Projection(list) = node.input.as_ref() {
+        for (at, expr) in list.expr.iter().enumerate() {
+            if expr.exists(acts)? {
+                let column = Expr::Column(Column::from(list.schema.qualified_field(at)));
+                conditions.push(cast(column.is_null(), DataType::Int32).gt_eq(lit(0_i32)));
+            }
+        }
+    }
+    let Some(condition) = conjunction(conditions) else {
+        return Ok(Transformed::no(LogicalPlan::SubqueryAlias(node)));
+    };
+    node.input = Arc::new(LogicalPlan::Filter(Filter::try_new(condition, node.input)?));
+    Ok(Transformed::yes(LogicalPlan::SubqueryAlias(node)))
+}
+
+fn is_effect(expr: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = expr else { return false };
+    !call.args.is_empty()
+        && (call.func.as_async().is_some() || call.name().starts_with("pg_advisory_unlock"))
+}
+
+fn has_effect(expr: &Expr) -> bool {
+    expr.exists(|expr| Ok(is_effect(expr))).unwrap_or(false)
+}
+
+/// The input of a node, with the columns that are computed for it.
+struct Below {
+    input: LogicalPlan,
+    /// Whether the expression at hand decides about a row, so that NULL is as good as false.
+    is_filter: bool,
+}
+
+impl Below {
+    /// Replaces the calls in an expression that is evaluated for the rows where `reached` holds.
+    fn lower(&mut self, mut expr: Expr, reached: &Expr) -> Result<Expr> {
+        if !has_effect(&expr) {
+            return Ok(expr);
+        }
+        let (is_filter, mut reached) = (take(&mut self.is_filter), reached.clone());
+        match &mut expr {
+            Expr::BinaryExpr(BinaryExpr {
+                left,
+                op: op @ (Operator::And | Operator::Or),
+                right,
+            }) => {
+                self.is_filter = is_filter;
+                let left = self.fix(left, &reached)?;
+                let goes_on = match (*op, is_filter) {
+                    (Operator::Or, _) => left.is_not_true(),
+                    (_, true) => left.is_true(),
+                    (_, false) => left.is_not_false(),
+                };
+                **right = self.lower(take(right.as_mut()), &reached.and(goes_on))?;
+            }
+            Expr::Case(case) => self.lower_case(case, reached)?,
+            Expr::ScalarFunction(call) if call.name() == "coalesce" => {
+                for arg in &mut call.args {
+                    let value = self.fix(arg, &reached)?;
+                    reached = reached.and(value.is_null());
+                }
+            }
+            other => *other = self.lower_call(take(other), reached)?,
+        }
+        self.is_filter = is_filter;
+        Ok(expr)
+    }
+
+    fn lower_case(&mut self, case: &mut Case, mut reached: Expr) -> Result<()> {
+        let operand = case.expr.as_deref_mut().map(|expr| self.fix(expr, &reached)).transpose()?;
+        for (condition, result) in &mut case.when_then_expr {
+            let mut holds = self.fix(condition, &reached)?;
+            if let Some(operand) = operand.clone() {
+                holds = operand.eq(holds);
+            }
+            let chosen = reached.clone().and(holds.clone().is_true());
+            **result = self.lower(take(result.as_mut()), &chosen)?;
+            reached = reached.and(holds.is_not_true());
+        }
+        if let Some(otherwise) = case.else_expr.as_deref_mut() {
+            *otherwise = self.lower(take(otherwise), &reached)?;
+        }
+        Ok(())
+    }
+
+    /// Lowers an expression that evaluates all its parts.
+    fn lower_call(&mut self, mut expr: Expr, mut reached: Expr) -> Result<Expr> {
+        if let Expr::AggregateFunction(call) = &mut expr
+            && let Some(filter) = call.params.filter.as_deref_mut()
+        {
+            reached = self.fix(filter, &reached)?.is_true();
+        }
+        expr = expr.map_children(|part| self.lower(part, &reached).map(Transformed::yes))?.data;
+        if !is_effect(&expr) {
+            return Ok(expr);
+        }
+        if let Expr::ScalarFunction(call) = &mut expr {
+            call.args[0] = when(reached, take(&mut call.args[0])).end()?;
+        }
+        self.column(expr)
+    }
+
+    /// Lowers a part on which later calls depend, and returns a copy of it that has the same value.
+    fn fix(&mut self, part: &mut Expr, reached: &Expr) -> Result<Expr> {
+        let lowered = self.lower(take(part), reached)?;
+        *part = if lowered.is_volatile() { self.column(lowered)? } else { lowered };
+        Ok(part.clone())
+    }
+
+    fn column(&mut self, expr: Expr) -> Result<Expr> {
+        let columns = self.input.schema().columns();
+        let name = format!("{COLUMN}{}", columns.len());
+        let list = columns.into_iter().map(Expr::Column).chain([expr.alias(&name)]).collect();
+        let input = Arc::new(take(&mut self.input));
+        self.input = LogicalPlan::Projection(Projection::try_new(list, input)?);
+        Ok(ident(name))
+    }
+}
