@@ -114,7 +114,6 @@ use peers::{Peers, ROWS};
 pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
 pub use read_mark::ReadMark;
 pub use read_view::ReadView;
-pub use replaced::copy_name;
 pub use replica_set::{VnodeLogStore, VnodeMachine};
 use series_limit::KnownSeries;
 use service::{Held, RowsService, VnodeMembers};

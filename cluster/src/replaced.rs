@@ -13,14 +13,8 @@ use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::peers::Response;
 
-/// How long a writer waits for the newest catalog. Writes go on while the catalog has no majority, unless a
-/// copy of their table is being made.
+/// How long a writer whose catalog is too old waits for the newest.
 const CATALOG_PATIENCE: Duration = Duration::from_secs(1);
-
-/// Returns the name that the copy of a table has until it replaces the table.
-pub fn copy_name(table: TableId) -> String {
-    format!("__add_primary_key_{table}")
-}
 
 /// Returns commands that refuse a transaction if the database of such a table gets a bucket that `locked` has not.
 pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
@@ -63,17 +57,11 @@ impl Cluster {
                 .await
                 .unwrap_or(false);
         let catalog = self.meta.catalog();
-        let may_be_gone = |id: &&TableId| match catalog.table_by_id(**id) {
-            Some(table) => {
-                !is_newest && catalog.table(table.database, &copy_name(table.id)).is_some()
-            }
-            None => catalog.table_was_dropped(**id),
-        };
-        match keyless.iter().find(may_be_gone) {
+        match keyless.iter().find(|table| !is_newest || catalog.table_was_dropped(**table)) {
             None => Ok(()),
             Some(table) => Err(Error::Partial {
                 parts: format!("table {table}"),
-                first: "it was dropped or given a primary key meanwhile".to_owned(),
+                first: "it may have been dropped or given a primary key meanwhile".to_owned(),
                 kind: ErrorKind::Conflict,
             }),
         }

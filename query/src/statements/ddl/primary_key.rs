@@ -46,7 +46,7 @@ impl Session {
             )
             .hint("upgrade all nodes"));
         }
-        let name = cluster::copy_name(table.id);
+        let name = format!("__add_primary_key_{}", table.id);
         // A crash may have left one.
         let mut commands = self
             .catalog()
