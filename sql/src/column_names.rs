@@ -10,6 +10,7 @@ use datafusion::sql::sqlparser::ast::{self, VisitorMut};
 use expressions::value::pg_type;
 use expressions::value::types::short_name;
 
+use crate::parser::catalog_queries::aggregates_names;
 use crate::parser::fold;
 use crate::visit::{visit_expressions, visit_mut};
 
@@ -24,7 +25,8 @@ pub fn names(query: &DfStatement) -> Names {
     }
     let ast::SetExpr::Select(select) = body else { return none };
     let named = |name: String, expression: &ast::Expr| {
-        Some(Some(Named { name, pg_type: text_type(expression) }))
+        let of_names = aggregates_names(select, expression).then_some(pg_type::NAME_ARRAY);
+        Some(Some(Named { name, pg_type: text_type(expression).or(of_names) }))
     };
     let name = |item: &ast::SelectItem| match item {
         ast::SelectItem::UnnamedExpr(expression) => named(column_name(expression), expression),
@@ -243,7 +245,7 @@ fn order_by_names(query: &mut ast::Query) {
     }
 }
 
-fn each_select(body: &mut ast::SetExpr, name: &mut impl FnMut(&mut ast::Select)) {
+pub(crate) fn each_select(body: &mut ast::SetExpr, name: &mut impl FnMut(&mut ast::Select)) {
     match body {
         ast::SetExpr::SetOperation { left, right, .. } => {
             each_select(left, name);

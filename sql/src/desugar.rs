@@ -66,6 +66,7 @@ use expressions::value::interval;
 use expressions::value::regex::of_similar;
 
 use crate::ast::cast_to;
+use crate::column_names::each_select;
 use crate::parser::fold;
 use crate::visit::visit_mut;
 
@@ -104,11 +105,11 @@ impl VisitorMut for Sugar {
             return ControlFlow::Break(error);
         }
         table_functions::values(query);
-        if let ast::SetExpr::Select(select) = query.body.as_mut() {
+        each_select(&mut query.body, &mut |select| {
             table_functions::series_in_list(select);
             set_returning::name_elements(select);
             documents::rows(select);
-        }
+        });
         let rewritten = using::using(query)
             .and_then(|()| set_operations::copies(&mut query.body))
             .and_then(|()| top(query))

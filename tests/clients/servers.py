@@ -30,7 +30,7 @@ def postgres():
             command = [*become, os.path.join(binaries, program), *arguments]
             subprocess.run(command, check=True, stdout=subprocess.DEVNULL, cwd=folder)
 
-        run("initdb", "-D", "data", "--locale=C.UTF-8", "-U", "root", "--no-sync")
+        run("initdb", "-D", "data", "--locale=C.UTF-8", "-U", "root", "--auth=trust", "--no-sync")
         # The port stays bound until the server has it, so that nobody else is given it.
         with socket.socket() as reserved:
             reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -1,6 +1,8 @@
 //! An analyzer rule: OIDs, `regclass` and the like mean what PostgreSQL has them mean beside texts, and read as names where
 //! they are cast to text. It runs before and after types are coerced: casts may come of that.
 
+use std::sync::Arc;
+
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
@@ -9,7 +11,7 @@ use datafusion::functions::unicode::expr_fn::substring;
 use datafusion::logical_expr::expr::{Between, Cast, InList, ScalarFunction};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawFieldAccessExpr};
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, ExprSchemable, GetFieldAccess, LogicalPlan, Operator, lit,
+    BinaryExpr, Expr, ExprSchemable, GetFieldAccess, LogicalPlan, Operator, Projection, Union, lit,
 };
 use datafusion::optimizer::AnalyzerRule;
 
@@ -28,6 +30,9 @@ impl AnalyzerRule for ObjectValues {
             return Ok(plan);
         }
         let rewritten = plan.transform_up_with_subqueries(|plan| {
+            if let LogicalPlan::Union(union) = plan {
+                return as_oids(union);
+            }
             let schema = columns_read(&plan)?;
             rewrite_expressions(plan, |expr| Ok(rewrite(expr, &schema)))
         });
@@ -37,6 +42,34 @@ impl AnalyzerRule for ObjectValues {
     fn name(&self) -> &'static str {
         "object_values"
     }
+}
+
+/// Makes plain OIDs of `regclass` and the like in a column of a union where another part has plain ones.
+fn as_oids(union: Union) -> Result<Transformed<LogicalPlan>> {
+    let type_at = |part: &Arc<LogicalPlan>, at: usize| type_oid(part.schema().field(at));
+    let changes = |part: &Arc<LogicalPlan>, at: usize| {
+        is_reg(type_at(part, at)) && union.inputs.iter().any(|other| type_at(other, at) == pg::OID)
+    };
+    let width = union.schema.fields().len();
+    if !union.inputs.iter().any(|part| (0..width).any(|at| changes(part, at))) {
+        return Ok(Transformed::no(LogicalPlan::Union(union)));
+    }
+    let mut parts = Vec::new();
+    for part in &union.inputs {
+        let columns = part.schema().columns().into_iter().enumerate().map(|(at, column)| {
+            match reads(pg::OID).filter(|_| changes(part, at)) {
+                Some(oid) => oid
+                    .call(vec![Expr::Column(column.clone())])
+                    .alias_qualified(column.relation, column.name),
+                None => Expr::Column(column),
+            }
+        });
+        parts.push(Arc::new(LogicalPlan::Projection(Projection::try_new(
+            columns.collect(),
+            Arc::clone(part),
+        )?)));
+    }
+    Ok(Transformed::yes(LogicalPlan::Union(Union::try_new_with_loose_types(parts)?)))
 }
 
 /// Returns whether a plan reads tables of the catalog, or makes OIDs of names.

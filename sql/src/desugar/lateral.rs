@@ -53,7 +53,9 @@ pub(super) fn factor(factor: &mut ast::TableFactor) -> Result<()> {
         matches!(factor, ast::TableFactor::Function { .. }) || args.iter().any(reads_columns);
     // DataFusion's own series needs its bounds before parameters have values.
     let has_parameters = called == "generate_series" && !places(&args).is_empty();
-    if !is_numbered && !is_lateral && !has_parameters && records.is_none() {
+    // The planner would name the column after the array.
+    let needs_name = called == "unnest" && declared.is_empty() && args.len() == 1;
+    if !needs_name && !is_numbered && !is_lateral && !has_parameters && records.is_none() {
         return Ok(());
     }
     let (columns, from) = match records {

@@ -1,4 +1,4 @@
-//! Rewrites what only queries of pg_catalog use: system columns, and functions in FROM that take its arrays apart.
+//! Rewrites what only queries of pg_catalog use: system columns, and its functions that return several columns.
 
 use std::ops::ControlFlow;
 
@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{self, VisitorMut};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use expressions::error::{Error, Result};
 
-use crate::ast::parts;
+use crate::ast::{parts, quoted};
 use crate::desugar::{derived, function, text};
 use crate::dialect::DIALECT;
 use crate::parser::fold;
@@ -19,8 +19,36 @@ pub const PG_CATALOG: &str = "pg_catalog";
 const TRANSACTION_IDS: [&str; 6] =
     ["xmin", "transactionid", "relfrozenxid", "datfrozenxid", "backend_xid", "backend_xmin"];
 
+/// Columns of the catalog that hold the names of objects.
+const NAMES: [&str; 8] =
+    ["attname", "conname", "enumlabel", "nspname", "proname", "relname", "rolname", "typname"];
+
 /// Functions in FROM with several columns, as queries. `$1` is the argument.
-const ROW_FUNCTIONS: [(&str, &str); 3] = [
+const ROW_FUNCTIONS: [(&str, &str); 5] = [
+    (
+        // No table has partitions, so it has no rows.
+        "pg_partition_tree",
+        "SELECT inhrelid::regclass AS relid, inhparent::regclass AS parentrelid, true AS isleaf, 1 AS level
+         FROM pg_catalog.pg_inherits AS __parts WHERE __parts.inhparent = ($1)::regclass",
+    ),
+    (
+        // The tokens of the only row of `pg_ts_parser`.
+        "ts_token_type",
+        "SELECT * FROM (VALUES
+           (1, 'asciiword', 'Word, all ASCII'), (2, 'word', 'Word, all letters'),
+           (3, 'numword', 'Word, letters and digits'), (4, 'email', 'Email address'),
+           (5, 'url', 'URL'), (6, 'host', 'Host'),
+           (7, 'sfloat', 'Scientific notation'), (8, 'version', 'Version number'),
+           (9, 'hword_numpart', 'Hyphenated word part, letters and digits'), (10, 'hword_part', 'Hyphenated word part, all letters'),
+           (11, 'hword_asciipart', 'Hyphenated word part, all ASCII'), (12, 'blank', 'Space symbols'),
+           (13, 'tag', 'XML tag'), (14, 'protocol', 'Protocol head'),
+           (15, 'numhword', 'Hyphenated word, letters and digits'), (16, 'asciihword', 'Hyphenated word, all ASCII'),
+           (17, 'hword', 'Hyphenated word, all letters'), (18, 'url_path', 'URL path'),
+           (19, 'file', 'File or path name'), (20, 'float', 'Decimal notation'),
+           (21, 'int', 'Signed integer'), (22, 'uint', 'Unsigned integer'),
+           (23, 'entity', 'XML entity')
+         ) AS __tokens (tokid, alias, description) WHERE $1 = 3722",
+    ),
     (
         "pg_options_to_table",
         "SELECT split_part(o, '=', 1) AS option_name,
@@ -49,7 +77,45 @@ const ACL_RECORD: &str =
 /// # Errors
 /// 0A000 for nested calls of `aclexplode`.
 pub fn rewrite(statement: &mut ast::Statement) -> Result<()> {
+    if let ast::Statement::Query(query) = statement {
+        order_columns(query);
+    }
     visit_mut(statement, &mut CatalogQuery::default()).break_value().map_or(Ok(()), Err)
+}
+
+/// Orders a list of columns that has no ORDER BY. PostgreSQL reads `pg_attribute` by its index, and ADBC relies on that.
+fn order_columns(query: &mut ast::Query) {
+    let Some(select) = query.body.as_select() else { return };
+    let is_name = |item: &ast::SelectItem| matches!(item, ast::SelectItem::UnnamedExpr(expr) if column(expr).is_some_and(|(_, name)| name.value == "attname"));
+    let is_plain = query.order_by.is_none()
+        && query.with.is_none()
+        && select.distinct.is_none()
+        && matches!(&select.group_by, ast::GroupByExpr::Expressions(by, _) if by.is_empty());
+    if !is_plain || !select.projection.iter().any(is_name) {
+        return;
+    }
+    let is_it = |source: &Source| source.system_table.as_deref() == Some("pg_attribute");
+    let Some(source) = sources(&select.from).into_iter().next().filter(is_it) else { return };
+    let by = ["attrelid", "attnum"].map(|name| ast::OrderByExpr {
+        expr: ast::Expr::CompoundIdentifier(vec![quoted(&source.alias), quoted(name)]),
+        options: ast::OrderByOptions { asc: None, nulls_first: None },
+        with_fill: None,
+    });
+    query.order_by =
+        Some(ast::OrderBy { kind: ast::OrderByKind::Expressions(by.to_vec()), interpolate: None });
+}
+
+/// Returns whether an item of a select list is `array_agg` of a column of the type `name`. The planner's arrays do not
+/// keep that type, and node-pg reads `name[]` otherwise than `text[]`.
+pub(crate) fn aggregates_names(select: &ast::Select, item: &ast::Expr) -> bool {
+    let ast::Expr::Function(call) = item else { return false };
+    let ast::FunctionArguments::List(list) = &call.args else { return false };
+    let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(of))] = &list.args[..] else {
+        return false;
+    };
+    column(of).is_some_and(|(_, name)| NAMES.contains(&name.value.as_str()))
+        && call.name.to_string().eq_ignore_ascii_case("array_agg")
+        && sources(&select.from).iter().any(|source| source.system_table.is_some())
 }
 
 /// A relation in FROM.

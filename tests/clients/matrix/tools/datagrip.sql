@@ -27,7 +27,7 @@ with F as (select prorettype, proargtypes from pg_proc where proname = 'repeat' 
   U as (select prorettype as id from F union select distinct unnest(proargtypes) as id from F)
 select id, format_type(id, null) from U where id <> 0 order by 1;
 with L as (select oid as language, lanname from pg_language),
-  F as (select proname, prolang as language, proallargtypes::int[] as types, prorows as rows from pg_proc where proname = 'repeat')
+  F as (select prolang as language, proname, proallargtypes::int[] as types, prorows as rows from pg_proc where proname = 'repeat')
 select * from F natural join L;
 select oprcode::oid as id, oprcode::varchar as name, oprcom::regoper::varchar as turned from pg_operator where oid = 96;
 select indisprimary, opcmethod from pg_index X left join pg_catalog.pg_opclass on pg_opclass.oid = ANY(indclass) where indrelid = :table::oid;

@@ -28,7 +28,7 @@ SELECT * FROM pg_options_to_table(ARRAY['a=1', 'b=x=y', 'c']);
 SELECT attname, attnum FROM pg_attribute WHERE attrelid = :table::oid AND attnum = ANY (
   (SELECT k.conkey FROM pg_constraint k WHERE k.contype = 'p' AND k.conrelid = :table::oid)::oid[]) ORDER BY 2;
 -- varies
-SELECT 'sessions' AS chart, pg_catalog.row_to_json(t) AS data FROM (SELECT (SELECT count(*) FROM pg_stat_activity) AS "Total",
+SELECT 'sessions' AS chart, pg_catalog.row_to_json(t)::json AS data FROM (SELECT (SELECT count(*) FROM pg_stat_activity) AS "Total",
   (SELECT count(*) FROM pg_stat_activity WHERE state = 'idle') AS "Idle") t
-UNION ALL SELECT 'commits', pg_catalog.row_to_json(t) FROM (SELECT (SELECT sum(xact_commit) FROM pg_stat_database) AS "Commits") t;
+UNION ALL SELECT 'commits', pg_catalog.row_to_json(t)::json FROM (SELECT (SELECT sum(xact_commit) FROM pg_stat_database) AS "Commits") t;
 SELECT * FROM pgadmin.air ORDER BY "time" ASC, host ASC LIMIT 100;
