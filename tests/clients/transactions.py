@@ -148,9 +148,17 @@ def a_reader_is_warned_if_its_reads_were_not_repeatable(one, other):
 
 @scenario
 def a_conflict_at_the_end_of_a_pipeline_is_reported(one, other):
-    with fails("40001"), one.pipeline():
-        assert value(one, "UPDATE t SET n = n + 1 WHERE k = 'a' RETURNING n") == 2
-        other.execute("UPDATE t SET n = n + 10")
+    # By libpq: psycopg loses its place after an error at Sync, with PostgreSQL too.
+    wire, Status = one.pgconn, psycopg.pq.ExecStatus
+    wire.enter_pipeline_mode()
+    wire.send_query_params(b"UPDATE t SET n = n + 1 WHERE k = 'a' RETURNING n", None)
+    wire.send_flush_request()
+    assert wire.get_result().status == Status.TUPLES_OK and wire.get_result() is None
+    other.execute("UPDATE t SET n = n + 10")
+    wire.pipeline_sync()
+    assert wire.get_result().error_field(psycopg.pq.DiagnosticField.SQLSTATE) == b"40001"
+    assert (wire.get_result() or wire.get_result()).status == Status.PIPELINE_SYNC
+    wire.exit_pipeline_mode()
     has(one, a=11, b=12)
 
 
@@ -160,6 +168,14 @@ def a_message_is_divided_at_a_statement_that_commits_by_itself(one, other):
     with fails("22012"):
         one.execute("DROP USER u; UPDATE t SET n = 5; DROP DATABASE d; DELETE FROM t; SELECT 1 / 0")
     has(other, a=5, b=5)
+
+
+@scenario
+def a_rollback_drops_a_new_user_and_tenant(one, other):
+    one.execute("BEGIN; CREATE USER ann; CREATE TENANT firm; ALTER TENANT firm ADD USER ann AS member; ROLLBACK")
+    for statement, sqlstate in (("DROP USER ann", "42704"), ("DROP TENANT firm", "3D000")):
+        with fails(sqlstate):
+            one.execute(statement)
 
 
 @scenario
@@ -264,8 +280,15 @@ def execute_answers_with_the_tag_of_its_statement(one, other):
 
 @scenario
 def named_statements_of_a_driver_are_limited(one, other):
-    results = [one.pgconn.prepare(b"s%d" % number, b"") for number in range(10_001)]
-    assert [result.error_field(psycopg.pq.DiagnosticField.SQLSTATE) for result in results[-2:]] == [None, b"53400"]
+    wire = one.pgconn
+    wire.enter_pipeline_mode()
+    for number in range(10_000):
+        wire.send_prepare(b"s%d" % number, b"")
+    wire.pipeline_sync()
+    while (wire.get_result() or wire.get_result()).status == psycopg.pq.ExecStatus.COMMAND_OK:
+        pass
+    wire.exit_pipeline_mode()
+    assert wire.prepare(b"more", b"").error_field(psycopg.pq.DiagnosticField.SQLSTATE) == b"53400"
 
 
 for run in SCENARIOS:
