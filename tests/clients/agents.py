@@ -175,13 +175,13 @@ def test_remote_write_2_is_counted_and_a_dot_matches_a_line_break():
 
 
 def test_streamed_chunks_have_the_bytes_that_prometheus_sends():
-    times = [0, 1_000, 2_000, 11_192, 12_192, 13_000, 60_000, 500_000, 2_000_000]
-    values = [1.0, 1.0, 1.5, 1.0, 1.0000000000000002, -0.1, 1e300, 0.0, 7.25]
+    times = [0, 1_000, 2_000, 11_192, 12_192, 13_000, 60_000, 500_000, 2_000_000, 3_500_000]
+    values = [1.0, 1.0, 1.5, 1.0, 1.0000000000000002, -0.1, 1e300, 0.0, 7.25, 7.25]
     pairs = [(1_700_000_000_000 + time, value) for time, value in zip(times, values)]
     send(204, "/api/v1/write", remote.write([({"__name__": "xor"}, pairs)]), headers=remote.HEADERS)
     frames = send(200, "/api/v1/read", remote.read({"__name__": "xor"}, chunks=True)).content
     of_prometheus_2_42 = (
-        "7995969f350a770a0f0a085f5f6e616d655f5f1203786f7212640880d095ffbc311080d98f80bd3118012252000980a0abfef9623ff0000000000000"
+        "7975ee53d60a770a0f0a085f5f6e616d655f5f1203786f7212640880d095ffbc3110e09feb80bd3118012252000a80a0abfef9623ff0000000000000"
         "e8073603a000bbc001fe100000000dfa06002012666666666666f2d1c2c18e7da51199ec06e5ff289f8df90f22001d673c000000000040b282401d00"
         "000000000000"
     )
