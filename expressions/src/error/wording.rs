@@ -83,6 +83,11 @@ const WORDINGS: &[(&str, &str, &str)] = &[
         "42P10",
         "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
     ),
+    (
+        r"^async functions should not",
+        "0A000",
+        "locks and signals are supported only in SELECT and WHERE",
+    ),
     (r"^LIMIT must be >= ?0", "2201W", "LIMIT must not be negative"),
     (r"^OFFSET must be >= ?0", "2201X", "OFFSET must not be negative"),
 ];

@@ -44,12 +44,16 @@ enum Action {
 
 impl Action {
     fn arguments(self) -> Vec<TypeSignature> {
+        // Some drivers write numbers in quotes.
+        let numbers = |count: usize| {
+            [DataType::Int64, DataType::Utf8].map(|of| TypeSignature::Exact(vec![of; count]))
+        };
         match self {
             Self::UnlockAll => vec![TypeSignature::Nullary],
             Self::Notify => vec![TypeSignature::Exact(vec![DataType::Utf8, DataType::Utf8])],
-            Self::Signal(Signal::Cancel) => vec![TypeSignature::Exact(vec![DataType::Int64])],
+            Self::Signal(Signal::Cancel) => numbers(1).into(),
             // One number of 64 bits or two of 32, as which literals come here too.
-            _ => [1, 2].map(|count| TypeSignature::Exact(vec![DataType::Int64; count])).into(),
+            _ => [numbers(1), numbers(2)].concat(),
         }
     }
 }
@@ -161,7 +165,7 @@ impl ScalarUDFImpl for Function {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let arrays = each_row(&args)?;
+        let arrays = each_row(&args, self.action)?;
         let owner = &self.actor.owner;
         let answers: ArrayRef = match self.action {
             Action::UnlockAll => {
@@ -188,7 +192,7 @@ impl ScalarUDFImpl for Function {
 #[async_trait]
 impl AsyncScalarUDFImpl for Function {
     async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let arrays = each_row(&args)?;
+        let arrays = each_row(&args, self.action)?;
         let (mode, until, if_busy) = match self.action {
             Action::Lock(mode, until) => {
                 (mode, until, IfBusy::Wait(self.actor.settings.lock().lock_timeout()))
@@ -255,8 +259,9 @@ impl Function {
 }
 
 /// Returns the arguments of each row, also where they are the same: it is done anew for each.
-fn each_row(args: &ScalarFunctionArgs) -> Result<Vec<ArrayRef>> {
-    args.args.iter().map(|arg| arg.to_array(args.number_rows)).collect()
+fn each_row(args: &ScalarFunctionArgs, action: Action) -> Result<Vec<ArrayRef>> {
+    let wanted = if action == Action::Notify { DataType::Utf8 } else { DataType::Int64 };
+    args.args.iter().map(|arg| arg.cast_to(&wanted, None)?.to_array(args.number_rows)).collect()
 }
 
 /// Returns the void of each row; NULL where an argument is, for then nothing was done.
