@@ -156,7 +156,9 @@ impl Records {
             split_plain(line, marks, &mut self.fields);
         } else if dialect.syntax == Syntax::Text {
             len = find_unescaped_end(rest, line_end);
-            split_text(without_returns(&rest[..len]), marks, &mut self.unescaped, &mut self.fields);
+            let line = without_returns(&rest[..len]);
+            let end = len.min(line.len() + usize::from(ends_with_escape(line)));
+            split_text(&rest[..end], marks, &mut self.unescaped, &mut self.fields);
         } else {
             match split_csv(rest, dialect, line_end, &mut self.unescaped, &mut self.fields) {
                 Some(found) => len = found,
@@ -286,12 +288,15 @@ fn find_unescaped_end(rest: &[u8], line_end: u8) -> usize {
     let mut from = 0;
     loop {
         let at = from + find_end(&rest[from..], line_end);
-        let slashes = rest[..at].iter().rev().take_while(|byte| **byte == b'\\').count();
-        if slashes % 2 == 0 || at == rest.len() {
+        if !ends_with_escape(&rest[..at]) || at == rest.len() {
             return at;
         }
         from = at + 1;
     }
+}
+
+fn ends_with_escape(text: &[u8]) -> bool {
+    text.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1
 }
 
 fn without_returns(mut line: &[u8]) -> &[u8] {

@@ -30,8 +30,12 @@ impl Report {
     /// Counts a row with an invalid value as skipped, or returns its error.
     pub(crate) fn reject(&mut self, error: Error, line: u64) -> Result<()> {
         // A date that needs an option is not invalid: skipping those would drop twelve days of each month.
-        if !self.options.ignores_errors || !error.sqlstate.starts_with("22") || error.needs_option {
+        if !error.sqlstate.starts_with("22") || error.needs_option {
             return Err(error);
+        }
+        if !self.options.ignores_errors {
+            let remedy = "correct the value, or skip such rows with the option on_error 'ignore'";
+            return Err(if error.hint.is_some() { error } else { error.hint(remedy) });
         }
         self.rejected += 1;
         if let Some(limit) = self.options.reject_limit.filter(|limit| self.rejected > *limit) {

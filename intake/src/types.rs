@@ -139,6 +139,14 @@ impl Inference {
         let mut fields = Vec::new();
         for column in std::mem::take(&mut self.columns) {
             let data_type = column.data_type.clone().unwrap_or_else(|| self.type_of(&column, zone));
+            let is_named_time =
+                ["time", "date", "timestamp"].contains(&folded(&column.name).as_str());
+            if is_named_time && data_type.is_numeric() {
+                let remedy = "list the columns, with TIMESTAMPTZ for it, to read times";
+                self.report
+                    .notices
+                    .push(format!("column \"{}\" is read as numbers: {remedy}", column.name));
+            }
             fields.push(Field::new(column.name, data_type, true));
         }
         (fields, self.report)
@@ -183,6 +191,13 @@ impl Inference {
         {
             "add WITH HEADER ROW if the first line names the columns"
         } else {
+            let odd: Vec<_> = column.values.iter().filter(|value| !is_number(value)).collect();
+            if let Some(first) = odd.first().filter(|_| odd.len() * 2 < column.values.len()) {
+                let name = &column.name;
+                self.report.notices.push(format!(
+                    "column \"{name}\" is read as text, because \"{first:.40}\" is not a number"
+                ));
+            }
             return DataType::Utf8;
         };
         self.report.notices.push(format!("column \"{}\" is read as text: {remedy}", column.name));

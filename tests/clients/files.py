@@ -259,6 +259,10 @@ class Files(unittest.TestCase):
         self.assertEqual("|".join(map(str, found.fetchone())),
                          "007|1|1.0|True|9999-12-31|2024-01-31 07:00:00+01:00|2024-01-31 08:00:00|2024-01-31|1.2.10")
 
+    def test_doubtful_types_get_a_notice(self):
+        external("date,v\n45322,1\n45323,n/a\n45324,2\n")
+        self.noticed('"date" is read as numbers.*\n.*"v" is read as text, because "n/a"')
+
     def test_an_external_table_reads_each_file_by_name(self):
         table = external(["Low,High\n1,9\n", "High,Low\n8,2\n", "Low,mean\n3,5\n", ""])
         self.assertEqual(query(f'SELECT * FROM {table} ORDER BY "Low"'), [(1, 9, None), (2, 8, None), (3, None, 5)])

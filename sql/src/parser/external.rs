@@ -81,7 +81,8 @@ fn options(
 ) -> Parsed<()> {
     p.expect_token(&Token::LParen)?;
     while !p.consume_token(&Token::RParen) {
-        let option = p.parse_literal_string()?;
+        let is_word = matches!(p.peek_token_ref().token, Token::Word(_));
+        let option = if is_word { name(p)? } else { p.parse_literal_string()? };
         skip(p, &Token::Eq);
         let value = p.parse_literal_string()?;
         match option.strip_prefix("format.").unwrap_or(&option) {
