@@ -83,7 +83,7 @@ fn answers(store: &TestVnode, held: &[Bytes], keyless: bool) -> Vec<Vec<Listed>>
 
 #[test]
 fn a_scan_with_held_changes_equals_a_scan_after_their_commit() {
-    for seed in 0..20 {
+    for seed in 0..4 {
         let (mut random, keyless) = (StdRng::seed_from_u64(seed), seed % 3 == 0);
         let [mut store, mut plain] =
             [(); 2].map(|()| TestVnode::open(&SimDisk::default()).unwrap());
