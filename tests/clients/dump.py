@@ -68,7 +68,9 @@ with postgres() as theirs:
     check(back, wanted)
 # What PostgreSQL cannot hold: nanoseconds, and NULL in a key.
 psql(source, """INSERT INTO plant."Air 1" (time, n) VALUES (1, 3), (2, 4)""")
+wanted = psql(source, CONTENTS)
+psql(source, "CREATE TABLE left_out (v DOUBLE)")
 copy = tenant("restored")
-run("pg_restore", "--exit-on-error", "-d", copy, given=run("pg_dump", "--format=custom", source))
-check(copy, psql(source, CONTENTS))
+run("pg_restore", "--exit-on-error", "-d", copy, given=run("pg_dump", "--format=custom", "--exclude-table=left_*", source))
+check(copy, wanted)
 print("ok")

@@ -63,8 +63,24 @@ pub(super) fn without_schema(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             token.token = Token::make_word(&word.value, None);
         }
         kept.push(token);
+        plain_comparison(&mut kept);
     }
     kept
+}
+
+/// Writes `OPERATOR(pg_catalog.=)` at the end of the tokens as `=`: the parser takes no other before ANY and ALL.
+fn plain_comparison(tokens: &mut Vec<TokenWithSpan>) {
+    use Token::{Eq, Gt, GtEq, LParen, Lt, LtEq, Neq, Period, RParen};
+    if let [.., word, open, schema, dot, operator, close] = tokens.as_slice()
+        && matches!((&open.token, &dot.token, &close.token), (LParen, Period, RParen))
+        && matches!(operator.token, Eq | Neq | Lt | LtEq | Gt | GtEq)
+        && matches!(&word.token, Token::Word(word) if word.value.eq_ignore_ascii_case("operator"))
+        && is_schema(schema)
+    {
+        let operator = operator.clone();
+        tokens.truncate(tokens.len() - 6);
+        tokens.push(operator);
+    }
 }
 
 /// Takes ONLY away before the names of tables.
