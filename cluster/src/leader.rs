@@ -90,7 +90,11 @@ impl<'a> Search<'a> {
             }
             let leader = hosted.group.status().leader;
             drop(hosted);
-            self.not_leader(leader.map(|(_, node)| node)).await;
+            // Such a hint would lead straight back here, without a pause.
+            let is_useful =
+                |node: &NodeId| *node != place.node && !self.cluster.vnodes.is_doubted(*node);
+            let leader = leader.map(|(_, node)| node).filter(is_useful);
+            self.not_leader(leader).await;
         }
     }
 
