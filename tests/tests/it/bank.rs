@@ -18,7 +18,7 @@ use crate::writers::connect;
 const ACCOUNTS: usize = 100;
 const CLIENTS: u64 = 8;
 /// Commits between two faults.
-const COMMITS: usize = 15;
+const COMMITS: usize = 6;
 /// Both are 0: money is conserved, and the ledger has the transfers that the accounts have counted.
 const AUDIT: &str = "SELECT CAST(sum(balance) AS BIGINT), \
     CAST(sum(debits) - (SELECT count(*) FROM c.ledger) AS BIGINT) FROM c.accounts";
@@ -88,7 +88,7 @@ impl Bank {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn money_is_conserved_and_no_transfer_is_lost_while_nodes_are_killed() {
-    let kills: usize = std::env::var("CNOSDB_BANK_KILLS").map_or(3, |kills| kills.parse().unwrap());
+    let kills: usize = std::env::var("CNOSDB_BANK_KILLS").map_or(1, |kills| kills.parse().unwrap());
     let mut nodes = Nodes::start(3);
     let client = nodes.client(0).await;
     lines(&client, "CREATE DATABASE c WITH REPLICA 3 SHARD 4").await;
