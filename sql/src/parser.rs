@@ -713,7 +713,9 @@ mod tests {
     fn keywords_that_are_not_ours_are_left_to_the_parser() {
         assert!(matches!(one("INSERT t (a) VALUES (1)"), Statement::Insert(_)));
         assert!(matches!(one("COPY t FROM STDIN"), Statement::Copy(_)));
-        assert!(matches!(one("BEGIN"), Statement::Begin("BEGIN", None, None)));
+        assert!(
+            matches!(one("BEGIN"), Statement::Begin("BEGIN", modes) if modes == Default::default())
+        );
         let set = one("SET TIME ZONE 'UTC'");
         assert!(
             matches!(set, Statement::Set(name, Some(value)) if name == "timezone" && value == "UTC")
