@@ -136,15 +136,15 @@ fn fields_with_quotes(line: &[u8]) -> Option<usize> {
 
 /// Returns where fields with quotes end, and their line; `None` where the last of them never does.
 fn quoted_end(bytes: &[u8]) -> Option<usize> {
-    // A quote begins a text only at the start of a value: in a name it is a letter.
-    let (mut quoted, mut escaped, mut value_at) = (false, false, None);
+    // In the name of a field a quote is a letter.
+    let (mut quoted, mut escaped, mut in_value) = (false, false, false);
     for (at, byte) in bytes.iter().enumerate() {
         match byte {
             b'\n' if !quoted => return Some(at),
             _ if escaped => escaped = false,
             b'\\' => escaped = true,
-            b'=' if !quoted => value_at = Some(at + 1),
-            b'"' => quoted = value_at == Some(at),
+            b'=' | b',' if !quoted => in_value = *byte == b'=',
+            b'"' if in_value => quoted = !quoted,
             _ => {}
         }
     }
