@@ -598,7 +598,10 @@ mod tests {
             assert_eq!(parse(text).unwrap_err().sqlstate, "22P02", "{text}");
         }
         assert_eq!(parse("\"\\u0000\"").unwrap_err().sqlstate, "22P05");
-        assert_eq!(parse(&"[".repeat(100_000)).unwrap_err().sqlstate, "54001");
+        // Half the stack of a server's thread: that of a test is too small for unoptimized frames.
+        let thread = std::thread::Builder::new().stack_size(8 << 20);
+        let deep = thread.spawn(|| parse(&"[".repeat(100_000)).unwrap_err().sqlstate);
+        assert_eq!(deep.unwrap().join().unwrap(), "54001");
     }
 
     #[test]
