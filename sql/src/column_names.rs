@@ -77,7 +77,7 @@ fn text_type(expression: &ast::Expr) -> Option<i32> {
 const UNKNOWN: &str = "?column?";
 
 /// Names a column as PostgreSQL's `FigureColname` does: after the column, the function or the type.
-fn column_name(expression: &ast::Expr) -> String {
+pub(crate) fn column_name(expression: &ast::Expr) -> String {
     let unknown = || UNKNOWN.to_owned();
     match expression {
         ast::Expr::Identifier(ident) => fold(ident),

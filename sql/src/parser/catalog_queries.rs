@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use expressions::error::{Error, Result};
 
 use crate::ast::{parts, quoted};
+use crate::column_names::column_name;
 use crate::desugar::{derived, function, text};
 use crate::dialect::DIALECT;
 use crate::parser::fold;
@@ -85,18 +86,31 @@ pub fn rewrite(statement: &mut ast::Statement) -> Result<()> {
 
 /// Orders a list of columns that has no ORDER BY. PostgreSQL reads `pg_attribute` by its index, and ADBC relies on that.
 fn order_columns(query: &mut ast::Query) {
+    const KEY: [&str; 2] = ["attrelid", "attnum"];
     let Some(select) = query.body.as_select() else { return };
     let is_name = |item: &ast::SelectItem| matches!(item, ast::SelectItem::UnnamedExpr(expr) if column(expr).is_some_and(|(_, name)| name.value == "attname"));
     let is_plain = query.order_by.is_none()
         && query.with.is_none()
         && select.distinct.is_none()
         && matches!(&select.group_by, ast::GroupByExpr::Expressions(by, _) if by.is_empty());
-    if !is_plain || !select.projection.iter().any(is_name) {
+    // The planner cannot sort by a column if a computed one has its name.
+    let hides_key = |item: &ast::SelectItem| match item {
+        ast::SelectItem::UnnamedExpr(
+            ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_),
+        ) => false,
+        ast::SelectItem::UnnamedExpr(expr) => KEY.contains(&column_name(expr).as_str()),
+        ast::SelectItem::ExprWithAlias { alias, .. } => KEY.contains(&fold(alias).as_str()),
+        _ => false,
+    };
+    if !is_plain
+        || select.projection.iter().any(hides_key)
+        || !select.projection.iter().any(is_name)
+    {
         return;
     }
     let is_it = |source: &Source| source.system_table.as_deref() == Some("pg_attribute");
     let Some(source) = sources(&select.from).into_iter().next().filter(is_it) else { return };
-    let by = ["attrelid", "attnum"].map(|name| ast::OrderByExpr {
+    let by = KEY.map(|name| ast::OrderByExpr {
         expr: ast::Expr::CompoundIdentifier(vec![quoted(&source.alias), quoted(name)]),
         options: ast::OrderByOptions { asc: None, nulls_first: None },
         with_fill: None,
