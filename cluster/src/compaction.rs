@@ -126,12 +126,14 @@ impl Cluster {
     pub(crate) async fn compact_whole(&self, hosted: &HostedVnode) -> Result<()> {
         // Before the flush: on a full disk there is room for it once a compaction under way has removed its old files.
         let _turn = self.compactions.turn.acquire().await.map_err(Error::internal)?;
+        let flushing = self.space.flushing.lock().await;
         self.make_room();
         let bytes = hosted.beside.vnode.memcache_bytes();
         if bytes > 0 {
             self.check_room_to_flush(hosted.beside.vnode.id(), bytes)?;
             hosted.group.snapshot(Purge::Replicated).await?;
         }
+        drop(flushing);
         self.compact_in_turn(hosted, CompactionWish::Whole).await.map(|_| ())
     }
 

@@ -32,6 +32,8 @@ pub(crate) struct DiskSpace {
     /// Whether rows were refused last, so that each change is said once.
     is_full: AtomicBool,
     has_reserve: AtomicBool,
+    /// Held during a flush, whose rows count twice meanwhile: as rows in memory and as used space.
+    pub(crate) flushing: tokio::sync::Mutex<()>,
 }
 
 /// Returns the free bytes of a folder's disk, and all; nothing where it does not say.
@@ -49,7 +51,8 @@ pub(crate) fn segment_bytes(folder: &Path, wanted: u64) -> u64 {
 impl DiskSpace {
     pub(crate) fn new(folder: PathBuf, disk: Arc<dyn Disk>, reserve_max: u64) -> Self {
         let has_reserve = AtomicBool::new(disk.open(&folder.join(RESERVE)).is_ok());
-        Self { folder, disk, reserve_max, is_full: AtomicBool::new(false), has_reserve }
+        let (is_full, flushing) = Default::default();
+        Self { folder, disk, reserve_max, is_full, has_reserve, flushing }
     }
 
     fn reserve(&self, size: u64) -> u64 {

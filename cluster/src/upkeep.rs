@@ -193,7 +193,10 @@ impl Cluster {
             // Who holds the oldest segment must let go of it, whatever others lack.
             let holds = holders.contains(&VnodeId(member));
             let purge = if holds { Purge::Covered } else { Purge::Replicated };
-            if let Err(error) = hosted.group.snapshot(purge).await {
+            let flushing = self.space.flushing.lock().await;
+            let flushed = hosted.group.snapshot(purge).await;
+            drop(flushing);
+            if let Err(error) = flushed {
                 tracing::error!(vnode = member, %error, "flush failed");
                 drop(hosted);
                 self.vnodes.discard_failed(member).await;
