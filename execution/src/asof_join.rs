@@ -18,8 +18,8 @@ use datafusion::logical_expr::{
     BinaryExpr, Expr, Extension, Join, LogicalPlan, Operator, UserDefinedLogicalNodeCore,
 };
 use datafusion::optimizer::AnalyzerRule;
-use expressions::error::Error;
 use expressions::functions::asof_match::MATCH_FUNCTION;
+use values::error::Error;
 
 use crate::plan_nodes::{each_once, places_of};
 

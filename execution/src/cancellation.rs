@@ -20,8 +20,8 @@ use datafusion::physical_plan::joins::{
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::{ExecutionPlan, PhysicalExpr};
-use expressions::error::Error;
 use tokio_util::sync::CancellationToken;
+use values::error::Error;
 
 use crate::apply::exec::ApplyExec;
 use crate::asof_join::exec::AsOfJoinExec;

@@ -23,10 +23,10 @@ use datafusion::logical_expr::{
     Operator, UserDefinedLogicalNodeCore,
 };
 use datafusion::optimizer::AnalyzerRule;
-use expressions::error::Error;
 use expressions::functions::time_window::{
     DATE_BIN_GAPFILL, INTERPOLATE, LOCF, Stride, TIME_WINDOW_GAPFILL, stride_of, window_start,
 };
+use values::error::Error;
 
 use crate::plan_nodes::only;
 

@@ -10,8 +10,8 @@ use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
-use expressions::error::Error;
 use futures::future::BoxFuture;
+use values::error::Error;
 
 /// Returns the wish that a node with other children works out its properties anew.
 pub(crate) fn recomputed() -> ReplaceChildrenOptions {

@@ -27,9 +27,9 @@ use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
-use expressions::error::Error;
 use expressions::rules::walk::for_each_expression;
-use expressions::value::parameter::placeholder;
+use values::error::Error;
+use values::parameter::placeholder;
 
 use crate::apply::Apply;
 use crate::first_rows::exec::FirstRowsExec;

@@ -37,8 +37,8 @@ use datafusion::physical_plan::{
     ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan,
     InputDistributionRequirements, PlanProperties, ReplaceChildrenOptions,
 };
-use expressions::error::Error;
 use futures::{StreamExt, TryStreamExt, stream};
+use values::error::Error;
 
 use crate::plan_nodes::{each_once, recomputed};
 use crate::scan::TskvScanExec;

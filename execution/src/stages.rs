@@ -37,12 +37,12 @@ use datafusion_distributed::{
     ChannelResolver, DistributedExt, DistributedLeafExec, NetworkBoundaryExt, RouteTasksEvent,
     RouteTasksEventResponse, SessionStateBuilderExt, Worker, WorkerChannel, WorkerResolver,
 };
-use expressions::error::Error;
 use model::{NodeId, TenantId};
 use tokio::runtime::Handle;
 use tonic::codegen::http::{HeaderName, HeaderValue};
 use tonic::transport::Channel;
 use url::Url;
+use values::error::Error;
 
 use crate::scan::TskvScanExec;
 use crate::stages::cut::CutStages;

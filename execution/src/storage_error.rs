@@ -1,7 +1,7 @@
 //! Errors of the cluster and its catalog, as PostgreSQL reports them.
 
-use expressions::error::Error;
 use model::ErrorKind;
+use values::error::Error;
 
 /// A change that must begin anew, as nothing of it is in: `serialization_failure`.
 pub const LOCK_LOST: &str = "40001";

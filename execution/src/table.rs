@@ -22,10 +22,10 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
-use expressions::error::Error;
-use expressions::value::parameter::placeholder;
 use model::time::Span;
 use model::{ColumnId, ColumnKind, TableSchema, TimeRange, ValueType};
+use values::error::Error;
+use values::parameter::placeholder;
 
 use crate::apply::parameters::{OuterValues, reads_parameters, with_values};
 use crate::plan_nodes::PlannedPlan;

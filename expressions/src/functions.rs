@@ -102,7 +102,7 @@ use datafusion::execution::SessionStateDefaults;
 use datafusion::logical_expr::{AggregateUDF, ColumnarValue, ScalarUDF, WindowUDF};
 use model::schema::TIME_ZONE;
 
-use crate::error::Error;
+use values::error::Error;
 
 pub use domains::checked as checked_domain;
 pub use epoch::EPOCH_OF;
@@ -182,7 +182,7 @@ pub fn time_type() -> DataType {
 
 /// Makes the error of a call whose arguments do not fit.
 pub fn no_such_call<T>(name: &str, found: &[DataType], wanted: &str) -> Result<T> {
-    let found: Vec<&str> = found.iter().map(crate::value::types::pg_name).collect();
+    let found: Vec<&str> = found.iter().map(values::types::pg_name).collect();
     let message = format!("function {name}({}) does not exist", found.join(", "));
     Err(Error::new("42883", message).hint(format!("write {name}{wanted}")).into())
 }

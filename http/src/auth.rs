@@ -95,7 +95,7 @@ impl Doorkeeper {
     ) -> Result<Arc<Session>, Failure> {
         let user = self.user(headers, parameters, peer).await?;
         let tenant = parameters.tenant.as_deref().unwrap_or("cnosdb");
-        let session = self.database.connect(&user, tenant, None)?;
+        let session = Session::connect(&self.database, &user, tenant, None)?;
         if let Some(database) = parameters.database() {
             if database.is_empty() {
                 return Err(Failure::bad_request("the request names a database without a name"));

@@ -160,7 +160,7 @@ impl Connection {
         }
         let chosen = settings.iter().position(|(name, _)| name == "tenant");
         let tenant = chosen.map(|at| settings.remove(at).1);
-        let session = self.shared.database.connect(user, name, tenant.as_deref());
+        let session = Session::connect(&self.shared.database, user, name, tenant.as_deref());
         let session = session.map_err(|error| user_error(error, "FATAL"))?;
         for (name, value) in settings {
             match session.set(&name, Some(&value)) {

@@ -1,6 +1,6 @@
 //! Sessions: what a statement is, who may run it, where its rows come from and go to.
 //!
-//! Front ends share one API and only translate: [`Database::connect`] gives a [`Session`], which
+//! Front ends share one API and only translate: [`Session::connect`] opens a session, which
 //! prepares and executes; what comes back is an [`Output`].
 //!
 //! A folder names itself and those below it in this table, never one above; a test in `xtask` holds it to that.
@@ -11,45 +11,29 @@
 //! | `write`      | rows to points to the cluster: INSERT, COPY, UPDATE, DELETE, line protocol, files read |
 //! | `planning`   | a query to its rows: the order of passes, views, the use of kept plans                 |
 //! | `session`    | one client's state: who, where, settings, what it keeps by name; connecting            |
-//! | `catalog`    | databases and tables as DataFusion sees them, and the schemas that describe them       |
-//! | `files`      | places outside of the database, formats of rows, rows to files                         |
-//! | `database`   | what all sessions share: limits, running statements, usage, audit log, kept plans      |
-//! | `access`     | who may do what; proofs of identity                                                    |
 //!
-//! Text becomes a statement in the crate `sql`, plans run by `execution`, values and functions are in `expressions`.
+//! What sessions share is in the crate `instance`. Text becomes a statement in `sql`; plans are run by `execution`.
 //!
-//! Change a statement: also touch `access`, docs/sql/statements.md and sqllogictest/cases.
+//! Change a statement: also touch `instance::access`, docs/sql/statements.md and sqllogictest/cases.
 
-mod access;
-mod catalog;
-mod database;
-mod files;
 mod planning;
 mod session;
 mod statements;
 mod write;
 
-pub use access::public_key::{PublicKey, user_of};
-pub use access::scram::{Remembered, Verifier, make_verifier};
-pub use database::metrics::{Measure, MeasureKind};
-pub use database::notifications::Notification;
-pub use database::quotas::Admission;
-pub use database::usage::RouteUsage;
-pub use database::usage::kept::UsageKeeper;
-pub use database::{Database, DatabaseConfig};
 pub use datafusion::common::ScalarValue;
 pub use execution::stages::worker::StageService;
 pub use execution::stages::{ChannelTo, STAGE_SERVICE, StageNetwork};
-pub use expressions::error::{Error, Result};
-pub use expressions::value::array::{ELEMENTS_MAX, parse_array};
-pub use expressions::value::interval::in_words as spell_interval;
-pub use expressions::value::pg_type::{origin, type_oid};
-pub use expressions::value::quoting;
-pub use expressions::value::text::{TypedColumn, time_of_day, typed_column, typed_columns};
-pub use expressions::value::time_zone::{Zone, parse_date, parse_instant, parse_wall};
-pub use expressions::value::types::NUMERIC;
-pub use files::rows::text::{TextForm, TextStyle};
-pub use files::rows::{RowFormat, RowWriter};
+pub use instance::access::public_key::{PublicKey, user_of};
+pub use instance::access::scram::{Remembered, Verifier, make_verifier};
+pub use instance::database::metrics::{Measure, MeasureKind};
+pub use instance::database::notifications::Notification;
+pub use instance::database::quotas::Admission;
+pub use instance::database::usage::RouteUsage;
+pub use instance::database::usage::kept::UsageKeeper;
+pub use instance::database::{Database, DatabaseConfig};
+pub use instance::files::rows::text::{TextForm, TextStyle};
+pub use instance::files::rows::{RowFormat, RowWriter};
 pub use intake::bytes::clean_text;
 pub use intake::encoding::{Encoding, utf8};
 pub use objects::FilesConfig;
@@ -62,5 +46,13 @@ pub use sql::parser::parse;
 pub use sql::position::located;
 pub use sql::statement::{FetchCount, Statement};
 pub use statements::output::Output;
+pub use values::array::{ELEMENTS_MAX, parse_array};
+pub use values::error::{Error, Result};
+pub use values::interval::in_words as spell_interval;
+pub use values::pg_type::{origin, type_oid};
+pub use values::quoting;
+pub use values::text::{TypedColumn, time_of_day, typed_column, typed_columns};
+pub use values::time_zone::{Zone, parse_date, parse_instant, parse_wall};
+pub use values::types::NUMERIC;
 pub use write::copy::{CopyFormat, CopyIn, CopyOut};
 pub use write::lines::{BatchRows, RowBatch, Written};

@@ -44,10 +44,6 @@ use execution::stages;
 use execution::storage_error::storage_error;
 use execution::table::BoundValues;
 use execution::table::context::{ScanContext, TransactionScans};
-use expressions::error::{Error, Result, nearest};
-use expressions::value::named::NamedColumns;
-use expressions::value::pg_type::{OID, type_oid};
-use expressions::value::types::NUMERIC;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use sql::column_names::{names, renamed};
@@ -59,12 +55,16 @@ use sql::relations::check_relations;
 use sql::rewriting::rewrite_query;
 use sql::statement::Statement;
 use tokio_util::sync::CancellationToken;
+use values::error::{Error, Result, nearest};
+use values::named::NamedColumns;
+use values::pg_type::{OID, type_oid};
+use values::types::NUMERIC;
 
-use crate::database::threads::{leave_connection_thread, run_inline_first};
 use crate::planning::missing_functions::with_stand_in;
 use crate::planning::parameters::parameters_of;
 use crate::session::Session;
-use crate::session::settings::STAGE_ROWS;
+use instance::database::threads::{leave_connection_thread, run_inline_first};
+use instance::settings::STAGE_ROWS;
 
 /// Batches a query may be ahead of its client.
 const BATCHES_AHEAD: usize = 2;

@@ -6,7 +6,6 @@ pub(crate) mod connect;
 pub(crate) mod functions;
 pub(crate) mod notice;
 pub(crate) mod prepared;
-pub(crate) mod settings;
 pub(crate) mod transaction;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,33 +19,33 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::prelude::SessionConfig;
 use execution::table::BoundValues;
-use expressions::error::{Error, Result, nearest};
-use expressions::value::named::{ObjectNames, SessionObjects};
-use expressions::value::time_zone::Zone;
 use intake::encoding::Encoding;
 use meta::Catalog;
 use model::TableSchema;
 use model::schema::TIME_ZONE;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
+use values::error::{Error, Result, nearest};
+use values::named::{ObjectNames, SessionObjects};
+use values::time_zone::Zone;
 
-use crate::access::{Identity, Need, check};
-use crate::catalog::SessionCatalogs;
-use crate::catalog::pg_catalog::SystemCatalog;
-use crate::catalog::pg_catalog::names::CatalogNames;
-use crate::catalog::temporary::TemporaryTables;
-use crate::database::Database;
-use crate::database::advisory_locks::Until;
-use crate::database::notifications::Notification;
-use crate::database::quotas::Admission;
-use crate::database::running::{CopyProgress, Running};
-use crate::database::usage::{Counters, RouteUsage, UsageKey};
 use crate::session::advisory::Actor;
 use crate::session::functions::{SessionContext, SessionNames, register_functions};
 use crate::session::notice::Notice;
 use crate::session::prepared::Kept;
-use crate::session::settings::Settings;
 use crate::session::transaction::Transaction;
+use instance::access::{Identity, Need, check};
+use instance::catalog::SessionCatalogs;
+use instance::catalog::pg_catalog::SystemCatalog;
+use instance::catalog::pg_catalog::names::CatalogNames;
+use instance::catalog::temporary::TemporaryTables;
+use instance::database::Database;
+use instance::database::advisory_locks::Until;
+use instance::database::notifications::Notification;
+use instance::database::quotas::Admission;
+use instance::database::running::{CopyProgress, Running};
+use instance::database::usage::{Counters, RouteUsage, UsageKey};
+use instance::settings::Settings;
 
 /// A connected client.
 pub struct Session {

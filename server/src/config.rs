@@ -274,11 +274,12 @@ impl Log {
     }
 
     fn check(&self) -> Result<(), String> {
-        const MODULES: [&str; 11] = [
+        const MODULES: [&str; 12] = [
             "cnosdb",
             "cnosdb_http",
             "pg",
             "query",
+            "instance",
             "execution",
             "objects",
             "cluster",

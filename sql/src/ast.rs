@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
-use expressions::error::{Error, Result};
-use expressions::value::quoting;
+use values::error::{Error, Result};
+use values::quoting;
 
 use crate::dialect::DIALECT;
 use crate::parser::fold;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, VisitorMut};
-use expressions::value::pg_type;
-use expressions::value::types::short_name;
+use values::pg_type;
+use values::types::short_name;
 
 use crate::parser::catalog_queries::aggregates_names;
 use crate::parser::fold;

@@ -57,13 +57,13 @@ mod using;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, VisitorMut};
-use expressions::error::{Error, Result};
 use expressions::functions::asof_match::MATCH_FUNCTION;
 use expressions::functions::postgres::{DATE_BY_PATTERN, NS_OF_MINUTE, WALL_BY_PATTERN};
 use expressions::functions::texts::REGEX_OF_SIMILAR;
 use expressions::rules::timestamps::INSTANT_OF;
-use expressions::value::interval;
-use expressions::value::regex::of_similar;
+use values::error::{Error, Result};
+use values::interval;
+use values::regex::of_similar;
 
 use crate::ast::cast_to;
 use crate::column_names::each_select;

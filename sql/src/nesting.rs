@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, VisitorMut};
-use expressions::error::{Error, Result};
+use values::error::{Error, Result};
 
 use crate::parser::fold;
 use crate::visit::visit_mut;

@@ -9,8 +9,8 @@ use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Visitor, VisitorMut};
-use expressions::value::parameter::{PARAMETERS_MAX, placeholder};
-use expressions::value::time_zone::{Zone, parse_instant};
+use values::parameter::{PARAMETERS_MAX, placeholder};
+use values::time_zone::{Zone, parse_instant};
 
 use crate::ast::cast_to;
 use crate::visit::{visit, visit_mut};

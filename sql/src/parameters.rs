@@ -7,9 +7,9 @@ use datafusion::arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Visit, VisitorMut};
 use expressions::rules::untyped_literals::CHOOSING;
-use expressions::value::parameter::placeholder;
-use expressions::value::pg_type;
-use expressions::value::types::{NUMERIC, short_name, sql_type};
+use values::parameter::placeholder;
+use values::pg_type;
+use values::types::{NUMERIC, short_name, sql_type};
 
 use crate::ast::cast_to;
 use crate::desugar;

@@ -23,8 +23,8 @@ use datafusion::sql::parser::{DFParser, DFParserBuilder, Statement as DfStatemen
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Whitespace, Word};
-use expressions::error::{Error, Result};
-use expressions::value::quoting;
+use values::error::{Error, Result};
+use values::quoting;
 
 use crate::ast::select_all;
 use crate::desugar::literal_text;

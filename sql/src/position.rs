@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Word};
-use expressions::error::Error;
+use values::error::Error;
 
 use crate::dialect::DIALECT;
 

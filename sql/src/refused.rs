@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
-use expressions::error::{Error, Result};
+use values::error::{Error, Result};
 
 use crate::desugar;
 use crate::visit::visit_expressions;

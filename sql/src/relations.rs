@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, VisitMut, VisitorMut};
-use expressions::error::{Error, Result};
+use values::error::{Error, Result};
 
 use crate::ast::parts;
 use crate::parser::fold;

@@ -1,7 +1,7 @@
 //! The passes over a query before it is planned, in their order.
 
 use datafusion::sql::parser::{ExplainStatement, Statement as DfStatement};
-use expressions::error::Result;
+use values::error::Result;
 
 use crate::column_names::name_columns;
 use crate::parser::catalog_queries;

@@ -9,8 +9,8 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{
     self, Expr, UnaryOperator, Value, ValueWithSpan, VisitorMut,
 };
-use expressions::error::{Error, Result};
-use expressions::value::quoting;
+use values::error::{Error, Result};
+use values::quoting;
 
 use crate::ast::template;
 use crate::parser::parse_one;

@@ -28,10 +28,10 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements, Partitioning,
     PlanProperties, ReplaceChildrenOptions,
 };
-use expressions::error::Error;
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::task::coop::consume_budget;
 use tokio_util::sync::CancellationToken;
+use values::error::Error;
 
 use crate::apply::inner::InnerQuery;
 use crate::apply::{Apply, Output};

@@ -16,11 +16,11 @@ use datafusion::execution::{SessionState, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
-use expressions::error::Error;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
+use values::error::Error;
 
 use crate::apply::is_volatile;
 use crate::apply::parameters::{OuterValues, reads_parameters};

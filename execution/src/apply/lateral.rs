@@ -9,7 +9,7 @@ use datafusion::logical_expr::{
     Expr, Extension, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, Subquery,
     SubqueryAlias, ident,
 };
-use expressions::error::Error;
+use values::error::Error;
 
 use crate::apply::joined::is_joined;
 use crate::apply::lower::lower_expressions;

@@ -17,8 +17,8 @@ use datafusion::logical_expr::{
     lit, not, when,
 };
 use datafusion::optimizer::AnalyzerRule;
-use expressions::error::Error;
 use expressions::functions::array_of::ARRAY_OF;
+use values::error::Error;
 
 use crate::apply::joined::{Place, is_left};
 use crate::apply::newest::{NewestRows, newest_rows};

@@ -13,9 +13,9 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, LogicalPlan, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
     Signature, Volatility,
 };
-use expressions::error::Error;
 use expressions::rules::walk::rewrite_expressions;
 use parking_lot::Mutex;
+use values::error::Error;
 
 /// What a placeholder is called, with its number behind it. The numbers of a client's parameters follow the `$`.
 const PREFIX: &str = "$outer_";

@@ -24,10 +24,10 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties,
     InputDistributionRequirements, PlanProperties, ReplaceChildrenOptions,
 };
-use expressions::error::Error;
 use expressions::functions::time_type;
 use futures::{StreamExt, stream};
 use tokio::sync::OnceCell;
+use values::error::Error;
 
 use crate::asof_join::AsOfJoin;
 use crate::plan_nodes::recomputed;
@@ -289,7 +289,7 @@ fn keys_and_times(batch: &RecordBatch, exprs: &PhysicalExprs) -> Result<(Keys, I
         }
         whole if whole.is_integer() => cast(&times, &DataType::Int64)?,
         other => {
-            let message = format!("ASOF JOIN by {}", expressions::value::types::pg_name(other));
+            let message = format!("ASOF JOIN by {}", values::types::pg_name(other));
             return Err(Error::unsupported(message).into());
         }
     };

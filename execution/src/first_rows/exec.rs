@@ -21,8 +21,8 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements, Partitioning,
     PlanProperties, ReplaceChildrenOptions,
 };
-use expressions::error::Error;
 use futures::StreamExt;
+use values::error::Error;
 
 use crate::first_rows::FirstRows;
 use crate::plan_nodes::{only, recomputed};

@@ -29,10 +29,10 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements, Partitioning,
     PlanProperties, ReplaceChildrenOptions,
 };
-use expressions::error::Error;
 use expressions::functions::time_window::Stride;
 use futures::{StreamExt, TryStreamExt, stream};
 use model::schema::TIME_ZONE;
+use values::error::Error;
 
 use crate::gap_fill::{GapFill, Role, is_time};
 use crate::plan_nodes::{only, recomputed};

@@ -13,8 +13,8 @@ use datafusion::execution::TaskContext;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
 use datafusion_proto::protobuf;
-use expressions::error::Error;
 use prost::Message;
+use values::error::Error;
 
 use crate::scan::{SentScan, TskvScanExec};
 use crate::storage_error::storage_error;

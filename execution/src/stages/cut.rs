@@ -30,8 +30,8 @@ use datafusion_proto::bytes::{
     physical_plan_from_bytes_with_extension_codec, physical_plan_to_bytes_with_extension_codec,
 };
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
-use expressions::error::Error;
 use model::NodeId;
+use values::error::Error;
 
 use crate::plan_nodes::recomputed;
 use crate::scan::TskvScanExec;

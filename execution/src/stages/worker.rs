@@ -9,7 +9,6 @@ use datafusion::common::Result;
 use datafusion::execution::SessionState;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion_distributed::{DistributedExt, Worker, WorkerQueryContext, WorkerSessionBuilder};
-use expressions::error::Error;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use model::TenantId;
@@ -17,6 +16,7 @@ use tokio::runtime::Handle;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
+use values::error::Error;
 
 use crate::stages::codec::ScanCodec;
 

@@ -12,8 +12,8 @@ use datafusion::common::Result;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::{CastExpr, Column, Literal};
-use expressions::error::Error;
 use model::ValueType;
+use values::error::Error;
 
 use crate::scan::TskvScanExec;
 

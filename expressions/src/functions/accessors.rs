@@ -12,8 +12,8 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-use crate::error::Error;
 use crate::functions::no_such_call;
+use values::error::Error;
 
 /// A function that reads a struct.
 #[derive(Debug)]

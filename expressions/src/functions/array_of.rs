@@ -6,7 +6,7 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-use crate::error::Error;
+use values::error::Error;
 
 /// The marker around a subquery whose values become an array.
 pub const ARRAY_OF: &str = "__array_of";

@@ -6,7 +6,7 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-use crate::error::Error;
+use values::error::Error;
 
 /// The marker around what MATCH_CONDITION says.
 pub const MATCH_FUNCTION: &str = "__as_of_match";

@@ -18,10 +18,10 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-use crate::error::{self, Error};
 use crate::functions::size_limits::{BATCH_BYTES_MAX, check};
 use crate::functions::{as_number, no_such_call, scalar_if};
-use crate::value::array::parse_array;
+use values::array::parse_array;
+use values::error::{self, Error};
 
 /// The longest text that is made.
 const TEXT_BYTES_MAX: usize = 16 << 20;

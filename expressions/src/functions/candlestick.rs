@@ -197,7 +197,7 @@ impl Accumulator for Candle {
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
         let DataType::Struct(fields) = candlestick_type() else {
-            return Err(crate::error::Error::internal("a struct").into());
+            return Err(values::error::Error::internal("a struct").into());
         };
         if self.prices.is_none() {
             return ScalarValue::try_from(&candlestick_type());

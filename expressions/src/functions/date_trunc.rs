@@ -23,11 +23,11 @@ use datafusion::logical_expr::{
     Signature, Volatility,
 };
 
-use crate::error::Error;
 use crate::functions::time_ordered::interval_type;
 use crate::functions::{scalar_if, time_type};
 use crate::rules::timestamps::is_utc;
-use crate::value::time_zone::Zone;
+use values::error::Error;
+use values::time_zone::Zone;
 
 /// A stretch that is not longer is not looked at as a whole.
 const STRETCH_MIN: usize = 8;
@@ -149,14 +149,14 @@ fn cut_intervals(args: &[ColumnarValue]) -> Result<ColumnarValue> {
         (Some(unit), Some(span)) => cut_interval(unit, span).map(Some),
         _ => Ok(None),
     });
-    let cut = cut.collect::<crate::error::Result<IntervalMonthDayNanoArray>>()?;
+    let cut = cut.collect::<values::error::Result<IntervalMonthDayNanoArray>>()?;
     scalar_if(args, Arc::new(cut))
 }
 
 fn cut_interval(
     unit: &str,
     span: IntervalMonthDayNano,
-) -> crate::error::Result<IntervalMonthDayNano> {
+) -> values::error::Result<IntervalMonthDayNano> {
     let of_months = |each: i32| Ok(IntervalMonthDayNano::new(span.months / each * each, 0, 0));
     let width = match unit.to_ascii_lowercase().as_str() {
         "microsecond" => 1_000,

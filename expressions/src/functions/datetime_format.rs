@@ -5,8 +5,8 @@ use chrono::{Datelike, NaiveDate, NaiveDateTime, Timelike};
 use datafusion::arrow::datatypes::IntervalMonthDayNano;
 use datafusion::common::Result;
 
-use crate::error::Error;
 use crate::functions::postgres::TEXT_BYTES_MAX;
+use values::error::Error;
 
 pub(super) const MONTHS: [&str; 12] = [
     "January",

@@ -4,8 +4,8 @@
 
 use chrono::{Datelike, Days, NaiveDate, NaiveDateTime, NaiveTime, Weekday};
 
-use crate::error::{Error, Result};
 use crate::functions::datetime_format::{MONTHS, ROMAN, Token, tokens};
+use values::error::{Error, Result};
 
 /// Patterns by which times are written alone.
 const UNREAD: [&str; 10] = ["W", "WW", "CC", "TZ", "tz", "TZH", "TZM", "OF", "of", "Y,YYY"];

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::ScalarUDF;
 
-use crate::error::{Error, Result};
 use crate::functions::by_row::{Definition, Make, Row, Takes, function};
+use values::error::{Error, Result};
 
 static ALL: [Definition; 8] = [
     of_one("sind", |row| of_angle(row, sine)),

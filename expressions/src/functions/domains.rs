@@ -10,8 +10,8 @@ use datafusion::arrow::datatypes::{DataType, Float64Type};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF};
 
-use crate::error::Error;
 use crate::functions::guarded::{Guard, Guarded, guarded};
+use values::error::Error;
 
 /// Returns why a function has no value at a place: an SQLSTATE and a message.
 type Refusal = fn(f64) -> Option<(&'static str, &'static str)>;

@@ -7,11 +7,11 @@ use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::{Result, ScalarValue};
 use model::schema::TIME_ZONE;
 
-use crate::error::Error;
 use crate::functions::time_ordered::{
     Definition, Key, Pairs, Value, list, structure, structure_type,
 };
 use crate::functions::time_type;
+use values::error::Error;
 
 /// The most points that are asked for.
 const POINTS_MAX: i64 = 10_000;

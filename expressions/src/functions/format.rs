@@ -6,8 +6,8 @@ use std::str::Chars;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray};
 use datafusion::arrow::datatypes::DataType;
 
-use crate::error::{Error, Result};
 use crate::functions::postgres::{TEXT_BYTES_MAX, quoted_ident, quoted_literal};
+use values::error::{Error, Result};
 
 /// Formats each row; the first column has the patterns.
 pub(super) fn formatted(arrays: &[ArrayRef]) -> Result<StringArray> {

@@ -20,9 +20,9 @@ use geo_traits::{
 };
 use wkb::writer::{WriteOptions, write_geometry};
 
-use crate::error::Error;
 use crate::functions::{no_such_call, scalar_if};
-use crate::value::geometry::{parse, planar};
+use values::error::Error;
+use values::geometry::{parse, planar};
 
 /// What a function is computed by; texts are well-known texts.
 #[derive(Clone, Copy)]

@@ -7,8 +7,8 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
 
-use crate::error::Error;
 use crate::functions::time_ordered::{Definition, Key, Pairs, Value, key_number};
+use values::error::Error;
 
 pub(super) static AGGREGATES: [Definition; 1] = [Definition {
     name: "histogram_quantile",

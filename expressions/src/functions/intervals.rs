@@ -18,11 +18,11 @@ use datafusion::logical_expr::{
 };
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
-use crate::error::Error;
 use crate::functions::time_ordered::interval_type;
 use crate::functions::{as_number, as_time, json, no_such_call, scalar_if};
 use crate::rules::checked_arithmetic;
-use crate::value::interval::{self, DAY_NS};
+use values::error::Error;
+use values::interval::{self, DAY_NS};
 
 const DAYS_OF_MONTH: i32 = 30;
 
@@ -394,7 +394,7 @@ fn number_of(side: &Expr, wanted: DataType) -> Result<Expr> {
     match side {
         Expr::Literal(text @ ScalarValue::Utf8(Some(written)), metadata) if wanted.is_numeric() => {
             let number = text.cast_to(&wanted).map_err(|_| {
-                let of = crate::value::types::pg_name(&wanted);
+                let of = values::types::pg_name(&wanted);
                 Error::new("22P02", format!("invalid input syntax for type {of}: \"{written}\""))
             })?;
             Ok(Expr::Literal(number, metadata.clone()))

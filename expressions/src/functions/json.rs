@@ -21,9 +21,9 @@ use std::sync::Arc;
 
 use datafusion::logical_expr::ScalarUDF;
 
-use crate::error::Result;
 use crate::functions::by_row::{Definition, Make, Row, function};
-use crate::value::json::{self, Part};
+use values::error::Result;
+use values::json::{self, Part};
 
 /// `a -> b`, `a ->> b`, `a #> b`, `a #>> b`, `a::json` and `a::jsonb` are calls of these.
 pub const GET: &str = "__json_get";

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::ScalarUDF;
 
-use crate::error::{Error, Result};
 use crate::functions::by_row::{Definition, Make, Row, Takes, function};
-use crate::value::date_time::days_of;
-use crate::value::interval::DAY_NS;
+use values::date_time::days_of;
+use values::error::{Error, Result};
+use values::interval::DAY_NS;
 
 const WHOLE: DataType = DataType::Int64;
 const SECONDS: DataType = DataType::Float64;

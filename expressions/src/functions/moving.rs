@@ -20,9 +20,9 @@ use datafusion::functions_aggregate::variance::{var_pop_udaf, var_samp_udaf};
 use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::{Accumulator, AggregateUDF};
 
-use crate::error::Error;
 use crate::functions::interval_sums::Total;
 use crate::functions::replaced::{Parts, replaced};
+use values::error::Error;
 
 /// So many rows are added anew each time.
 const FEW: usize = 64;

@@ -1,6 +1,6 @@
 //! Numbers written by the patterns of `to_char`, as PostgreSQL 15 documents them (functions-formatting).
 
-use crate::error::{Error, Result};
+use values::error::{Error, Result};
 
 /// The digits that `RN` has room for.
 const ROMAN_WIDTH: usize = 15;

@@ -18,11 +18,11 @@ use datafusion::logical_expr::{
     Volatility,
 };
 
-use crate::error::Error;
 use crate::functions::{no_such_call, scalar_if};
-use crate::value::named::{ObjectNames, SessionObjects, texts};
-use crate::value::pg_type::{self as pg, pg_field, type_oid};
-use crate::value::types::pg_name;
+use values::error::Error;
+use values::named::{ObjectNames, SessionObjects, texts};
+use values::pg_type::{self as pg, pg_field, type_oid};
+use values::types::pg_name;
 
 /// A type whose values are OIDs: its name, its OID, the function that a cast to it is, the one that gives NULL for an
 /// unknown name.

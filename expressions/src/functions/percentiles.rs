@@ -15,10 +15,10 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-use crate::error::Error;
 use crate::functions::intervals::times;
 use crate::functions::time_ordered::interval_type;
 use crate::functions::{as_number, no_such_call, scalar_if};
+use values::error::Error;
 
 /// Between two values in proportion.
 pub const CONTINUOUS: &str = "__percentile_cont";

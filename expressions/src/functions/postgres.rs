@@ -18,15 +18,15 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-use crate::error::Error;
 use crate::functions::datetime_format::{Shown, by_pattern};
 use crate::functions::format::formatted;
 use crate::functions::number_format::{self, Number};
 use crate::functions::time_ordered::interval_type;
 use crate::functions::{as_number, as_time, datetime_parse, no_such_call, objects, scalar_if};
-use crate::value::interval::DAY_NS;
-use crate::value::quoting;
-use crate::value::time_zone::Zone;
+use values::error::Error;
+use values::interval::DAY_NS;
+use values::quoting;
+use values::time_zone::Zone;
 
 /// What `extract(second …)` is made of.
 pub const NS_OF_MINUTE: &str = "__ns_of_minute";
@@ -291,7 +291,7 @@ fn zone_seconds(array: &ArrayRef) -> ArrayRef {
 /// Reads texts by patterns.
 fn read<T: ArrowPrimitiveType>(
     arrays: &[ArrayRef],
-    read: impl Fn(&str, &str) -> crate::error::Result<T::Native>,
+    read: impl Fn(&str, &str) -> values::error::Result<T::Native>,
 ) -> Result<PrimitiveArray<T>> {
     let pairs = arrays[0].as_string::<i32>().iter().zip(arrays[1].as_string::<i32>());
     let row = |pair| match pair {

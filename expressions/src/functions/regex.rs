@@ -12,9 +12,9 @@ use datafusion::logical_expr::{
 };
 use regex::{Captures, Regex};
 
-use crate::error::{self, Error};
 use crate::functions::{no_such_call, scalar_if};
-use crate::value::regex::translated;
+use values::error::{self, Error};
+use values::regex::translated;
 
 /// Returns all matches, of which `regexp_matches` makes rows.
 pub const ALL_MATCHES: &str = "__regexp_all_matches";

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use datafusion::common::{Result, ScalarValue};
 
-use crate::error::Error;
 use crate::functions::downsample::{points, points_type};
 use crate::functions::quality::{deviation, median};
 use crate::functions::time_ordered::{Definition, Key, Pairs, Value};
+use values::error::Error;
 
 /// The most cells of the table that times are aligned in.
 const CELLS_MAX: usize = 25_000_000;

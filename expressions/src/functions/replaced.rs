@@ -13,9 +13,9 @@ use datafusion::logical_expr::{
     SetMonotonicity, Signature, StatisticsArgs, TypeSignature, TypeSignatureClass,
 };
 
-use crate::error::Error;
 use crate::functions::interval_sums::{self, Total};
 use crate::functions::time_ordered::interval_type;
+use values::error::Error;
 
 /// The parts that are our own; `None` leaves a call to DataFusion.
 pub(super) trait Parts: Debug + PartialEq + Eq + Hash + Send + Sync + 'static {

@@ -14,9 +14,9 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::expressions::Literal;
 use ring::rand::{SecureRandom, SystemRandom};
 
-use crate::error::Error;
 use crate::functions::no_such_call;
 use crate::functions::time_ordered::list;
+use values::error::Error;
 
 /// The most values `sample` returns.
 const SAMPLE_MAX: usize = 10_000;

@@ -10,9 +10,9 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::execution::SessionStateDefaults;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF};
 
-use crate::error::Error;
 use crate::functions::guarded::{Guard, guarded};
 use crate::functions::of_texts::lenient;
+use values::error::Error;
 
 /// The longest text a function makes, and all it makes of one batch.
 const TEXT_BYTES_MAX: i64 = 64 << 20;

@@ -18,11 +18,11 @@ use datafusion::logical_expr::{
 };
 use model::schema::TIME_ZONE;
 
-use crate::error::Error;
 use crate::functions::time_ordered::{
     Definition, Key, Pairs, Value, interval, interval_type, list, structure_type,
 };
 use crate::functions::{as_time, no_such_call, scalar_if, time_type};
+use values::error::Error;
 
 pub(super) static AGGREGATES: [Definition; 2] = [
     Definition {

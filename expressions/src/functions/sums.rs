@@ -19,10 +19,10 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::format_state_name;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, EmitTo, GroupsAccumulator};
 
-use crate::error::Error;
 use crate::functions::interval_sums::Total;
 use crate::functions::moving::moving_sum;
 use crate::functions::replaced::{Parts, replaced};
+use values::error::Error;
 
 /// Returns the aggregate.
 pub(super) fn sum() -> Arc<AggregateUDF> {
@@ -282,7 +282,7 @@ impl GroupsAccumulator for ManySums {
             return wide(sums);
         }
         let sums = sums.map(|sum| sum.map(i64::try_from).transpose().map_err(|_| out_of_range()));
-        Ok(Arc::new(sums.collect::<crate::error::Result<Int64Array>>()?))
+        Ok(Arc::new(sums.collect::<values::error::Result<Int64Array>>()?))
     }
 
     fn state(&mut self, emit_to: EmitTo) -> Result<Vec<ArrayRef>> {

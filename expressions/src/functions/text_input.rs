@@ -16,12 +16,12 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-use crate::error::{self, Error};
 use crate::functions::scalar_if;
-use crate::value::bytes::parse_bytes;
-use crate::value::date_time::{self, Fault, Wanted};
-use crate::value::interval;
-use crate::value::time_zone::{Zone, parse_date, parse_instant, parse_time_of_day, parse_wall};
+use values::bytes::parse_bytes;
+use values::date_time::{self, Fault, Wanted};
+use values::error::{self, Error};
+use values::interval;
+use values::time_zone::{Zone, parse_date, parse_instant, parse_time_of_day, parse_wall};
 
 /// Returns what a text that is cast to a type is planned as; `None` where Arrow reads it as PostgreSQL does.
 ///

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::ScalarUDF;
 
-use crate::error::{Error, Result};
 use crate::functions::by_row::{Definition, Make, Row, Takes, function};
-use crate::value::bytes::with_escapes;
-use crate::value::regex::{of_like, of_similar, translated};
+use values::bytes::with_escapes;
+use values::error::{Error, Result};
+use values::regex::{of_like, of_similar, translated};
 
 /// A regular expression as the library reads it.
 pub const REGEX_OF: &str = "__regex_of";

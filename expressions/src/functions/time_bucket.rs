@@ -17,10 +17,10 @@ use datafusion::logical_expr::{
     Volatility,
 };
 
-use crate::error::Error;
 use crate::functions::time_ordered::interval_type;
 use crate::functions::{no_such_call, scalar_if, time_type};
 use crate::rules::timestamps;
+use values::error::Error;
 
 const USAGE: &str = "(width, time [, zone | origin | offset])";
 /// 2000-01-03, a Monday.
@@ -175,7 +175,7 @@ impl ScalarUDFImpl for TimeBucket {
             let begin = since.and_then(|since| value.checked_sub(since));
             begin.map(Some).ok_or_else(|| Error::new("22003", "bigint out of range"))
         });
-        let buckets = buckets.collect::<crate::error::Result<Int64Array>>()?;
+        let buckets = buckets.collect::<values::error::Result<Int64Array>>()?;
         scalar_if(&args.args, Arc::new(buckets) as ArrayRef)
     }
 }

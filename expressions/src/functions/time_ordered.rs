@@ -27,9 +27,9 @@ use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_plan::PhysicalExpr;
 use model::schema::TIME_ZONE;
 
-use crate::error::Error;
 use crate::functions::{as_number, as_time, no_such_call, time_type};
-use crate::value::interval::DAY_NS;
+use values::error::Error;
+use values::interval::DAY_NS;
 
 /// An aggregate of pairs of time and value.
 #[derive(Debug)]

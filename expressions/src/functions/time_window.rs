@@ -27,10 +27,10 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use model::schema::TIME_ZONE;
 
-use crate::error::Error;
 use crate::functions::time_ordered::{interval_type, structure_type};
 use crate::functions::{as_time, no_such_call, scalar_if, time_type};
-use crate::value::interval::DAY_NS;
+use values::error::Error;
+use values::interval::DAY_NS;
 
 /// The most windows an instant is in.
 const OVERLAPS_MAX: i64 = 100;

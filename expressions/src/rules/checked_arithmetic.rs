@@ -31,11 +31,11 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::error::Error;
 use crate::functions::checked_domain;
 use crate::functions::size_limits::{Sizes, check};
 use crate::rules::walk::{columns_read, rewrite_expressions};
-use crate::value::types::pg_name;
+use values::error::Error;
+use values::types::pg_name;
 
 /// Puts checked functions in the places of what would wrap or cut.
 #[derive(Debug)]

@@ -11,10 +11,10 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::error::Error;
 use crate::functions::time_ordered::interval_type;
 use crate::rules::checked_arithmetic::{length, length_of};
 use crate::rules::walk::{columns_read, for_each_expression, rewrite_expressions};
+use values::error::Error;
 
 /// Orders windows by the length of intervals.
 #[derive(Debug)]

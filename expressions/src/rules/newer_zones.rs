@@ -20,10 +20,10 @@ use datafusion::logical_expr::{
     ScalarUDFImpl, Signature, Volatility,
 };
 
-use crate::error::Error;
 use crate::functions::scalar_if;
 use crate::rules::timestamps::between_clocks;
-use crate::value::time_zone::Zone;
+use values::error::Error;
+use values::time_zone::Zone;
 
 /// Functions that step from instant to instant within DataFusion.
 const SERIES: [&str; 2] = ["generate_series", "range"];
@@ -190,7 +190,7 @@ impl Steps {
         zone: &Zone,
         (first, last): (i64, i64),
         step: IntervalMonthDayNano,
-    ) -> crate::error::Result<Vec<i64>> {
+    ) -> values::error::Result<Vec<i64>> {
         let out = || Error::new("22008", "timestamp out of range");
         let is_back = moved(zone, first, step).ok_or_else(out)? < first;
         if moved(zone, first, step) == Some(first) {
@@ -284,7 +284,7 @@ impl ScalarUDFImpl for Moved {
             let moved = self.moved(&zone, ns, span);
             moved.map(Some).ok_or_else(|| Error::new("22008", "timestamp out of range"))
         });
-        let moved = moved.collect::<crate::error::Result<TimestampNanosecondArray>>()?;
+        let moved = moved.collect::<values::error::Result<TimestampNanosecondArray>>()?;
         let moved = moved.with_timezone_opt(times.timezone());
         scalar_if(&args.args, Arc::new(moved) as ArrayRef)
     }

@@ -17,8 +17,8 @@ use datafusion::optimizer::AnalyzerRule;
 
 use crate::functions::objects::{TextOfObject, is_vector, reads};
 use crate::rules::walk::{columns_read, rewrite_expressions};
-use crate::value::named::{is_reg, reads_otherwise};
-use crate::value::pg_type::{self as pg, PG_TYPE, type_oid};
+use values::named::{is_reg, reads_otherwise};
+use values::pg_type::{self as pg, PG_TYPE, type_oid};
 
 /// Reads literals beside OIDs as OIDs, and writes OIDs that are cast to text as names.
 #[derive(Debug)]

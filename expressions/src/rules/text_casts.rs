@@ -16,12 +16,12 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::error::Error;
 use crate::functions::{scalar_if, text_input};
 use crate::rules::walk::{columns_read, rewrite_expressions};
-use crate::value::array::parse_nested;
-use crate::value::text::typed_column;
-use crate::value::time_zone::Zone;
+use values::array::parse_nested;
+use values::error::Error;
+use values::text::typed_column;
+use values::time_zone::Zone;
 
 /// Puts PostgreSQL's text in the places of casts to text.
 #[derive(Debug)]

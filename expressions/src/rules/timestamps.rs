@@ -25,11 +25,11 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use model::schema::TIME_ZONE;
 
-use crate::error::Error;
 use crate::functions::{no_such_call, scalar_if, time_type};
 use crate::rules::newer_zones;
 use crate::rules::walk::{columns_read, rewrite_expressions};
-use crate::value::time_zone::{Zone, parse_date, parse_instant, parse_wall};
+use values::error::Error;
+use values::time_zone::{Zone, parse_date, parse_instant, parse_wall};
 
 /// What `to_timestamp` of one argument is: seconds since the epoch, or a text.
 pub const INSTANT_OF: &str = "instant_of_time";
@@ -258,7 +258,7 @@ impl ScalarUDFImpl for InstantOf {
                 Error::new("22007", format!("Error parsing timestamp from '{text}'"))
             })
         };
-        let read: crate::error::Result<TimestampNanosecondArray> = match array.data_type() {
+        let read: values::error::Result<TimestampNanosecondArray> = match array.data_type() {
             DataType::Int64 => array
                 .as_primitive::<Int64Type>()
                 .iter()
@@ -349,7 +349,7 @@ impl ScalarUDFImpl for TimeZoneFunction {
             };
             moved.map(Some).ok_or_else(|| Error::new("22008", "timestamp out of range"))
         });
-        let moved = moved.collect::<crate::error::Result<TimestampNanosecondArray>>()?;
+        let moved = moved.collect::<values::error::Result<TimestampNanosecondArray>>()?;
         let moved = if is_wall { moved.with_timezone(TIME_ZONE) } else { moved };
         scalar_if(&args.args, Arc::new(moved) as ArrayRef)
     }

@@ -14,8 +14,8 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::error::Error;
 use crate::rules::walk::{columns_read, for_each_expression, rewrite_expressions};
+use values::error::Error;
 
 /// A row of the table that its argument names, or the column of that name.
 pub const ROW_OF: &str = "__row_of";

@@ -6,11 +6,11 @@ use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use execution::table::context::ScanObserver;
-use expressions::error::Result;
 use futures::future::BoxFuture;
 use futures::{TryStreamExt, stream};
 use sql::locking::{locks_rows, whole_rows};
 use sql::statement::Statement;
+use values::error::Result;
 
 use crate::planning::unchecked_query;
 use crate::session::Session;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
-use expressions::value::pg_type::{OID, OID_ARRAY, arrow_type, pg_metadata, type_oid};
+use values::pg_type::{OID, OID_ARRAY, arrow_type, pg_metadata, type_oid};
 
 /// Declares the columns of a plan's answer that are arrays of OIDs.
 pub(super) fn declared(plan: &LogicalPlan, schema: &SchemaRef) -> SchemaRef {

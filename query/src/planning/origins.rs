@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan};
-use expressions::value::pg_type::with_origin;
+use values::pg_type::with_origin;
 
-use crate::catalog::pg_catalog::objects::relation_oid;
 use crate::session::Session;
+use instance::catalog::pg_catalog::objects::relation_oid;
 
 /// Notes the origins in the columns of a plan's result.
 pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> SchemaRef {

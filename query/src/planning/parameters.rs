@@ -8,9 +8,9 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::type_coercion::binary::type_union_resolution;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
-use expressions::error::Result;
 use expressions::rules::untyped_literals::CHOOSING;
-use expressions::value::parameter::placeholder;
+use values::error::Result;
+use values::parameter::placeholder;
 
 /// Returns the type of each parameter: declared, else inferred, else text.
 pub(super) fn parameters_of(

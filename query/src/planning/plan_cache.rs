@@ -23,16 +23,16 @@ use execution::scan::{ScanLayout, TskvScanExec};
 use execution::statistics_aggregate;
 use execution::table::context::ScanContext;
 use execution::table::{BoundValues, ReadOptions};
-use expressions::error::Result;
-use expressions::value::parameter::placeholder;
-use expressions::value::types::sql_type;
 use parking_lot::Mutex;
 use sql::normalize::{Constant, NormalizedQuery, normalize};
+use values::error::Result;
+use values::parameter::placeholder;
+use values::types::sql_type;
 
-use crate::access::{Need, Object, check};
-use crate::database::plans::{Description, KeptPlan, KeptQuery, Known, NamedTable, QueryKind};
-use crate::database::threads::leave_connection_thread;
 use crate::session::Session;
+use instance::access::{Need, Object, check};
+use instance::database::plans::{Description, KeptPlan, KeptQuery, Known, NamedTable, QueryKind};
+use instance::database::threads::leave_connection_thread;
 
 /// A longer text is not kept.
 const TEXT_BYTES_MAX: usize = 16 << 10;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, VisitMut};
-use expressions::error::{Error, Result};
 use meta::View;
 use model::TableId;
 use sql::ast::quoted;
 use sql::parser::parse_one;
 use sql::relations::{RELATIONS_MAX, each_table, too_many_relations};
 use sql::statement::Statement;
+use values::error::{Error, Result};
 
 use crate::session::Session;
 

@@ -15,16 +15,16 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature,
     Volatility,
 };
-use expressions::error::Error;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
+use values::error::Error;
 
-use crate::access::Identity;
-use crate::database::advisory_locks::{IfBusy, Owner, Until};
-use crate::database::backends::{Backend, Signal};
-use crate::database::notifications::Mailbox;
-use crate::database::{Database, messages};
-use crate::session::settings::Settings;
+use instance::access::Identity;
+use instance::database::advisory_locks::{IfBusy, Owner, Until};
+use instance::database::backends::{Backend, Signal};
+use instance::database::notifications::Mailbox;
+use instance::database::{Database, messages};
+use instance::settings::Settings;
 
 /// How often `pg_terminate_backend` with a timeout asks whether the connection has ended.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);

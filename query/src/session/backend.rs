@@ -1,6 +1,6 @@
 //! A session as its connection sees it among others: its process id, its termination, the locks it released.
 
-use expressions::error::Result;
+use values::error::Result;
 
 use crate::session::Session;
 

@@ -2,30 +2,30 @@
 
 use std::sync::Arc;
 
-use expressions::error::{Error, Result};
 use meta::{Catalog, Tenant, User};
+use values::error::{Error, Result};
 
-use crate::access::{Identity, may_enter};
-use crate::database::Database;
 use crate::session::{Entry, Session};
+use instance::access::{Identity, may_enter};
+use instance::database::Database;
 
 /// The tenant and the database that everyone starts with.
 const DEFAULT_TENANT: &str = "cnosdb";
 const DEFAULT_DATABASE: &str = "public";
 
-impl Database {
+impl Session {
     /// Opens a session for a user who has proved to be that user. `name` is what the client calls the
     /// database, `tenant` what it chose besides.
     ///
     /// # Errors
     /// 3D000 where the name resolves to nothing the user may enter.
     pub fn connect(
-        self: &Arc<Self>,
+        shared: &Arc<Database>,
         user: &str,
         name: &str,
         tenant: Option<&str>,
-    ) -> Result<Session> {
-        let catalog = self.catalog();
+    ) -> Result<Self> {
+        let catalog = shared.catalog();
         let Some(user) = catalog.user(user) else {
             return Err(Error::new("28000", format!("role \"{user}\" does not exist")));
         };
@@ -41,7 +41,7 @@ impl Database {
         };
         let identity = Identity { user: user.id, tenant: tenant.id };
         let entry = Entry { identity, user: user.name.clone(), tenant: entered_as, database };
-        let session = Session::new(Arc::clone(self), entry)?;
+        let session = Self::new(Arc::clone(shared), entry)?;
         if name != session.tenant {
             session.system.alias.get_or_init(|| name.to_owned());
         }

@@ -25,8 +25,8 @@ use datafusion::logical_expr::{
 };
 use parking_lot::Mutex;
 
-use crate::catalog::pg_catalog::ShownSettings;
-use crate::session::settings::{SERVER_VERSION, Settings};
+use instance::catalog::pg_catalog::ShownSettings;
+use instance::settings::{SERVER_VERSION, Settings};
 
 pub(crate) use lookups::SessionContext;
 

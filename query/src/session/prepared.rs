@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::SendableRecordBatchStream;
-use expressions::error::{Error, Result};
 use parking_lot::Mutex as SyncMutex;
 use sql::statement::Statement;
 use tokio::sync::Mutex;
+use values::error::{Error, Result};
 
 use crate::session::Session;
 

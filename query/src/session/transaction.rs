@@ -17,20 +17,20 @@ pub(crate) mod held;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use expressions::error::{Error, Result};
 use futures::future::BoxFuture;
+use values::error::{Error, Result};
 
-use crate::access::{Need, check};
-use crate::catalog::deferred::{Deferred, catalog_conflict};
-use crate::catalog::temporary::SavedTables;
-use crate::database::advisory_locks::Until;
 use crate::session::Session;
 use crate::session::notice::Notice;
 use crate::session::prepared::SavedCursors;
-use crate::session::settings::SavedSettings;
 use crate::session::transaction::checks::Checks;
 use crate::session::transaction::definitions::Created;
 use crate::session::transaction::held::{Held, Holder, Position};
+use instance::access::{Need, check};
+use instance::catalog::deferred::{Deferred, catalog_conflict};
+use instance::catalog::temporary::SavedTables;
+use instance::database::advisory_locks::Until;
+use instance::settings::SavedSettings;
 
 /// The most savepoints of a transaction.
 const SAVEPOINTS_MAX: usize = 1_024;

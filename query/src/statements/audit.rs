@@ -1,15 +1,15 @@
 //! What the audit log is told of a statement: its words, without passwords and keys.
 
-use expressions::error::Result;
-use expressions::value::quoting;
 use sql::statement::definition::{
     AlterDatabaseOption, AlterTableAction, Definition, GrantStatement, GrantedOn, TenantAction,
     UserAction, UserOptions,
 };
 use sql::statement::{CopyIntoWhat, NodeStatement, Statement};
+use values::error::Result;
+use values::quoting;
 
-use crate::database::audit::TEXT_BYTES_MAX;
 use crate::session::Session;
+use instance::database::audit::TEXT_BYTES_MAX;
 
 /// Returns what is told of a statement; `None` of one that is not told.
 fn told(statement: &Statement) -> Option<String> {

@@ -1,7 +1,7 @@
 //! LISTEN, UNLISTEN and NOTIFY.
 
-use expressions::error::Result;
 use sql::statement::ChannelAction;
+use values::error::Result;
 
 use crate::session::Session;
 use crate::statements::output::Output;

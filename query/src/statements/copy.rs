@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
-use expressions::error::{Error, Result};
 use intake::decoder::{CopyRules, Decoder, Format};
 use intake::encoding::Encoding;
 use intake::options::Options as Reading;
 use sql::statement::{Copy, CopyOption, Statement};
+use values::error::{Error, Result};
 
-use crate::access::Need;
 use crate::planning;
 use crate::session::Session;
 use crate::session::notice::Remarks;
@@ -18,6 +17,7 @@ use crate::statements::output::Output;
 use crate::write::copy::{CopyFormat, CopyIn, CopyOut};
 use crate::write::defaults::Defaults;
 use crate::write::points::{Target, WriteContext};
+use instance::access::Need;
 
 /// Begins a COPY.
 pub(crate) async fn copy(

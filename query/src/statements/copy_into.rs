@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::SchemaRef;
-use expressions::error::{Error, Result};
 use intake::options::switch;
 use object_store::ObjectStoreExt;
 use sql::statement::{CopyInto, CopyIntoWhat, FileOptions, Statement};
+use values::error::{Error, Result};
 
-use crate::access::{Need, Object};
-use crate::database::threads::AbortOnDrop;
-use crate::files::export::Target;
-use crate::files::format::FileForm;
-use crate::files::location::{files_error, locate};
 use crate::planning;
 use crate::session::Session;
 use crate::statements::output::{Output, rows};
 use crate::write::defaults::Defaults;
 use crate::write::import::{Import, preview};
+use instance::access::{Need, Object};
+use instance::database::threads::AbortOnDrop;
+use instance::files::export::Target;
+use instance::files::format::FileForm;
+use instance::files::location::{files_error, locate};
 
 /// Runs COPY INTO, on the threads of queries: files are unpacked and read there.
 pub(crate) async fn copy_into(session: &Arc<Session>, copy: &CopyInto) -> Result<Output> {

@@ -7,18 +7,18 @@ mod tenants;
 
 use std::sync::Arc;
 
-use expressions::error::{Error, Result};
 use meta::{Command, NewUser, User, UserChange};
 use model::UserId;
 use sql::statement::definition::{Definition, GrantedOn, UserAction, UserOptions};
+use values::error::{Error, Result};
 
-use crate::access::public_key::PublicKey;
-use crate::access::scram::make_verifier;
-use crate::access::{Need, Object};
-use crate::catalog::pg_catalog::listings::OWNER;
 use crate::session::Session;
 use crate::session::notice::Notice;
 use crate::statements::output::Output;
+use instance::access::public_key::PublicKey;
+use instance::access::scram::make_verifier;
+use instance::access::{Need, Object};
+use instance::catalog::pg_catalog::listings::OWNER;
 
 /// Runs a definition.
 pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> Result<Output> {
@@ -178,7 +178,7 @@ fn verifier_of(options: &UserOptions) -> Result<Option<String>> {
     match (&options.password, &options.verifier) {
         (Some(_), Some(_)) => Err(Error::syntax("password and hash_password exclude each other")),
         (Some(password), None) => make_verifier(password).map(Some),
-        (None, Some(verifier)) => match crate::access::scram::Verifier::parse(verifier) {
+        (None, Some(verifier)) => match instance::access::scram::Verifier::parse(verifier) {
             Some(_) => Ok(Some(verifier.clone())),
             None => Err(Error::new("22023", "hash_password is no SCRAM-SHA-256 verifier")),
         },

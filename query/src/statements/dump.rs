@@ -7,17 +7,17 @@ use std::fmt::Write;
 use std::str::FromStr;
 
 use datafusion::arrow::datatypes::DataType;
-use expressions::error::{Error, Result};
-use expressions::value::quoting;
 use meta::{Catalog, Database, GrantObject, PlacementPolicy, Tenant, User, View};
 use model::time::Span;
 use model::{Codec, Column, ColumnKind, TableSchema};
+use values::error::{Error, Result};
+use values::quoting;
 
-use crate::access::Need;
-use crate::catalog::external::{ExternalParts, external_parts};
 use crate::session::Session;
 use crate::statements::external::CLAUSES;
 use crate::statements::temporary::define::sql_type_of;
+use instance::access::Need;
+use instance::catalog::external::{ExternalParts, external_parts};
 
 impl Session {
     /// Returns the statements that make some tenants, or all, and the users of the installation.

@@ -9,7 +9,6 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use expressions::error::{Error, Result};
 use futures::future::{BoxFuture, FutureExt};
 use futures::{Stream, StreamExt};
 use meta::RateGroup;
@@ -18,14 +17,8 @@ use sql::statement::Statement;
 use sql::statement::definition::{Definition, UserAction};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
+use values::error::{Error, Result};
 
-use crate::access::Need;
-use crate::catalog::SYSTEM_SCHEMAS;
-use crate::database::advisory_locks::Until;
-use crate::database::quotas::Admission;
-use crate::database::running::Running;
-use crate::database::threads::caught;
-use crate::database::usage::{Counted, Counters};
 use crate::planning;
 use crate::session::Session;
 use crate::session::notice::Notice;
@@ -35,6 +28,13 @@ use crate::statements::{
     temporary, transaction, views,
 };
 use crate::write::{change, insert};
+use instance::access::Need;
+use instance::catalog::SYSTEM_SCHEMAS;
+use instance::database::advisory_locks::Until;
+use instance::database::quotas::Admission;
+use instance::database::running::Running;
+use instance::database::threads::caught;
+use instance::database::usage::{Counted, Counters};
 
 /// The tag of TRUNCATE.
 const TRUNCATE: &str = "TRUNCATE TABLE";

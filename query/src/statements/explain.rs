@@ -8,16 +8,16 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::format::ExplainFormat;
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::sql::parser::{ExplainStatement, Statement as DfStatement};
-use expressions::error::{Error, Result};
-use expressions::value::pg_type::{JSON, TEXT, pg_field};
 use futures::TryStreamExt;
 use sql::statement::{ExplainExecute, Statement};
+use values::error::{Error, Result};
+use values::pg_type::{JSON, TEXT, pg_field};
 
-use crate::access::Need;
 use crate::planning;
 use crate::session::Session;
 use crate::statements::output::Output;
 use crate::statements::prepared::to_execute;
+use instance::access::Need;
 
 pub(super) fn schema(explain: &ExplainExecute) -> SchemaRef {
     Arc::new(Schema::new(vec![pg_field(

@@ -5,19 +5,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
-use expressions::error::{Error, Result};
 use intake::report::Report;
 use meta::Command;
 use object_store::path::Path;
 use serde_json::json;
 use sql::statement::definition::NewExternal;
+use values::error::{Error, Result};
 
-use crate::access::{Need, Object};
-use crate::files::format::{FileForm, FileKind};
-use crate::files::listing::{Listing, has_nested, url_of};
-use crate::files::location::locate;
 use crate::session::Session;
 use crate::statements::output::Output;
+use instance::access::{Need, Object};
+use instance::files::format::{FileForm, FileKind};
+use instance::files::listing::{Listing, has_nested, url_of};
+use instance::files::location::locate;
 
 /// The options that have a clause of their own in the statement.
 pub(super) const CLAUSES: [&str; 4] = ["type", "with_header", "delimiter", "file_compression_type"];

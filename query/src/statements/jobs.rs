@@ -2,14 +2,14 @@
 
 use std::fmt;
 
-use expressions::error::{Error, Result};
 use meta::{Catalog, Command, VnodeState};
 use model::{DatabaseId, TenantId, VnodeId};
+use values::error::{Error, Result};
 
-use crate::access::Need;
-use crate::catalog::descriptions::time_text;
 use crate::session::Session;
 use crate::statements::output::Output;
+use instance::access::Need;
+use instance::catalog::descriptions::time_text;
 
 /// Columns of SHOW JOBS.
 pub(crate) const COLUMNS: [&str; 4] = ["job", "kind", "object", "detail"];

@@ -1,11 +1,11 @@
 //! LOCK TABLE … IN ACCESS SHARE MODE, as pg_dump sends it. It checks that the tables can be read. Readers hold no locks:
 //! a table that is dropped later fails the statement that reads it.
 
-use expressions::error::{Error, Result};
+use values::error::{Error, Result};
 
-use crate::access::{Need, Object};
 use crate::session::Session;
 use crate::statements::output::Output;
+use instance::access::{Need, Object};
 
 pub(super) fn lock(session: &Session, names: &[Vec<String>]) -> Result<Output> {
     for name in names.iter().filter(|name| session.temporary.named(name).is_none()) {

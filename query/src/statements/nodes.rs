@@ -6,15 +6,15 @@ use datafusion::arrow::array::{ArrayRef, StringArray};
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
 use execution::storage_error::storage_error;
-use expressions::error::{Error, Result};
 use meta::{Bucket, Catalog, Command, NodeChange, ReplicaSet};
 use model::{NodeId, ReplicaSetId, TimeRange, VnodeId};
 use sql::statement::NodeStatement;
+use values::error::{Error, Result};
 
-use crate::access::Need;
-use crate::catalog::descriptions::time_text;
 use crate::session::Session;
 use crate::statements::output::{Output, rows};
+use instance::access::Need;
+use instance::catalog::descriptions::time_text;
 
 /// A node that gave no sign of life for longer is shown as silent.
 const SILENT_MS: u64 = 5_000;

@@ -1,12 +1,12 @@
 //! Placement policies: on which nodes replicas may be.
 
-use expressions::error::{Error, Result, nearest};
 use meta::{Catalog, Command, PlacementPolicy, PlacementTerms};
+use values::error::{Error, Result, nearest};
 
-use crate::access::Need;
-use crate::catalog::descriptions::policy_in_words;
 use crate::session::Session;
 use crate::statements::output::Output;
+use instance::access::Need;
+use instance::catalog::descriptions::policy_in_words;
 
 /// Returns a placement policy by its name.
 pub(crate) fn policy_of<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a PlacementPolicy> {

@@ -5,16 +5,15 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
-use expressions::error::Result;
-use expressions::value::types::NUMERIC;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use sql::column_names::{names, renamed};
 use sql::parameters::{Place, cast_selected, declared_by_place, places, with_types};
 use sql::parser::parse_one;
 use sql::statement::Statement;
+use values::error::Result;
+use values::types::NUMERIC;
 
-use crate::database::threads::{caught, run_inline_first};
 use crate::planning;
 use crate::planning::{integers, plan_cache};
 use crate::session::Session;
@@ -22,6 +21,7 @@ use crate::session::prepared::Prepared;
 use crate::statements::{copy_into, explain, show, temporary};
 use crate::write::insert::parameter_columns;
 use crate::write::{change, insert};
+use instance::database::threads::{caught, run_inline_first};
 
 impl Session {
     /// Parses a statement and finds out its parameters and columns. `declared` are the types the

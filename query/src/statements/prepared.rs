@@ -9,14 +9,14 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::planner::TypePlanner;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast;
-use expressions::error::{Error, Result};
-use expressions::value::time_zone::{parse_instant, parse_wall};
 use futures::StreamExt;
 use model::schema::TIME_ZONE;
 use sql::ast::select_values;
 use sql::pg_types::PgTypes;
 use sql::statement::{FetchCount, Statement};
 use tokio::sync::Mutex;
+use values::error::{Error, Result};
+use values::time_zone::{parse_instant, parse_wall};
 
 use crate::planning;
 use crate::session::Session;

@@ -2,9 +2,9 @@
 
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::sql::sqlparser::ast;
-use expressions::error::Result;
 use sql::ast::{quoted, select_from_all, table_as};
 use sql::statement::Statement;
+use values::error::Result;
 
 use crate::session::Session;
 use crate::write::change::changed::Assignments;

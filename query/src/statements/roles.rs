@@ -1,12 +1,12 @@
 //! Roles of a tenant: made, dropped, given to members, and what is granted to them.
 
-use expressions::error::{Error, Result};
 use meta::{Command, GrantChange, GrantObject, Role, TenantChange};
 use sql::statement::definition::{GrantStatement, GrantedOn, Membership};
+use values::error::{Error, Result};
 
-use crate::access::Need;
 use crate::session::Session;
 use crate::statements::output::Output;
+use instance::access::Need;
 
 /// Finds a role of the tenant by name.
 pub(crate) fn role_named(tenant: &meta::Tenant, name: &str) -> Result<Role> {

@@ -3,16 +3,16 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use expressions::error::{Error, Result};
 use sql::statement::Statement;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use values::error::{Error, Result};
 
-use crate::access::Need;
-use crate::database::running::{Running, lines, visible};
 use crate::session::Session;
 use crate::statements::output::Output;
+use instance::access::Need;
+use instance::database::running::{Running, lines, visible};
 
 /// The longest text that is kept of a statement.
 const TEXT_BYTES_MAX: usize = 4_096;

@@ -7,17 +7,17 @@ use std::sync::Arc;
 
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, VisitorMut};
-use expressions::error::{Error, Result};
-use expressions::value::quoting;
 use model::{ColumnKind, TableSchema};
 use sql::parser::parse_one;
 use sql::statement::{SeriesShown, Show, Statement, TagKeys};
 use sql::visit::visit_mut;
+use values::error::{Error, Result};
+use values::quoting;
 
-use crate::access::Need;
 use crate::planning;
 use crate::session::Session;
 use crate::statements::output::Output;
+use instance::access::Need;
 
 /// Returns the expression that writes a column as line protocol has it in a series' key.
 fn escaped(column: &str) -> String {

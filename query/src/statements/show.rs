@@ -4,20 +4,20 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use execution::storage_error::storage_error;
-use expressions::error::{Error, Result};
 use model::ColumnKind;
 use sql::statement::{Compacted, Show};
+use values::error::{Error, Result};
 
-use crate::access::{Need, Object};
-use crate::catalog::descriptions::{self, OPTIONS, options_in_words};
-use crate::database::running;
 use crate::session::Session;
 use crate::session::notice::Notice;
-use crate::session::settings::definition::Definition;
-use crate::session::settings::values;
 use crate::statements::dump::constraints;
 use crate::statements::output::Output;
 use crate::statements::{jobs, nodes};
+use instance::access::{Need, Object};
+use instance::catalog::descriptions::{self, OPTIONS, options_in_words};
+use instance::database::running;
+use instance::settings::definition::Definition;
+use instance::settings::texts;
 
 /// Returns the columns of what is shown.
 pub(crate) fn schema(shown: &Show) -> SchemaRef {

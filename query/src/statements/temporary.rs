@@ -15,19 +15,19 @@ use datafusion::arrow::datatypes::{Field, Schema, UInt64Type};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
-use expressions::error::{Error, Result};
 use futures::StreamExt;
 use sql::ast::{cast_to, of_query, parts, quoted, select_from, template};
 use sql::parser::fold;
 use sql::statement::{NewTemporary, Statement, TemporaryContents};
+use values::error::{Error, Result};
 
-use crate::access::Need;
-use crate::catalog::temporary::table::{Constraints, NUMBER, TemporaryTable, bytes_of};
-use crate::catalog::temporary::{NUMBERED, TEMPORARY_SCHEMA, alias_of, qualified};
 use crate::planning;
 use crate::session::Session;
 use crate::statements::output::Output;
 use crate::statements::temporary::define::{constraints_of, nullable, sql_type_of};
+use instance::access::Need;
+use instance::catalog::temporary::table::{Constraints, NUMBER, TemporaryTable, bytes_of};
+use instance::catalog::temporary::{NUMBERED, TEMPORARY_SCHEMA, alias_of, qualified};
 
 /// A change of rows, as it is asked for.
 struct Change<'a> {

@@ -5,13 +5,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use expressions::error::{Error, Result};
 use futures::future::BoxFuture;
 use model::TableSchema;
 use sql::statement::{
     Access, CopyIntoWhat, Definition, ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY,
     READ_ONLY_DEFAULT, Savepoint, Statement,
 };
+use values::error::{Error, Result};
 
 use crate::session::Session;
 use crate::session::notice::Notice;

@@ -7,8 +7,6 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::sql::sqlparser::ast;
-use expressions::error::{Error, Result};
-use expressions::value::quoting;
 use meta::{Command, NewColumn};
 use model::{Codec, ColumnKind, ValueType};
 use sql::ast::{of_query, quoted};
@@ -16,14 +14,16 @@ use sql::parser::parse_one;
 use sql::relations::each_table;
 use sql::statement::{Statement, TableAs};
 use sql::written::written;
+use values::error::{Error, Result};
+use values::quoting;
 
-use crate::access::{Need, Object};
-use crate::catalog::temporary::TemporaryTables;
 use crate::planning::views;
 use crate::planning::views::Expansion;
 use crate::session::Session;
 use crate::statements::output::Output;
 use crate::write::insert;
+use instance::access::{Need, Object};
+use instance::catalog::temporary::TemporaryTables;
 
 fn exists(name: &str) -> Error {
     Error::new("42P07", format!("relation \"{name}\" already exists"))
@@ -203,7 +203,7 @@ fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
                 let message = format!(
                     "column \"{}\" of type {}",
                     field.name(),
-                    expressions::value::types::pg_name(other)
+                    values::types::pg_name(other)
                 );
                 return Err(Error::unsupported(message).hint("cast it to what a field can hold"));
             }

@@ -25,14 +25,13 @@ use datafusion::sql::sqlparser::ast;
 use execution::plan_nodes::passes_all_rows;
 use execution::scan::TskvScanExec;
 use execution::storage_error::LOCK_LOST;
-use expressions::error::{Error, Result};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use model::{DatabaseId, Points, TableSchema, TimeRange};
 use sql::ast::parts;
 use sql::statement::Statement;
+use values::error::{Error, Result};
 
-use crate::access::{Need, Object};
 use crate::planning;
 use crate::session::Session;
 use crate::session::transaction::checks::{Expected, Matched, Reading, ReadingLeaders, covers};
@@ -43,6 +42,7 @@ use crate::write::coalesce::coalesce_batches;
 use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX, convert, in_column};
 use crate::write::points::Target;
 use crate::write::returned::ChangedRows;
+use instance::access::{Need, Object};
 
 /// In a transaction a DELETE names up to so many rows one by one, so that rows which others add until COMMIT stay.
 const NAMED_ROWS_MAX: u64 = 100_000;

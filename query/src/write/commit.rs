@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use cluster::{ChangeLock, Consistency, HeldChange, RowChange, Transaction};
 use execution::storage_error::{LOCK_LOST, storage_error};
-use expressions::error::{Error, Result};
 use futures::future::BoxFuture;
 use model::{Column, DatabaseId, ErrorKind, TableId, TimeRange};
+use values::error::{Error, Result};
 
-use crate::catalog::deferred::catalog_conflict;
 use crate::session::Session;
 use crate::session::transaction::TransactionState;
 use crate::session::transaction::held::{Held, is_write, merged, points_of};
+use instance::catalog::deferred::catalog_conflict;
 
 /// How often a change is tried if its locks are lost, as they are when a leader changes.
 const ATTEMPTS: usize = 10;

@@ -13,7 +13,6 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
-use expressions::error::{Error, Result};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use model::schema::TIME_ZONE;
@@ -21,8 +20,8 @@ use model::{Column, ColumnKind, Points, TimeRange, series_key};
 use sql::ast::{parts, quoted, select_from_all, table_as};
 use sql::parser::fold;
 use sql::statement::Statement;
+use values::error::{Error, Result};
 
-use crate::catalog::temporary::table::NUMBER;
 use crate::planning;
 use crate::session::Session;
 use crate::session::transaction::checks::{Expected, Matched, Reading, ReadingLeaders};
@@ -33,6 +32,7 @@ use crate::write::coalesce::coalesce_batches;
 use crate::write::insert::name_of;
 use crate::write::points::{Target, size};
 use crate::write::returned::{Asked, ChangedRows, NamedRows, rows_of};
+use instance::catalog::temporary::table::NUMBER;
 
 /// Names the row that was to be inserted.
 pub(crate) const EXCLUDED: &str = "excluded";

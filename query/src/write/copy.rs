@@ -6,18 +6,18 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SendableRecordBatchStream;
-use expressions::error::{Error, Result};
 use futures::future::BoxFuture;
 use intake::decoder::Decoder;
 use intake::encoding::Encoding;
 use intake::report::Report;
 use tokio::task::JoinHandle;
+use values::error::{Error, Result};
 
-use crate::database::Database;
-use crate::database::running::{CopyProgress, Running};
 use crate::session::notice::Remarks;
 use crate::write::new_buckets::make_buckets;
 use crate::write::points::{RowsBuilder, Target, store};
+use instance::database::Database;
+use instance::database::running::{CopyProgress, Running};
 
 /// Rows are stored each time they take so many bytes.
 pub(crate) const COMMIT_BYTES: usize = 4 << 20;

@@ -14,10 +14,10 @@ use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::sql::sqlparser::ast;
-use expressions::error::{Error, Result};
 use model::{Column, ColumnId, ColumnKind, TableSchema};
 use sql::visit::visit_expressions;
 use sql::written::read_expression;
+use values::error::{Error, Result};
 
 use crate::planning;
 use crate::session::Session;

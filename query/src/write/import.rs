@@ -9,7 +9,6 @@ pub(crate) mod preview;
 
 use std::sync::Arc;
 
-use expressions::error::{Error, Result};
 use futures::StreamExt;
 use intake::batches::TextKind;
 use intake::decoder::Decoder;
@@ -19,10 +18,8 @@ use model::{Column, Points};
 use object_store::ObjectMeta;
 use objects::Location;
 use parking_lot::Mutex;
+use values::error::{Error, Result};
 
-use crate::database::running::CopyProgress;
-use crate::files::format::{FileForm, FileKind};
-use crate::files::text::{FileBytes, in_file};
 use crate::session::Session;
 use crate::session::notice::Remarks;
 use crate::write::copy::{CopyIn, with_kept};
@@ -30,6 +27,9 @@ use crate::write::defaults::Defaults;
 use crate::write::import::preview::FirstValues;
 use crate::write::new_buckets::make_buckets;
 use crate::write::points::{RowsBuilder, Target, WriteContext, store};
+use instance::database::running::CopyProgress;
+use instance::files::format::{FileForm, FileKind};
+use instance::files::text::{FileBytes, in_file};
 
 /// What every file of a statement is read with.
 pub(crate) struct Import {

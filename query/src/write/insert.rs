@@ -12,18 +12,17 @@ use datafusion::arrow::datatypes::{DataType, Int64Type, TimeUnit, TimestampNanos
 use datafusion::arrow::util::display::FormatOptions;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
-use expressions::error::{Error, Result};
 use expressions::rules::checked_arithmetic::round_double;
-use expressions::value::time_zone::parse_instant;
-use expressions::value::types::sql_type;
 use futures::StreamExt;
 use intake::cells::Cell;
 use model::points::array_bytes;
 use model::schema::TIME_ZONE;
 use model::{Column, ColumnKind};
 use sql::ast::{cast_to, quoted};
+use values::error::{Error, Result};
+use values::time_zone::parse_instant;
+use values::types::sql_type;
 
-use crate::access::Need;
 use crate::planning;
 use crate::session::Session;
 use crate::session::notice::Notice;
@@ -34,6 +33,7 @@ use crate::write::defaults::Defaults;
 use crate::write::new_buckets::make_buckets;
 use crate::write::points::{RowsBuilder, Target, WriteContext, store};
 use crate::write::returned::{ChangedRows, NamedRows, rows_of};
+use instance::access::Need;
 
 /// The most rows of one INSERT ... SELECT, as it is checked whole before its first row is stored.
 pub(crate) const SELECTED_ROWS_MAX: usize = 10_000_000;
@@ -484,7 +484,7 @@ pub(crate) fn parameter_columns<'a>(
             if let ast::Expr::Value(value) = expression
                 && let ast::Value::Placeholder(name) = &value.value
                 && let Some(number) = name.strip_prefix('$').and_then(|n| n.parse::<usize>().ok())
-                && (1..=expressions::value::parameter::PARAMETERS_MAX).contains(&number)
+                && (1..=values::parameter::PARAMETERS_MAX).contains(&number)
             {
                 if columns.len() < number {
                     columns.resize(number, None);

@@ -7,17 +7,17 @@ mod columns;
 use std::sync::Arc;
 
 use execution::storage_error::storage_error;
-use expressions::error::{Error, Result};
 use futures::future::BoxFuture;
 use meta::RateGroup;
 use model::Points;
 use model::points::POINTS_ROWS_MAX;
+use values::error::{Error, Result};
 
-use crate::database::usage::Counted;
 use crate::session::Session;
 use crate::write::defaults::Defaults;
 use crate::write::points::{Target, admit, consistency_of, count, oldest_kept, size, too_old};
 pub use batch::RowBatch;
+use instance::database::usage::Counted;
 
 /// How often the rows of one batch are halved, at most, to find those that are refused.
 const HALVINGS_MAX: usize = 1_000;

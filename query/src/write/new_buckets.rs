@@ -4,11 +4,11 @@
 use std::sync::atomic::Ordering;
 
 use execution::storage_error::storage_error;
-use expressions::error::Result;
 use model::Points;
+use values::error::Result;
 
-use crate::database::Database;
 use crate::write::points::Target;
+use instance::database::Database;
 
 /// Makes the buckets that rows need, before any of them is stored.
 ///

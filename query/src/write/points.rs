@@ -10,9 +10,6 @@ use datafusion::arrow::datatypes::{
     DataType, Float64Type, Int64Type, TimestampNanosecondType, UInt64Type,
 };
 use execution::storage_error::storage_error;
-use expressions::error::{Error, Result, nearest};
-use expressions::value::geometry;
-use expressions::value::time_zone::Zone;
 use futures::future::BoxFuture;
 use intake::cells::{Cell, CellBuilder, CellReader};
 use intake::rows::Rows;
@@ -22,17 +19,20 @@ use meta::RateGroup;
 use model::points::{POINTS_ROWS_MAX, PointsColumn, array_bytes};
 use model::time::Span;
 use model::{Column, ColumnKind, Points, TableSchema};
+use values::error::{Error, Result, nearest};
+use values::geometry;
+use values::time_zone::Zone;
 
-use crate::access::Object;
-use crate::database::Database;
-use crate::database::quotas::Admission;
-use crate::database::running::Running;
-use crate::database::threads::beside_the_network;
-use crate::database::usage::{Counted, Counters};
 use crate::session::Session;
 use crate::session::transaction::checks::covers;
 use crate::session::transaction::held::{Holder, LOAD_BYTES_MAX, points_bytes, writes};
 use crate::write::defaults::Defaults;
+use instance::access::Object;
+use instance::database::Database;
+use instance::database::quotas::Admission;
+use instance::database::running::Running;
+use instance::database::threads::beside_the_network;
+use instance::database::usage::{Counted, Counters};
 
 /// Where rows go: a table, and the columns that are named.
 #[derive(Clone, Debug)]

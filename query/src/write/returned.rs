@@ -14,18 +14,18 @@ use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::sql::sqlparser::ast::{self, Visitor};
-use expressions::error::{Error, Result};
 use futures::StreamExt;
 use model::points::array_bytes;
 use model::schema::TIME_ZONE;
 use model::{Column, ColumnId, ColumnKind, Points, TableSchema, series_key};
 use sql::ast::{joined, quoted, select_from_all};
 use sql::visit::visit;
+use values::error::{Error, Result};
 
-use crate::catalog::temporary::table::{Constraints, NUMBER, TemporaryTable};
-use crate::catalog::temporary::{HIDDEN, NUMBERED, qualified};
 use crate::planning;
 use crate::session::Session;
+use instance::catalog::temporary::table::{Constraints, NUMBER, TemporaryTable};
+use instance::catalog::temporary::{HIDDEN, NUMBERED, qualified};
 
 /// The most bytes that RETURNING gives. All of them are in memory before the first row is changed.
 const RETURNED_BYTES_MAX: usize = 256 << 20;

@@ -9,9 +9,9 @@ use std::ops::ControlFlow;
 use datafusion::common::ScalarValue;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, VisitorMut};
-use expressions::error::{Error, Result};
-use expressions::value::array::{ELEMENTS_MAX, parse_nested};
-use expressions::value::parameter::placeholder;
+use values::array::{ELEMENTS_MAX, parse_nested};
+use values::error::{Error, Result};
+use values::parameter::placeholder;
 
 use crate::ast::{cast_to, template};
 use crate::desugar::casts::element_type;
@@ -192,7 +192,7 @@ fn values(value: &ScalarValue) -> Result<Vec<ast::Expr>> {
 
 #[cfg(test)]
 mod tests {
-    use expressions::value::array::parse_array;
+    use values::array::parse_array;
 
     #[test]
     fn the_text_of_an_array_is_read_as_postgresql_writes_it() {

@@ -23,7 +23,7 @@ use expressions::functions::percentiles::{CONTINUOUS, DISCRETE};
 use expressions::functions::postgres::ZONE_SECONDS;
 use expressions::functions::texts::{ESCAPED, LIKE_OF};
 use expressions::rules::timestamps::TIMEZONE;
-use expressions::value::regex::of_like;
+use values::regex::of_like;
 
 use crate::ast::cast_to;
 use crate::desugar::integers::is_int4;

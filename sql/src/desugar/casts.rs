@@ -12,9 +12,9 @@
 //! | `x::regclass`, `x::oid` …     | a call: its result is no plain number         |
 
 use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Value};
-use expressions::error::{Error, Result};
 use expressions::functions::{json, objects};
-use expressions::value::array::parse_nested;
+use values::array::parse_nested;
+use values::error::{Error, Result};
 
 use crate::ast::cast_to;
 use crate::desugar::{function, literal_text, text};

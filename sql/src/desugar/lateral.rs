@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast;
-use expressions::error::{Error, Result};
 use expressions::functions::array_of::ARRAY_OF;
+use values::error::{Error, Result};
 
 use crate::ast::template;
 use crate::desugar::records::{self, RECORD, Records};

@@ -6,7 +6,7 @@ use expressions::functions::intervals::OVERLAPS;
 use expressions::functions::json;
 use expressions::functions::texts::REGEX_OF;
 use expressions::rules::timestamps::TIMEZONE;
-use expressions::value::regex::translated;
+use values::regex::translated;
 
 use crate::desugar::documents::is_json;
 use crate::desugar::{function, literal_text, text};

@@ -6,7 +6,7 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, VisitorMut};
-use expressions::error::{Error, Result};
+use values::error::{Error, Result};
 
 use crate::ast::template;
 use crate::desugar::operators::{binary, case};

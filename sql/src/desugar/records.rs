@@ -1,8 +1,8 @@
 //! Functions in FROM whose rows have several columns: `json_each`, `json_to_record` and `json_to_recordset`.
 
 use datafusion::sql::sqlparser::ast::{self, DataType, Expr};
-use expressions::error::{Error, Result};
 use expressions::functions::json;
+use values::error::{Error, Result};
 
 use crate::ast::cast_to;
 use crate::desugar::{function, text};

@@ -10,7 +10,7 @@
 //! | `ROW(a, b) IS NULL`          | `a IS NULL AND b IS NULL`                 |
 
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr, Ident, UnaryOperator};
-use expressions::error::{Error, Result};
+use values::error::{Error, Result};
 
 use crate::ast::template;
 use crate::desugar::operators::{binary, case};

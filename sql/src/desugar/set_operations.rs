@@ -2,8 +2,8 @@
 
 use datafusion::sql::sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier};
 use datafusion::sql::sqlparser::parser::Parser;
-use expressions::error::{Error, Result};
-use expressions::value::quoting;
+use values::error::{Error, Result};
+use values::quoting;
 
 use crate::ast::template;
 use crate::dialect::DIALECT;

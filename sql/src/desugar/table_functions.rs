@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, Visitor, VisitorMut};
-use expressions::error::{Error, Result};
+use values::error::{Error, Result};
 
 use crate::ast::{cast_to, template};
 use crate::desugar::{function, literal_text, plain};

@@ -13,7 +13,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, Expr, Ident, JoinConstraint, JoinOperator, VisitorMut,
 };
-use expressions::error::{Error, Result};
+use values::error::{Error, Result};
 
 use crate::desugar::operators::binary;
 use crate::parser::fold;

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, VisitorMut};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use expressions::error::{Error, Result};
+use values::error::{Error, Result};
 
 use crate::ast::{parts, quoted};
 use crate::column_names::column_name;

@@ -4,7 +4,7 @@
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::{IsOptional, Parser};
 use datafusion::sql::sqlparser::tokenizer::Token;
-use expressions::error::Error;
+use values::error::Error;
 
 use crate::parser::{Parsed, expect, name, take, take_all, word};
 use crate::statement::{Copy, CopyOption, Statement};

@@ -2,10 +2,10 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use expressions::error::{Error, nearest};
 use meta::{Precision, SystemRole};
 use model::size::parse_bytes;
 use model::time::{Span, parse_span};
+use values::error::{Error, nearest};
 
 use crate::parser::{
     Failure, Parsed, count, expect, external, name, object_name, skip, tables, take, take_all,

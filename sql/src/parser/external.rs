@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use expressions::error::Error;
+use values::error::Error;
 
 use crate::parser::definition::{if_not_exists, names};
 use crate::parser::{Parsed, expect, name, object_name, skip, take_all, word};

@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use expressions::error::Error;
+use values::error::Error;
 
 use crate::ast::{of_query, select_all};
 use crate::parser::{Parsed, expect, name, object_name, skip, word};

@@ -4,7 +4,7 @@
 //! t PARTITION BY k` becomes `SELECT * FROM (SELECT DISTINCT ON (k) … ORDER BY k, t DESC) AS latest`.
 
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
-use expressions::error::{Error, Result};
+use values::error::{Error, Result};
 
 fn is_word(token: &TokenWithSpan, wanted: &str) -> bool {
     matches!(&token.token, Token::Word(word)

@@ -3,7 +3,7 @@
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
-use expressions::error::{Error, Result};
+use values::error::{Error, Result};
 
 /// The longest statement, in bytes; COPY data and parameters do not count.
 pub(crate) const SQL_BYTES_MAX: usize = 1 << 20;

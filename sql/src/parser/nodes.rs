@@ -2,8 +2,8 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use expressions::error::Error;
 use meta::{NodeState, PlacementRule, PlacementTerms};
+use values::error::Error;
 
 use crate::parser::{Parsed, count, expect, name, skip, take, take_all};
 use crate::statement::{NodeStatement, Statement};

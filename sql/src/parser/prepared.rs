@@ -4,7 +4,7 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use expressions::error::Error;
+use values::error::Error;
 
 use crate::parser::{Parsed, expect, fold, name, standard, take, take_all, word};
 use crate::statement::{ExplainExecute, FetchCount, Statement};

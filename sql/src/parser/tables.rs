@@ -4,9 +4,9 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use expressions::error::Error;
-use expressions::value::types::{ColumnType, column_type};
 use model::{Codec, ValueType};
+use values::error::Error;
+use values::types::{ColumnType, column_type};
 
 use crate::ast::{all_rows, parts};
 use crate::parser::definition::{definition, if_exists, if_not_exists, names, owner};

@@ -1,7 +1,7 @@
 //! Reads CREATE TEMP TABLE.
 
 use datafusion::sql::sqlparser::parser::Parser;
-use expressions::error::Error;
+use values::error::Error;
 
 use crate::parser::definition::if_not_exists;
 use crate::parser::{Parsed, object_name, take, take_all};

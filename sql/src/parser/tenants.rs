@@ -2,11 +2,11 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use expressions::error::{Error, Result};
 use meta::{ObjectLimits, Rate, RateGroup, Rates};
 use model::size::parse_bytes;
 use model::time::{Span, parse_span};
 use serde_json::Value;
+use values::error::{Error, Result};
 
 use crate::parser::{Parsed, name, skip, word};
 use crate::statement::definition::TenantOptions;

@@ -1,7 +1,7 @@
 //! WITH before INSERT, UPDATE and DELETE. Its common table expressions move to the places that read them.
 
 use datafusion::sql::sqlparser::ast;
-use expressions::error::{Error, Result};
+use values::error::{Error, Result};
 
 use crate::ast::{quoted, table_as, template};
 use crate::parser::fold;

@@ -9,7 +9,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crate → the crates of ours it may name (dev-dependencies too).
-const ARROWS: [(&str, &[&str]); 18] = [
+const ARROWS: [(&str, &[&str]); 20] = [
     ("model", &[]),
     ("tskv", &["model"]),
     ("replication", &["model"]),
@@ -17,12 +17,38 @@ const ARROWS: [(&str, &[&str]); 18] = [
     ("cluster", &["model", "tskv", "replication", "meta"]),
     ("objects", &["model"]),
     ("intake", &["model"]),
-    ("expressions", &["model", "intake"]),
-    ("sql", &["model", "meta", "expressions"]),
-    ("execution", &["model", "meta", "cluster", "expressions"]),
+    ("values", &["model", "intake"]),
+    ("expressions", &["model", "intake", "values"]),
+    ("sql", &["model", "meta", "values", "expressions"]),
+    ("execution", &["model", "meta", "cluster", "values", "expressions"]),
+    (
+        "instance",
+        &[
+            "model",
+            "meta",
+            "cluster",
+            "values",
+            "expressions",
+            "sql",
+            "execution",
+            "objects",
+            "intake",
+        ],
+    ),
     (
         "query",
-        &["model", "meta", "cluster", "expressions", "sql", "execution", "objects", "intake"],
+        &[
+            "model",
+            "meta",
+            "cluster",
+            "values",
+            "expressions",
+            "sql",
+            "execution",
+            "objects",
+            "intake",
+            "instance",
+        ],
     ),
     ("pg", &["model", "query"]),
     ("cnosdb-http", &["model", "query"]),
@@ -111,21 +137,27 @@ fn crates_name_only_those_below_them() {
     }
 }
 
-/// The folders of `query`, lowest first: a file names its own and those before it.
-const LAYERS: [&str; 8] =
-    ["access", "database", "files", "catalog", "session", "planning", "write", "statements"];
+#[test]
+fn folders_of_instance_name_lower_folders_only() {
+    check_layers("instance/src", &["access", "database", "files", "catalog", "settings"]);
+}
 
 #[test]
 fn folders_of_query_name_lower_folders_only() {
-    let layer = |name: &str| LAYERS.iter().position(|layer| *layer == name);
+    check_layers("query/src", &["session", "planning", "write", "statements"]);
+}
+
+/// Checks that each file names only its own folder and those before it.
+fn check_layers(root: &str, layers: &[&str]) {
+    let layer = |name: &str| layers.iter().position(|layer| *layer == name);
     let mut seen = 0;
     for (path, text) in sources() {
-        let Ok(within) = path.strip_prefix("query/src") else { continue };
+        let Ok(within) = path.strip_prefix(root) else { continue };
         let folder = within.iter().next().unwrap().to_str().unwrap().trim_end_matches(".rs");
         if folder == "lib" {
             continue;
         }
-        let own = layer(folder).unwrap_or_else(|| unreachable!("{folder} has no place in LAYERS"));
+        let own = layer(folder).unwrap_or_else(|| unreachable!("{folder} has no layer"));
         for (number, line) in text.lines().enumerate() {
             let code = line.split("//").next().unwrap_or_default();
             for path_of in code.split("crate::").skip(1) {
@@ -137,7 +169,7 @@ fn folders_of_query_name_lower_folders_only() {
             }
         }
     }
-    assert!(seen > 100, "{seen} paths were found");
+    assert!(seen > 50, "{seen} paths were found");
 }
 
 /// Returns all pages of the docs with their texts.
@@ -236,6 +268,16 @@ fn every_file_says_what_it_is_and_is_one_idea_long() {
         let lines = product.lines().count();
         assert!(lines <= 800, "{} has {lines} lines", path.display());
     }
+}
+
+#[test]
+fn no_crate_is_longer_than_16_000_lines() {
+    let mut lines: BTreeMap<PathBuf, usize> = BTreeMap::new();
+    for (path, text) in sources() {
+        *lines.entry(path.iter().take(2).collect()).or_default() += text.lines().count();
+    }
+    lines.retain(|folder, count| folder.ends_with("src") && *count > 16_000);
+    assert!(lines.is_empty(), "split these: {lines:?}");
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Changed documents, in the form of `jsonb`: fields and elements set, inserted and taken away, documents put together.
 
-use crate::error::{Error, Result};
 use crate::functions::by_row::{Definition, Make, Row, Takes};
 use crate::functions::json::{MERGED, WITHOUT, WITHOUT_PATH, document};
-use crate::value::json::{self, Json, Part, Style, place};
+use values::error::{Error, Result};
+use values::json::{self, Json, Part, Style, place};
 
 pub(super) const ALL: &[Definition] = &[
     Definition {

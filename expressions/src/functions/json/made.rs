@@ -4,12 +4,12 @@ use bytes::BytesMut;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{DataType, Fields};
 
-use crate::error::{Error, Result};
 use crate::functions::by_row::{Definition, Make, Row, Takes, marked};
 use crate::functions::json::{AS_VALUE, BINARY_OF_PAIRS, BINARY_OF_VALUES, OF_PAIRS, OF_VALUES};
-use crate::value::json::{canonical, put_text};
-use crate::value::text::typed_column;
-use crate::value::time_zone::Zone;
+use values::error::{Error, Result};
+use values::json::{canonical, put_text};
+use values::text::typed_column;
+use values::time_zone::Zone;
 
 const MANY: usize = usize::MAX;
 

@@ -1,12 +1,12 @@
 //! What is read of a document: a field, an element, its keys, whether it holds another one.
 
-use crate::error::{Error, Result};
 use crate::functions::by_row::{Definition, Make, Row, Takes};
 use crate::functions::json::{
     AS_VALUE, AT_PATH, AT_PATH_TEXT, BINARY, CHECKED, CONTAINS, ELEMENTS, ELEMENTS_TEXT, FIELDS,
     FIELDS_TEXT, GET, GET_TEXT, HAS, HAS_ALL, HAS_ANY, KEYS, document,
 };
-use crate::value::json::{self, Json, Part, Style};
+use values::error::{Error, Result};
+use values::json::{self, Json, Part, Style};
 
 const MANY: usize = usize::MAX;
 

@@ -1,11 +1,11 @@
 //! SQL/JSON paths: `jsonb_path_query` and the like, `@?` and `@@`.
 
-use crate::error::{Error, Result};
 use crate::functions::by_row::{Definition, Make, Row, Takes};
 use crate::functions::json::{HOLDS_AT_PATH, IS_AT_PATH, PATH_ROWS, document};
 use crate::functions::regex::is_match;
-use crate::value::json::{BYTES_MAX, Json, Style, sorted, too_large, written};
-use crate::value::json_path::{Path, Value, Walk, is_mismatch, parse};
+use values::error::{Error, Result};
+use values::json::{BYTES_MAX, Json, Style, sorted, too_large, written};
+use values::json_path::{Path, Value, Walk, is_mismatch, parse};
 
 pub(super) const ALL: &[Definition] = &[
     of_path("jsonb_path_exists", Make::Bool(|row| exists(row, row.flag(3, false)))),

@@ -1,10 +1,10 @@
 //! The columns of `json_to_record`: a field of an object as the text that the column's type reads.
 
-use crate::error::{Error, Result};
 use crate::functions::by_row::{Definition, Make, Row, Takes};
 use crate::functions::json::parts::unquoted;
 use crate::functions::json::{RECORD_ARRAY, RECORD_JSON, RECORD_TEXT, document};
-use crate::value::json::{Json, Part};
+use values::error::{Error, Result};
+use values::json::{Json, Part};
 
 pub(super) const ALL: &[Definition] = &[
     of_field(RECORD_TEXT, |row| field(row, unquoted)),

@@ -1,18 +1,18 @@
 //! Functions that tell of objects of the catalog by their OIDs, as psql, drivers and tools call them.
 
-use expressions::error::Error;
-use expressions::value::named::ObjectNames;
-use expressions::value::pg_type::{
+use sql::parser::catalog_queries::PG_CATALOG;
+use values::error::Error;
+use values::named::ObjectNames;
+use values::pg_type::{
     BOOL, INT4, INT8, NAME, NAME_ARRAY, OID, REGCLASS, REGNAMESPACE, REGPROCEDURE, REGTYPE, TEXT,
 };
-use sql::parser::catalog_queries::PG_CATALOG;
 
-use crate::catalog::pg_catalog::exported::{FunctionRow, PG_CATALOG_OID, exported};
-use crate::catalog::pg_catalog::listings::{index_definition, key_list, own_index_definition};
-use crate::catalog::pg_catalog::names::quoted;
-use crate::catalog::pg_catalog::rows::text_array;
-use crate::catalog::pg_catalog::types;
 use crate::session::functions::lookups::{Answer, Call, Lookup};
+use instance::catalog::pg_catalog::exported::{FunctionRow, PG_CATALOG_OID, exported};
+use instance::catalog::pg_catalog::listings::{index_definition, key_list, own_index_definition};
+use instance::catalog::pg_catalog::names::quoted;
+use instance::catalog::pg_catalog::rows::text_array;
+use instance::catalog::pg_catalog::types;
 
 /// The encoding of everything, and its number.
 const ENCODING: (&str, i32) = ("UTF8", 6);

@@ -13,13 +13,13 @@ use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
 };
-use expressions::error::Error;
 use expressions::functions::{no_such_call, scalar_if};
-use expressions::value::named::ObjectNames;
-use expressions::value::pg_type::{REGCLASS, arrow_type, pg_field};
+use values::error::Error;
+use values::named::ObjectNames;
+use values::pg_type::{REGCLASS, arrow_type, pg_field};
 
-use crate::catalog::pg_catalog::names::CatalogNames;
-use crate::catalog::pg_catalog::rows::column;
+use instance::catalog::pg_catalog::names::CatalogNames;
+use instance::catalog::pg_catalog::rows::column;
 
 /// What functions know of the session, among the options of its queries.
 #[derive(Clone, Debug)]

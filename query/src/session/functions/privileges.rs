@@ -1,13 +1,13 @@
 //! `has_table_privilege` and the like: whether a user may do something, by the rules of `access`.
 
-use expressions::error::{Error, Result};
-use expressions::value::pg_type::{ACLITEM_ARRAY, BOOL, TEXT_ARRAY};
+use values::error::{Error, Result};
+use values::pg_type::{ACLITEM_ARRAY, BOOL, TEXT_ARRAY};
 
-use crate::access::{Identity, Need, Object, check};
-use crate::catalog::pg_catalog::acl;
-use crate::catalog::pg_catalog::rows::text_array;
 use crate::session::functions::catalog::truth;
 use crate::session::functions::lookups::{Answer, Call, Lookup};
+use instance::access::{Identity, Need, Object, check};
+use instance::catalog::pg_catalog::acl;
+use instance::catalog::pg_catalog::rows::text_array;
 
 pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("has_table_privilege", (2, 3), BOOL, |call| of_relation(call, 1)),

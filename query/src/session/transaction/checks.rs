@@ -10,10 +10,10 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use execution::table::context::{OpenedScan, ScanObserver, TransactionScans};
-use expressions::error::Result;
 use model::{Points, TableId, TimeRange};
 use parking_lot::Mutex;
 use sql::statement::Statement;
+use values::error::Result;
 
 use crate::session::Session;
 use crate::session::transaction::digest::Digest;

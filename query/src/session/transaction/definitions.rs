@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use execution::storage_error::storage_error;
-use expressions::error::{Error, Result};
 use futures::future::BoxFuture;
 use meta::{Catalog, Command, Reply};
 use model::{DatabaseId, TenantId, UserId};
+use values::error::{Error, Result};
 
-use crate::catalog::deferred::Deferred;
 use crate::session::Session;
 use crate::session::notice::Notice;
+use instance::catalog::deferred::Deferred;
 
 /// An object that a transaction has created at once.
 #[derive(Clone, Copy, Debug)]

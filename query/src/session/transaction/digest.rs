@@ -7,7 +7,7 @@ use cluster::HeldChange;
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::arrow::row::{RowConverter, SortField};
-use expressions::error::Result;
+use values::error::Result;
 
 use crate::session::transaction::held::{is_write, points_of};
 

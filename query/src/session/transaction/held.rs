@@ -9,10 +9,10 @@ use cluster::{Consistency, HeldChange, RowChange};
 use datafusion::arrow::array::Array;
 use datafusion::arrow::compute::concat;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
-use expressions::error::{Error, Result};
 use model::points::{POINTS_ROWS_MAX, PointsColumn, SeriesDictionary, array_bytes};
 use model::{DatabaseId, Points, TableId, TableSchema};
 use parking_lot::Mutex;
+use values::error::{Error, Result};
 
 /// The most bytes that a transaction holds.
 const HELD_BYTES_MAX: usize = 1 << 30;

@@ -1,17 +1,17 @@
 //! Databases: made, changed, dropped at once or after a while, brought back.
 
-use expressions::error::{Error, Result};
-use expressions::value::interval::DAY_NS;
 use meta::{Catalog, Command, DatabaseChange, DatabaseOptions, Precision};
 use model::PolicyId;
 use model::time::Span;
 use sql::statement::definition::{AlterDatabaseOption, Definition};
+use values::error::{Error, Result};
+use values::interval::DAY_NS;
 
-use crate::access::{Need, Object};
 use crate::session::Session;
 use crate::statements::ddl::not_dropped;
 use crate::statements::output::Output;
 use crate::statements::policies::policy_of;
+use instance::access::{Need, Object};
 
 const HOUR_NS: i64 = 3_600 * 1_000_000_000;
 

@@ -7,17 +7,15 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::Int64Type;
-use expressions::error::{Error, Result};
-use expressions::value::quoting;
 use futures::{StreamExt, TryStreamExt};
 use meta::{AlterTable, Command, MetaClient, NewColumn};
 use model::time::Span;
 use model::{Codec, Column, ColumnKind, TableSchema, ValueType};
 use sql::parser::parse_one;
 use sql::statement::Statement;
+use values::error::{Error, Result};
+use values::quoting;
 
-use crate::access::{Need, Object};
-use crate::catalog::deferred::catalog_conflict;
 use crate::planning;
 use crate::session::Session;
 use crate::session::transaction::checks::ReadingLeaders;
@@ -25,6 +23,8 @@ use crate::statements::transaction;
 use crate::write::coalesce::coalesce_batches;
 use crate::write::insert::convert;
 use crate::write::points::{Target, WriteContext, store};
+use instance::access::{Need, Object};
+use instance::catalog::deferred::catalog_conflict;
 
 /// Drops the copy after an error or a cancel.
 struct Unfinished {

@@ -4,15 +4,14 @@
 
 use std::sync::Arc;
 
-use expressions::error::{Error, Result};
-use expressions::value::quoting;
 use futures::StreamExt;
 use meta::{AlterTable, Command, Formats, NewColumn, View};
 use model::{Column, ColumnId, ColumnKind, TableSchema, TimeRange, ValueType};
 use sql::parser::parse_one;
 use sql::statement::definition::{AlterTableAction, ColumnDefinition, NewColumnKind, TableLike};
+use values::error::{Error, Result};
+use values::quoting;
 
-use crate::access::{Need, Object};
 use crate::planning;
 use crate::session::Session;
 use crate::session::notice::Notice;
@@ -20,6 +19,7 @@ use crate::session::transaction::checks::ReadingLeaders;
 use crate::statements::output::Output;
 use crate::write::change;
 use crate::write::defaults::check_default;
+use instance::access::{Need, Object};
 
 /// The tag of ALTER TABLE.
 const ALTER: &str = "ALTER TABLE";

@@ -1,14 +1,14 @@
 //! Tenants: made, changed, dropped at once or after a while, brought back.
 
-use expressions::error::{Error, Result};
 use meta::{Command, ObjectLimits, Rates, TenantChange};
 use sql::statement::definition::{Definition, TenantAction, TenantOptions};
+use values::error::{Error, Result};
 
-use crate::access::Need;
 use crate::session::Session;
 use crate::statements::ddl::{missing, not_dropped};
 use crate::statements::output::Output;
 use crate::statements::roles::role_named;
+use instance::access::Need;
 
 impl Session {
     pub(super) async fn define_tenant(&self, definition: &Definition) -> Result<Output> {

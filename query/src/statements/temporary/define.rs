@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::sql::sqlparser::ast;
-use expressions::error::{Error, Result};
 use sql::parser::fold;
+use values::error::{Error, Result};
 
-use crate::catalog::temporary::table::Constraints;
+use instance::catalog::temporary::table::Constraints;
 
 /// Returns the columns as they are kept: each may be NULL, what is nothing but NULL is text.
 pub(super) fn nullable(schema: &Schema) -> Result<Arc<Schema>> {
@@ -29,7 +29,7 @@ pub(super) fn nullable(schema: &Schema) -> Result<Arc<Schema>> {
 /// Returns the SQL type that values are cast to; `None` where a cast of SQL could not name it.
 pub(crate) fn sql_type_of(data_type: &DataType) -> Option<ast::DataType> {
     use ast::DataType as Sql;
-    if let Some(known) = expressions::value::types::sql_type(data_type) {
+    if let Some(known) = values::types::sql_type(data_type) {
         return Some(known);
     }
     Some(match data_type {

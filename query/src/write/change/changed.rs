@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast;
-use expressions::error::{Error, Result};
 use model::{Column, ColumnKind, DatabaseId, TableSchema};
 use sql::ast::{cast_to, parts, quoted, select_from_all};
 use sql::desugar::makes_rows;
 use sql::parser::fold;
 use sql::statement::Statement;
+use values::error::{Error, Result};
 
-use crate::access::Object;
 use crate::session::Session;
 use crate::write::defaults;
 use crate::write::points::{Target, WriteContext};
+use instance::access::Object;
 
 /// A table, as a statement that changes rows names it, and which of its rows.
 #[derive(Clone)]
@@ -292,7 +292,7 @@ fn assigned(value: &ast::Expr, column: &Column) -> Result<ast::Expr> {
             defaults::expression(column)
         }
         value if is_parameter => {
-            let sql_type = expressions::value::types::sql_type(&data_type);
+            let sql_type = values::types::sql_type(&data_type);
             Ok(sql_type.map_or_else(|| value.clone(), |of| cast_to(value.clone(), of)))
         }
         value => Ok(value.clone()),

@@ -12,11 +12,11 @@ use datafusion::arrow::compute::{concat, filter};
 use datafusion::arrow::row::{RowConverter, SortField};
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
-use expressions::error::{Error, Result};
 use futures::StreamExt;
 use model::points::{PointsColumn, array_bytes};
 use model::schema::TIME_ZONE;
 use model::{ColumnKind, Points, SeriesKey, ValueType};
+use values::error::{Error, Result};
 
 use crate::planning;
 use crate::session::Session;

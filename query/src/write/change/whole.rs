@@ -9,9 +9,9 @@ use datafusion::arrow::datatypes::Schema;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
-use expressions::error::{Error, Result};
 use futures::StreamExt;
 use model::Points;
+use values::error::{Error, Result};
 
 use crate::planning;
 use crate::session::Session;

@@ -12,13 +12,12 @@ use std::time::Duration;
 use cluster::{HeldChange, ReadMark};
 use execution::storage_error::storage_error;
 use execution::table::context::OpenedScan;
-use expressions::error::{Error, Result};
 use futures::TryStreamExt;
 use model::{BucketId, DatabaseId, Points, TableId, TimeRange};
 use sql::statement::Statement;
 use tokio::time::Instant;
+use values::error::{Error, Result};
 
-use crate::catalog::deferred::catalog_conflict;
 use crate::planning;
 use crate::session::Session;
 use crate::session::notice::Notice;
@@ -28,6 +27,7 @@ use crate::session::transaction::digest::Digest;
 use crate::session::transaction::held::{points_of, with_points};
 use crate::write::change::{Computed, compute_unlocked, keys};
 use crate::write::{conflict, insert};
+use instance::catalog::deferred::catalog_conflict;
 
 /// Other writers wait during the check. Beyond so many statements, it gives up before their patience ends.
 const UNTIMED_STATEMENTS: usize = 100;

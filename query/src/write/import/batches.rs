@@ -14,7 +14,6 @@ use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlanBuilder;
 use datafusion::physical_plan::execute_stream;
-use expressions::error::{Error, Result};
 use futures::StreamExt;
 use intake::names::Destination;
 use intake::report::Report;
@@ -22,11 +21,12 @@ use intake::times::TimeReader;
 use model::ColumnKind;
 use object_store::ObjectMeta;
 use objects::Location;
+use values::error::{Error, Result};
 
-use crate::files::listing::Listing;
 use crate::write::import::Import;
 use crate::write::insert::{convert, in_column};
 use crate::write::points::Target;
+use instance::files::listing::Listing;
 
 impl Import {
     /// Reads a file of columns.

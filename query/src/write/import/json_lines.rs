@@ -5,15 +5,15 @@
 
 use std::collections::HashMap;
 
-use expressions::error::Result;
 use intake::names::Destination;
 use intake::objects::Objects;
 use intake::report::Report;
+use values::error::Result;
 
-use crate::files::text::FileBytes;
 use crate::write::copy::COMMIT_BYTES;
 use crate::write::import::Import;
 use crate::write::points::RowsBuilder;
+use instance::files::text::FileBytes;
 
 /// So many sets of keys are gathered side by side.
 const SETS_MAX: usize = 256;

@@ -7,20 +7,20 @@ use bytes::BytesMut;
 use datafusion::arrow::array::{ArrayRef, StringArray};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
-use expressions::error::Result;
-use expressions::value::quoting;
-use expressions::value::text::typed_column;
-use expressions::value::types::pg_name;
 use intake::decoder::Decoder;
 use intake::report::Report;
 use model::Points;
 use object_store::ObjectMeta;
+use values::error::Result;
+use values::quoting;
+use values::text::typed_column;
+use values::types::pg_name;
 
-use crate::files::text::FileBytes;
 use crate::write::copy::{COMMIT_BYTES, next_row};
 use crate::write::import::Import;
 use crate::write::points::{RowsBuilder, Target};
 use crate::write::returned::rows_of;
+use instance::files::text::FileBytes;
 
 const COLUMNS: [&str; 6] = ["file", "name", "target", "type", "first_values", "remark"];
 /// How many values of a column are shown, and how many characters of a value or remark.

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use datafusion::arrow::array::{Array, ArrayRef, UInt32Array};
 use datafusion::arrow::compute::take;
 use datafusion::arrow::datatypes::DataType;
-use expressions::error::{Error, Result};
 use model::points::{PointsColumn, SeriesDictionary, array_bytes};
 use model::series_key::TAG_VALUE_BYTES_MAX;
 use model::{Column, ColumnKind, Points, SeriesKey, TableSchema, ValueType};
+use values::error::{Error, Result};
 
 use crate::write::defaults::Defaults;
 use crate::write::points::{Target, null_value};

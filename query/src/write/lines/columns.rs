@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use expressions::error::{Error, Result};
 use meta::{AlterTable, COMMANDS_MAX, Catalog, Command, NewColumn};
 use model::schema::COLUMNS_MAX;
 use model::{Codec, ColumnKind, TableSchema};
+use values::error::{Error, Result};
 
 use super::batch::{RowBatch, column_name, value_type};
-use crate::access::{Need, Object};
 use crate::session::Session;
+use instance::access::{Need, Object};
 
 /// How often the tables are looked at again when others change them meanwhile.
 const ATTEMPTS: usize = 16;

@@ -1,0 +1,94 @@
+//! A database, as a schema: its tables, views and external tables.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::catalog::{SchemaProvider, TableProvider};
+use datafusion::common::Result;
+use datafusion::logical_expr::TableType;
+use execution::table::TskvTable;
+use model::schema::TIME_ZONE;
+use values::time_zone::Zone;
+
+use crate::access::{Need, Object, check};
+use crate::catalog::SessionCatalogs;
+use crate::catalog::external::ExternalTable;
+use crate::catalog::views::ViewShape;
+
+/// A database, as a schema.
+#[derive(Debug)]
+pub(crate) struct DatabaseSchema {
+    pub(super) catalogs: SessionCatalogs,
+    pub(super) database: Arc<meta::Database>,
+}
+
+#[async_trait]
+impl SchemaProvider for DatabaseSchema {
+    fn table_names(&self) -> Vec<String> {
+        let catalog = self.catalogs.system.catalog();
+        let tables = catalog.tables(self.database.id).map(|table| table.name.clone());
+        let views = catalog.views(self.database.id).map(|view| view.name.clone());
+        tables.chain(views).collect()
+    }
+
+    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
+        let catalog = self.catalogs.system.catalog();
+        if let Some(table) = catalog.table(self.database.id, name) {
+            let object = Object::table(self.database.id, table.id);
+            check(&catalog, self.catalogs.identity, Need::Read(object))?;
+            let schema = in_zone(&table.arrow(), &self.catalogs.zone);
+            let cluster = Arc::clone(self.catalogs.database.cluster());
+            return Ok(Some(Arc::new(TskvTable::new(
+                (Arc::clone(&self.database), Arc::clone(table)),
+                schema,
+                cluster,
+                self.catalogs.bound.clone(),
+            ))));
+        }
+        if let Some(view) = catalog.view(self.database.id, name) {
+            if view.external {
+                let object = Object::table(self.database.id, view.id);
+                check(&catalog, self.catalogs.identity, Need::Read(object))?;
+                let (database, who) = (&self.catalogs.database, self.catalogs.identity);
+                return Ok(Some(Arc::new(ExternalTable::of(database, who, view)?)));
+            }
+            return Ok(Some(Arc::new(ViewShape::of(view))));
+        }
+        if name.starts_with("pg_") {
+            // As PostgreSQL does: pg_catalog is searched, whatever the search path says.
+            return self.catalogs.system.table(name).await;
+        }
+        Ok(None)
+    }
+
+    async fn table_type(&self, name: &str) -> Result<Option<TableType>> {
+        let catalog = self.catalogs.system.catalog();
+        if catalog.view(self.database.id, name).is_some_and(|view| !view.external) {
+            return Ok(Some(TableType::View));
+        }
+        Ok(self.table_exist(name).then_some(TableType::Base))
+    }
+
+    fn table_exist(&self, name: &str) -> bool {
+        let catalog = self.catalogs.system.catalog();
+        catalog.table(self.database.id, name).is_some()
+            || catalog.view(self.database.id, name).is_some()
+            || (name.starts_with("pg_") && self.catalogs.system.table_exist(name))
+    }
+}
+
+/// Returns a schema whose times are given in a zone.
+fn in_zone(schema: &SchemaRef, zone: &Zone) -> SchemaRef {
+    if zone.arrow() == TIME_ZONE {
+        return Arc::clone(schema);
+    }
+    let fields = schema.fields().iter().map(|field| match field.data_type() {
+        DataType::Timestamp(unit, Some(_)) => {
+            let zoned = DataType::Timestamp(*unit, Some(zone.arrow().into()));
+            Arc::new(field.as_ref().clone().with_data_type(zoned))
+        }
+        _ => Arc::clone(field),
+    });
+    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+}

@@ -1,0 +1,86 @@
+//! What the catalog holds in words, for SHOW and for the system schemas.
+
+use meta::{Catalog, DatabaseOptions, GrantObject, Level, PlacementPolicy};
+use model::size::bytes_in_words;
+use model::time::{Span, span_in_words};
+
+/// Writes an instant.
+pub fn time_text(ns: i64) -> String {
+    use datafusion::arrow::temporal_conversions::timestamp_ns_to_datetime;
+    timestamp_ns_to_datetime(ns).map_or_else(|| ns.to_string(), |time| time.to_string())
+}
+
+/// What a database is told to do, as columns.
+pub const OPTIONS: [&str; 11] = [
+    "ttl",
+    "shard",
+    "vnode_duration",
+    "replica",
+    "precision",
+    "max_memcache_size",
+    "memcache_partitions",
+    "wal_max_file_size",
+    "wal_sync",
+    "strict_write",
+    "max_cache_readers",
+];
+
+/// Returns the values of [`OPTIONS`].
+pub fn options_in_words(options: &DatabaseOptions) -> Vec<String> {
+    vec![
+        span_in_words(options.ttl),
+        options.shards.to_string(),
+        span_in_words(Span::Ns(options.vnode_duration_ns)),
+        options.replicas.to_string(),
+        options.precision.sql().to_owned(),
+        options.max_memcache_bytes.map(bytes_in_words).unwrap_or_default(),
+        options.memcache_partitions.unwrap_or(1).to_string(),
+        options.wal_max_file_bytes.map(bytes_in_words).unwrap_or_default(),
+        "true".to_owned(),
+        options.strict_write.to_string(),
+        options.max_cache_readers.map(|count| count.to_string()).unwrap_or_default(),
+    ]
+}
+
+/// Returns what information_schema says of grants: database, table, level, role.
+pub(crate) fn grants(
+    catalog: &Catalog,
+    tenant: &meta::Tenant,
+) -> Vec<(String, Option<String>, Level, String)> {
+    let mut found = Vec::new();
+    for (name, role) in &tenant.roles {
+        for grant in &role.grants {
+            let database = |id| catalog.database_by_id(id).map(|one| one.name.clone());
+            let named = match grant.object {
+                GrantObject::Database(id) => database(id).map(|name| (name, None)),
+                GrantObject::Table(id) => catalog
+                    .table_by_id(id)
+                    .and_then(|table| Some((database(table.database)?, Some(table.name.clone())))),
+            };
+            // What was dropped is granted to nobody.
+            let Some((database, table)) = named else { continue };
+            found.push((database, table, grant.level, name.clone()));
+        }
+    }
+    found
+}
+
+/// Columns of SHOW PLACEMENT POLICIES, as the original's system table has them.
+pub const POLICY_COLUMNS: [&str; 5] = ["name", "type", "dc", "rack", "in_use_dbs"];
+
+/// Returns a policy in the words of [`POLICY_COLUMNS`].
+pub fn policy_in_words(catalog: &Catalog, policy: &PlacementPolicy) -> Vec<String> {
+    let users = catalog.all_databases().filter(|one| one.options.placement == Some(policy.id));
+    let users = users.filter_map(|database| {
+        let tenant = catalog.tenant_by_id(database.tenant)?;
+        Some(format!("{}.{}", tenant.name, database.name))
+    });
+    let terms = &policy.terms;
+    vec![
+        policy.name.clone(),
+        terms.rule.sql().to_owned(),
+        terms.data_centers.join(","),
+        terms.racks.join(","),
+        users.collect::<Vec<_>>().join(","),
+    ]
+}

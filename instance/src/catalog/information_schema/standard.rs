@@ -1,0 +1,296 @@
+//! The views of information_schema that the SQL standard defines, with PostgreSQL's columns. They tell of relations that
+//! who asks may read, and of nothing else.
+
+use values::pg_type as pg;
+
+use crate::access::{Identity, Need, check};
+use crate::catalog::INFORMATION_SCHEMA;
+use crate::catalog::pg_catalog::SystemCatalog;
+use crate::catalog::pg_catalog::exported::Exported;
+use crate::catalog::pg_catalog::listings::{OWNER, schema_of};
+use crate::catalog::pg_catalog::objects::{Attribute, Objects, Relation, RelationKind};
+use crate::catalog::pg_catalog::rows::{Cell, Rows};
+use crate::catalog::pg_catalog::types;
+
+/// What may be done with a table, as PostgreSQL calls it, in the order it lists it.
+const PRIVILEGES: [&str; 4] = ["INSERT", "SELECT", "UPDATE", "DELETE"];
+
+/// What the rows are made of.
+pub(super) struct Source<'a> {
+    pub(super) system: &'a SystemCatalog,
+    pub(super) objects: &'a Objects,
+    pub(super) exported: &'a Exported,
+    pub(super) user: &'a str,
+    /// The tables of information_schema that are no views of the standard.
+    pub(super) own: &'a [&'a str],
+}
+
+type Named<'a> = (&'a str, Cell<'a>);
+
+impl Source<'_> {
+    /// Adds the rows of a view; none where nothing here has any.
+    pub(super) fn add(&self, rows: &mut Rows<'_>, name: &str) {
+        match name {
+            "information_schema_catalog_name" => {
+                rows.add([("catalog_name", (&self.system.name).into())]);
+            }
+            "schemata" => self.schemata(rows),
+            "tables" => self.tables(rows),
+            "columns" => self.columns(rows),
+            "views" => self.views(rows),
+            "table_constraints" => self.table_constraints(rows),
+            "key_column_usage" | "constraint_column_usage" | "constraint_table_usage" => {
+                self.keys(rows, name);
+            }
+            "table_privileges" | "role_table_grants" => self.table_privileges(rows),
+            "column_privileges" | "role_column_grants" => self.column_privileges(rows),
+            "character_sets" => rows.add([
+                ("character_set_name", "UTF8".into()),
+                ("character_repertoire", "UCS".into()),
+                ("form_of_use", "UTF8".into()),
+                ("default_collate_catalog", (&self.system.name).into()),
+            ]),
+            "collations" => {
+                for [name] in self.exported.fields("pg_collation", [1]) {
+                    rows.add([
+                        ("collation_catalog", (&self.system.name).into()),
+                        ("collation_schema", "pg_catalog".into()),
+                        ("collation_name", Some(name).into()),
+                        ("pad_attribute", "NO PAD".into()),
+                    ]);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the relations that who asks may read.
+    fn readable(&self) -> impl Iterator<Item = &Relation> {
+        let catalog = self.system.catalog();
+        let who: Identity = self.system.identity;
+        let reads = move |one: &&Relation| {
+            check(&catalog, who, one.object.map_or(Need::See, Need::Read)).is_ok()
+        };
+        self.objects.relations.iter().filter(reads)
+    }
+
+    /// Names a relation.
+    fn named<'a>(&'a self, one: &'a Relation) -> [Named<'a>; 3] {
+        [
+            ("table_catalog", (&self.system.name).into()),
+            ("table_schema", (&one.schema_name).into()),
+            ("table_name", (&one.name).into()),
+        ]
+    }
+
+    /// Names the constraint of a relation's key.
+    fn constraint<'a>(&'a self, one: &'a Relation) -> [Named<'a>; 3] {
+        [
+            ("constraint_catalog", (&self.system.name).into()),
+            ("constraint_schema", (&one.schema_name).into()),
+            ("constraint_name", (&one.key_name).into()),
+        ]
+    }
+
+    fn schemata(&self, rows: &mut Rows<'_>) {
+        for (_, name) in self.system.schemas().into_iter().filter(|(_, name)| name != "pg_toast") {
+            rows.add([
+                ("catalog_name", (&self.system.name).into()),
+                ("schema_name", name.into()),
+                ("schema_owner", OWNER.into()),
+            ]);
+        }
+    }
+
+    fn tables(&self, rows: &mut Rows<'_>) {
+        for one in self.readable() {
+            let (kind, takes_rows) = match one.kind {
+                RelationKind::Table => ("BASE TABLE", "YES"),
+                RelationKind::Temporary => ("LOCAL TEMPORARY", "YES"),
+                RelationKind::View => ("VIEW", "NO"),
+                RelationKind::External => ("FOREIGN", "NO"),
+            };
+            let rest = [
+                ("table_type", kind.into()),
+                ("is_insertable_into", takes_rows.into()),
+                ("is_typed", "NO".into()),
+            ];
+            rows.add(self.named(one).into_iter().chain(rest));
+        }
+        for one in self.exported.relations().iter().filter(|one| one.kind != "i") {
+            rows.add([
+                ("table_catalog", (&self.system.name).into()),
+                ("table_schema", schema_of(one).into()),
+                ("table_name", (&one.name).into()),
+                ("table_type", if one.kind == "v" { "VIEW" } else { "BASE TABLE" }.into()),
+                ("is_insertable_into", "NO".into()),
+                ("is_typed", "NO".into()),
+            ]);
+        }
+        for name in self.own {
+            rows.add([
+                ("table_catalog", (&self.system.name).into()),
+                ("table_schema", INFORMATION_SCHEMA.into()),
+                ("table_name", (*name).into()),
+                ("table_type", "VIEW".into()),
+            ]);
+        }
+    }
+
+    fn columns(&self, rows: &mut Rows<'_>) {
+        for one in self.readable() {
+            let updatable = if one.takes_rows() { "YES" } else { "NO" };
+            for (at, column) in one.columns.iter().enumerate() {
+                let own = [
+                    ("column_type", column.own.0.into()),
+                    ("compression_codec", (&column.own.1).into()),
+                    ("is_updatable", updatable.into()),
+                ];
+                let names = self.named(one).into_iter();
+                rows.add(names.chain(self.column(at, column)).chain(own));
+            }
+        }
+        for one in self.exported.relations().iter().filter(|one| one.kind != "i") {
+            let Some(table) = self.exported.table(one.schema, &one.name) else { continue };
+            for (at, column) in table.columns.iter().enumerate() {
+                let names = [
+                    ("table_catalog", (&self.system.name).into()),
+                    ("table_schema", schema_of(one).into()),
+                    ("table_name", (&one.name).into()),
+                ];
+                let column = Attribute {
+                    name: column.name.clone(),
+                    type_oid: column.type_oid,
+                    digits: None,
+                    not_null: column.not_null,
+                    default: None,
+                    own: ("FIELD", String::new()),
+                };
+                let column = self.column(at, &column);
+                rows.add(names.into_iter().chain(column).chain([("is_updatable", "NO".into())]));
+            }
+        }
+    }
+
+    fn column<'a>(&'a self, at: usize, column: &'a Attribute) -> [Named<'a>; 18] {
+        let found = self.exported.type_by_oid(column.type_oid);
+        let data_type = match found {
+            Some(found) if found.is_array => Some("ARRAY".to_owned()),
+            _ => types::written(self.exported, column.type_oid, None),
+        };
+        let (precision, radix, scale) = match column.type_oid {
+            pg::INT2 => (Some(16), Some(2), Some(0)),
+            pg::INT4 => (Some(32), Some(2), Some(0)),
+            pg::INT8 => (Some(64), Some(2), Some(0)),
+            pg::FLOAT4 => (Some(24), Some(2), None),
+            pg::FLOAT8 => (Some(53), Some(2), None),
+            pg::NUMERIC => {
+                (column.digits.map(|one| one.0), Some(10), column.digits.map(|one| one.1))
+            }
+            _ => (None, None, None),
+        };
+        let is_time = matches!(column.type_oid, pg::TIMESTAMP | pg::TIMESTAMPTZ | pg::INTERVAL);
+        let time = if column.type_oid == pg::DATE { Some(0) } else { is_time.then_some(6) };
+        let bytes = matches!(column.type_oid, pg::TEXT | pg::VARCHAR).then_some(1 << 30);
+        [
+            ("column_name", (&column.name).into()),
+            ("ordinal_position", (at + 1).into()),
+            ("column_default", column.default.as_ref().into()),
+            ("is_nullable", if column.not_null { "NO" } else { "YES" }.into()),
+            ("data_type", data_type.into()),
+            ("character_octet_length", bytes.into()),
+            ("numeric_precision", precision.into()),
+            ("numeric_precision_radix", radix.into()),
+            ("numeric_scale", scale.into()),
+            ("datetime_precision", time.into()),
+            ("udt_catalog", (&self.system.name).into()),
+            ("udt_schema", "pg_catalog".into()),
+            ("udt_name", found.map(|found| &found.name).into()),
+            ("dtd_identifier", (at + 1).into()),
+            ("is_self_referencing", "NO".into()),
+            ("is_identity", "NO".into()),
+            ("identity_cycle", "NO".into()),
+            ("is_generated", "NEVER".into()),
+        ]
+    }
+
+    fn views(&self, rows: &mut Rows<'_>) {
+        let may = ["is_updatable", "is_insertable_into", "is_trigger_updatable"];
+        let may = may.into_iter().chain(["is_trigger_deletable", "is_trigger_insertable_into"]);
+        for one in self.readable().filter(|one| one.definition.is_some()) {
+            let rest = [
+                ("view_definition", one.definition.as_ref().into()),
+                ("check_option", "NONE".into()),
+            ];
+            let may = may.clone().map(|name| (name, "NO".into()));
+            rows.add(self.named(one).into_iter().chain(rest).chain(may));
+        }
+    }
+
+    fn table_constraints(&self, rows: &mut Rows<'_>) {
+        for one in self.readable().filter(|one| !one.key.is_empty()) {
+            let rest = [
+                ("constraint_type", "PRIMARY KEY".into()),
+                ("is_deferrable", "NO".into()),
+                ("initially_deferred", "NO".into()),
+                ("enforced", "YES".into()),
+            ];
+            rows.add(self.constraint(one).into_iter().chain(self.named(one)).chain(rest));
+        }
+    }
+
+    fn keys(&self, rows: &mut Rows<'_>, name: &str) {
+        for one in self.readable().filter(|one| !one.key.is_empty()) {
+            let names = || self.constraint(one).into_iter().chain(self.named(one));
+            if name == "constraint_table_usage" {
+                rows.add(names());
+                continue;
+            }
+            for (at, column) in one.key_columns().enumerate() {
+                let column = ("column_name", (&column.name).into());
+                let place = ("ordinal_position", (at + 1).into());
+                let place = (name == "key_column_usage").then_some(place);
+                rows.add(names().chain([column]).chain(place));
+            }
+        }
+    }
+
+    /// Returns what who asks may do with a relation.
+    fn allowed(&self, one: &Relation) -> impl Iterator<Item = &'static str> {
+        let catalog = self.system.catalog();
+        let writes = one.takes_rows()
+            && check(&catalog, self.system.identity, one.object.map_or(Need::See, Need::Write))
+                .is_ok();
+        PRIVILEGES.into_iter().filter(move |privilege| writes || *privilege == "SELECT")
+    }
+
+    fn grant<'a>(&'a self, privilege: &'a str) -> [Named<'a>; 4] {
+        [
+            ("grantor", OWNER.into()),
+            ("grantee", self.user.into()),
+            ("privilege_type", privilege.into()),
+            ("is_grantable", "NO".into()),
+        ]
+    }
+
+    fn table_privileges(&self, rows: &mut Rows<'_>) {
+        for one in self.readable() {
+            for privilege in self.allowed(one) {
+                let below = if privilege == "SELECT" { "YES" } else { "NO" };
+                let names = self.grant(privilege).into_iter().chain(self.named(one));
+                rows.add(names.chain([("with_hierarchy", below.into())]));
+            }
+        }
+    }
+
+    fn column_privileges(&self, rows: &mut Rows<'_>) {
+        for one in self.readable() {
+            for column in &one.columns {
+                for privilege in self.allowed(one).filter(|privilege| *privilege != "DELETE") {
+                    let names = self.grant(privilege).into_iter().chain(self.named(one));
+                    rows.add(names.chain([("column_name", (&column.name).into())]));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Views as what lists tables sees them.
+
+use std::str::FromStr;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::catalog::{Session as Planning, TableProvider};
+use datafusion::logical_expr::{Expr, TableType};
+use datafusion::physical_plan::ExecutionPlan;
+use meta::View;
+use values::error::Error;
+
+/// A view as what lists tables sees it: its columns, and no rows.
+#[derive(Debug)]
+pub(crate) struct ViewShape(SchemaRef);
+
+impl ViewShape {
+    pub fn of(view: &View) -> Self {
+        Self(view_schema(view))
+    }
+}
+
+#[async_trait]
+impl TableProvider for ViewShape {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.0)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::View
+    }
+
+    async fn scan(
+        &self,
+        _: &dyn Planning,
+        _: Option<&Vec<usize>>,
+        _: &[Expr],
+        _: Option<usize>,
+    ) -> datafusion::common::Result<Arc<dyn ExecutionPlan>> {
+        Err(Error::internal("a view was not put in the place of its name").into())
+    }
+}
+
+/// Returns the columns of a view.
+pub(crate) fn view_schema(view: &View) -> SchemaRef {
+    let field = |(name, data_type): &(String, String)| {
+        Field::new(name, DataType::from_str(data_type).unwrap_or(DataType::Utf8), true)
+    };
+    Arc::new(Schema::new(view.columns.iter().map(field).collect::<Vec<_>>()))
+}

@@ -1,0 +1,363 @@
+//! What all sessions share: the ways to catalog and cluster, what every session starts from, limits, counters and logs.
+
+pub mod advisory_locks;
+pub mod audit;
+pub mod backends;
+pub mod messages;
+pub mod metrics;
+pub mod notifications;
+pub mod plans;
+pub mod quotas;
+pub mod running;
+pub mod threads;
+pub mod usage;
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use cluster::Cluster;
+use datafusion::error::DataFusionError;
+use datafusion::execution::cache::cache_manager::CacheManagerConfig;
+use datafusion::execution::config::SessionConfig;
+use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
+use datafusion::execution::memory_pool::{FairSpillPool, TrackConsumersPool};
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults};
+use datafusion::optimizer::AnalyzerRule;
+use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
+use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
+use execution::stages::worker::StageService;
+use execution::stages::{StageNetwork, Stages};
+use meta::{Catalog, MetaClient};
+use model::Clock;
+use model::schema::TIME_ZONE;
+use objects::FilesConfig;
+use tokio::runtime::Handle;
+use values::error::{Error, Result};
+
+use crate::access::login_delay::Logins;
+use crate::access::public_key::PublicKey;
+use crate::access::scram::Verifier;
+use crate::database::audit::Audit;
+use crate::database::backends::Backends;
+use crate::database::notifications::Listeners;
+use crate::database::plans::PlanCache;
+use crate::database::quotas::Quotas;
+use crate::database::running::AllRunning;
+use crate::database::usage::Usage;
+
+/// Consumers named when memory runs out.
+const CONSUMERS_NAMED: std::num::NonZeroUsize =
+    std::num::NonZeroUsize::new(5).expect("five is not zero");
+
+/// Settings of query processing.
+#[derive(Clone, Debug)]
+pub struct DatabaseConfig {
+    /// Bytes of memory all queries share; what does not fit spills to disk.
+    pub memory_bytes: usize,
+    /// Bytes of disk all queries may spill to.
+    pub spill_bytes: u64,
+    /// Where they spill.
+    pub spill_dir: PathBuf,
+    /// Which files outside of the database they may use.
+    pub files: FilesConfig,
+    /// The file of the audit log.
+    pub audit: PathBuf,
+}
+
+/// What every session starts from. Behind a trait, for a future that reaches a [`SessionState`] takes the compiler
+/// seconds: it then proves for all kinds of expressions that they may go to another thread.
+trait Template: std::fmt::Debug + Send + Sync {
+    fn state(&self) -> &SessionState;
+}
+
+impl Template for SessionState {
+    fn state(&self) -> &SessionState {
+        self
+    }
+}
+
+/// The database, as front ends see it.
+#[derive(Debug)]
+pub struct Database {
+    meta: MetaClient,
+    cluster: Arc<Cluster>,
+    clock: Arc<dyn Clock>,
+    /// When it began to serve.
+    started_ns: i64,
+    template: Box<dyn Template>,
+    threads: Handle,
+    running: Arc<AllRunning>,
+    usage: Usage,
+    files: FilesConfig,
+    logins: Logins,
+    audit: Audit,
+    quotas: Arc<Quotas>,
+    /// What part of queries other nodes do; `None` where there are none.
+    stages: Option<Stages>,
+    plans: PlanCache,
+    listeners: Arc<Listeners>,
+    backends: Arc<Backends>,
+}
+
+impl Database {
+    /// Joins catalog and data. `threads` run the queries; they should be none that serve clients.
+    /// `network` leads to the nodes that do part of them, where there are others.
+    ///
+    /// # Errors
+    /// A spill folder that cannot be used.
+    pub fn new(
+        (meta, cluster): (MetaClient, Arc<Cluster>),
+        clock: Arc<dyn Clock>,
+        config: &DatabaseConfig,
+        threads: Handle,
+        network: Option<StageNetwork>,
+    ) -> Result<Arc<Self>> {
+        let mut template = template(config)?;
+        let quotas = Arc::<Quotas>::default();
+        let stages = |network| {
+            let (meta, quotas) = (meta.clone(), Arc::clone(&quotas));
+            let shared = Arc::clone(template.runtime_env());
+            let runtime_of = move |tenant| match meta.catalog().tenant_by_id(tenant) {
+                Some(tenant) => quotas.runtime(&shared, tenant),
+                None => Arc::clone(&shared),
+            };
+            Stages::new(network, &template, Arc::downgrade(&cluster), Arc::new(runtime_of))
+        };
+        let stages = network.map(stages).transpose()?;
+        if let Some(stages) = &stages {
+            template = stages.in_template(template)?;
+        }
+        let (running, usage) = (Arc::default(), Usage::default());
+        let (listeners, backends) = messages::receive(cluster.relay(), &meta);
+        Ok(Arc::new(Self {
+            meta,
+            cluster,
+            started_ns: clock.now_ns(),
+            clock,
+            template: Box::new(template),
+            threads,
+            running,
+            usage,
+            files: config.files.clone(),
+            logins: Logins::default(),
+            audit: Audit::open(&config.audit)?,
+            quotas,
+            stages,
+            plans: PlanCache::default(),
+            listeners,
+            backends,
+        }))
+    }
+
+    /// Returns the service that takes stages of other nodes' queries, where there are others.
+    pub fn stage_service(&self) -> Option<StageService> {
+        Some(self.stages.as_ref()?.service(self.threads.clone()))
+    }
+
+    /// Returns whether other nodes may do part of a query.
+    pub fn has_stages(&self) -> bool {
+        self.stages.is_some()
+    }
+
+    /// Refuses who failed to log in too often to try again so soon.
+    ///
+    /// # Errors
+    /// 53400, which says how long to wait.
+    pub fn check_login(&self, user: &str, from: IpAddr) -> Result<()> {
+        let checked = self.logins.check(user, from);
+        if checked.is_err() {
+            self.audit.login(self.now_ns(), user, from, "53400");
+        }
+        checked
+    }
+
+    /// Notes how a login by password ended.
+    pub fn note_login(&self, user: &str, from: IpAddr, succeeded: bool) {
+        self.logins.note(user, from, succeeded);
+        self.audit.login(self.now_ns(), user, from, if succeeded { "ok" } else { "28P01" });
+    }
+
+    pub fn listeners(&self) -> &Arc<Listeners> {
+        &self.listeners
+    }
+
+    pub fn backends(&self) -> &Arc<Backends> {
+        &self.backends
+    }
+
+    pub fn plans(&self) -> &PlanCache {
+        &self.plans
+    }
+
+    pub fn quotas(&self) -> &Quotas {
+        &self.quotas
+    }
+
+    pub fn audit(&self) -> &Audit {
+        &self.audit
+    }
+
+    pub fn running(&self) -> &Arc<AllRunning> {
+        &self.running
+    }
+
+    pub fn usage(&self) -> &Usage {
+        &self.usage
+    }
+
+    pub fn files(&self) -> &FilesConfig {
+        &self.files
+    }
+
+    pub fn query_threads(&self) -> &Handle {
+        &self.threads
+    }
+
+    pub fn meta(&self) -> &MetaClient {
+        &self.meta
+    }
+
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.meta.catalog()
+    }
+
+    pub fn cluster(&self) -> &Arc<Cluster> {
+        &self.cluster
+    }
+
+    /// Returns the time now, nanoseconds since the epoch.
+    pub fn now_ns(&self) -> i64 {
+        self.clock.now_ns()
+    }
+
+    /// Returns the time at which it began to serve, nanoseconds since the epoch.
+    pub fn started_ns(&self) -> i64 {
+        self.started_ns
+    }
+
+    /// Returns the time by which rows and dropped objects are old.
+    pub fn old_by_ns(&self) -> i64 {
+        self.cluster.old_by_ns()
+    }
+
+    pub fn template(&self) -> &SessionState {
+        self.template.state()
+    }
+
+    /// Returns the verifier of a user's password: `None` where there is no such user, `Some(None)`
+    /// where it has no password.
+    pub fn verifier(&self, user: &str) -> Option<Option<Verifier>> {
+        let catalog = self.catalog();
+        let user = catalog.user(user)?;
+        // Who has a key proves to be the user by that.
+        let verifier = user.verifier.as_deref();
+        let verifier = verifier.or(user.rsa_public_key.as_ref().map(|_| ""));
+        Some(verifier.map(|text| {
+            // One that cannot be read lets nobody in.
+            let unusable = || Verifier {
+                iterations: 1,
+                salt: Vec::new(),
+                stored_key: vec![0; 32],
+                server_key: vec![0; 32],
+            };
+            Verifier::parse(text).unwrap_or_else(unusable)
+        }))
+    }
+
+    /// Returns the public key of a user who has one.
+    pub fn public_key(&self, user: &str) -> Option<PublicKey> {
+        let catalog = self.catalog();
+        PublicKey::parse(catalog.user(user)?.rsa_public_key.as_deref()?).ok()
+    }
+}
+
+/// Returns the analyzer rules up to that which makes types fit each other, in their order.
+fn until_coercion() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
+    vec![
+        Arc::new(expressions::rules::whole_rows::WholeRows),
+        Arc::new(ResolveGroupingFunction::new()),
+        Arc::new(expressions::rules::computed_groups::ComputedGroups),
+        Arc::new(expressions::rules::numeric_sums::NumericSums),
+        Arc::new(expressions::rules::random_once::RandomOnce),
+        Arc::new(expressions::rules::interval_orders::IntervalOrders),
+        Arc::new(expressions::rules::object_values::ObjectValues),
+        Arc::new(expressions::rules::untyped_literals::UntypedLiterals),
+        Arc::new(TypeCoercion::new()),
+        Arc::new(expressions::rules::object_values::ObjectValues),
+    ]
+}
+
+/// Builds what every session starts from: functions, rules and the shared memory.
+fn template(config: &DatabaseConfig) -> Result<SessionState> {
+    let pool = FairSpillPool::new(config.memory_bytes);
+    let disk = DiskManagerBuilder::default()
+        .with_mode(DiskManagerMode::Directories(vec![config.spill_dir.clone()]))
+        .with_max_temp_directory_size(config.spill_bytes);
+    // What a file holds is asked anew: a cache knows files by their paths alone, whose store is another's.
+    let caches = CacheManagerConfig::default()
+        .with_metadata_cache_limit(0)
+        .with_list_files_cache_limit(0)
+        .with_file_statistics_cache_limit(0);
+    let runtime = RuntimeEnvBuilder::new()
+        .with_cache_manager(caches)
+        .with_memory_pool(Arc::new(TrackConsumersPool::new(pool, CONSUMERS_NAMED)))
+        .with_disk_manager_builder(disk)
+        .build_arc()?;
+    let mut session = SessionConfig::new()
+        .with_create_default_catalog_and_schema(false)
+        .with_information_schema(false)
+        .with_collect_statistics(false)
+        .with_prefer_existing_sort(true);
+    let options = session.options_mut();
+    options.sql_parser.dialect = datafusion::config::Dialect::PostgreSQL;
+    options.sql_parser.map_string_types_to_utf8view = false;
+    options.execution.time_zone = Some(TIME_ZONE.to_owned());
+    // A few rows are not worth another thread, though their number is an estimate.
+    options.execution.use_row_number_estimates_to_optimize_partitioning = true;
+    // `x IS NOT TRUE` is never NULL, though its physical expression says that it may be: no reason to refuse a query.
+    options.execution.skip_physical_aggregate_schema_check = true;
+    options.explain.show_statistics = false;
+    let mut planners = SessionStateDefaults::default_expr_planners();
+    planners.insert(0, Arc::new(expressions::functions::intervals::PgOperators));
+    planners.insert(0, Arc::new(expressions::rules::object_values::VectorSubscripts));
+    planners.insert(0, Arc::new(sql::desugar::integers::NarrowLiterals));
+    // Only what computes: no file formats, no table factories, no way to files of the server.
+    let state = SessionStateBuilder::new()
+        .with_config(session)
+        .with_runtime_env(runtime)
+        .with_expr_planners(planners)
+        .with_scalar_functions(expressions::functions::scalar())
+        .with_aggregate_functions(expressions::functions::aggregate())
+        .with_window_functions(expressions::functions::window())
+        .with_table_function_list(SessionStateDefaults::default_table_functions())
+        .with_type_planner(Arc::new(sql::pg_types::PgTypes))
+        .with_analyzer_rules(until_coercion())
+        .with_optimizer_rules(expressions::rules::sort_keys::rules())
+        .with_physical_optimizer_rules(execution::rules::false_orders::physical_rules())
+        .with_analyzer_rule(Arc::new(expressions::rules::nullable_subqueries::NullableSubqueries))
+        .with_analyzer_rule(Arc::new(expressions::rules::timestamps::TimestampLiterals))
+        .with_analyzer_rule(Arc::new(expressions::rules::correlated_keys::CorrelatedKeys))
+        .with_analyzer_rule(Arc::new(expressions::rules::null_lists::NullLists))
+        .with_analyzer_rule(Arc::new(expressions::rules::checked_arithmetic::CheckedArithmetic))
+        .with_analyzer_rule(Arc::new(expressions::rules::text_casts::TextCasts))
+        .with_analyzer_rule(Arc::new(expressions::functions::time_window::SlidingWindows))
+        .with_analyzer_rule(Arc::new(execution::gap_fill::GapFilling))
+        .with_analyzer_rule(Arc::new(execution::first_rows::NewestRows))
+        .with_analyzer_rule(Arc::new(execution::asof_join::AsOfJoins))
+        .with_analyzer_rule(Arc::new(execution::apply::lower::LowerSubqueries))
+        .with_optimizer_rule(Arc::new(expressions::rules::float_join_keys::FloatJoinKeys))
+        .with_optimizer_rule(Arc::new(expressions::rules::opaque_casts::OpaqueCasts))
+        .with_query_planner(Arc::new(execution::extension_planner::Planner))
+        .with_physical_optimizer_rule(Arc::new(execution::rules::last_rows::LastRows))
+        .with_physical_optimizer_rule(Arc::new(execution::rules::float_keys::FloatKeys))
+        .with_physical_optimizer_rule(Arc::new(execution::rules::far_pages::FarPages))
+        .with_physical_optimizer_rule(Arc::new(execution::rules::retained_batches::RetainedBatches))
+        .with_physical_optimizer_rule(Arc::new(
+            execution::statistics_aggregate::StatisticsAggregation,
+        ))
+        .with_physical_optimizer_rule(Arc::new(execution::run_aggregate::RunAggregation))
+        .build();
+    Ok::<_, DataFusionError>(state).map_err(Error::from)
+}

@@ -1,0 +1,20 @@
+//! Files outside of the database: rows read from them and written to them, on this machine's disk below one
+//! folder, in S3, Google Cloud Storage or Azure.
+//!
+//! | module     | holds                                      |
+//! |------------|--------------------------------------------|
+//! | `location` | where the files of a tenant are            |
+//! | `format`   | how rows are written in them               |
+//! | `listing`  | files as a table, read by DataFusion       |
+//! | `text`     | CSV and JSON as a table, read by `intake`  |
+//! | `export`   | rows to files                              |
+//! | `rows`     | batches in the form that a reader asks for |
+//!
+//! The stores themselves, and what the configuration lets in, are in the crate `objects`.
+
+pub mod export;
+pub mod format;
+pub mod listing;
+pub mod location;
+pub mod rows;
+pub mod text;

@@ -1,0 +1,201 @@
+//! How rows are written in files: FILE_FORMAT, or what a file's name says.
+
+use std::str::FromStr;
+
+use datafusion::datasource::file_format::file_compression_type::FileCompressionType;
+use intake::batches::TextKind;
+use intake::options::{NAMES, Options};
+use sql::statement::FileOptions;
+use values::error::{Error, Result};
+
+use crate::files::rows::RowFormat;
+use crate::files::rows::text::{TextForm, TextStyle};
+
+/// The options of exports.
+const WRITING: [&str; 5] = ["type", "delimiter", "header", "with_header", "file_compression_type"];
+/// Endings that always mean one file.
+const ENDINGS: [&str; 6] = ["parquet", "avro", "csv", "json", "ndjson", "jsonl"];
+/// Endings that count only if no type is named.
+const OTHER_ENDINGS: [&str; 5] = ["tsv", "txt", "xlsx", "xls", "ods"];
+
+/// How rows lie in a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileKind {
+    Parquet,
+    Avro,
+    Text(TextKind),
+}
+
+/// How a file is written.
+#[derive(Clone, Debug)]
+pub struct FileForm {
+    pub kind: FileKind,
+    pub reading: Options,
+    /// How it is compressed; `None` where its name says it.
+    compression: Option<FileCompressionType>,
+}
+
+impl FileForm {
+    /// Reads FILE_FORMAT; what it leaves open is told by the end of the URL.
+    pub fn of(options: &FileOptions, url: &str) -> Result<Self> {
+        let (mut named, mut reading) = (None, Options::default());
+        let mut compression = None;
+        for (name, value) in options {
+            let invalid = |wanted: &str| {
+                Error::new("22023", format!("{name} must be {wanted}, not \"{value}\""))
+            };
+            match name.as_str() {
+                "type" => named = Some(value.to_ascii_lowercase()),
+                "file_compression_type" => {
+                    let known = FileCompressionType::from_str(value);
+                    let wanted = "'', gzip, bzip2, xz or zstd";
+                    compression = Some(known.map_err(|_| invalid(wanted))?);
+                }
+                _ if reading.set(name, value)? => {}
+                _ => {
+                    let error =
+                        Error::new("22023", format!("unknown option of FILE_FORMAT: {name}"));
+                    let hint = format!("options are type, file_compression_type, {NAMES}");
+                    return Err(error.hint(hint));
+                }
+            }
+        }
+        reading.check()?;
+        let (stem, packed) = by_name(url);
+        let kind = match named.as_deref().or(stem) {
+            Some("parquet") => FileKind::Parquet,
+            Some("avro") => FileKind::Avro,
+            Some("csv" | "txt") => FileKind::Text(TextKind::Csv),
+            Some("tsv") => {
+                reading.delimiter.get_or_insert(b'\t');
+                FileKind::Text(TextKind::Csv)
+            }
+            Some("xlsx" | "xls" | "ods") => {
+                return Err(
+                    Error::unsupported("a spreadsheet's workbook").hint("save it as \"CSV UTF-8\"")
+                );
+            }
+            Some("json" | "ndjson" | "jsonl") => FileKind::Text(TextKind::Json),
+            Some(other) => {
+                let message = format!("files of type {other}");
+                return Err(Error::unsupported(message).hint("PARQUET, CSV, JSON, AVRO"));
+            }
+            None => {
+                let error = Error::new("22023", "it is not known what type the files are of");
+                return Err(
+                    error.hint("FILE_FORMAT = (type = 'PARQUET' | 'CSV' | 'JSON' | 'AVRO')")
+                );
+            }
+        };
+        let compression = compression.or(packed.is_compressed().then_some(packed));
+        if compression.is_some_and(|one| one.is_compressed())
+            && matches!(kind, FileKind::Parquet | FileKind::Avro)
+        {
+            let hint = "such files are compressed inside";
+            return Err(Error::unsupported("file_compression_type of these files").hint(hint));
+        }
+        Ok(Self { kind, reading, compression })
+    }
+
+    /// Returns whether FILE_FORMAT has an option.
+    pub fn has_option(name: &str) -> bool {
+        WRITING.into_iter().chain(NAMES.split(", ")).any(|known| known == name)
+    }
+
+    /// Reads FILE_FORMAT of an export.
+    pub fn of_export(options: &FileOptions, url: &str) -> Result<Self> {
+        let form = Self::of(options, url)?;
+        if let Some((name, _)) = options.iter().find(|(name, _)| !WRITING.contains(&name.as_str()))
+        {
+            return Err(Error::new("22023", format!("option {name} is only for reading files")));
+        }
+        Ok(form)
+    }
+
+    /// Returns whether a URL means one file: it ends as files do.
+    pub fn names_file(options: &FileOptions, url: &str) -> bool {
+        let has_type = options.iter().any(|(name, _)| name == "type");
+        by_name(url).0.is_some_and(|ending| !has_type || ENDINGS.contains(&ending))
+    }
+
+    /// Returns how a file of this name is compressed.
+    pub(crate) fn compression(&self, name: &str) -> FileCompressionType {
+        self.compression.unwrap_or_else(|| by_name(name).1)
+    }
+
+    /// Returns how rows are to be written.
+    pub(super) fn rows(&self) -> Result<RowFormat> {
+        Ok(match self.kind {
+            FileKind::Parquet => RowFormat::Parquet,
+            FileKind::Text(TextKind::Csv) => {
+                let separator = char::from(self.reading.delimiter.unwrap_or(b','));
+                let form =
+                    TextForm::Lines { separator, header: self.reading.header != Some(false) };
+                RowFormat::Text(TextStyle { form, zoned: true })
+            }
+            FileKind::Text(TextKind::Json) => {
+                RowFormat::Text(TextStyle { form: TextForm::NdJson, zoned: true })
+            }
+            FileKind::Avro => return Err(Error::unsupported("files of Avro, written")),
+        })
+    }
+
+    /// Returns how the name of such a file ends.
+    pub fn ending(&self) -> String {
+        let kind = match self.kind {
+            FileKind::Parquet => "parquet",
+            FileKind::Avro => "avro",
+            FileKind::Text(TextKind::Csv) => "csv",
+            FileKind::Text(TextKind::Json) => "json",
+        };
+        let packed = self.compression("").get_variant().to_string().to_ascii_lowercase();
+        let packed = match packed.as_str() {
+            "" | "uncompressed" => "",
+            "gzip" | "gz" => ".gz",
+            "bzip2" | "bz2" => ".bz2",
+            "xz" => ".xz",
+            _ => ".zst",
+        };
+        format!("{kind}{packed}")
+    }
+}
+
+/// Returns what the end of a name says: of what type, and how compressed.
+fn by_name(url: &str) -> (Option<&'static str>, FileCompressionType) {
+    let name = url.to_ascii_lowercase();
+    let packings = [
+        (".gz", FileCompressionType::GZIP),
+        (".bz2", FileCompressionType::BZIP2),
+        (".xz", FileCompressionType::XZ),
+        (".zst", FileCompressionType::ZSTD),
+    ];
+    let packed = packings
+        .into_iter()
+        .find_map(|(end, packing)| name.strip_suffix(end).map(|stem| (stem.to_owned(), packing)));
+    let (stem, packing) = packed.unwrap_or((name, FileCompressionType::UNCOMPRESSED));
+    let known = ENDINGS
+        .into_iter()
+        .chain(OTHER_ENDINGS)
+        .find(|known| stem.strip_suffix(known).is_some_and(|stem| stem.ends_with('.')));
+    (known, packing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_not_said_is_told_by_the_name() {
+        let option = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let form = FileForm::of(&vec![], "s3://b/x.csv.gz").unwrap();
+        assert_eq!(form.kind, FileKind::Text(TextKind::Csv));
+        assert_eq!(form.ending(), "csv.gz");
+        let form = FileForm::of(&vec![option("type", "Json")], "d").unwrap();
+        assert_eq!((form.kind, form.ending().as_str()), (FileKind::Text(TextKind::Json), "json"));
+        for wrong in [vec![], vec![option("typ", "csv")], vec![option("type", "xml")]] {
+            assert!(FileForm::of(&wrong, "d").is_err(), "{wrong:?}");
+        }
+        let gzip = vec![option("type", "parquet"), option("file_compression_type", "gzip")];
+        assert!(FileForm::of(&gzip, "d").is_err());
+    }
+}

@@ -1,0 +1,144 @@
+//! Files as a table: readers over a store, under a name that nothing else is registered by.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::catalog::Session as Planning;
+use datafusion::datasource::file_format::FileFormat;
+use datafusion::datasource::file_format::avro::AvroFormat;
+use datafusion::datasource::file_format::json::JsonFormat;
+use datafusion::datasource::file_format::parquet::ParquetFormat;
+use datafusion::datasource::listing::{
+    ListingOptions, ListingTable, ListingTableConfig, ListingTableUrl,
+};
+use intake::batches::TextKind;
+use intake::report::Report;
+use intake::types::Inference;
+use object_store::ObjectMeta;
+use object_store::path::Path;
+use objects::{FilteredStore, Location};
+use values::error::{Error, Result};
+
+use crate::database::threads::beside_the_network;
+use crate::files::format::{FileForm, FileKind};
+use crate::files::location::files_error;
+use crate::files::text::{FileBytes, TextFormat, calendar, in_file};
+
+/// The most files whose columns are looked at when a table is made.
+const SAMPLED_FILES_MAX: usize = 1_000;
+
+/// Files that are read as a table.
+#[derive(Clone, Debug)]
+pub struct Listing {
+    pub location: Location,
+    pub form: FileForm,
+    /// Columns that the names of folders hold, as `year=2024`.
+    pub partitions: Vec<String>,
+}
+
+/// Returns the URL of a path of the store that a name is registered for.
+pub fn url_of(name: &str, path: &Path, is_folder: bool) -> Result<ListingTableUrl> {
+    let base = ListingTableUrl::parse(format!("{name}://files/"))?;
+    let mut url = url::Url::parse(base.as_str()).map_err(Error::internal)?;
+    // By its parts: what means something in a URL is part of a name here.
+    if let Ok(mut segments) = url.path_segments_mut() {
+        segments.clear().extend(path.parts().map(|part| part.as_ref().to_owned()));
+        if is_folder {
+            segments.push("");
+        }
+    }
+    Ok(ListingTableUrl::try_new(url, None)?)
+}
+
+impl Listing {
+    /// Opens the files under a name. Their columns are found out where none are given.
+    pub async fn open(
+        &self,
+        state: &dyn Planning,
+        name: &str,
+        columns: Option<&Schema>,
+    ) -> Result<ListingTable> {
+        let place = &self.location.path;
+        let base = url_of(name, &Path::default(), true)?;
+        let store = FilteredStore::of(Arc::clone(&self.location.store), place.clone());
+        state.runtime_env().register_object_store(base.as_ref(), Arc::new(store));
+        let files = self.files().await?;
+        let first = &files[0];
+        let is_file = files.len() == 1 && first.location == *place;
+        let url = url_of(name, place, !is_file)?;
+        let format = self.format(first.location.as_ref(), columns);
+        let partitions = self.partitions.iter().map(|name| {
+            let known = columns.and_then(|columns| columns.field_with_name(name).ok());
+            (name.clone(), known.map_or(DataType::Utf8, |field| field.data_type().clone()))
+        });
+        let options = ListingOptions::new(format)
+            .with_file_extension("")
+            .with_table_partition_cols(partitions.collect());
+        let config = ListingTableConfig::new(url).with_listing_options(options);
+        let config = match columns {
+            Some(columns) => config.with_schema(self.in_files(columns)),
+            None => config.infer_schema(state).await?,
+        };
+        Ok(ListingTable::try_new(config)?)
+    }
+
+    /// Returns the columns that are in the files themselves.
+    fn in_files(&self, columns: &Schema) -> SchemaRef {
+        let fields = columns.fields().iter();
+        let fields = fields.filter(|field| !self.partitions.contains(field.name()));
+        Arc::new(Schema::new(fields.cloned().collect::<Vec<_>>()))
+    }
+
+    fn format(&self, name: &str, columns: Option<&Schema>) -> Arc<dyn FileFormat> {
+        let compression = self.form.compression(name);
+        match self.form.kind {
+            FileKind::Parquet => Arc::new(ParquetFormat::new().with_force_view_types(false)),
+            FileKind::Avro => Arc::new(AvroFormat),
+            FileKind::Text(TextKind::Json) if columns.is_none_or(has_nested) => {
+                Arc::new(JsonFormat::default().with_file_compression_type(compression))
+            }
+            FileKind::Text(kind) => Arc::new(TextFormat {
+                kind,
+                form: self.form.clone(),
+                location: self.location.clone(),
+            }),
+        }
+    }
+
+    /// Finds the columns of text files, whose instants get a zone.
+    pub async fn infer(&self, kind: TextKind, zone: &str) -> Result<(Schema, Report)> {
+        let mut files = self.files().await?;
+        files.truncate(SAMPLED_FILES_MAX);
+        let mut found =
+            Inference::new(kind, self.form.reading.clone(), calendar(None), files.len());
+        for file in &files {
+            let added = async {
+                let mut bytes = FileBytes::open(&self.location, file, &self.form, None).await?;
+                let input = bytes.sample(&self.form).await?;
+                Ok(beside_the_network(|| found.add(input))?)
+            };
+            added.await.map_err(|error| in_file(error, &file.location))?;
+        }
+        let (mut fields, report) = beside_the_network(|| found.finish(zone));
+        fields.retain(|field| !self.partitions.contains(field.name()));
+        fields.extend(self.partitions.iter().map(|name| Field::new(name, DataType::Utf8, true)));
+        Ok((Schema::new(fields), report))
+    }
+
+    /// Returns at least one file.
+    async fn files(&self) -> Result<Vec<ObjectMeta>> {
+        let files = self.location.objects().await.map_err(files_error)?;
+        if files.is_empty() {
+            return Err(Error::new(
+                "58P01",
+                format!("there is no file at \"{}\"", self.location.path),
+            ));
+        }
+        Ok(files)
+    }
+}
+
+/// Returns whether there are objects or arrays, for which JSON needs DataFusion's reader.
+pub fn has_nested(columns: &Schema) -> bool {
+    columns.fields().iter().any(|field| field.data_type().is_nested())
+}

@@ -1,0 +1,50 @@
+//! Where the files of a tenant are, and errors of stores as PostgreSQL reports them.
+
+use meta::Tenant;
+use objects::{Cause, Location};
+use sql::statement::FileOptions;
+use values::error::{Error, Result};
+
+use crate::access::Identity;
+use crate::database::Database;
+
+/// Returns the error of a statement that a store refused.
+pub fn files_error(error: impl Into<objects::Error>) -> Error {
+    let objects::Error { cause, message, hint } = error.into();
+    let sqlstate = match cause {
+        Cause::Invalid => "22023",
+        Cause::Unsupported => "0A000",
+        Cause::NotFound => "58P01",
+        Cause::Denied => "42501",
+        Cause::TooLarge => "54000",
+        Cause::Store => "58030",
+        Cause::Internal => "XX000",
+    };
+    let error = Error::new(sqlstate, message);
+    match hint {
+        Some(hint) => error.hint(hint),
+        None => error,
+    }
+}
+
+/// Returns the place that a URL means to somebody.
+pub async fn locate(
+    database: &Database,
+    who: Identity,
+    url: &str,
+    connection: &FileOptions,
+) -> Result<Location> {
+    let folder = database.catalog().tenant_by_id(who.tenant).map(|tenant| folder_of(tenant));
+    let dropped = || Error::new("3D000", "the tenant of this session was dropped");
+    let folder = folder.ok_or_else(dropped)?;
+    let located = objects::locate(database.files(), &folder, url, connection).await;
+    located.map_err(files_error)
+}
+
+/// Returns the folder of a tenant. A name may come again once its tenant is dropped; the first is never.
+fn folder_of(tenant: &Tenant) -> String {
+    if tenant.name == meta::FIRST_TENANT {
+        return tenant.name.clone();
+    }
+    format!("{}.{}", tenant.name, tenant.id)
+}

@@ -1,0 +1,29 @@
+//! PostgreSQL's types, its values as people and programs write them, and its errors.
+//!
+//! | module                                             | holds                                            |
+//! |----------------------------------------------------|--------------------------------------------------|
+//! | `error`                                            | errors with a SQLSTATE, for every crate above    |
+//! | `types`, `pg_type`, `named`, `parameter`           | Arrow's types under PostgreSQL's names and OIDs  |
+//! | `text`, `array`, `bytes`, `quoting`                | values as text                                   |
+//! | `date_time`, `interval`, `time_zone`, `zone_rules` | times                                            |
+//! | `json`, `json_path`, `regex`, `geometry`           | documents, patterns and shapes                   |
+//!
+//! Nothing here knows functions, plans, tables or sessions.
+
+pub mod array;
+pub mod bytes;
+pub mod date_time;
+pub mod error;
+pub mod geometry;
+pub mod interval;
+pub mod json;
+pub mod json_path;
+pub mod named;
+pub mod parameter;
+pub mod pg_type;
+pub mod quoting;
+pub mod regex;
+pub mod text;
+pub mod time_zone;
+pub mod types;
+pub mod zone_rules;

@@ -1,0 +1,215 @@
+//! Values that read otherwise than they are held: a `regclass` is an OID that reads as the name of a table, an
+//! `int2vector` an array that reads as `1 2`.
+//!
+//! Within a query such a value is its number or array. A column of the answer holds both ([`NamedColumns`]), for clients ask
+//! for the text or for the binary form.
+
+use std::any::Any;
+use std::fmt::{Debug, Write};
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray, StringBuilder, StructArray};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, Field, Fields, Int32Type, Schema, SchemaRef};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::config::{ConfigEntry, ConfigExtension, ExtensionOptions};
+
+use crate::error::Error;
+use crate::pg_type as pg;
+
+const VALUE: &str = "\u{1}value";
+const TEXT: &str = "\u{1}text";
+
+/// Finds objects of the catalog by name and by OID, as a session sees them. `reg` is the type whose values name them:
+/// [`pg::REGCLASS`], [`pg::REGTYPE`] …
+pub trait ObjectNames: Debug + Send + Sync {
+    /// Returns the OID of the object that a name means; `None` where there is none.
+    ///
+    /// # Errors
+    /// A name that means several objects, or that cannot be read.
+    fn oid(&self, reg: i32, name: &str) -> Result<Option<i32>, Error>;
+
+    /// Returns the name of an object, with its schema where the name alone would not find it.
+    fn name(&self, reg: i32, oid: i32) -> Option<String>;
+}
+
+/// The objects that a session sees, among the options of its queries.
+#[derive(Clone, Debug)]
+pub struct SessionObjects(pub Arc<dyn ObjectNames>);
+
+impl ConfigExtension for SessionObjects {
+    const PREFIX: &'static str = "session_objects";
+}
+
+impl ExtensionOptions for SessionObjects {
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
+    fn as_any_mut(&mut self) -> &mut dyn Any {
+        self
+    }
+
+    fn cloned(&self) -> Box<dyn ExtensionOptions> {
+        Box::new(self.clone())
+    }
+
+    fn set(&mut self, key: &str, _: &str) -> datafusion::common::Result<()> {
+        Err(Error::new("42704", format!("unrecognized configuration parameter \"{key}\"")).into())
+    }
+
+    fn entries(&self) -> Vec<ConfigEntry> {
+        Vec::new()
+    }
+}
+
+/// Returns whether values of a type are OIDs that read as names.
+pub fn is_reg(type_oid: i32) -> bool {
+    matches!(
+        type_oid,
+        pg::REGPROC
+            | pg::REGPROCEDURE
+            | pg::REGOPER
+            | pg::REGOPERATOR
+            | pg::REGCLASS
+            | pg::REGTYPE
+            | pg::REGCONFIG
+            | pg::REGDICTIONARY
+            | pg::REGNAMESPACE
+            | pg::REGROLE
+            | pg::REGCOLLATION
+    )
+}
+
+/// Returns whether values of a type read otherwise than they are held.
+pub fn reads_otherwise(type_oid: i32) -> bool {
+    is_reg(type_oid) || matches!(type_oid, pg::INT2VECTOR | pg::OIDVECTOR)
+}
+
+/// Returns whether a type is that of a column with texts beside its values.
+pub fn is_named(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Struct(fields) if fields.len() == 2 && fields[0].name() == VALUE)
+}
+
+/// Returns the values and the texts of such a column.
+pub fn parts(column: &StructArray) -> (&ArrayRef, &StringArray) {
+    (column.column(0), column.column(1).as_string())
+}
+
+/// The columns of an answer that read otherwise than they are held: their places and types.
+#[derive(Debug)]
+pub struct NamedColumns(Vec<(usize, i32)>);
+
+impl NamedColumns {
+    /// Finds them among the columns of an answer.
+    pub fn of(schema: &Schema) -> Self {
+        let types = schema.fields().iter().map(|field| match field.metadata().is_empty() {
+            true => 0,
+            false => pg::type_oid(field),
+        });
+        Self(types.enumerate().filter(|(_, found)| reads_otherwise(*found)).collect())
+    }
+
+    /// Returns the schema of an answer that has the texts too.
+    pub fn schema(&self, schema: &SchemaRef) -> SchemaRef {
+        if self.0.is_empty() {
+            return Arc::clone(schema);
+        }
+        let mut fields = schema.fields().to_vec();
+        for (at, _) in &self.0 {
+            let field = &fields[*at];
+            let both = both_type(field.data_type());
+            fields[*at] = Arc::new(field.as_ref().clone().with_data_type(both));
+        }
+        Arc::new(Schema::new(fields))
+    }
+
+    /// Puts the texts of values beside them.
+    ///
+    /// # Errors
+    /// Values that are not held as those of their type.
+    pub fn name(&self, columns: &mut [ArrayRef], objects: &dyn ObjectNames) -> Result<(), Error> {
+        for (at, type_oid) in &self.0 {
+            let values = Arc::clone(&columns[*at]);
+            let texts = texts(&values, *type_oid, Some(objects))?;
+            let DataType::Struct(fields) = both_type(values.data_type()) else { continue };
+            let nulls = values.nulls().cloned();
+            let both = StructArray::try_new(fields, vec![values, Arc::new(texts)], nulls)?;
+            columns[*at] = Arc::new(both);
+        }
+        Ok(())
+    }
+}
+
+fn both_type(data_type: &DataType) -> DataType {
+    let value = Field::new(VALUE, data_type.clone(), true);
+    DataType::Struct(Fields::from(vec![value, Field::new(TEXT, DataType::Utf8, true)]))
+}
+
+/// Returns the schema of an answer for readers that know texts alone of what reads otherwise than it is held.
+pub fn readable_schema(schema: &SchemaRef) -> SchemaRef {
+    if !schema.fields().iter().any(|field| is_named(field.data_type())) {
+        return Arc::clone(schema);
+    }
+    let fields = schema.fields().iter().map(|field| match is_named(field.data_type()) {
+        true => Arc::new(Field::new(field.name(), DataType::Utf8, true)),
+        false => Arc::clone(field),
+    });
+    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+}
+
+/// Returns the rows that go with [`readable_schema`].
+///
+/// # Errors
+/// None: the columns are those of the schema.
+pub fn readable(batch: RecordBatch) -> Result<RecordBatch, Error> {
+    let schema = readable_schema(batch.schema_ref());
+    if Arc::ptr_eq(&schema, batch.schema_ref()) {
+        return Ok(batch);
+    }
+    let columns = batch.columns().iter().map(|column| match is_named(column.data_type()) {
+        true => Arc::clone(column.as_struct().column(1)),
+        false => Arc::clone(column),
+    });
+    Ok(RecordBatch::try_new(schema, columns.collect())?)
+}
+
+/// Returns how values of a type read.
+///
+/// # Errors
+/// Values that are not held as those of the type.
+pub fn texts(
+    values: &ArrayRef,
+    type_oid: i32,
+    objects: Option<&dyn ObjectNames>,
+) -> Result<StringArray, Error> {
+    let mut texts = StringBuilder::new();
+    if let Some(lists) = values.as_list_opt::<i32>() {
+        for list in lists.iter() {
+            let Some(list) = list else {
+                texts.append_null();
+                continue;
+            };
+            let numbers = cast(&list, &DataType::Int32)?;
+            for (at, number) in numbers.as_primitive::<Int32Type>().iter().flatten().enumerate() {
+                let space = if at > 0 { " " } else { "" };
+                write!(texts, "{space}{number}").map_err(Error::internal)?;
+            }
+            texts.append_value("");
+        }
+        return Ok(texts.finish());
+    }
+    let oids = cast(values, &DataType::Int32)?;
+    for oid in oids.as_primitive::<Int32Type>() {
+        texts.append_option(oid.map(|oid| name_of(type_oid, oid, objects)));
+    }
+    Ok(texts.finish())
+}
+
+/// Returns how the OID of an object reads: `-` is no object, one that is not there is its number.
+pub fn name_of(reg: i32, oid: i32, objects: Option<&dyn ObjectNames>) -> String {
+    if oid == 0 {
+        return "-".to_owned();
+    }
+    objects.and_then(|objects| objects.name(reg, oid)).unwrap_or_else(|| oid.to_string())
+}
