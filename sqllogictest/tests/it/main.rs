@@ -146,7 +146,11 @@ async fn run(port: u16, path: PathBuf, way: Way) -> Result<(), Failed> {
         runner.run_file_async(&path).await.map_err(|error| Failed::from(error.to_string()))
     };
     runner.shutdown_async().await;
-    outcome
+    // Idle replica sets send heartbeats for minutes: those of all files together would starve the later ones.
+    let dropped = admin.execute(&format!("DROP TENANT IF EXISTS \"{tenant}\"")).await;
+    outcome?;
+    dropped?;
+    Ok(())
 }
 
 fn main() {
