@@ -37,6 +37,8 @@ const TERM_PATIENCE: Duration = Duration::from_secs(5);
 /// How long a member that hears of a leader refuses its vote to others: openraft takes the longest timeout of
 /// an election for it, milliseconds.
 pub(crate) const LEASE_MS: u64 = 550;
+/// Up to so many voters, an entry that one member removes from its log can never be committed by another.
+const VOTERS_WITHOUT_RETURN: usize = 4;
 /// How long an image may take to reach another member, milliseconds.
 const IMAGE_PATIENCE_MS: u64 = 3_600_000;
 
@@ -534,6 +536,14 @@ impl Stages {
         Some((place, here))
     }
 
+    /// Returns whether an entry that is appended now, and overwritten here later, may be committed all the same: a
+    /// minority can keep it and win a later election.
+    fn removed_entries_may_return(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        metrics.state.is_leader() && metrics.membership_config.voter_ids().count() > VOTERS_WITHOUT_RETURN
+    }
+
     /// Returns once this member does not lead, or in another term than now.
     async fn deposed(&self) {
         let mut metrics = self.raft.metrics();
@@ -586,15 +596,18 @@ async fn propose_all(
         let raft = stages.raft.clone();
         let (place, durable_here) = stages.place_ahead(&mut durable, replies.len()).unzip();
         let noted = stages.durable.note(&commands, durable);
+        let may_return = stages.removed_entries_may_return();
         let mut writing = Box::pin(async move {
             let written = raft.client_write(commands).await;
             drop(noted);
-            written
+            // openraft gives this answer also for an entry that a new leader has overwritten here.
+            let is_removed = matches!(written, Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))));
+            (!(is_removed && may_return)).then_some(written)
         });
         tokio::select! {
             biased;
             written = &mut writing => {
-                answer(replies, Some(written));
+                answer(replies, written);
                 drop(guards);
             }
             () = told(durable_here) => {
@@ -613,15 +626,15 @@ async fn propose_all(
 /// let go of then.
 async fn answer_later(
     raft: Raft<TypeConfig>,
-    writing: impl Future<Output = Written>,
+    writing: impl Future<Output = Option<Written>>,
     replies: Vec<oneshot::Sender<Result<(Bytes, u64)>>>,
     held: impl Send,
 ) {
-    let written = tokio::time::timeout(TERM_PATIENCE, writing).await.ok();
-    if written.is_none() {
+    let written = tokio::time::timeout(TERM_PATIENCE, writing).await;
+    if written.is_err() {
         outlived(&raft).await;
     }
-    answer(replies, written);
+    answer(replies, written.ok().flatten());
     drop(held);
 }
 

@@ -279,6 +279,25 @@ async fn a_leader_that_is_cut_off_answers_no_read_and_what_others_acknowledge_st
     few.wait_until_all_hold(&[b"a", b"b", b"c"]).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_overwritten_entry_has_an_unknown_outcome_if_a_minority_can_keep_it() {
+    for (members, is_unknown) in [(3, false), (5, true)] {
+        let few = Few::start(members).await;
+        few.propose(0, b"a").await;
+        let old = few.leader(0).await;
+        let (node, other) = (few.members[old].node, (old + 1) % 3);
+        few.wires.cut(node);
+        let overwritten = few.members[old].group.propose(Bytes::from_static(b"overwritten"));
+        let (overwritten, ()) = tokio::join!(overwritten, async {
+            few.members[other].group.wait_for_other_leader(node).await.unwrap();
+            few.propose(other, b"b").await;
+            few.wires.heal();
+        });
+        let error = overwritten.unwrap_err();
+        assert_eq!(matches!(error, replication::Error::Stopped(_)), is_unknown, "{error}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_without_space_takes_nothing_more_and_catches_up_once_there_is_some() {
     static COMMAND: [u8; 1 << 10] = [7; 1 << 10];
