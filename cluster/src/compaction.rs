@@ -63,6 +63,14 @@ impl Cluster {
         let vnode = Arc::clone(&hosted.beside.vnode);
         let stop = Arc::clone(&self.compactions.stop);
         let id = vnode.id();
+        let flushed = vnode.flushed().map_or(0, |flushed| flushed.applied);
+        let holds_dropped = vnode.holds_dropped_tables();
+        let is_current = holds_dropped && self.meta.catch_up().await;
+        vnode.trust_catalog_until(if is_current { flushed } else { 0 });
+        if holds_dropped && !is_current {
+            // The rows stay, so the same compaction would be due again at once.
+            self.compactions.failed.lock().insert(id, Instant::now());
+        }
         let compacted = tokio::task::spawn_blocking(move || vnode.compact(wish, &stop)).await;
         match compacted.map_err(Error::internal)? {
             Ok(report) => {

@@ -97,6 +97,18 @@ impl Vnode {
         self.pick(&version, wish).is_some() || self.pick_segments(wish).is_some()
     }
 
+    /// Returns whether files hold rows of tables that the catalog takes for dropped.
+    pub fn holds_dropped_tables(&self) -> bool {
+        let version = Arc::clone(&self.state.lock().version);
+        self.holds_dropped(&version)
+    }
+
+    /// Lets compactions remove dropped tables only from files up to this log index. A catalog that is older than a row
+    /// may know only the reserved id of its table, which looks like a dropped one.
+    pub fn trust_catalog_until(&self, index: u64) {
+        self.schemas.trust_until(index);
+    }
+
     /// Compacts what is wished for; `None` where there is nothing to do, where another compaction is
     /// under way, or where `stop` was set meanwhile. Blocks on the disk.
     ///
@@ -298,7 +310,7 @@ impl Vnode {
         let pinned =
             SuperVersion { version: Arc::new(pinned), runs: Vec::new(), tombstones: Vec::new() };
         for table in tables {
-            let fate = self.schemas.table(table);
+            let fate = self.schemas.table_until(table, entry.seen);
             if matches!(fate, TableFate::Dropped { .. }) {
                 continue;
             }

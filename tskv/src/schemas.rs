@@ -31,12 +31,14 @@ pub struct Schemas {
     lookup: Arc<Lookup>,
     /// The newest version of the catalog that a transaction of the vnode names; 0 without transactions.
     committed: Arc<AtomicU64>,
+    /// The catalog knows the tables of all rows up to this log index.
+    current_until: Arc<AtomicU64>,
 }
 
 impl Schemas {
     /// Asks through `lookup`.
     pub fn new(lookup: impl Fn(TableId) -> TableFate + Send + Sync + 'static) -> Self {
-        Self { lookup: Arc::new(lookup), committed: Arc::default() }
+        Self { lookup: Arc::new(lookup), committed: Arc::default(), current_until: Arc::new(u64::MAX.into()) }
     }
 
     /// Knows nothing, so that everything is kept.
@@ -54,6 +56,18 @@ impl Schemas {
             }
             fate => fate,
         }
+    }
+
+    /// Returns what the catalog knows of a table whose rows were written up to a log index.
+    pub(crate) fn table_until(&self, table: TableId, index: u64) -> TableFate {
+        match self.table(table) {
+            TableFate::Dropped { .. } if index > self.current_until.load(Ordering::Acquire) => TableFate::Unknown,
+            fate => fate,
+        }
+    }
+
+    pub(crate) fn trust_until(&self, index: u64) {
+        self.current_until.store(index, Ordering::Release);
     }
 
     pub(crate) fn committed_version(&self) -> u64 {

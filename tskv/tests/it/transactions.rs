@@ -202,6 +202,20 @@ fn rows_of_a_new_table_survive_compaction_under_an_older_catalog() {
     }
 }
 
+#[test]
+fn plain_writes_survive_compaction_until_the_catalog_is_known_to_be_newer() {
+    let schemas = Schemas::new(|_| TableFate::Dropped { catalog_version: CATALOG_VERSION });
+    let mut store = TestVnode::open_with(&SimDisk::default(), 1, schemas).unwrap();
+    store.propose(row(1, "a", 1)).unwrap();
+    store.flush().unwrap();
+    let flushed = store.vnode().flushed().unwrap().applied;
+    for (index, rows) in [(flushed - 1, 1), (flushed, 0)] {
+        store.vnode().trust_catalog_until(index);
+        store.compact(CompactionWish::Whole).unwrap();
+        assert_eq!(all(&store).len(), rows);
+    }
+}
+
 /// Returns the rows, and the rows once all that is prepared has committed.
 fn present_and_promised(mut store: TestVnode) -> [Vec<Listed>; 2] {
     let present = all(&store);
