@@ -155,9 +155,14 @@ impl Session {
         if self.database.cluster().has_transactions().await {
             let held = Held::new(&self.runtime().memory_pool);
             self.transaction.lock().held = Some(Arc::new(held));
+            return Ok(());
+        }
+        let all_are_new = self.catalog().nodes().all(|node| node.reads.catalog >= meta::Formats::TRANSACTIONS);
+        if self.transaction_state() == TransactionState::Implicit && all_are_new {
+            let message = "this statement commits by itself: the catalog takes no changes now";
+            self.notice(Notice::warning("25000", message));
         } else if self.transaction_state() == TransactionState::Explicit {
-            if self.catalog().nodes().all(|node| node.reads.catalog >= meta::Formats::TRANSACTIONS)
-            {
+            if all_are_new {
                 let message = "the first transaction of a cluster needs the catalog, which takes no changes now";
                 return Err(Error::new("57P03", message).hint("look at SHOW NODES, and try again"));
             }
