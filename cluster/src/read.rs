@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::held::{HeldChange, Placed};
 use crate::leader::{Leader, Search};
 use crate::peers::{PinnedScan, Request, Response, WireScan};
-use crate::read_mark::ReadMark;
+use crate::read_mark::{MarkedSet, ReadMark};
 use crate::read_view::ReadView;
 use crate::remote_scan::RemoteScan;
 
@@ -318,7 +318,8 @@ impl Cluster {
         let scans = stream::iter(scans.map(Box::pin).collect::<Vec<_>>()).buffered(OPENED_AT_ONCE);
         let parts: Vec<ScanPart> = scans.try_collect().await?;
         let ids = buckets.iter().flat_map(|bucket| &bucket.replica_sets).map(|set| set.id);
-        let sets = ids.zip(parts.iter().map(|part| part.scan.seen_commits())).collect();
+        let marked = |(id, part): (_, &ScanPart)| MarkedSet { id, times: part.times, seen: part.scan.seen_commits() };
+        let sets = ids.zip(&parts).map(marked).collect();
         let mark = ReadMark { database, table: request.table, times: request.times, sets };
         let buckets_all = catalog.buckets(database, TimeRange::ALL).len();
         Ok(Scans { parts, buckets_all, buckets: buckets.len(), mark })

@@ -16,7 +16,15 @@ pub struct ReadMark {
     pub(crate) database: DatabaseId,
     pub(crate) table: TableId,
     pub(crate) times: TimeRange,
-    pub(crate) sets: Vec<(ReplicaSetId, SeenCommits)>,
+    pub(crate) sets: Vec<MarkedSet>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct MarkedSet {
+    pub(crate) id: ReplicaSetId,
+    /// The times of its bucket.
+    pub(crate) times: TimeRange,
+    pub(crate) seen: SeenCommits,
 }
 
 impl Cluster {
@@ -25,14 +33,14 @@ impl Cluster {
     /// # Errors
     /// As [`Self::scan`].
     pub fn written_since<'a>(&'a self, mark: &'a ReadMark) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(async move { Ok(mark.is_outdated_by(&self.mark_again(mark).await?)) })
+        Box::pin(async move { Ok(mark.is_outdated_by(&self.mark_again(mark, mark.times).await?, mark.times)) })
     }
 
-    /// Returns the mark that the same scans would get now.
+    /// Returns the mark that scans of the same table would get now for some times.
     ///
     /// # Errors
     /// As [`Self::scan`].
-    pub fn mark_again<'a>(&'a self, mark: &'a ReadMark) -> BoxFuture<'a, Result<ReadMark>> {
+    pub fn mark_again<'a>(&'a self, mark: &'a ReadMark, times: TimeRange) -> BoxFuture<'a, Result<ReadMark>> {
         Box::pin(async move {
             // A term without values matches no series.
             let terms = vec![(ColumnId::TIME, Vec::new())];
@@ -40,7 +48,7 @@ impl Cluster {
                 table: mark.table,
                 columns: Vec::new(),
                 schema: Arc::new(Schema::empty()),
-                times: mark.times,
+                times,
                 filter: SeriesFilter { terms, tests: Vec::new() },
                 values: Vec::new(),
                 order: Vec::new(),
@@ -51,14 +59,15 @@ impl Cluster {
 }
 
 impl ReadMark {
-    /// Returns whether the table may have changed until a later mark of the same buckets.
-    pub fn is_outdated_by(&self, now: &Self) -> bool {
-        let is_dropped = self.sets.iter().any(|(set, _)| now.applied(*set).is_none());
-        let mut sets = now.sets.iter();
-        is_dropped || sets.any(|(set, seen)| seen.changed > self.applied(*set).unwrap_or(0))
+    /// Returns whether rows within some times may have changed until a later mark. Both marks must cover these times.
+    pub fn is_outdated_by(&self, now: &Self, times: TimeRange) -> bool {
+        let within = |set: &&MarkedSet| set.times.overlaps(&times);
+        let is_dropped = self.sets.iter().filter(within).any(|set| now.applied(set.id).is_none());
+        let mut sets = now.sets.iter().filter(within);
+        is_dropped || sets.any(|set| set.seen.changed > self.applied(set.id).unwrap_or(0))
     }
 
-    fn applied(&self, set: ReplicaSetId) -> Option<u64> {
-        self.sets.iter().find(|(id, _)| *id == set).map(|(_, seen)| seen.applied)
+    fn applied(&self, id: ReplicaSetId) -> Option<u64> {
+        self.sets.iter().find(|set| set.id == id).map(|set| set.seen.applied)
     }
 }

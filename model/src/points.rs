@@ -85,7 +85,7 @@ impl Points {
 
     /// Returns the range of times, empty where there are no rows.
     pub fn time_range(&self) -> TimeRange {
-        let mut range = TimeRange { min: i64::MAX, max: i64::MIN };
+        let mut range = TimeRange::EMPTY;
         for time in &self.times {
             range.min = range.min.min(*time);
             range.max = range.max.max(*time);

@@ -32,6 +32,9 @@ impl TimeRange {
     /// Every instant.
     pub const ALL: Self = Self { min: i64::MIN, max: i64::MAX };
 
+    /// No instant.
+    pub const EMPTY: Self = Self { min: i64::MAX, max: i64::MIN };
+
     /// Returns whether the instant lies inside.
     pub fn contains(&self, time: i64) -> bool {
         self.min <= time && time <= self.max
@@ -40,6 +43,17 @@ impl TimeRange {
     /// Returns whether the two share an instant.
     pub fn overlaps(&self, other: &Self) -> bool {
         self.min <= other.max && other.min <= self.max
+    }
+
+    /// Returns whether all of the other lies inside.
+    pub fn covers(&self, other: &Self) -> bool {
+        self.min <= other.min && other.max <= self.max
+    }
+
+    /// Returns the smallest range that covers both.
+    #[must_use]
+    pub fn hull(&self, other: &Self) -> Self {
+        Self { min: self.min.min(other.min), max: self.max.max(other.max) }
     }
 
     /// Returns what the two share.

@@ -96,6 +96,18 @@ def rows_that_come_to_match_are_left_alone(one, other):
 
 
 @scenario
+def updates_of_old_rows_do_not_run_again_because_new_rows_arrive(one, other):
+    # A second run would show: it gives random() another value, which the client has seen.
+    one.execute("BEGIN")
+    one.execute("UPDATE t SET n = (random() * 1e15)::bigint WHERE k = 'a'")
+    seen = value(one, "SELECT n FROM t WHERE k = 'a'")
+    for second in range(1, 40):
+        other.execute(f"INSERT INTO t (time, k, n) VALUES ('2026-01-01 00:00:{second}Z', 'new', 0)")
+    one.execute("COMMIT")
+    has(other, a=seen, b=2, new=0)
+
+
+@scenario
 def a_random_value_is_stored_as_it_was_returned(one, other):
     one.execute("BEGIN")
     returned = value(one, "UPDATE t SET s = random()::text WHERE k = 'a' RETURNING s")

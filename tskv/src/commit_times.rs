@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::TableId;
+use model::{TableId, TimeRange};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use crate::changed_times::ChangedTimes;
 use crate::command::{Change, CommitStep};
 use crate::summary::VersionEdit;
 
@@ -22,7 +23,7 @@ pub struct SeenCommits {
     pub catalog_version: u64,
     /// The log index that the scan was pinned at.
     pub applied: u64,
-    /// No write or delete of any kind has changed the table after this index.
+    /// No write or delete of any kind has changed the scanned times of the table after this index.
     pub changed: u64,
 }
 
@@ -40,6 +41,7 @@ pub(crate) struct CommitTimes {
     /// Stands for the transactions in the files that were loaded.
     loaded: LastCommits,
     tables: BTreeMap<TableId, LastCommits>,
+    changed: BTreeMap<TableId, ChangedTimes>,
 }
 
 impl CommitTimes {
@@ -56,6 +58,7 @@ impl CommitTimes {
                 changed: applied,
             },
             tables: BTreeMap::new(),
+            changed: BTreeMap::new(),
         }
     }
 
@@ -73,12 +76,16 @@ impl CommitTimes {
         }
     }
 
-    pub(crate) fn note_change(&mut self, table: TableId, index: u64) {
-        self.tables.entry(table).or_insert(self.loaded).changed = index;
+    pub(crate) fn note_change(&mut self, table: TableId, index: u64, times: TimeRange) {
+        if !times.is_empty() {
+            self.changed.entry(table).or_default().note(index, times);
+        }
     }
 
-    pub(crate) fn of(&self, table: TableId, applied: u64) -> LastCommits {
-        LastCommits { applied, ..self.tables.get(&table).copied().unwrap_or(self.loaded) }
+    pub(crate) fn of(&self, table: TableId, times: TimeRange, applied: u64) -> LastCommits {
+        let changed = self.changed.get(&table).map_or(0, |changed| changed.last_within(times));
+        let changed = changed.max(self.loaded.changed);
+        LastCommits { applied, changed, ..self.tables.get(&table).copied().unwrap_or(self.loaded) }
     }
 }
 

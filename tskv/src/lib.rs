@@ -38,6 +38,7 @@
 //! Read path: `vnode::scan` → `index` → `reader` (`tsm`, `memcache`, `tombstone`, `merge`) → Arrow.
 //! Change a stored byte: also touch docs/formats and the fixtures of tests/compat.
 
+mod changed_times;
 mod checksum;
 mod command;
 mod commit_times;

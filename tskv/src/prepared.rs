@@ -26,7 +26,6 @@ const MAGIC: &[u8; 8] = b"CNOSPRE\0";
 const VERSION: u32 = 1;
 /// With this many bytes prepared by others, a further part is refused as busy. Replicas must agree on it.
 const PREPARED_BYTES_MAX: usize = 256 << 20;
-const NO_TIMES: TimeRange = TimeRange { min: i64::MAX, max: i64::MIN };
 
 /// The prepared transactions of a vnode.
 #[derive(Debug, Default)]
@@ -182,13 +181,14 @@ impl Footprint {
 
     fn add_rows(&mut self, points: &Points) {
         self.tables.insert(points.table);
-        let mut ranges = vec![NO_TIMES; points.series.len()];
+        let mut ranges = vec![TimeRange::EMPTY; points.series.len()];
         for (series, time) in points.row_series.iter().zip(&points.times) {
-            widen(&mut ranges[*series as usize], TimeRange { min: *time, max: *time });
+            let range = &mut ranges[*series as usize];
+            *range = range.hull(&TimeRange { min: *time, max: *time });
         }
         for (key, range) in points.series.iter().zip(ranges) {
-            let (times, appends) = self.series.entry(hash_bytes(key)).or_insert((NO_TIMES, true));
-            widen(times, range);
+            let (times, appends) = self.series.entry(hash_bytes(key)).or_insert((TimeRange::EMPTY, true));
+            *times = times.hull(&range);
             // Rows to delete are never decoded as keyless.
             *appends &= points.keyless;
         }
@@ -202,10 +202,6 @@ impl Footprint {
                 found.is_some_and(|(others, too)| times.overlaps(others) && !(*appends && *too))
             })
     }
-}
-
-fn widen(range: &mut TimeRange, by: TimeRange) {
-    *range = TimeRange { min: range.min.min(by.min), max: range.max.max(by.max) };
 }
 
 /// Writes `prepare` commands to a new, durable file.

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use model::series_key::hash_bytes;
-use model::{Points, TableId, VnodeId};
+use model::{Points, TableId, TimeRange, VnodeId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -292,8 +292,9 @@ impl Vnode {
         match change {
             Change::Write(batches) => {
                 for points in batches {
+                    let times = points.time_range();
                     let (table, run, of_series) = self.run_of(points)?;
-                    let order = state.arrive(table, index);
+                    let order = state.arrive(table, index, times);
                     state.mutable.push(table, order, run);
                     state.mutable.hold(of_series);
                 }
@@ -331,7 +332,7 @@ impl Vnode {
                 } else {
                     Deleted::Series(self.series.matching(table, &filter)?, times)
                 };
-                let order = state.arrive(table, index);
+                let order = state.arrive(table, index, times);
                 state.mutable.delete(order, Arc::new(Tombstone { index, table, rows }));
             }
         }
@@ -373,7 +374,7 @@ impl Vnode {
     ) -> Result<Arc<Tombstone>> {
         let rows = Deleted::Rows(self.known_rows(points)?);
         let tombstone = Arc::new(Tombstone { index, table: points.table, rows });
-        let order = state.arrive(points.table, index);
+        let order = state.arrive(points.table, index, points.time_range());
         state.mutable.delete(order, Arc::clone(&tombstone));
         Ok(tombstone)
     }
@@ -482,7 +483,7 @@ impl Vnode {
         let (mut pinned, commits) = {
             let state = self.state.lock();
             let applied = state.progress.as_ref().map_or(0, |progress| progress.applied);
-            (state.pin(request.table), state.commits.of(request.table, applied))
+            (state.pin(request.table), state.commits.of(request.table, request.times, applied))
         };
         // After the pin: rows pinned have their series already.
         let mut series = SeriesView::new(&self.series);
@@ -535,8 +536,8 @@ impl State {
         }
     }
 
-    fn arrive(&mut self, table: TableId, index: u64) -> u64 {
-        self.commits.note_change(table, index);
+    fn arrive(&mut self, table: TableId, index: u64, times: TimeRange) -> u64 {
+        self.commits.note_change(table, index, times);
         self.arrivals += 1;
         self.arrivals
     }

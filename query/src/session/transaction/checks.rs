@@ -147,7 +147,7 @@ impl ScanObserver for ScanLog {
     fn opened(&self, mut scan: OpenedScan) {
         let (mut scans, table) = (self.0.lock(), scan.table);
         let of_table = || scans.iter().filter(|known| known.table == table);
-        if scan.times.is_empty() || of_table().any(|known| covers(known.times, scan.times)) {
+        if scan.times.is_empty() || of_table().any(|known| known.times.covers(&scan.times)) {
             return;
         }
         if of_table().count() >= SCANS_OF_TABLE_MAX {
@@ -164,10 +164,6 @@ impl ScanObserver for UncheckedQuery {
         let last = last_reads.entry(scan.table).or_default();
         *last = self.number.max(*last);
     }
-}
-
-pub(crate) fn covers(outer: TimeRange, inner: TimeRange) -> bool {
-    outer.min <= inner.min && inner.max <= outer.max
 }
 
 impl Session {

@@ -13,7 +13,7 @@ use cluster::{HeldChange, ReadMark};
 use execution::storage_error::storage_error;
 use execution::table::context::OpenedScan;
 use futures::TryStreamExt;
-use model::{BucketId, DatabaseId, Points, TableId, TimeRange};
+use model::{DatabaseId, Points, TableId, TimeRange};
 use sql::statement::Statement;
 use tokio::time::Instant;
 use values::error::{Error, Result};
@@ -22,7 +22,7 @@ use crate::planning;
 use crate::session::Session;
 use crate::session::notice::Notice;
 use crate::session::transaction::TransactionState;
-use crate::session::transaction::checks::{Check, Expected, Matched, Reading, covers};
+use crate::session::transaction::checks::{Check, Expected, Matched, Reading};
 use crate::session::transaction::digest::Digest;
 use crate::session::transaction::held::{points_of, with_points};
 use crate::write::change::{Computed, compute_unlocked, keys};
@@ -33,8 +33,24 @@ use instance::catalog::deferred::catalog_conflict;
 const UNTIMED_STATEMENTS: usize = 100;
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The present marks of tables in some buckets, so that a batch of statements asks once.
-type Marks = HashMap<(TableId, Vec<BucketId>), ReadMark>;
+/// The present marks of tables, so that a batch of statements asks once.
+#[derive(Default)]
+struct Marks {
+    /// For each table, the times that any statement depends on. If nobody wrote them, one answer serves all.
+    hulls: HashMap<TableId, TimeRange>,
+    known: HashMap<(TableId, i64, i64), ReadMark>,
+}
+
+impl Marks {
+    fn of<'a>(scans: impl IntoIterator<Item = &'a OpenedScan>) -> Self {
+        let mut marks = Self::default();
+        for scan in scans {
+            let hull = marks.hulls.entry(scan.table).or_insert(scan.times);
+            *hull = hull.hull(&scan.times);
+        }
+        marks
+    }
+}
 
 impl Session {
     /// Returns, for each database, the times that checked statements have read.
@@ -44,9 +60,7 @@ impl Session {
         let mut ranges: Vec<(DatabaseId, TimeRange)> = Vec::new();
         for OpenedScan { database, times, .. } in scans.chain(checks.unrepeatable.all()) {
             match ranges.iter_mut().find(|(known, _)| *known == database) {
-                Some((_, all)) => {
-                    *all = TimeRange { min: all.min.min(times.min), max: all.max.max(times.max) }
-                }
+                Some((_, all)) => *all = all.hull(&times),
                 None => ranges.push((database, times)),
             }
         }
@@ -58,8 +72,9 @@ impl Session {
         let checks = self.transaction.lock().checks.all.clone();
         let scans = checks.iter().filter(|check| check.is_strict).map(|check| check.scans.all());
         let scans: Vec<Vec<OpenedScan>> = scans.filter(|scans| !scans.is_empty()).collect();
+        let mut marks = Marks::of(scans.iter().flatten());
         if scans.len() > 1
-            && !matches!(self.first_written(&scans.concat(), &mut Marks::new()).await, Ok(None))
+            && !matches!(self.first_written(&scans.concat(), &mut marks).await, Ok(None))
         {
             let message = "tables were written while the transaction read them: its queries may have seen different rows";
             self.notice(Notice::warning("01000", message));
@@ -75,23 +90,23 @@ impl Session {
         held: &[HeldChange],
         locked: &[(DatabaseId, TimeRange)],
     ) -> Result<Vec<HeldChange>> {
-        let (mut marks, started) = (Marks::new(), Instant::now());
+        let (started, checks) = (Instant::now(), self.transaction.lock().checks.all.clone());
         let unrepeatable = self.transaction.lock().checks.unrepeatable.all();
+        let scans: Vec<_> = checks.iter().map(|check| decisive_scans(check, held)).collect();
+        let mut marks = Marks::of(scans.iter().flatten().chain(&unrepeatable));
         if let Some(table) = self.first_written(&unrepeatable, &mut marks).await? {
             return Err(self.conflict(table));
         }
-        let checks = self.transaction.lock().checks.all.clone();
         let (scope, notifications) = (self.scope(), self.actor.mailbox.unsent_count());
         let (mut changes, mut taken) = (Arc::new(Vec::new()), 0);
         // The tables whose changes differ from those that later statements saw.
         let mut revised: HashSet<TableId> = HashSet::new();
-        for (index, check) in checks.into_iter().enumerate() {
+        for (index, (check, scans)) in checks.into_iter().zip(scans).enumerate() {
             let changed_nothing =
                 check.changes.is_empty() && matches!(check.expected, Expected::Matched(_));
             if changed_nothing && !check.is_strict && revised.is_empty() {
                 continue;
             }
-            let scans = check.scans.all();
             let table = match scans.iter().find(|scan| revised.contains(&scan.table)) {
                 Some(scan) => Some(scan.table),
                 None => self.first_written(&scans, &mut marks).await?,
@@ -112,7 +127,7 @@ impl Session {
             })?;
             let is_locked = |scan: &OpenedScan| {
                 locked.iter().any(|(database, times)| {
-                    *database == scan.database && covers(*times, scan.times)
+                    *database == scan.database && times.covers(&scan.times)
                 })
             };
             let again = again.filter(|_| reading.scans.all().iter().all(is_locked));
@@ -144,19 +159,20 @@ impl Session {
         marks: &mut Marks,
     ) -> Result<Option<TableId>> {
         let cluster = self.database().cluster();
-        for OpenedScan { database, table, times, mark } in scans {
+        'scans: for OpenedScan { table, times, mark, .. } in scans {
             let Some(mark) = mark else { return Ok(Some(*table)) };
-            let buckets = self.database().catalog().buckets(*database, *times);
-            let key = (*table, buckets.iter().map(|bucket| bucket.id).collect::<Vec<_>>());
-            let now = match marks.entry(key) {
-                Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(free) => {
-                    free.insert(cluster.mark_again(mark).await.map_err(storage_error)?)
+            for asked in [marks.hulls[table], *times] {
+                let now = match marks.known.entry((*table, asked.min, asked.max)) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(free) => {
+                        free.insert(cluster.mark_again(mark, asked).await.map_err(storage_error)?)
+                    }
+                };
+                if !mark.is_outdated_by(now, *times) {
+                    continue 'scans;
                 }
-            };
-            if mark.is_outdated_by(now) {
-                return Ok(Some(*table));
             }
+            return Ok(Some(*table));
         }
         Ok(None)
     }
@@ -223,6 +239,25 @@ impl Session {
         );
         Error::new("40001", message).hint("run the transaction again")
     }
+}
+
+/// Returns the scans of a statement with the times that decide its outcome. Rows that have come to match an UPDATE or
+/// DELETE are left alone, so only the times of the rows that it changed count.
+fn decisive_scans(check: &Check, held: &[HeldChange]) -> Vec<OpenedScan> {
+    let (mut scans, own) = (check.scans.all(), &held[check.changes.clone()]);
+    let names_rows = matches!(check.expected, Expected::Matched(Matched::Named | Matched::Times(_)));
+    let rows: Option<Vec<&Points>> = own.iter().map(points_of).collect();
+    if let (Some(rows), [scan]) = (rows, scans.as_mut_slice())
+        && names_rows
+        && !check.is_strict
+        && rows.first().is_some_and(|first| first.table == scan.table)
+    {
+        let changed = rows.iter().fold(TimeRange::EMPTY, |all, rows| all.hull(&rows.time_range()));
+        if scan.times.covers(&changed) {
+            scan.times = changed;
+        }
+    }
+    scans
 }
 
 fn matched_count(matched: &Matched, changes: &[HeldChange]) -> u64 {
