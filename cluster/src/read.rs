@@ -318,7 +318,11 @@ impl Cluster {
         let scans = stream::iter(scans.map(Box::pin).collect::<Vec<_>>()).buffered(OPENED_AT_ONCE);
         let parts: Vec<ScanPart> = scans.try_collect().await?;
         let ids = buckets.iter().flat_map(|bucket| &bucket.replica_sets).map(|set| set.id);
-        let marked = |(id, part): (_, &ScanPart)| MarkedSet { id, times: part.times, seen: part.scan.seen_commits() };
+        let marked = |(id, part): (_, &ScanPart)| MarkedSet {
+            id,
+            times: part.times,
+            seen: part.scan.seen_commits(),
+        };
         let sets = ids.zip(&parts).map(marked).collect();
         let mark = ReadMark { database, table: request.table, times: request.times, sets };
         let buckets_all = catalog.buckets(database, TimeRange::ALL).len();

@@ -33,14 +33,20 @@ impl Cluster {
     /// # Errors
     /// As [`Self::scan`].
     pub fn written_since<'a>(&'a self, mark: &'a ReadMark) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(async move { Ok(mark.is_outdated_by(&self.mark_again(mark, mark.times).await?, mark.times)) })
+        Box::pin(async move {
+            Ok(mark.is_outdated_by(&self.mark_again(mark, mark.times).await?, mark.times))
+        })
     }
 
     /// Returns the mark that scans of the same table would get now for some times.
     ///
     /// # Errors
     /// As [`Self::scan`].
-    pub fn mark_again<'a>(&'a self, mark: &'a ReadMark, times: TimeRange) -> BoxFuture<'a, Result<ReadMark>> {
+    pub fn mark_again<'a>(
+        &'a self,
+        mark: &'a ReadMark,
+        times: TimeRange,
+    ) -> BoxFuture<'a, Result<ReadMark>> {
         Box::pin(async move {
             // A term without values matches no series.
             let terms = vec![(ColumnId::TIME, Vec::new())];

@@ -83,7 +83,7 @@ async fn connection(
     config: &TelnetConfig,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
-    let session = Session::connect(&database, &config.user, &config.tenant, None);
+    let session = Session::connect(database, &config.user, &config.tenant, None);
     let session = session.and_then(|session| {
         session.set("search_path", Some(&config.database))?;
         Ok(session)

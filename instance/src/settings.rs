@@ -17,6 +17,9 @@ use sql::statement::{Access, ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY, REA
 use values::error::{Error, Result};
 use values::time_zone::Zone;
 
+use parking_lot::Mutex;
+
+use crate::catalog::pg_catalog::ShownSettings;
 use crate::settings::definition::{Definition, unrecognized};
 use crate::settings::texts::{checked, shown, switch};
 
@@ -96,6 +99,13 @@ fn key(name: &str) -> Result<(Cow<'static, str>, Option<Definition>)> {
             Err(Error::new("42602", message).hint("words with a dot between, as in myapp.user"))
         }
         false => Err(unrecognized(name)),
+    }
+}
+
+impl ShownSettings for Mutex<Settings> {
+    fn shown(&self) -> Vec<(String, String)> {
+        let all = self.lock().all();
+        all.into_iter().map(|(known, value)| (known.name.to_owned(), value)).collect()
     }
 }
 

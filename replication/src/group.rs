@@ -541,7 +541,8 @@ impl Stages {
     fn removed_entries_may_return(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
-        metrics.state.is_leader() && metrics.membership_config.voter_ids().count() > VOTERS_WITHOUT_RETURN
+        metrics.state.is_leader()
+            && metrics.membership_config.voter_ids().count() > VOTERS_WITHOUT_RETURN
     }
 
     /// Returns once this member does not lead, or in another term than now.
@@ -601,7 +602,8 @@ async fn propose_all(
             let written = raft.client_write(commands).await;
             drop(noted);
             // openraft gives this answer also for an entry that a new leader has overwritten here.
-            let is_removed = matches!(written, Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))));
+            let is_removed =
+                matches!(written, Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))));
             (!(is_removed && may_return)).then_some(written)
         });
         tokio::select! {

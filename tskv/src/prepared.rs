@@ -187,7 +187,8 @@ impl Footprint {
             *range = range.hull(&TimeRange { min: *time, max: *time });
         }
         for (key, range) in points.series.iter().zip(ranges) {
-            let (times, appends) = self.series.entry(hash_bytes(key)).or_insert((TimeRange::EMPTY, true));
+            let (times, appends) =
+                self.series.entry(hash_bytes(key)).or_insert((TimeRange::EMPTY, true));
             *times = times.hull(&range);
             // Rows to delete are never decoded as keyless.
             *appends &= points.keyless;

@@ -38,7 +38,11 @@ pub struct Schemas {
 impl Schemas {
     /// Asks through `lookup`.
     pub fn new(lookup: impl Fn(TableId) -> TableFate + Send + Sync + 'static) -> Self {
-        Self { lookup: Arc::new(lookup), committed: Arc::default(), current_until: Arc::new(u64::MAX.into()) }
+        Self {
+            lookup: Arc::new(lookup),
+            committed: Arc::default(),
+            current_until: Arc::new(u64::MAX.into()),
+        }
     }
 
     /// Knows nothing, so that everything is kept.
@@ -61,7 +65,9 @@ impl Schemas {
     /// Returns what the catalog knows of a table whose rows were written up to a log index.
     pub(crate) fn table_until(&self, table: TableId, index: u64) -> TableFate {
         match self.table(table) {
-            TableFate::Dropped { .. } if index > self.current_until.load(Ordering::Acquire) => TableFate::Unknown,
+            TableFate::Dropped { .. } if index > self.current_until.load(Ordering::Acquire) => {
+                TableFate::Unknown
+            }
             fate => fate,
         }
     }

@@ -44,7 +44,7 @@ impl Logins {
     ///
     /// # Errors
     /// 53400, which says how long.
-    pub fn check(&self, user: &str, from: IpAddr) -> Result<()> {
+    pub(crate) fn check(&self, user: &str, from: IpAddr) -> Result<()> {
         let all = self.0.lock();
         let Some(failures) = all.get(&(user.to_owned(), from)) else { return Ok(()) };
         let left = failures.wait().saturating_sub(failures.last.elapsed());

@@ -40,7 +40,7 @@ impl Deferred {
         Ok(Self { commands, private: Mutex::new((shared.version(), Arc::new(private))) })
     }
 
-    pub fn len(&self) -> usize {
+    pub fn commands_count(&self) -> usize {
         self.commands.len()
     }
 

@@ -60,7 +60,7 @@ pub fn external_parts(view: &View) -> Result<ExternalParts> {
 
 impl ExternalTable {
     /// Makes a table of what the catalog holds.
-    pub fn of(database: &Arc<Database>, who: Identity, view: &View) -> Result<Self> {
+    pub(crate) fn of(database: &Arc<Database>, who: Identity, view: &View) -> Result<Self> {
         Ok(Self {
             schema: view_schema(view),
             name: format!("table{}", view.id),

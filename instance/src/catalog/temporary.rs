@@ -32,7 +32,7 @@ pub const NUMBERED: &str = "\u{1}numbered";
 pub const HIDDEN: &str = "\u{1}rows";
 
 /// A table that is there as long as a statement needs it.
-pub(crate) struct HeldTable {
+pub struct HeldTable {
     tables: Arc<TemporaryTables>,
     name: String,
 }

@@ -16,7 +16,7 @@ use values::error::Error;
 pub(crate) struct ViewShape(SchemaRef);
 
 impl ViewShape {
-    pub fn of(view: &View) -> Self {
+    pub(crate) fn of(view: &View) -> Self {
         Self(view_schema(view))
     }
 }

@@ -21,7 +21,7 @@ pub const TEXT_BYTES_MAX: usize = 16 << 10;
 
 /// The audit log of a node.
 #[derive(Debug)]
-pub(crate) struct Audit {
+pub struct Audit {
     path: PathBuf,
     file: Mutex<(File, u64)>,
 }

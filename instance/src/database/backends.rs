@@ -29,7 +29,7 @@ pub enum Signal {
 
 /// What became of a signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Signalled {
+pub enum Signalled {
     Sent,
     NotFound,
     Denied,
@@ -85,7 +85,7 @@ impl Drop for Backend {
 
 /// The connections of this node.
 #[derive(Debug, Default)]
-pub(crate) struct Backends(Mutex<State>);
+pub struct Backends(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {

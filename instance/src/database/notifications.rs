@@ -35,7 +35,7 @@ pub struct Notification {
 
 /// The sessions that listen.
 #[derive(Debug, Default)]
-pub(crate) struct Listeners {
+pub struct Listeners {
     mailboxes: Mutex<Vec<Weak<Mailbox>>>,
     /// The way to those of other nodes.
     relay: Weak<Relay>,

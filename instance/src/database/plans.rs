@@ -23,7 +23,7 @@ pub type Description = (Vec<DataType>, SchemaRef);
 
 /// The plans of a node's sessions.
 #[derive(Debug)]
-pub(crate) struct PlanCache {
+pub struct PlanCache {
     pub kinds: Mutex<Generations<Arc<QueryKind>, Known>>,
     pub hits: AtomicU64,
     pub misses: AtomicU64,

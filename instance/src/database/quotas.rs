@@ -27,7 +27,7 @@ use crate::database::running::Running;
 
 /// The buckets and the memory of the tenants of this node.
 #[derive(Debug, Default)]
-pub(crate) struct Quotas {
+pub struct Quotas {
     buckets: Mutex<HashMap<(TenantId, RateGroup), Arc<Bucket>>>,
     memory: Mutex<HashMap<TenantId, Arc<AtomicUsize>>>,
 }

@@ -89,7 +89,7 @@ impl Drop for Running {
 
 /// All statements that run on this node.
 #[derive(Debug, Default)]
-pub(crate) struct AllRunning {
+pub struct AllRunning {
     pub next: AtomicU64,
     pub statements: Mutex<BTreeMap<u64, Weak<Running>>>,
     ended: Mutex<BTreeMap<&'static str, Ended>>,

@@ -15,7 +15,7 @@ pub fn beside_the_network<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// A task that ends with who waits for it.
-pub struct AbortOnDrop<T>(pub(crate) JoinHandle<Result<T>>);
+pub struct AbortOnDrop<T>(pub JoinHandle<Result<T>>);
 
 impl<T> AbortOnDrop<T> {
     pub async fn finish(mut self) -> Result<T> {

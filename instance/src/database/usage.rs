@@ -102,7 +102,7 @@ impl Counters {
 
 /// The counters of a route for who asks.
 #[derive(Clone, Debug)]
-pub struct RouteUsage(pub(crate) Arc<Counters>);
+pub struct RouteUsage(pub Arc<Counters>);
 
 impl RouteUsage {
     /// Counts a request and the bytes of its body.
@@ -119,7 +119,7 @@ impl RouteUsage {
 
 /// All counters of this node.
 #[derive(Debug, Default)]
-pub(crate) struct Usage(RwLock<HashMap<UsageKey, Arc<Counters>>>);
+pub struct Usage(RwLock<HashMap<UsageKey, Arc<Counters>>>);
 
 impl Usage {
     /// Returns the counters of a key, to be kept by who counts often.

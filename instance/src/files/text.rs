@@ -48,7 +48,7 @@ const PIECES_AHEAD: usize = 2;
 const DISK_PIECE_BYTES: usize = 256 << 10;
 
 /// The bytes of a file, unpacked.
-pub struct FileBytes(pub(crate) BoxStream<'static, PlanResult<Bytes>>);
+pub struct FileBytes(pub BoxStream<'static, PlanResult<Bytes>>);
 
 impl FileBytes {
     /// Opens a file, and counts its bytes as they are read.

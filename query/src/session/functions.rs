@@ -25,7 +25,6 @@ use datafusion::logical_expr::{
 };
 use parking_lot::Mutex;
 
-use instance::catalog::pg_catalog::ShownSettings;
 use instance::settings::{SERVER_VERSION, Settings};
 
 pub(crate) use lookups::SessionContext;
@@ -42,13 +41,6 @@ pub(crate) struct SessionNames {
     pub(crate) database: String,
     pub(crate) user: String,
     pub(crate) settings: Arc<Mutex<Settings>>,
-}
-
-impl ShownSettings for Mutex<Settings> {
-    fn shown(&self) -> Vec<(String, String)> {
-        let all = self.lock().all();
-        all.into_iter().map(|(known, value)| (known.name.to_owned(), value)).collect()
-    }
 }
 
 /// A function that answers the same to everything.

@@ -157,7 +157,8 @@ impl Session {
             self.transaction.lock().held = Some(Arc::new(held));
             return Ok(());
         }
-        let all_are_new = self.catalog().nodes().all(|node| node.reads.catalog >= meta::Formats::TRANSACTIONS);
+        let all_are_new =
+            self.catalog().nodes().all(|node| node.reads.catalog >= meta::Formats::TRANSACTIONS);
         if self.transaction_state() == TransactionState::Implicit && all_are_new {
             let message = "this statement commits by itself: the catalog takes no changes now";
             self.notice(Notice::warning("25000", message));

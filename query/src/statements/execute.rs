@@ -163,7 +163,7 @@ impl Session {
         let progress = || {
             (
                 self.held().map_or(0, |held| held.additions()),
-                self.deferred().map(|deferred| deferred.len()),
+                self.deferred().map(|deferred| deferred.commands_count()),
             )
         };
         let before = progress();

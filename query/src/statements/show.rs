@@ -135,7 +135,7 @@ impl Session {
                 all.map(|(known, value)| {
                     vec![
                         known.name.to_owned(),
-                        values::shown(&known, &value),
+                        texts::shown(&known, &value),
                         known.category.to_owned(),
                     ]
                 })

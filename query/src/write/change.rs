@@ -34,7 +34,7 @@ use values::error::{Error, Result};
 
 use crate::planning;
 use crate::session::Session;
-use crate::session::transaction::checks::{Expected, Matched, Reading, ReadingLeaders, covers};
+use crate::session::transaction::checks::{Expected, Matched, Reading, ReadingLeaders};
 use crate::session::transaction::held::{deletes, points_of, writes};
 use crate::write::change::changed::{Assignments, Changed};
 use crate::write::change::whole::stored_part;
@@ -192,7 +192,7 @@ impl Session {
             Some(all) => Computed::of_tombstone(all, self.count(&changed.rows(&[]), params).await?),
             None => self.compute(&changed, assignments.as_ref(), params).await?,
         };
-        if !changes.iter().filter_map(points_of).all(|points| covers(times, points.time_range())) {
+        if !changes.iter().filter_map(points_of).all(|points| times.covers(&points.time_range())) {
             return Err(Error::new(LOCK_LOST, "rows of other times have come to match"));
         }
         self.commit_statement(changes, lock).await?;

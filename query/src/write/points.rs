@@ -24,7 +24,6 @@ use values::geometry;
 use values::time_zone::Zone;
 
 use crate::session::Session;
-use crate::session::transaction::checks::covers;
 use crate::session::transaction::held::{Holder, LOAD_BYTES_MAX, points_bytes, writes};
 use crate::write::defaults::Defaults;
 use instance::access::Object;
@@ -482,7 +481,7 @@ fn needs_commit(database: &Database, target: &Target, points: &[Points]) -> bool
         [only] => {
             let times = only.time_range();
             let buckets = database.catalog().buckets(target.database.id, times);
-            !buckets.iter().any(|bucket| covers(bucket.times, times))
+            !buckets.iter().any(|bucket| bucket.times.covers(&times))
         }
         several => several.iter().map(points_bytes).sum::<usize>() <= LOAD_BYTES_MAX,
     }

@@ -24,7 +24,7 @@ pub fn exported() -> Result<&'static Exported> {
 
 /// PostgreSQL's own objects.
 #[derive(Debug)]
-pub(crate) struct Exported {
+pub struct Exported {
     text: String,
     /// Where the rows of each table are in `text`.
     sections: HashMap<String, Range<usize>>,
@@ -45,7 +45,7 @@ pub(crate) struct Exported {
 
 /// A type, as `pg_type` has it.
 #[derive(Debug)]
-pub(crate) struct TypeRow {
+pub struct TypeRow {
     pub oid: i32,
     pub name: String,
     pub schema: i32,
@@ -56,7 +56,7 @@ pub(crate) struct TypeRow {
 
 /// A system table, a view or an index, as `pg_class` has it.
 #[derive(Debug)]
-pub(crate) struct RelationRow {
+pub struct RelationRow {
     pub oid: i32,
     pub name: String,
     pub schema: i32,

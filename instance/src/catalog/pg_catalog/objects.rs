@@ -63,7 +63,7 @@ fn oid(number: i64) -> i32 {
 
 /// What a relation is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RelationKind {
+pub enum RelationKind {
     Table,
     Temporary,
     External,
@@ -72,7 +72,7 @@ pub(crate) enum RelationKind {
 
 /// A table, a view or an external table of a tenant.
 #[derive(Debug)]
-pub(crate) struct Relation {
+pub struct Relation {
     pub oid: i32,
     pub schema: i32,
     pub schema_name: String,
@@ -93,7 +93,7 @@ pub(crate) struct Relation {
 
 /// A column of a relation.
 #[derive(Debug)]
-pub(crate) struct Attribute {
+pub struct Attribute {
     pub name: String,
     pub type_oid: i32,
     /// The precision and scale of a numeric.
@@ -139,7 +139,7 @@ impl Relation {
 
 /// A database, as a schema.
 #[derive(Debug)]
-pub(crate) struct Namespace {
+pub struct Namespace {
     pub oid: i32,
     pub name: String,
     /// `None` for the schema of temporary tables.

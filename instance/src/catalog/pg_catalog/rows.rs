@@ -14,7 +14,7 @@ use values::pg_type::{arrow_type, pg_field};
 
 /// A column of a system table.
 #[derive(Clone, Debug)]
-pub(crate) struct SystemColumn {
+pub struct SystemColumn {
     pub name: String,
     pub type_oid: i32,
     pub not_null: bool,
@@ -22,7 +22,7 @@ pub(crate) struct SystemColumn {
 
 /// A system table: its name and columns.
 #[derive(Debug)]
-pub(crate) struct SystemTable {
+pub struct SystemTable {
     pub name: String,
     pub columns: Vec<SystemColumn>,
     places: HashMap<String, usize>,

@@ -245,7 +245,8 @@ impl Session {
 /// DELETE are left alone, so only the times of the rows that it changed count.
 fn decisive_scans(check: &Check, held: &[HeldChange]) -> Vec<OpenedScan> {
     let (mut scans, own) = (check.scans.all(), &held[check.changes.clone()]);
-    let names_rows = matches!(check.expected, Expected::Matched(Matched::Named | Matched::Times(_)));
+    let names_rows =
+        matches!(check.expected, Expected::Matched(Matched::Named | Matched::Times(_)));
     let rows: Option<Vec<&Points>> = own.iter().map(points_of).collect();
     if let (Some(rows), [scan]) = (rows, scans.as_mut_slice())
         && names_rows
