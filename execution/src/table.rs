@@ -2,19 +2,17 @@
 
 pub mod context;
 pub mod tag_tests;
+mod value_tests;
 
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
-use cluster::{
-    Cluster, Comparison, Number, ReadFrom, ScanColumn, ScanRequest, SeriesFilter, TagTest,
-    ValueTest,
-};
+use cluster::{Cluster, ReadFrom, ScanColumn, ScanRequest, SeriesFilter, TagTest, ValueTest};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue, project_schema};
-use datafusion::logical_expr::expr::{InList, Placeholder};
+use datafusion::logical_expr::expr::{Cast, InList, Placeholder};
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{
     BinaryExpr, Expr, Operator, TableProviderFilterPushDown, TableType,
@@ -23,7 +21,7 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use model::time::Span;
-use model::{ColumnId, ColumnKind, TableSchema, TimeRange, ValueType};
+use model::{ColumnId, ColumnKind, TableSchema, TimeRange};
 use values::error::Error;
 use values::parameter::placeholder;
 
@@ -374,34 +372,14 @@ impl ReadTable {
                 self.push(left)?.or(self.push(right)?)
             }
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
-                let (column, op, literal) = match (left.as_ref(), right.as_ref()) {
-                    (Expr::Column(column), Expr::Literal(literal, _)) => (column, *op, literal),
-                    (Expr::Literal(literal, _), Expr::Column(column)) => {
-                        (column, op.swap()?, literal)
+                match (left.as_ref(), right.as_ref()) {
+                    (compared, Expr::Literal(literal, _)) => {
+                        self.push_comparison(compared, *op, literal)
                     }
-                    _ => return None,
-                };
-                let column = self.table.column(column.name())?;
-                match column.kind {
-                    ColumnKind::Time => Some(PushedFilter {
-                        times: Some(range(op, literal)?),
-                        ..PushedFilter::default()
-                    }),
-                    ColumnKind::Tag if op == Operator::Eq => {
-                        Some(PushedFilter::term(column.id, vec![Some(text(literal)?)]))
+                    (Expr::Literal(literal, _), compared) => {
+                        self.push_comparison(compared, op.swap()?, literal)
                     }
-                    ColumnKind::Tag => {
-                        let test = tag_tests::compared(op, text(literal)?)?;
-                        Some(PushedFilter::tests(column.id, vec![test]))
-                    }
-                    ColumnKind::Field(value_type) => {
-                        let values = vec![ValueTest {
-                            column: column.id,
-                            comparison: comparison(op)?,
-                            number: number(literal, value_type)?,
-                        }];
-                        Some(PushedFilter { values, ..PushedFilter::default() })
-                    }
+                    _ => None,
                 }
             }
             Expr::InList(InList { expr, list, negated }) => {
@@ -429,6 +407,42 @@ impl ReadTable {
         }
     }
 
+    /// Returns what storage answers of `compared op literal`.
+    fn push_comparison(
+        &self,
+        compared: &Expr,
+        op: Operator,
+        literal: &ScalarValue,
+    ) -> Option<PushedFilter> {
+        let (compared, cast) = match compared {
+            Expr::Cast(Cast { expr, field }) => (expr.as_ref(), Some(field.data_type())),
+            other => (other, None),
+        };
+        let Expr::Column(column) = compared else { return None };
+        let column = self.table.column(column.name())?;
+        match (column.kind, cast) {
+            (ColumnKind::Time, None) => {
+                Some(PushedFilter { times: Some(range(op, literal)?), ..PushedFilter::default() })
+            }
+            (ColumnKind::Tag, None) if op == Operator::Eq => {
+                Some(PushedFilter::term(column.id, vec![Some(text(literal)?)]))
+            }
+            (ColumnKind::Tag, None) => {
+                let test = tag_tests::compared(op, text(literal)?)?;
+                Some(PushedFilter::tests(column.id, vec![test]))
+            }
+            (ColumnKind::Field(field), _) => {
+                let (comparison, number) = match cast {
+                    None => value_tests::compared(field, op, literal)?,
+                    Some(cast) => value_tests::compared_after_cast((field, cast), op, literal)?,
+                };
+                let values = vec![ValueTest { column: column.id, comparison, number }];
+                Some(PushedFilter { values, ..PushedFilter::default() })
+            }
+            (ColumnKind::Time | ColumnKind::Tag, Some(_)) => None,
+        }
+    }
+
     /// Returns the tag that an expression is.
     fn tag(&self, expr: &Expr) -> Option<ColumnId> {
         let Expr::Column(column) = expr else { return None };
@@ -439,29 +453,6 @@ impl ReadTable {
 
 fn text(literal: &ScalarValue) -> Option<String> {
     literal.try_as_str().flatten().map(str::to_owned)
-}
-
-fn comparison(op: Operator) -> Option<Comparison> {
-    Some(match op {
-        Operator::Eq => Comparison::Eq,
-        Operator::Lt => Comparison::Lt,
-        Operator::LtEq => Comparison::LtEq,
-        Operator::Gt => Comparison::Gt,
-        Operator::GtEq => Comparison::GtEq,
-        _ => return None,
-    })
-}
-
-/// Returns a literal as a number that values of a type compare with.
-fn number(literal: &ScalarValue, value_type: ValueType) -> Option<Number> {
-    match (literal, value_type) {
-        (ScalarValue::Int64(Some(number)), ValueType::I64) => Some(Number::I64(*number)),
-        (ScalarValue::UInt64(Some(number)), ValueType::U64) => Some(Number::U64(*number)),
-        (ScalarValue::Float64(Some(number)), ValueType::F64) if !number.is_nan() => {
-            Some(Number::F64(number.to_bits()))
-        }
-        _ => None,
-    }
 }
 
 /// Returns the times for which `time op literal` holds.

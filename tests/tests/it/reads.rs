@@ -47,6 +47,23 @@ async fn row_groups_whose_values_are_all_ruled_out_are_not_read() {
 }
 
 #[tokio::test]
+async fn an_integer_field_compared_with_a_decimal_literal_is_tested_in_the_scan() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    let client = with_rows(&server).await;
+    for (filter, test) in [
+        ("n > 200000.5", "n > 200000"),
+        ("200000.5 <= n", "n >= 200001"),
+        ("n < 0.5", "n < 1"),
+        ("n > 200000.5::numeric(7, 1)", "n > 200000"),
+    ] {
+        let scan = scan_of(&client, &format!("SELECT * FROM m WHERE {filter}")).await;
+        assert!(scan.contains(&format!("values=[{test}]")), "{scan}");
+        assert!(scan.contains("row_groups_read=0"), "{scan}");
+    }
+}
+
+#[tokio::test]
 async fn two_values_of_a_tag_are_two_series() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());
