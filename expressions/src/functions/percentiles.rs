@@ -1,4 +1,7 @@
-//! `percentile_cont` and `percentile_disc` of values that an aggregate put in order: of one share, or of an array of them.
+//! `percentile_cont` and `percentile_disc` of one share, or of an array of them.
+//!
+//! The arguments are the values of a group as `array_agg` collects them, the shares, and whether the order is
+//! descending. The values are sorted here as one array: `array_agg(x ORDER BY x)` allocates for each row.
 
 use std::sync::Arc;
 
@@ -6,9 +9,9 @@ use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, Float64Array, IntervalMonthDayNanoArray, ListArray,
 };
 use datafusion::arrow::buffer::OffsetBuffer;
-use datafusion::arrow::compute::{concat, take};
+use datafusion::arrow::compute::{SortColumn, SortOptions, cast, concat, lexsort_to_indices, take};
 use datafusion::arrow::datatypes::{
-    DataType, Field, Float64Type, IntervalMonthDayNano, IntervalMonthDayNanoType,
+    DataType, Decimal128Type, Field, Float64Type, IntervalMonthDayNano, IntervalMonthDayNanoType,
 };
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{
@@ -18,6 +21,7 @@ use datafusion::logical_expr::{
 use crate::functions::intervals::times;
 use crate::functions::time_ordered::interval_type;
 use crate::functions::{as_number, no_such_call, scalar_if};
+use crate::rules::checked_arithmetic::length;
 use values::error::Error;
 
 /// Between two values in proportion.
@@ -49,8 +53,9 @@ impl ScalarUDFImpl for Percentile {
 
     fn coerce_types(&self, found: &[DataType]) -> Result<Vec<DataType>> {
         let called = if self.is_continuous { "percentile_cont" } else { "percentile_disc" };
-        let refused = || no_such_call(called, found, "(share) WITHIN GROUP (ORDER BY value)");
-        let [DataType::List(values), shares] = found else { return refused() };
+        let written = &found[..found.len().min(2)];
+        let refused = || no_such_call(called, written, "(share) WITHIN GROUP (ORDER BY value)");
+        let [DataType::List(values), shares, DataType::Boolean] = found else { return refused() };
         let value = match values.data_type() {
             value if !self.is_continuous => Some(value.clone()),
             value @ DataType::Interval(_) => Some(value.clone()),
@@ -63,13 +68,15 @@ impl ScalarUDFImpl for Percentile {
             share => as_number(share),
         };
         match (value, shares) {
-            (Some(value), Some(shares)) => Ok(vec![DataType::new_list(value, true), shares]),
+            (Some(value), Some(shares)) => {
+                Ok(vec![DataType::new_list(value, true), shares, DataType::Boolean])
+            }
             _ => refused(),
         }
     }
 
     fn return_type(&self, args: &[DataType]) -> Result<DataType> {
-        let [DataType::List(value), shares] = args else {
+        let [DataType::List(value), shares, _] = args else {
             return Err(Error::internal("values and a share").into());
         };
         let value = value.data_type().clone();
@@ -86,7 +93,10 @@ impl ScalarUDFImpl for Percentile {
                 Some(lists) => lists.value(row),
                 None => arrays[1].slice(row, 1),
             };
-            found.push(self.at(&values.value(row), shares.as_primitive::<Float64Type>())?);
+            let descending = arrays[2].as_boolean().value(row);
+            let options = SortOptions { descending, nulls_first: descending };
+            let values = sorted(values.value(row), options)?;
+            found.push(self.at(&values, shares.as_primitive::<Float64Type>())?);
         }
         let made = match (args.return_field.data_type(), found.is_empty()) {
             (data_type, true) => ScalarValue::try_from(data_type)?.to_array_of_size(0)?,
@@ -97,6 +107,26 @@ impl ScalarUDFImpl for Percentile {
         };
         scalar_if(&args.args, made)
     }
+}
+
+/// Sorts values as ORDER BY does: intervals by their length, and NaN as the greatest number.
+fn sorted(values: ArrayRef, options: SortOptions) -> Result<ArrayRef> {
+    if values.len() < 2 {
+        return Ok(values);
+    }
+    let keys: ArrayRef = if let Some(spans) = values.as_primitive_opt::<IntervalMonthDayNanoType>()
+    {
+        Arc::new(spans.unary::<_, Decimal128Type>(length))
+    } else if values.data_type().is_floating() {
+        // Arrow sorts a NaN with a sign before all numbers.
+        let key = |number: f64| if number.is_nan() { number.abs() } else { number };
+        let numbers = cast(&values, &DataType::Float64)?;
+        Arc::new(numbers.as_primitive::<Float64Type>().unary::<_, Float64Type>(key))
+    } else {
+        Arc::clone(&values)
+    };
+    let order = lexsort_to_indices(&[SortColumn { values: keys, options: Some(options) }], None)?;
+    Ok(take(&values, &order, None)?)
 }
 
 fn joined(found: &[ArrayRef]) -> Result<ArrayRef> {
@@ -156,5 +186,45 @@ impl Percentile {
         let found = found.collect::<Result<IntervalMonthDayNanoArray>>()?;
         debug_assert_eq!(*found.data_type(), interval_type());
         Ok(Arc::new(found))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::seq::SliceRandom;
+    use rand::{Rng, SeedableRng};
+
+    use super::*;
+
+    #[test]
+    fn shuffled_values_are_sorted_as_order_by_sorts_them() {
+        let span = |months, days, hours: i64| {
+            ScalarValue::new_interval_mdn(months, days, hours * 3_600_000_000_000)
+        };
+        let floats = [f64::NEG_INFINITY, -1.5, 0.0, 1e-300, 7.0, f64::INFINITY, -f64::NAN];
+        let ascending = [
+            floats.map(ScalarValue::from).to_vec(),
+            [f32::MIN, 0.5, -f32::NAN].map(ScalarValue::from).to_vec(),
+            [i64::MIN, -1, 0, i64::MAX - 1, i64::MAX].map(ScalarValue::from).to_vec(),
+            ["", "B", "a", "ab", "ü"].map(ScalarValue::from).to_vec(),
+            vec![span(1, -31, 0), span(0, 1, 0), span(0, 0, 25), span(1, 0, 0), span(0, 31, 0)],
+        ];
+        let mut random = StdRng::seed_from_u64(1);
+        for values in ascending.iter().cycle().take(200) {
+            let mut expected = Vec::new();
+            for value in values {
+                expected.extend(std::iter::repeat_n(value.clone(), random.random_range(1..9)));
+            }
+            let descending = random.random();
+            if descending {
+                expected.reverse();
+            }
+            let mut shuffled = expected.clone();
+            shuffled.shuffle(&mut random);
+            let shuffled = ScalarValue::iter_to_array(shuffled).unwrap();
+            let found = sorted(shuffled, SortOptions { descending, nulls_first: false }).unwrap();
+            assert_eq!(&found, &ScalarValue::iter_to_array(expected).unwrap());
+        }
     }
 }

@@ -658,7 +658,7 @@ fn since(left: &dyn Datum, right: &dyn Datum) -> Computed {
 }
 
 /// Returns the nanoseconds of an interval, a month having 30 days.
-pub(super) fn length(interval: IntervalMonthDayNano) -> i128 {
+pub(crate) fn length(interval: IntervalMonthDayNano) -> i128 {
     let days = i128::from(interval.months) * 30 + i128::from(interval.days);
     days * 86_400_000_000_000 + i128::from(interval.nanoseconds)
 }

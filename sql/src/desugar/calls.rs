@@ -252,12 +252,12 @@ fn within_group(written: &ast::Function) -> Option<Expr> {
             plain.filter = Some(Box::new(filter));
             plain.args = ast::FunctionArguments::List(ast::FunctionArgumentList {
                 args: vec![unnamed(value)],
-                clauses: vec![ast::FunctionArgumentClause::OrderBy(vec![ordered.clone()])],
                 ..list.clone()
             });
             plain.name = ast::ObjectName::from(vec![ast::Ident::new("array_agg")]);
             let kind = if name == "percentile_cont" { CONTINUOUS } else { DISCRETE };
-            Some(function(kind, vec![Expr::Function(plain), share.clone()]))
+            let descends = Expr::value(ast::Value::Boolean(ordered.options.asc == Some(false)));
+            Some(function(kind, vec![Expr::Function(plain), share.clone(), descends]))
         }
         _ => None,
     }
