@@ -5,6 +5,8 @@
 //! comes again, as of two series of one host, is another row of the partial result, which the final aggregation
 //! merges.
 
+mod fold;
+
 use std::collections::HashSet;
 use std::fmt;
 use std::ops::Range;
@@ -23,7 +25,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, Tr
 use datafusion::config::ConfigOptions;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::{EmitTo, GroupsAccumulator};
+use datafusion::logical_expr::EmitTo;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{OrderingRequirements, PhysicalExpr};
@@ -41,6 +43,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use values::error::Error;
 
 use crate::plan_nodes::{each_once, recomputed};
+use crate::run_aggregate::fold::{RunAccumulator, Runs};
 use crate::scan::TskvScanExec;
 
 /// Groups that are given on together.
@@ -315,7 +318,7 @@ struct RunAggregator {
     keys: Vec<Arc<dyn PhysicalExpr>>,
     sorted: Vec<usize>,
     arguments: Vec<Vec<Arc<dyn PhysicalExpr>>>,
-    functions: Vec<Box<dyn GroupsAccumulator>>,
+    functions: Vec<Box<dyn RunAccumulator>>,
     schema: SchemaRef,
     /// Groups that were not given on.
     groups: usize,
@@ -342,7 +345,7 @@ impl RunAggregator {
             arguments: functions.iter().map(|function| function.expressions()).collect(),
             functions: functions
                 .iter()
-                .map(|function| function.create_groups_accumulator())
+                .map(|function| fold::accumulator(function, &aggregate.input().schema()))
                 .collect::<Result<_>>()?,
             schema: aggregate.schema(),
             groups: 0,
@@ -364,10 +367,7 @@ impl RunAggregator {
             None => false,
         };
         let first = self.groups - usize::from(goes_on);
-        let mut numbers: Vec<usize> = Vec::with_capacity(rows);
-        for (at, end) in ends.iter().enumerate() {
-            numbers.resize(*end, first + at);
-        }
+        let runs = Runs::new(first, &ends);
         let starts = std::iter::once(0).chain(ends.iter().copied());
         let fresh = starts.take(ends.len()).skip(usize::from(goes_on)).map(|start| start as u32);
         let fresh = UInt32Array::from_iter_values(fresh);
@@ -381,7 +381,7 @@ impl RunAggregator {
         self.last = Some(keys.iter().map(|key| key.slice(rows - 1, 1)).collect());
         for (function, arguments) in self.functions.iter_mut().zip(&self.arguments) {
             let values = arguments.iter().map(evaluate).collect::<Result<Vec<ArrayRef>>>()?;
-            function.update_batch(&values, &numbers, None, self.groups)?;
+            function.update(&values, &runs)?;
         }
         Ok(())
     }

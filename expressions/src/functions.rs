@@ -62,7 +62,7 @@ mod degrees;
 pub mod domains;
 mod downsample;
 pub mod epoch;
-mod extremes;
+pub mod extremes;
 mod format;
 mod geometry;
 mod guarded;

@@ -195,15 +195,15 @@ fn cut_by(
     instants: &PrimitiveArray<TimestampNanosecondType>,
     width: i64,
 ) -> Option<PrimitiveArray<TimestampNanosecondType>> {
-    let mut cut = 0_i64;
-    let cuts = instants.values().iter().map(|instant| {
-        let is_within = |since: i64| (0..width).contains(&since);
-        if !instant.checked_sub(cut).is_some_and(is_within) {
-            cut = instant.checked_sub(instant.rem_euclid(width))?;
-        }
-        Some(cut)
-    });
-    let cuts = cuts.collect::<Option<Vec<i64>>>()?;
+    let mut cuts = Vec::with_capacity(instants.len());
+    let mut rest: &[i64] = instants.values();
+    while let Some(first) = rest.first() {
+        let cut = first.checked_sub(first.rem_euclid(width))?;
+        let window = cut..=cut.saturating_add(width - 1);
+        let count = rest.iter().take_while(|instant| window.contains(instant)).count();
+        cuts.resize(cuts.len() + count, cut);
+        rest = &rest[count..];
+    }
     Some(PrimitiveArray::new(cuts.into(), instants.nulls().cloned()))
 }
 

@@ -19,29 +19,36 @@ pub(super) fn extremes() -> [Arc<AggregateUDF>; 2] {
     [replaced(min_udaf(), End::Least), replaced(max_udaf(), End::Greatest)]
 }
 
+/// Which extreme is wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum End {
+pub enum End {
+    /// That of `min`.
     Least,
+    /// That of `max`.
     Greatest,
 }
 
 impl End {
     /// Returns what every number is as good as, or better.
-    fn start(self) -> f64 {
+    pub fn start(self) -> f64 {
         match self {
             Self::Least => f64::NAN,
             Self::Greatest => f64::NEG_INFINITY,
         }
     }
 
-    fn take(self, best: &mut f64, value: f64) {
+    /// Returns the extreme of the best number so far and the next one.
+    #[inline]
+    pub fn better(self, best: f64, value: f64) -> f64 {
         let is_better = match self {
-            Self::Least => value < *best || best.is_nan(),
-            Self::Greatest => value > *best || value.is_nan(),
+            Self::Least => value < best || best.is_nan(),
+            Self::Greatest => value > best || value.is_nan(),
         };
-        if is_better {
-            *best = value;
-        }
+        if is_better { value } else { best }
+    }
+
+    fn take(self, best: &mut f64, value: f64) {
+        *best = self.better(*best, value);
     }
 }
 
