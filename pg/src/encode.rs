@@ -7,7 +7,9 @@ use arrow::record_batch::RecordBatch;
 use bytes::{BufMut, BytesMut};
 use pgwire::api::Type;
 use pgwire::api::results::{FieldFormat, FieldInfo};
-use query::{Encoding, Session, TypedColumn, Zone, time_of_day, typed_column, typed_columns};
+use query::{
+    Encoding, NULL_LENGTH, Session, TypedColumn, Zone, time_of_day, typed_column, typed_columns,
+};
 
 /// Nanoseconds from the Unix epoch to 2000-01-01.
 const EPOCH_2000_NS: i64 = 946_684_800_000_000_000;
@@ -43,7 +45,7 @@ pub(crate) struct Style {
     pub(crate) zone: Zone,
     pub(crate) encoding: Encoding,
     /// Whether times have nine digits of a second, not PostgreSQL's six.
-    nanoseconds: bool,
+    pub(crate) nanoseconds: bool,
 }
 
 impl Style {
@@ -73,15 +75,30 @@ impl Style {
 pub(crate) fn put_field(
     column: &TypedColumn,
     row: usize,
-    (form, encoding): (Form, Encoding),
+    form: (Form, Encoding),
     out: &mut BytesMut,
 ) -> Result<(), query::Error> {
-    if column.is_null(row) {
-        out.put_i32(-1);
-        return Ok(());
-    }
     let start = out.len();
     out.put_i32(0);
+    let length = put_value(column, row, form, out)?;
+    out[start..start + 4].copy_from_slice(&length.to_be_bytes());
+    Ok(())
+}
+
+/// Writes the bytes of a value, and returns the length that is sent for it.
+///
+/// # Errors
+/// As [`put_field`].
+pub(crate) fn put_value(
+    column: &TypedColumn,
+    row: usize,
+    (form, encoding): (Form, Encoding),
+    out: &mut BytesMut,
+) -> Result<i32, query::Error> {
+    if column.is_null(row) {
+        return Ok(NULL_LENGTH);
+    }
+    let start = out.len();
     match form {
         Form::Text => {
             column.put_text(row, out)?;
@@ -94,19 +111,16 @@ pub(crate) fn put_field(
         }
     }
     if encoding != Encoding::Utf8 && (form == Form::Text || is_text(column)) {
-        encode_from(start + 4, encoding, out)?;
+        encode_from(start, encoding, out)?;
     }
-    let len = i32::try_from(out.len() - start - 4)
-        .map_err(|_| query::Error::new("54000", "a value is larger than 2 GiB"))?;
-    out[start..start + 4].copy_from_slice(&len.to_be_bytes());
-    Ok(())
+    i32::try_from(out.len() - start)
+        .map_err(|_| query::Error::new("54000", "a value is larger than 2 GiB"))
 }
 
-/// Writes the 16 bytes of a UUID behind the place of their length.
-fn put_uuid(column: &TypedColumn, row: usize, out: &mut BytesMut) -> Result<(), query::Error> {
-    let start = out.len();
-    column.put_text(row, out)?;
-    let text = out.split_off(start);
+/// Writes the 16 bytes of a UUID, and returns their number.
+fn put_uuid(column: &TypedColumn, row: usize, out: &mut BytesMut) -> Result<i32, query::Error> {
+    let mut text = BytesMut::new();
+    column.put_text(row, &mut text)?;
     let digits: Vec<u8> = text
         .iter()
         .filter_map(|byte| char::from(*byte).to_digit(16))
@@ -117,9 +131,8 @@ fn put_uuid(column: &TypedColumn, row: usize, out: &mut BytesMut) -> Result<(), 
     if bytes.len() != 16 {
         return Err(query::Error::new("22P02", "invalid input syntax for type uuid"));
     }
-    out[start - 4..].copy_from_slice(&16_i32.to_be_bytes());
     out.put_slice(&bytes);
-    Ok(())
+    Ok(16)
 }
 
 /// Returns whether a value's binary form is its text.
@@ -136,7 +149,8 @@ pub(crate) fn encode_from(
     if out[start..].is_ascii() {
         return Ok(());
     }
-    let text = out.split_off(start);
+    let text = out[start..].to_vec();
+    out.truncate(start);
     out.put_slice(&encoding.encode(query::utf8(&text)?)?);
     Ok(())
 }

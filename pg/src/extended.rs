@@ -25,8 +25,9 @@ use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
 use query::{Error, FetchCount, Output, Prepared, ScalarValue, Statement};
 
 use crate::connection::{Connection, wire_error};
+use crate::data_rows::data_rows;
 use crate::encode::{Form, Style};
-use crate::simple::{copying, data_rows, fields, tag, tag_of_rows};
+use crate::simple::{copying, fields, tag, tag_of_rows};
 use crate::types::{arrow_type, is_same, wire_type};
 use crate::{copy, decode};
 

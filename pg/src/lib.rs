@@ -11,6 +11,7 @@
 //! | `simple`     | the simple query protocol                                              |
 //! | `extended`   | parse, bind, describe, execute                                         |
 //! | `copy`       | COPY, both ways                                                        |
+//! | `data_rows`  | batches to DataRow messages, column by column                          |
 //! | `encode`     | Arrow columns to text and binary fields                                |
 //! | `decode`     | parameters                                                             |
 //! | `types`      | Arrow's types and PostgreSQL's                                         |
@@ -21,6 +22,7 @@ mod auth;
 mod channel_binding;
 mod connection;
 mod copy;
+mod data_rows;
 mod decode;
 mod encode;
 mod extended;

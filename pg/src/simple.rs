@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
-use bytes::BytesMut;
-use futures::{Sink, SinkExt, Stream, StreamExt};
+use futures::{Sink, SinkExt, StreamExt};
 use pgwire::api::portal::Format;
 use pgwire::api::query::{SimpleQueryHandler, send_execution_response, send_ready_for_query};
 use pgwire::api::results::{FieldInfo, Response, Tag};
@@ -14,14 +13,15 @@ use pgwire::api::store::PortalStore;
 use pgwire::api::{ClientInfo, ClientPortalStore, PgWireConnectionState as State};
 use pgwire::error::{PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage;
-use pgwire::messages::data::{DataRow, FieldDescription, RowDescription};
+use pgwire::messages::data::{FieldDescription, RowDescription};
 use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
 use pgwire::messages::simplequery::Query;
-use query::{Error, Output, Session, Statement, TransactionState, TypedColumn};
+use query::{Error, Output, Session, Statement, TransactionState};
 
 use crate::connection::{Connection, wire_error};
 use crate::copy;
-use crate::encode::{Form, Style, put_field};
+use crate::data_rows::data_rows;
+use crate::encode::{Form, Style};
 use crate::types::field_info;
 
 #[async_trait]
@@ -208,53 +208,6 @@ pub(crate) fn fields(schema: &SchemaRef, format: &Format) -> Arc<Vec<FieldInfo>>
         field_info(field, format.format_for(at))
     };
     Arc::new(schema.fields().iter().enumerate().map(field).collect())
-}
-
-struct RowState<S> {
-    batches: S,
-    columns: Vec<TypedColumn>,
-    row: usize,
-    rows: usize,
-    forms: Vec<Form>,
-    style: Style,
-    buffer: BytesMut,
-}
-
-/// Turns batches into rows on the wire, as they come.
-pub(crate) fn data_rows<S, E>(
-    batches: S,
-    forms: Vec<Form>,
-    style: Style,
-) -> impl Stream<Item = PgWireResult<DataRow>> + Send + 'static
-where
-    S: Stream<Item = Result<arrow::record_batch::RecordBatch, E>> + Unpin + Send + 'static,
-    Error: From<E>,
-    E: Send + 'static,
-{
-    let start = RowState {
-        batches,
-        columns: Vec::new(),
-        row: 0,
-        rows: 0,
-        forms,
-        style,
-        buffer: BytesMut::new(),
-    };
-    futures::stream::try_unfold(start, |mut state| async move {
-        while state.row == state.rows {
-            let Some(batch) = state.batches.next().await else { return Ok(None) };
-            let batch = batch.map_err(wire_error)?;
-            state.columns = state.style.columns(&batch).map_err(wire_error)?;
-            (state.row, state.rows) = (0, batch.num_rows());
-        }
-        for (column, form) in state.columns.iter().zip(&state.forms) {
-            let form = (*form, state.style.encoding);
-            put_field(column, state.row, form, &mut state.buffer).map_err(wire_error)?;
-        }
-        state.row += 1;
-        let row = DataRow::new(state.buffer.split(), state.columns.len() as i16);
-        Ok(Some((row, state)))
-    })
 }
 
 /// Puts the connection into COPY's state.

@@ -1,19 +1,22 @@
 //! PostgreSQL's text of values: what clients are sent, and what casts to text give.
 //!
-//! A column is prepared once a batch, then asked for each row: no dispatch on types within a row
-//! beyond one match.
+//! A column is prepared once for each batch. Numbers and timestamps can then be written many rows at a time,
+//! other values row by row.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Date32Array, Decimal128Array,
     Float32Array, Float64Array, Int16Array, Int32Array, Int64Array, IntervalMonthDayNanoArray,
-    ListArray, StringArray, Time64NanosecondArray, TimestampNanosecondArray, UInt64Array,
+    ListArray, PrimitiveArray, StringArray, Time64NanosecondArray, TimestampNanosecondArray,
+    UInt64Array,
 };
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{
-    DataType, IntervalMonthDayNano, IntervalUnit, TimeUnit, TimestampNanosecondType,
+    ArrowPrimitiveType, DataType, IntervalMonthDayNano, IntervalUnit, TimeUnit,
+    TimestampNanosecondType,
 };
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
@@ -22,6 +25,9 @@ use crate::error::Error;
 use crate::interval::DAY_NS;
 use crate::named::{self, is_named};
 use crate::time_zone::Zone;
+
+/// The length that PostgreSQL's protocol gives a NULL.
+pub const NULL_LENGTH: i32 = -1;
 
 /// A column of a batch, ready to be written row by row.
 #[derive(Clone, Debug)]
@@ -150,6 +156,34 @@ impl TypedColumn {
         Ok(true)
     }
 
+    /// Appends the texts of some rows to `out` and their lengths to `lengths`, if the column holds numbers or
+    /// timestamps, whose texts are short and ASCII. Returns false for other types, and writes nothing.
+    pub fn put_short_texts(
+        &self,
+        rows: Range<usize>,
+        out: &mut BytesMut,
+        lengths: &mut Vec<i32>,
+    ) -> bool {
+        let to = (out, lengths);
+        match self {
+            Self::I16(array) => {
+                put_each(array, rows, to, |value, out| put_integer(value.into(), out))
+            }
+            Self::I32(array) => {
+                put_each(array, rows, to, |value, out| put_integer(value.into(), out))
+            }
+            Self::I64(array) => put_each(array, rows, to, put_integer),
+            Self::U64(array) => put_each(array, rows, to, put_unsigned),
+            Self::F64(array) => put_each(array, rows, to, put_double),
+            Self::Time(array, None) => put_each(array, rows, to, put_time),
+            Self::Time(array, Some(zone)) => {
+                put_each(array, rows, to, |ns, out| put_instant(ns, zone, out));
+            }
+            _ => return false,
+        }
+        true
+    }
+
     /// Cuts times to microseconds, the finest that PostgreSQL's clients read.
     ///
     /// # Errors
@@ -173,9 +207,9 @@ impl TypedColumn {
             Self::I16(array) => put_integer(i64::from(array.value(row)), out),
             Self::I32(array) => put_integer(i64::from(array.value(row)), out),
             Self::I64(array) => put_integer(array.value(row), out),
-            Self::U64(array) => out.put_slice(array.value(row).to_string().as_bytes()),
+            Self::U64(array) => put_unsigned(array.value(row), out),
             Self::F32(array) => put_float(&array.value(row), f64::from(array.value(row)), 6, out),
-            Self::F64(array) => put_float(&array.value(row), array.value(row), 15, out),
+            Self::F64(array) => put_double(array.value(row), out),
             Self::Text(array) => out.put_slice(array.value(row).as_bytes()),
             Self::Bytes(array) => put_bytes(array.value(row), out),
             Self::Time(array, None) => put_time(array.value(row), out),
@@ -223,22 +257,76 @@ fn list_in_microseconds(lists: &ListArray) -> Result<ListArray, Error> {
     Ok(ListArray::try_new(Arc::clone(field), offsets, items, nulls)?)
 }
 
-fn put_integer(value: i64, out: &mut BytesMut) {
-    let mut digits = [0_u8; 20];
-    let mut at = digits.len();
-    let mut rest = value.unsigned_abs();
-    loop {
-        at -= 1;
-        digits[at] = b'0' + (rest % 10) as u8;
-        rest /= 10;
-        if rest == 0 {
-            break;
+fn put_each<T: ArrowPrimitiveType>(
+    array: &PrimitiveArray<T>,
+    rows: Range<usize>,
+    (out, lengths): (&mut BytesMut, &mut Vec<i32>),
+    put: impl Fn(T::Native, &mut BytesMut),
+) {
+    let values = &array.values()[rows.clone()];
+    lengths.extend(values.iter().zip(rows).map(|(value, row)| {
+        if array.is_null(row) {
+            return NULL_LENGTH;
         }
-    }
+        let start = out.len();
+        put(*value, out);
+        (out.len() - start) as i32
+    }));
+}
+
+// The writers of numbers and times append arrays of a fixed size where they can: these need no call of `memcpy`.
+#[inline]
+fn put_integer(value: i64, out: &mut BytesMut) {
     if value < 0 {
-        out.put_u8(b'-');
+        out.extend_from_slice(b"-");
     }
-    out.put_slice(&digits[at..]);
+    put_unsigned(value.unsigned_abs(), out);
+}
+
+#[inline]
+fn put_unsigned(value: u64, out: &mut BytesMut) {
+    match value {
+        0..10 => out.extend_from_slice(&[b'0' + value as u8]),
+        10..100 => out.extend_from_slice(&pair(value.cast_signed())),
+        _ => put_long_unsigned(value, out),
+    }
+}
+
+fn put_long_unsigned(value: u64, out: &mut BytesMut) {
+    let mut digits = [0_u8; 20];
+    let (mut at, mut rest) = (digits.len(), value);
+    while rest > 0 {
+        at -= 2;
+        digits[at..at + 2].copy_from_slice(&pair((rest % 100).cast_signed()));
+        rest /= 100;
+    }
+    out.extend_from_slice(&digits[at + usize::from(digits[at] == b'0')..]);
+}
+
+/// Writes a double. Most measurements are whole or have few decimals, and need no search for the shortest digits.
+#[inline]
+fn put_double(value: f64, out: &mut BytesMut) {
+    let whole = value as i64;
+    if (whole as f64).to_bits() == value.to_bits() && value.abs() < 1e15 {
+        put_integer(whole, out);
+    } else {
+        put_fractional_double(value, out);
+    }
+}
+
+fn put_fractional_double(value: f64, out: &mut BytesMut) {
+    // At most one decimal of up to 15 digits reads back as a given double, so it is the shortest text. The division
+    // of two exact numbers rounds as reading that decimal does.
+    let size = value.abs();
+    let millionths = (size * 1e6 + 0.5) as i64;
+    if !(1e-4..1e9).contains(&size) || millionths as f64 / 1e6 != size {
+        return put_float(&value, value, 15, out);
+    }
+    if value < 0.0 {
+        out.extend_from_slice(b"-");
+    }
+    put_integer(millionths / 1_000_000, out);
+    put_fraction((millionths % 1_000_000 * 1_000).unsigned_abs(), out);
 }
 
 /// Writes bytes in hexadecimal.
@@ -342,12 +430,12 @@ fn put_date(days: i64, out: &mut BytesMut) {
     let year = year_of_era + era * 400 + i64::from(month <= 2);
     let shown = if year > 0 { year } else { 1 - year };
     if shown < 10_000 {
-        out.put_slice(&[pair(shown / 100), pair(shown % 100)].concat());
+        out.extend_from_slice([pair(shown / 100), pair(shown % 100)].as_flattened());
     } else {
         put_integer(shown, out);
     }
     let ([m, n], [d, e]) = (pair(month), pair(day));
-    out.put_slice(&[b'-', m, n, b'-', d, e]);
+    out.extend_from_slice(&[b'-', m, n, b'-', d, e]);
     if year <= 0 {
         out.put_slice(b" BC");
     }
@@ -355,22 +443,28 @@ fn put_date(days: i64, out: &mut BytesMut) {
 
 /// Returns the two digits of a number below 100.
 fn pair(value: i64) -> [u8; 2] {
-    [b'0' + (value / 10) as u8, b'0' + (value % 10) as u8]
+    let value = value as u8;
+    [b'0' + value / 10, b'0' + value % 10]
 }
 
 /// Writes the digits of a fraction of a second that are needed, with their point.
 fn put_fraction(ns: u64, out: &mut BytesMut) {
-    if ns > 0 {
-        let digits = Short::of(format_args!(".{ns:09}"));
-        let needed = digits.text().iter().rposition(|digit| *digit != b'0').unwrap_or(0);
-        out.put_slice(&digits.text()[..=needed]);
+    if ns == 0 {
+        return;
     }
+    let (mut text, mut rest) = ([b'.'; 10], ns);
+    for digit in text[1..].iter_mut().rev() {
+        *digit = b'0' + (rest % 10) as u8;
+        rest /= 10;
+    }
+    let last = text.iter().rposition(|digit| *digit != b'0').unwrap_or(0);
+    out.extend_from_slice(&text[..=last]);
 }
 
 /// Writes date, time and as many digits of the second as are needed, 0 to 9.
 fn put_time(ns: i64, out: &mut BytesMut) {
     put_date(ns.div_euclid(DAY_NS), out);
-    out.put_u8(b' ');
+    out.extend_from_slice(b" ");
     put_clock(ns.rem_euclid(DAY_NS), out);
 }
 
@@ -379,7 +473,7 @@ fn put_clock(of_day: i64, out: &mut BytesMut) {
     let seconds = of_day / 1_000_000_000;
     let ([h, i], [m, n]) = (pair(seconds / 3_600), pair(seconds / 60 % 60));
     let [s, t] = pair(seconds % 60);
-    out.put_slice(&[h, i, b':', m, n, b':', s, t]);
+    out.extend_from_slice(&[h, i, b':', m, n, b':', s, t]);
     put_fraction((of_day % 1_000_000_000).unsigned_abs(), out);
 }
 
@@ -387,6 +481,9 @@ fn put_clock(of_day: i64, out: &mut BytesMut) {
 fn put_instant(ns: i64, zone: &Zone, out: &mut BytesMut) {
     let offset = zone.offset_at(ns);
     put_time(ns.saturating_add(i64::from(offset) * 1_000_000_000), out);
+    if offset == 0 {
+        return out.extend_from_slice(b"+00");
+    }
     out.put_u8(if offset < 0 { b'-' } else { b'+' });
     let ahead = i64::from(offset.unsigned_abs());
     let parts = [ahead / 3_600, ahead / 60 % 60, ahead % 60];
@@ -466,7 +563,52 @@ fn put_interval(interval: IntervalMonthDayNano, out: &mut BytesMut) {
 
 #[cfg(test)]
 mod tests {
+    use rand::rngs::StdRng;
+    use rand::{Rng, SeedableRng};
+
     use super::*;
+
+    fn written(put: impl FnOnce(&mut BytesMut)) -> String {
+        let mut out = BytesMut::new();
+        put(&mut out);
+        String::from_utf8(out.to_vec()).unwrap()
+    }
+
+    #[test]
+    fn integers_and_timestamps_match_the_standard_formatters() {
+        let mut random = StdRng::seed_from_u64(6);
+        let any = (0..20_000).map(|_| random.random::<i64>() >> random.random_range(0..64));
+        for value in any.chain([i64::MIN, i64::MAX]).chain(-1_100..1_100) {
+            assert_eq!(written(|out| put_integer(value, out)), value.to_string());
+            let unsigned = value.cast_unsigned();
+            assert_eq!(written(|out| put_unsigned(unsigned, out)), unsigned.to_string());
+            let time =
+                chrono::DateTime::from_timestamp_nanos(value).format("%F %T%.9f").to_string();
+            let time = time.trim_end_matches('0').trim_end_matches('.');
+            assert_eq!(written(|out| put_time(value, out)), time);
+        }
+    }
+
+    #[test]
+    fn short_doubles_get_the_digits_of_the_full_search() {
+        let mut random = StdRng::seed_from_u64(6);
+        let any = (0..100_000).map(|_| {
+            let digits = random.random::<i64>() >> random.random_range(8..64);
+            let decimal = digits as f64 / 10_f64.powi(random.random_range(0..9));
+            match random.random_range(0..8) {
+                0 => decimal.next_up(),
+                1 => decimal.next_down(),
+                2 => f64::from_bits(random.random()),
+                _ => decimal,
+            }
+        });
+        let edges =
+            [0.0, 1e-4, 9.9e-5, 1e9, 999_999_999.999_999, 1e15, 1e19, f64::INFINITY, f64::NAN];
+        for value in any.chain(edges).flat_map(|value| [value, -value]) {
+            let expected = written(|out| put_float(&value, value, 15, out));
+            assert_eq!(written(|out| put_double(value, out)), expected);
+        }
+    }
 
     fn text(array: ArrayRef) -> String {
         let mut out = BytesMut::new();
