@@ -2,13 +2,16 @@
 //! the order of their tags. It is kept, for neither a file nor a series ever changes. It is a cache only: what it does not know is read. What is in memory and
 //! what was deleted since is none of its business: whoever asks merges the one and leaves out the other.
 
+pub(crate) mod packed;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use model::TableId;
 use model::generations::Generations;
+use model::{ColumnId, TableId};
 use parking_lot::Mutex;
 
+use crate::decoded::packed::{PackedColumn, PackedKeys};
 use crate::ordered::{OrderedSeries, SeriesAsked};
 use crate::run::Run;
 
@@ -38,6 +41,26 @@ pub(crate) enum Part {
     LastRows(TableId),
     /// Rows of a row group, with the columns that were asked for, maybe none.
     Group(GroupPart),
+    /// One of its columns, packed.
+    Column(GroupPart, ColumnId),
+}
+
+/// A part of a file as the cache holds it.
+#[derive(Clone, Debug)]
+pub(crate) enum Cached {
+    Run(Arc<Run>),
+    Keys(Arc<PackedKeys>),
+    Column(Arc<PackedColumn>),
+}
+
+impl Cached {
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Run(run) => run.bytes(),
+            Self::Keys(keys) => keys.bytes(),
+            Self::Column(column) => column.bytes(),
+        }
+    }
 }
 
 /// A row group by its number, or a vector of it.
@@ -52,7 +75,7 @@ pub(crate) struct GroupPart {
 pub struct DecodedCache {
     /// Of a generation of rows, two of which are kept.
     bytes_max: usize,
-    generations: Mutex<Generations<(FileMark, Part), Arc<Run>>>,
+    generations: Mutex<Generations<(FileMark, Part), Cached>>,
     /// Of a generation of series.
     series_bytes_max: usize,
     series: Mutex<Generations<SeriesAsked, Arc<OrderedSeries>>>,
@@ -96,7 +119,7 @@ impl DecodedCache {
     }
 
     /// Returns the rows of a part of a file.
-    pub(crate) fn get(&self, file: FileMark, part: Part) -> Option<Arc<Run>> {
+    pub(crate) fn get(&self, file: FileMark, part: Part) -> Option<Cached> {
         self.generations.lock().get(&(file, part))
     }
 
@@ -106,11 +129,17 @@ impl DecodedCache {
         self.bytes_max / PARTS_MIN
     }
 
+    /// Returns whether a table of this decoded size in one vnode is cached in packed form. Smaller ones are not:
+    /// their scans share the cached arrays, without unpacking.
+    pub(crate) fn packs(&self, table_bytes: usize) -> bool {
+        table_bytes > self.bytes_max / 2
+    }
+
     /// Keeps them, unless they are too many.
-    pub(crate) fn put(&self, file: FileMark, part: Part, run: &Arc<Run>) {
-        let bytes = run.bytes();
+    pub(crate) fn put(&self, file: FileMark, part: Part, cached: Cached) {
+        let bytes = cached.bytes();
         if bytes <= self.bytes_max / PARTS_MIN {
-            self.generations.lock().put((file, part), Arc::clone(run), bytes);
+            self.generations.lock().put((file, part), cached, bytes);
         }
     }
 }
@@ -121,9 +150,9 @@ mod tests {
 
     const PART: Part = Part::Group(GroupPart { group: 1, vector: None });
 
-    fn rows(count: usize) -> Arc<Run> {
+    fn rows(count: usize) -> Cached {
         let series = (0..count as u32).collect();
-        Arc::new(Run { series, times: vec![0; count].into(), columns: Vec::new(), keyless: false })
+        Cached::Run(Arc::new(Run { series, times: vec![0; count].into(), ..Run::default() }))
     }
 
     #[test]
@@ -132,14 +161,14 @@ mod tests {
         let cache = DecodedCache::new(10 * one.bytes());
         let files: Vec<FileMark> = (0..20).map(|_| FileMark::fresh()).collect();
         for file in &files {
-            cache.put(*file, PART, &one);
+            cache.put(*file, PART, one.clone());
             assert!(cache.get(files[0], PART).is_some(), "it is asked for again and again");
             assert!(cache.bytes() <= 10 * one.bytes());
         }
         assert!(cache.get(files[1], PART).is_none(), "nobody asked for it");
         assert!(cache.get(files[19], Part::LastRows(TableId(1))).is_none(), "another part");
         let many = FileMark::fresh();
-        cache.put(many, PART, &rows(200));
+        cache.put(many, PART, rows(200));
         assert!(cache.get(many, PART).is_none(), "more than its part");
     }
 }

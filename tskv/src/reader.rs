@@ -239,7 +239,11 @@ impl RowReader {
 
     /// Has what is decoded kept in a cache, and takes from there what others have decoded.
     pub(crate) fn with_cache(self, cache: Arc<DecodedCache>) -> Self {
-        Self { at_hand: AtHand::with_cache(cache), ..self }
+        let files = self.files.iter().map(|source| &source.file);
+        let groups = files.flat_map(|file| &file.groups()[file.groups_of(self.table)]);
+        let bytes =
+            |group: &RowGroup| group.rows as usize * (12 + 8 * group.column_types().count());
+        Self { at_hand: AtHand::with_cache(cache, groups.map(bytes).sum()), ..self }
     }
 
     /// Returns the series, in visiting order.

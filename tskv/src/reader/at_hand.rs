@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use arrow::array::UInt32Array;
 use model::{ColumnId, ValueType};
 
-use crate::decoded::{DecodedCache, GroupPart, Part};
+use crate::decoded::packed::{PackedColumn, PackedKeys};
+use crate::decoded::{Cached, DecodedCache, GroupPart, Part};
 use crate::error::Result;
 use crate::run::{Run, RunColumn};
 use crate::tsm::{TsmFile, vector_rows};
@@ -28,6 +29,8 @@ pub(super) struct AtHand {
     /// Vectors that were, without the rest of their row group.
     pub(super) vectors: usize,
     cache: Option<Arc<DecodedCache>>,
+    /// Whether the cache gets keys and each column in packed form, instead of whole runs.
+    packs: bool,
     /// How many bytes this reading, and what it was split into, may still leave in the cache.
     cache_bytes_left: Arc<AtomicUsize>,
 }
@@ -43,9 +46,10 @@ struct PartAtHand {
 
 impl AtHand {
     /// Makes one that leaves in a cache what it decoded, and takes from there what others did.
-    pub(super) fn with_cache(cache: Arc<DecodedCache>) -> Self {
+    pub(super) fn with_cache(cache: Arc<DecodedCache>, table_bytes: usize) -> Self {
         let left = AtomicUsize::new(cache.scan_bytes_max());
-        Self { cache: Some(cache), cache_bytes_left: Arc::new(left), ..Self::default() }
+        let packs = cache.packs(table_bytes);
+        Self { cache: Some(cache), packs, cache_bytes_left: Arc::new(left), ..Self::default() }
     }
 
     /// Returns what is kept for others.
@@ -63,13 +67,16 @@ impl AtHand {
         let place = (number, part);
         let group = &file.groups()[part.group];
         let at = self.parts.iter().position(|one| one.place == place);
-        let known = match (at, &self.cache) {
-            (Some(at), _) => Some(self.parts[at].clone()),
-            (None, Some(cache)) => {
-                let kept = cache.get(file.mark(), Part::Group(part));
-                kept.map(|run| PartAtHand { place, bytes: run.bytes(), run })
-            }
-            (None, None) => None,
+        let known = match at {
+            Some(at) => Some(self.parts[at].clone()),
+            None => self.cached(file, Part::Group(part)).and_then(|cached| {
+                let run = match cached {
+                    Cached::Run(run) => run,
+                    Cached::Keys(keys) => Arc::new(keys.unpack(group.keyless)),
+                    Cached::Column(_) => return None,
+                };
+                Some(PartAtHand { place, bytes: run.bytes(), run })
+            }),
         };
         let is_missing = |(id, _): &&(ColumnId, ValueType)| {
             let of_group = group.column_types().any(|(of_group, _)| of_group == *id);
@@ -77,10 +84,6 @@ impl AtHand {
             of_group && !is_known
         };
         let missing: Vec<_> = fields.iter().filter(is_missing).copied().collect();
-        let vectors = match part.vector {
-            Some(vector) => vector..vector + 1,
-            None => 0..group.vectors(),
-        };
         let known_bytes = known.as_ref().map_or(0, |known| known.bytes);
         let run = match (known, part.vector) {
             (Some(known), _) if missing.is_empty() => {
@@ -92,7 +95,7 @@ impl AtHand {
             }
             (Some(known), _) => {
                 let mut run = Arc::unwrap_or_clone(known.run);
-                run.columns.extend(file.read_columns(group, &missing, vectors)?);
+                run.columns.extend(self.columns(file, part, &missing)?);
                 run
             }
             (None, Some(vector)) => {
@@ -104,19 +107,23 @@ impl AtHand {
                 let known: Vec<RunColumn> = known.map(|column| column.pick(&picks)).collect();
                 let is_unknown = |(id, _): &&(ColumnId, ValueType)| all.column(*id).is_none();
                 let unknown: Vec<_> = missing.iter().filter(is_unknown).copied().collect();
-                let mut columns = file.read_columns(group, &unknown, vectors)?;
+                let mut columns = self.columns(file, part, &unknown)?;
                 columns.extend(known);
                 Run { columns, ..all.keys(rows) }
             }
-            (None, None) => file.read(group, &missing)?,
+            (None, None) => {
+                let keys = file.read(group, &[])?;
+                if self.packs_more(keys.rows()) {
+                    let packed = PackedKeys::new(&keys).map(|keys| Cached::Keys(Arc::new(keys)));
+                    let cached = packed.unwrap_or_else(|| Cached::Run(Arc::new(keys.clone())));
+                    self.offer(file, Part::Group(part), cached, 0);
+                }
+                Run { columns: self.columns(file, part, &missing)?, ..keys }
+            }
         };
         let (bytes, run) = (run.bytes(), Arc::new(run));
-        if let Some(cache) = &self.cache {
-            let take = |left: usize| left.checked_sub(bytes.saturating_sub(known_bytes));
-            let left = &self.cache_bytes_left;
-            if left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
-                cache.put(file.mark(), Part::Group(part), &run);
-            }
+        if !self.packs {
+            self.offer(file, Part::Group(part), Cached::Run(Arc::clone(&run)), known_bytes);
         }
         let read = PartAtHand { place, run: Arc::clone(&run), bytes };
         match at {
@@ -127,6 +134,62 @@ impl AtHand {
             None => self.keep(read),
         }
         Ok(run)
+    }
+
+    /// Returns columns of a part that the row group has: unpacked from the cache, or else decoded.
+    fn columns(
+        &self,
+        file: &TsmFile,
+        part: GroupPart,
+        fields: &[(ColumnId, ValueType)],
+    ) -> Result<Vec<RunColumn>> {
+        let group = &file.groups()[part.group];
+        let vectors = part.vector.map_or(0..group.vectors(), |vector| vector..vector + 1);
+        if !self.packs {
+            return file.read_columns(group, fields, vectors);
+        }
+        let all = group.rows as usize;
+        let rows = part.vector.map_or(0..all, |vector| vector_rows(vector, all));
+        let places = [(GroupPart { vector: None, ..part }, rows.clone()), (part, 0..rows.len())];
+        let mut columns = Vec::with_capacity(fields.len());
+        for field in fields {
+            let unpacked = places.iter().find_map(|(part, rows)| {
+                match self.cached(file, Part::Column(*part, field.0))? {
+                    Cached::Column(packed) => Some(packed.unpack(rows.clone())),
+                    _ => None,
+                }
+            });
+            if unpacked.is_some() {
+                columns.extend(unpacked);
+                continue;
+            }
+            for column in file.read_columns(group, &[*field], vectors.clone())? {
+                if self.packs_more(rows.len()) {
+                    let packed = Cached::Column(Arc::new(PackedColumn::new(&column)));
+                    self.offer(file, Part::Column(part, column.id), packed, 0);
+                }
+                columns.push(column);
+            }
+        }
+        Ok(columns)
+    }
+
+    fn cached(&self, file: &TsmFile, part: Part) -> Option<Cached> {
+        self.cache.as_ref()?.get(file.mark(), part)
+    }
+
+    /// Returns whether this many values are worth packing: the scan can still add them to the cache.
+    fn packs_more(&self, rows: usize) -> bool {
+        self.packs && self.cache_bytes_left.load(Ordering::Relaxed) >= rows * 8
+    }
+
+    /// Adds to the cache, within the scan's limit. `replaced_bytes` of it are there already.
+    fn offer(&self, file: &TsmFile, part: Part, cached: Cached, replaced_bytes: usize) {
+        let Some(cache) = &self.cache else { return };
+        let take = |left: usize| left.checked_sub(cached.bytes().saturating_sub(replaced_bytes));
+        if self.cache_bytes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
+            cache.put(file.mark(), part, cached);
+        }
     }
 
     fn keep(&mut self, part: PartAtHand) {

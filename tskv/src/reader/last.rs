@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{FileSource, RowReader, UNIT_SERIES_MAX, Wanted, groups_with};
-use crate::decoded::{GroupPart, Part};
+use crate::decoded::{Cached, GroupPart, Part};
 use crate::error::Result;
 use crate::merge::{Columns, merge};
 use crate::run::{Run, RunColumn};
@@ -61,8 +61,8 @@ impl RowReader {
         let Some(cache) = self.at_hand.cache() else { return Ok(None) };
         let part = Part::LastRows(self.table);
         let kept = match cache.get(file.mark(), part) {
-            Some(kept) => kept,
-            None => {
+            Some(Cached::Run(kept)) => kept,
+            _ => {
                 let series: usize = groups.iter().map(|group| group.series_count as usize).sum();
                 if series > LAST_ROWS_SERIES_MAX || asked * SERIES_ASKED_SHARE < series {
                     return Ok(None);
@@ -78,7 +78,7 @@ impl RowReader {
                 self.counts.groups += runs.len();
                 let runs: Vec<&Run> = runs.iter().collect();
                 let all = Arc::new(last_rows(merge(&runs, &Columns::All)));
-                cache.put(file.mark(), part, &all);
+                cache.put(file.mark(), part, Cached::Run(Arc::clone(&all)));
                 all
             }
         };

@@ -16,6 +16,7 @@ mod ended;
 mod images;
 mod keyless;
 mod ordered;
+mod packed;
 mod store;
 mod tools;
 mod transactions;

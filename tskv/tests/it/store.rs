@@ -68,6 +68,15 @@ impl TestVnode {
         partitions: usize,
         schemas: Schemas,
     ) -> Result<Self, Error> {
+        Self::open_caching(disk, partitions, schemas, Arc::default())
+    }
+
+    pub(crate) fn open_caching(
+        disk: &SimDisk,
+        partitions: usize,
+        schemas: Schemas,
+        decoded: Arc<DecodedCache>,
+    ) -> Result<Self, Error> {
         let disk = Arc::new(disk.clone());
         let config =
             WalConfig { segment_bytes: 2_048, writer: WalWriter::Caller, on_failure: |_| {} };
@@ -75,7 +84,6 @@ impl TestVnode {
         let gauge = Arc::new(MemcacheGauge::default());
         let folder = Path::new("vnode").to_path_buf();
         let cache = Arc::new(SeriesCache::default());
-        let decoded = Arc::new(DecodedCache::default());
         let readers_max = Some(2);
         let config =
             VnodeConfig { disk, folder, gauge, cache, decoded, schemas, partitions, readers_max };
