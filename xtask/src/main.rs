@@ -77,6 +77,7 @@ fn main() -> ExitCode {
                 && test("a_follower_that_pauses", &[("CNOSDB_PAUSES", "50")])
                 && test("random_transactions_are", &[("CNOSDB_SCRIPT_STATEMENTS", "50000")])
                 && test("random_statements_are", &[("CNOSDB_COMPARED_STATEMENTS", "100000")])
+                && test("transfers_survive", &[("CNOSDB_SLOW_LINK_SECONDS", "35")])
                 && test("hostile_bodies", &[("CNOSDB_HOSTILE_BODIES", "10000")])
         }
         "package" => package(std::env::args().nth(2)),

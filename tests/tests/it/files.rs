@@ -39,3 +39,10 @@ fn a_log_level_that_would_turn_the_log_off_is_refused() {
         assert_eq!(checked.status.success(), is_valid, "{filter}: {checked:?}");
     }
 }
+
+#[test]
+fn transfers_survive_slow_and_broken_links() {
+    let seconds = std::env::var("CNOSDB_SLOW_LINK_SECONDS").unwrap_or_else(|_| "0".to_owned());
+    let server = binary("cnosdb").display().to_string();
+    assert!(python("links.py", &[server, seconds]).ends_with("ok\n"));
+}
