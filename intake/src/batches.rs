@@ -206,7 +206,9 @@ impl Batches {
                     if !records.advance()? {
                         return Ok(false);
                     }
-                    if records.fields.len() == names.len() && !records.raw().is_empty() {
+                    let is_empty = records.raw().is_empty()
+                        || (records.is_empty_row() && self.options.detects());
+                    if records.fields.len() == names.len() && !is_empty {
                         break;
                     }
                     if !records.is_filler() {

@@ -201,6 +201,9 @@ impl Decoder {
                 }
                 return Err(self.records.width_error(&self.names));
             }
+            if self.records.is_empty_row() && self.report.options.detects() {
+                continue;
+            }
             self.force_nulls();
             let Err(error) = self.push_fields(rows) else { return Ok(true) };
             rows.drop_partial_row();

@@ -1,4 +1,7 @@
 //! Why input is refused.
+//!
+//! `values::Error` takes these over. It cannot be used here: it converts DataFusion's errors, so it must be defined in
+//! a crate that depends on DataFusion.
 
 use arrow::error::ArrowError;
 

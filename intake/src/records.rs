@@ -208,6 +208,16 @@ impl Records {
             && self.values().all(|value| value.trim().is_empty())
     }
 
+    /// Returns whether the record of a file is a spreadsheet's empty row, such as `,,,`. COPY keeps PostgreSQL's
+    /// meaning, a row of NULLs, wherever the table takes one.
+    #[inline]
+    pub(crate) fn is_empty_row(&self) -> bool {
+        let [first, _, ..] = self.fields[..] else { return false };
+        self.dialect.syntax == Syntax::FileCsv
+            && self.text()[first.start..first.end].iter().all(u8::is_ascii_whitespace)
+            && self.is_blank()
+    }
+
     /// Returns whether a record that is not a valid row carries no data: an empty row, or a comment in a file.
     pub(crate) fn is_filler(&self) -> bool {
         let is_comment = self.fields.len() == 1 && self.raw().starts_with(b"#");

@@ -111,7 +111,18 @@ class Files(unittest.TestCase):
     def test_marks_line_ends_and_empty_lines_do_not_matter(self):
         ends = [CLEAN.replace("\n", end) for end in ("\r", "\r\n\r\n")]
         self.same([copy, load, inferred, declared], ends + ["\ufeff" + CLEAN + " \n", CLEAN.replace("1200", "1200.0")])
-        self.same([copy, load], [CLEAN + ",,,,\n"])
+        self.same([copy, load, inferred, declared], [CLEAN + ",,,,\n", HEADER + '"","", ,,\n' + BODY])
+
+    def test_a_row_of_empty_fields_is_kept_only_by_copy_or_on_request(self):
+        content = "n,note\n1,a\n,\n,b\n"
+        self.assertEqual(query(f"SELECT count(*) FROM {external(content)}"), [(2,)])
+        self.assertEqual(query(f"SELECT count(*) FROM {external(content, 'auto_detect false')}"), [(3,)])
+        db.execute("CREATE TABLE timeless (time TIMESTAMPTZ DEFAULT now(), n BIGINT, note TEXT)")
+        for options, count in [("", 2), ("auto_detect false", 3)]:
+            self.assertEqual(db.execute(f"COPY INTO timeless (n, note) FROM '{save(content)}' WITH ({options})").rowcount, count)
+        with db.cursor().copy("COPY timeless (n, note) FROM STDIN (FORMAT csv, HEADER)") as sink:
+            sink.write(content)
+        self.assertEqual(query("SELECT count(*) FROM timeless"), [(8,)])
 
     def test_the_form_of_a_file_is_found(self):
         self.same([load, inferred, declared], [
