@@ -148,7 +148,8 @@ pub(crate) async fn unpacked(
 ) -> Result<(Bytes, Held), Failure> {
     let Some(coding) = headers.get(CONTENT_ENCODING) else { return Ok((packed, held)) };
     let coding = coding.to_str().unwrap_or_default().to_ascii_lowercase();
-    if matches!(coding.as_str(), "" | "identity") {
+    // Vector's health check names a coding, and has no body.
+    if packed.is_empty() || matches!(coding.as_str(), "" | "identity") {
         return Ok((packed, held));
     }
     let unpacking = tokio::task::spawn_blocking(move || {

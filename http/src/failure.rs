@@ -18,6 +18,7 @@ pub(crate) enum Dialect {
     Influx1,
     Influx2,
     OpenTsdb,
+    Prometheus,
 }
 
 /// What a route failed with.
@@ -27,6 +28,8 @@ pub(crate) struct Failure {
     sqlstate: &'static str,
     message: String,
     lines: Vec<serde_json::Value>,
+    /// InfluxDB's words for what is wrong with some of the lines.
+    influx_cause: Option<&'static str>,
 }
 
 impl Failure {
@@ -35,13 +38,18 @@ impl Failure {
         sqlstate: &'static str,
         message: impl Into<String>,
     ) -> Self {
-        Self { status, sqlstate, message: message.into(), lines: Vec::new() }
+        Self { status, sqlstate, message: message.into(), lines: Vec::new(), influx_cause: None }
     }
 
     /// Adds what was wrong line by line.
     pub(crate) fn with_lines(mut self, lines: Vec<serde_json::Value>) -> Self {
         self.lines = lines;
         self
+    }
+
+    /// Adds the words by which InfluxDB's Java client knows that repeating a write does not help.
+    pub(crate) fn with_influx_cause(self, influx_cause: Option<&'static str>) -> Self {
+        Self { influx_cause, ..self }
     }
 
     pub(crate) fn status(&self) -> StatusCode {
@@ -53,10 +61,11 @@ impl Failure {
         self.sqlstate == "42501"
     }
 
-    /// Says why rows were refused. Series over the quota are not worth sending again, unlike rows over a rate.
+    /// Says why rows were refused: 400 for invalid rows. That includes series over the quota, which are not worth
+    /// sending again, unlike rows over a rate.
     pub(crate) fn of_rows(error: &Error) -> Self {
         let failure = Self::from(error.clone());
-        if failure.is_temporary() {
+        if failure.is_temporary() || error.is_of_rows() {
             Self { status: StatusCode::BAD_REQUEST, ..failure }
         } else {
             failure
@@ -145,7 +154,12 @@ impl Dialect {
     /// Gives a response the form that the clients of the dialect expect.
     pub(crate) fn translate(self, mut response: Response) -> Response {
         let mut response = match (self, response.extensions_mut().remove::<Failure>()) {
-            (Self::Own, _) | (_, None) => response,
+            (Self::Prometheus, Some(failure)) if failure.status == StatusCode::REQUEST_TIMEOUT => {
+                // Prometheus drops its samples after 408.
+                let failure = Failure { status: StatusCode::SERVICE_UNAVAILABLE, ..failure };
+                failure.response(&failure.body())
+            }
+            (Self::Own | Self::Prometheus, _) | (_, None) => response,
             (Self::Influx1 | Self::Influx2, Some(failure)) => self.influx_failure(failure),
             (Self::OpenTsdb, Some(failure)) => {
                 let mut body = failure.body();
@@ -167,8 +181,11 @@ impl Dialect {
         if failure.sqlstate == "3F000" {
             failure.message = format!("database not found: {}", failure.message);
         }
-        // Clients of InfluxDB 1 drop their rows after any 4xx.
-        if self == Self::Influx1 && matches!(failure.status.as_u16(), 408 | 429) {
+        if let (Self::Influx1, Some(cause)) = (self, failure.influx_cause) {
+            failure.message = format!("{} ({cause})", failure.message);
+        }
+        // Telegraf drops its rows after 408, and with InfluxDB 1 also after 429.
+        if matches!((self, failure.status.as_u16()), (_, 408) | (Self::Influx1, 429)) {
             failure.status = StatusCode::SERVICE_UNAVAILABLE;
         }
         let mut body = failure.body();
@@ -198,5 +215,20 @@ fn influx2_code(status: StatusCode) -> &'static str {
         500 => "internal error",
         503 => "unavailable",
         _ => "invalid",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_has_a_status_after_which_agents_send_again() {
+        let status = |dialect: Dialect| {
+            let failure = Failure::new(StatusCode::REQUEST_TIMEOUT, "08006", "too slow");
+            dialect.translate(failure.into_response()).status().as_u16()
+        };
+        let dialects = [Dialect::Own, Dialect::Influx1, Dialect::Influx2, Dialect::Prometheus];
+        assert_eq!(dialects.map(status), [408, 503, 503, 503]);
     }
 }

@@ -16,7 +16,7 @@ use crate::body::snappy_block;
 use crate::call::Call;
 use crate::failure::Failure;
 pub(crate) use read::read;
-pub(crate) use write::{is_remote_write, write};
+pub(crate) use write::{check, is_remote_write, write};
 
 const NAME: &str = "__name__";
 const MS_NS: i64 = 1_000_000;

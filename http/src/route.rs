@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::failure::{Dialect, Failure};
 use crate::metrics::Metrics;
+use crate::prometheus::is_remote_write;
 
 /// What a route is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +84,8 @@ pub(crate) async fn count(
     let asked = request.uri().path();
     let known = routes.known.iter().find(|(path, ..)| *path == asked);
     let (path, purpose, dialect) = known.copied().unwrap_or((OTHER, Purpose::Watch, Dialect::Own));
+    let is_remote = purpose == Purpose::Write && is_remote_write(request.headers());
+    let dialect = if dialect == Dialect::Own && is_remote { Dialect::Prometheus } else { dialect };
     let route = Route { path, purpose, asking: Arc::default() };
     request.extensions_mut().insert(route.clone());
     let begun = Instant::now();

@@ -65,7 +65,7 @@ fn routes() -> Vec<(&'static str, Purpose, Dialect, MethodRouter<Arc<Shared>>)> 
         ("/api/v2/write", Write, Influx2, post(write::influx)),
         ("/api/v3/write_lp", Write, Influx2, post(write::influx3)),
         ("/query", Query, Influx1, post(databases::change).get(databases::show)),
-        ("/api/v1/prom/write", Write, Own, post(prometheus::write)),
+        ("/api/v1/prom/write", Write, Own, post(prometheus::write).get(prometheus::check)),
         ("/api/v1/prom/read", Query, Own, post(prometheus::read)),
         ("/api/v1/read", Query, Own, post(prometheus::read)),
         ("/api/v1/opentsdb/write", Write, Own, post(opentsdb::lines)),

@@ -1,6 +1,8 @@
 //! OpenTSDB's lines on a port of their own: `put metric time value tag=value …`. A line that was taken is
 //! answered with nothing, one that was not with why, as OpenTSDB does. Whoever reaches the port writes as
 //! the user the settings name: the protocol knows no passwords.
+//!
+//! collectd never reads its answers. So lines never wait for them, and refusals are also logged.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use bytes::{Buf, BytesMut};
 use query::{Database, Session};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -22,8 +24,14 @@ use crate::sockets::{Port, accept};
 const LINE_BYTES_MAX: usize = 16 << 10;
 /// The most bytes that are read, and the lines among them stored, at once.
 const READ_BYTES: usize = 256 << 10;
-/// How long a connection may say nothing, or leave answers unread.
+/// How long a connection may say nothing.
 const IDLE_PATIENCE: Duration = Duration::from_secs(600);
+/// While so many bytes of answers wait for the sender, further ones are dropped.
+const UNSENT_BYTES_MAX: usize = 256 << 10;
+/// How long the last answers of a connection wait for the sender.
+const CLOSE_PATIENCE: Duration = Duration::from_secs(10);
+/// How often the refusals of one connection are logged.
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// How requests of HTTP begin: a page in somebody's browser must not write here.
 const HTTP: [&str; 6] = ["GET", "POST", "PUT", "HEAD", "OPTIONS", "DELETE"];
 
@@ -95,16 +103,27 @@ async fn connection(
             return tcp.write_all(format!("error: {}\n", error.message).as_bytes()).await;
         }
     };
-    let mut buffer = BytesMut::new();
+    let (mut reader, mut writer) = tcp.split();
+    let (mut buffer, mut unsent) = (BytesMut::new(), BytesMut::new());
+    let (mut last_read, mut next_warning) = (Instant::now(), Instant::now());
     loop {
         buffer.reserve(READ_BYTES);
         let read = tokio::select! {
+            biased;
             () = stop.cancelled() => return Ok(()),
-            read = timeout(IDLE_PATIENCE, tcp.read_buf(&mut buffer)) => read,
+            written = writer.write_buf(&mut unsent), if !unsent.is_empty() => {
+                // A sender that is gone may have left lines to read.
+                if written.is_err() {
+                    unsent.clear();
+                }
+                continue;
+            }
+            read = timeout_at(last_read + IDLE_PATIENCE, reader.read_buf(&mut buffer)) => read,
         };
         if !matches!(read, Ok(Ok(bytes)) if bytes > 0) {
-            return Ok(());
+            break;
         }
+        last_read = Instant::now();
         let whole = memchr::memrchr(b'\n', &buffer).map_or(0, |end| end + 1);
         let mut answer = take(&session, &buffer[..whole]).await;
         buffer.advance(whole);
@@ -112,13 +131,23 @@ async fn connection(
             answer.text.push_str("error: the line is too long\n");
             answer.ends = true;
         }
-        let written = tokio::select! {
-            () = stop.cancelled() => return Ok(()),
-            written = timeout(IDLE_PATIENCE, tcp.write_all(answer.text.as_bytes())) => written,
-        };
-        if answer.ends || !matches!(written, Ok(Ok(()))) {
-            return Ok(());
+        if last_read >= next_warning
+            && let Some(reason) =
+                answer.text.lines().rev().find_map(|line| line.strip_prefix("put: "))
+        {
+            tracing::warn!(%peer, error = format!("{reason:.300}"), "lines of OpenTSDB are refused");
+            next_warning = last_read + WARNING_INTERVAL;
         }
+        if unsent.len() < UNSENT_BYTES_MAX {
+            unsent.extend_from_slice(answer.text.as_bytes());
+        }
+        if answer.ends {
+            break;
+        }
+    }
+    tokio::select! {
+        () = stop.cancelled() => Ok(()),
+        written = timeout(CLOSE_PATIENCE, writer.write_all(&unsent)) => written?,
     }
 }
 

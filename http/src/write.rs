@@ -55,8 +55,9 @@ async fn write(call: &Call, default: Precision) -> Result<Vec<RowBatch>, Failure
     .await;
     let Parsed { batches, mut bad, mut bad_count, .. } =
         parsed.map_err(|_| Failure::bad_request("the lines could not be read"))??;
+    let unreadable = (bad_count > 0).then_some("unable to parse");
     if call.parameters.is_strict() && bad_count > 0 {
-        return Err(partial_write(bad, bad_count, 0));
+        return Err(partial_write(bad, bad_count, 0).with_influx_cause(unreadable));
     }
     let (batches, lines): (Vec<_>, Vec<_>) = batches.into_iter().unzip();
     let Written { kept, refused } = call.session.write_batches(&batches).await?;
@@ -76,7 +77,20 @@ async fn write(call: &Call, default: Precision) -> Result<Vec<RowBatch>, Failure
     unwritten.sort_unstable();
     let first = unwritten.into_iter().take(REPORTED_MAX);
     bad.extend(first.map(|(number, reason)| BadLine { number, reason: reason.clone() }));
-    if bad_count == 0 { Ok(batches) } else { Err(partial_write(bad, bad_count, kept)) }
+    if bad_count == 0 {
+        return Ok(batches);
+    }
+    let cause = unreadable.or_else(|| refused.iter().find_map(|(_, error)| influx_cause(error)));
+    Err(partial_write(bad, bad_count, kept).with_influx_cause(cause))
+}
+
+/// Returns InfluxDB's words for why rows were refused, if it has any.
+fn influx_cause(error: &query::Error) -> Option<&'static str> {
+    match error.sqlstate {
+        "42804" => Some("field type conflict"),
+        "22008" => Some("points beyond retention policy"),
+        _ => None,
+    }
 }
 
 /// Names the lines that were not taken. Agents log only the message, so it has the first reason.

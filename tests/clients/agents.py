@@ -74,27 +74,79 @@ def test_proxmox_has_a_tag_and_a_field_of_one_name_and_fields_twice():
 def test_vector_sends_an_empty_token_beside_its_password():
     sql("CREATE USER vector PASSWORD 'secret'")
     sql("ALTER TENANT cnosdb ADD USER vector AS owner")
+    send(204, "/ping", method="GET")
     for status, password in [(204, "secret"), (401, "wrong")]:
-        path = f"/write?consistency=&db=public&rp=&p={password}&u=vector&precision=ns"
-        send(status, path, "vector.up,metric_type=gauge value=1 1700000000000000000", headers={"Authorization": "Token "})
+        path = f"/write?consistency=any&db=public&rp=autogen&p={password}&u=vector&precision=ns"
+        headers = {"Authorization": "Token ", "Content-Type": "text/plain"}
+        send(status, path, "vector.up,metric_type=gauge value=1 1700000000000000000", headers=headers)
     expect('SELECT metric_type, value FROM "vector.up"', "gauge,1.0")
 
 
+def test_vector_escapes_backslashes_and_sends_logs_of_several_lines():
+    lines = (
+        "vector.a\\=b,disk=C:\\\\,metric_type=histogram bucket_0.5=1u,bucket_inf=2u,count=3u,sum=4 1700000000000000000\n"
+        'vector-logs,host=a,metric_type=logs message="one\n# \\"two\\" \\\\",time="noon" 1700000000000000000'
+    )
+    send(204, "/api/v2/write?org=any&bucket=public&precision=ns", lines, headers={"Authorization": "Token root:"})
+    expect('SELECT disk, "bucket_0.5", count, sum FROM "vector.a=b"', "C:\\,1,3,4.0")
+    logs = send(200, "/api/v1/sql", 'SELECT message FROM "vector-logs"', headers={"Accept": "application/json"})
+    assert logs.json() == [{"message": 'one\n# "two" \\'}]
+
+
+def test_vector_checks_the_route_of_remote_write_with_get():
+    for status, query in [(200, "db=public"), (404, "db=nowhere"), (401, "u=nobody")]:
+        send(status, f"/api/v1/prom/write?{query}", method="GET", headers=remote.HEADERS)
+    send(400, "/api/v1/prom/write", remote.write([({"__name__": "got"}, [(1, 1.0)])]), method="GET", headers=remote.HEADERS)
+
+
 def test_openhab_asks_whether_the_server_is_ready_and_names_a_retention_policy():
-    assert send(204, "/ping", method="GET").headers["X-Influxdb-Version"]
+    assert "unknown" not in send(204, "/ping", method="GET").headers["X-Influxdb-Version"]
     assert send(200, "/ping?verbose=true", method="GET").json()["version"]
-    send(204, "/write?db=public&rp=autogen&precision=n&consistency=one", "Lamp,item=Lamp value=0i 1700000000000000000\n")
+    lines = "Lamp,item=Lamp,label=Hall\\ lamp value=0i 1700000000000000000\n"
+    send(204, "/write?db=public&rp=autogen&precision=n&consistency=one", lines, auth=("root", ""))
+    # With version 2, its setting `db` is the organization, and `retentionPolicy` the bucket.
     with influxdb_client.InfluxDBClient(URL, token="root:", org="openhab") as client:
         assert client.ready().status == "ready"
         client.write_api(SYNCHRONOUS).write("public/autogen", record="Lamp,item=Lamp value=1i 1700000001000", write_precision="ms")
-    expect('SELECT value FROM "Lamp" ORDER BY time', "0", "1")
+    expect('SELECT label, value FROM "Lamp" ORDER BY time', "Hall lamp,0", ",1")
 
 
-def test_collectd_ends_lines_with_blanks_and_a_carriage_return():
+def test_the_java_client_finds_the_words_after_which_it_does_not_repeat_a_write():
+    sql("CREATE DATABASE recent WITH TTL '1d'")
+    send(204, "/write?db=recent", "m f=1")
+    for line, words in [("m f=", "unable to parse"), ("m f=1i", "field type conflict"), ("m f=1 1", "points beyond retention policy")]:
+        assert words in send(400, "/write?db=recent", line).json()["error"]
+
+
+def test_collectd_ends_lines_with_blanks_and_quotes_some_names():
     with socket.create_connection(("127.0.0.1", OPENTSDB_PORT)) as wire:
-        wire.sendall(b"put load.load 1700000000 0.25 fqdn=a  \r\nput load.load 1700000000.500 1 fqdn=a  \r\nexit\r\n")
+        wire.sendall(
+            b"put load.load.shortterm 1700000000 0.25 fqdn=a  \r\n"
+            b'put "table.gauge.Core 0" 1700000000 41.5 fqdn=a  \r\n'
+            b'put "table.gauge.a\\\\b" 1700000000 1e-05 fqdn=a  rack=1\r\n'
+        )
+        wire.shutdown(socket.SHUT_WR)
         assert wire.makefile().read() == ""
-    expect('SELECT extract(epoch FROM time) = 1700000000.5, value FROM "load.load" ORDER BY time', "false,0.25", "true,1.0")
+    expect('SELECT fqdn, value FROM "load.load.shortterm" UNION ALL SELECT fqdn, value FROM "table.gauge.Core 0" ORDER BY 2', "a,0.25", "a,41.5")
+    expect('SELECT rack FROM "table.gauge.a\\b" WHERE value = 0.00001', "1")
+
+
+def test_collectd_never_reads_its_refusals_and_is_not_held_up_by_them():
+    with socket.create_connection(("127.0.0.1", OPENTSDB_PORT), timeout=60) as wire:
+        # More than the buffers of the sockets hold in both directions.
+        for _ in range(4_000):
+            wire.sendall(b"put odd 1700000000 -nan fqdn=" + b"a" * 16_000 + b"  \r\n")
+        wire.sendall(b"put unread 1700000000 1 fqdn=a  \r\n")
+        wire.shutdown(socket.SHUT_WR)
+        assert all(line.startswith('put: "-nan" is no number') for line in wire.makefile())
+    expect("SELECT value FROM unread", "1.0")
+
+
+def test_a_time_on_the_telnet_port_may_have_a_fraction():
+    with socket.create_connection(("127.0.0.1", OPENTSDB_PORT)) as wire:
+        wire.sendall(b"put fraction 1700000000.500 1 host=a\nexit\n")
+        assert wire.makefile().read() == ""
+    expect("SELECT time FROM fraction", "2023-11-14T22:13:20.500")
 
 
 def test_opentsdb_returns_refused_points_and_error_objects():
@@ -108,6 +160,7 @@ def test_opentsdb_returns_refused_points_and_error_objects():
 def test_all_units_of_time_name_the_same_instant():
     for path, time in [
         ("/write?precision=H", 472_222),
+        ("/write?precision=S&rp=&consistency=", 1_699_999_200),
         ("/write?precision=m", 28_333_320),
         ("/api/v3/write_lp?precision=second", 1_699_999_200),
         *(("/api/v3/write_lp", 1_699_999_200 * 1_000**power) for power in range(4)),
@@ -149,7 +202,7 @@ def test_many_metrics_share_their_syncs_and_a_wrong_one_costs_no_other():
     assert syncs() - before < 50
     sql("DROP TABLE m7")
     sql("CREATE TABLE m7 (value STRING)")
-    assert write(4, 422).headers["X-Prometheus-Remote-Write-Samples-Written"] == "199"
+    assert write(4, 400).headers["X-Prometheus-Remote-Write-Samples-Written"] == "199"
     expect("SELECT count(*) FROM m199", "5")
 
 
@@ -163,7 +216,7 @@ def test_series_over_the_quota_are_not_sent_again_whatever_the_shards():
 
 def test_remote_write_2_is_counted_and_a_dot_matches_a_line_break():
     def write(status, proto, references):
-        headers = {**remote.HEADERS, "Content-Type": f"application/x-protobuf;proto=io.prometheus.write.{proto}.Request"}
+        headers = {**remote.HEADERS_2, "Content-Type": f"application/x-protobuf;proto=io.prometheus.write.{proto}.Request"}
         body = remote.write2(["", "__name__", "second", "text", "a\nb"], references, [(1, 1.0), (2, 2.0)])
         return send(status, "/api/v1/write", body, headers=headers)
 
@@ -172,6 +225,16 @@ def test_remote_write_2_is_counted_and_a_dot_matches_a_line_break():
     write(400, "v2", [1, 2, 3])
     write(415, "v3", [1, 2])
     assert b"a\nb" in snappy.uncompress(send(200, "/api/v1/read", remote.read({"__name__": "second", "text": "a.b"})).content)
+
+
+def test_remote_write_2_is_no_success_if_anything_is_dropped():
+    for time, (more, words) in enumerate([(remote.HISTOGRAM_2, "native histograms"), (remote.EXEMPLAR_2, "exemplars")]):
+        body = remote.write2(["", "__name__", "größe.total"], [1, 2], [(time, 1.0)], more)
+        answer = send(400, "/api/v1/prom/write", body, headers=remote.HEADERS_2)
+        written = [answer.headers[f"X-Prometheus-Remote-Write-{kind}-Written"] for kind in ["Samples", "Histograms", "Exemplars"]]
+        assert written == ["1", "0", "0"] and f"1 {words}" in answer.json()["message"], answer.text
+    expect('SELECT count(*) FROM "größe.total"', "2")
+    send(415, "/api/v1/prom/write", body, headers={**remote.HEADERS_2, "Content-Encoding": "other"})
 
 
 def test_streamed_chunks_have_the_bytes_that_prometheus_sends():

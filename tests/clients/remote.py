@@ -34,9 +34,19 @@ def write(series):
     return snappy.compress(b"".join(field(1, named(labels) + samples(pairs)) for labels, pairs in series))
 
 
-def write2(symbols, references, pairs):
-    """Encodes one series as version 2."""
-    series = field(1, b"".join(map(varint, references))) + samples(pairs)
+HEADERS_2 = {
+    **HEADERS,
+    "Content-Type": "application/x-protobuf;proto=io.prometheus.write.v2.Request",
+    "X-Prometheus-Remote-Write-Version": "2.0.0",
+}
+HISTOGRAM_2 = field(3, field(1, 1) + field(3, 0.5) + field(15, 1))
+EXEMPLAR_2 = field(4, field(2, 0.5) + field(3, 1))
+
+
+def write2(symbols, references, pairs, more=b""):
+    """Encodes one counter as version 2, with its metadata and the start time of each sample."""
+    started = b"".join(field(2, field(1, value) + field(2, ms) + field(3, 1)) for ms, value in pairs)
+    series = field(1, b"".join(map(varint, references))) + started + more + field(5, field(1, 1) + field(3, 1))
     return snappy.compress(b"".join(field(4, symbol) for symbol in symbols) + field(5, series))
 
 

@@ -19,9 +19,12 @@ pub(crate) fn add_line(
     line: &str,
     unit: Option<Precision>,
 ) -> Result<(), String> {
-    let mut words = line.split_ascii_whitespace().peekable();
-    words.next_if_eq(&"put");
-    let (Some(metric), Some(time), Some(value)) = (words.next(), words.next(), words.next()) else {
+    let (metric, rest) = match first_word(line) {
+        ("put", rest) => split_metric(rest),
+        _ => split_metric(line),
+    };
+    let mut words = rest.split_ascii_whitespace();
+    let (Some(time), Some(value)) = (words.next(), words.next()) else {
         return Err("a line is: metric time value tag=value …".to_owned());
     };
     let sample = (nanoseconds(time, unit)?, Some(double(value)?));
@@ -30,8 +33,32 @@ pub(crate) fn add_line(
         _ => Err(format!("\"{word}\" is no tag=value")),
     };
     let tags: BTreeMap<_, _> = words.map(tag).collect::<Result<_, _>>()?;
-    samples.add(metric, tags.into_iter().collect(), std::iter::once(sample));
+    samples.add(&metric, tags.into_iter().collect(), std::iter::once(sample));
     Ok(())
+}
+
+fn first_word(text: &str) -> (&str, &str) {
+    let text = text.trim_ascii_start();
+    text.split_once(|letter: char| letter.is_ascii_whitespace()).unwrap_or((text, ""))
+}
+
+/// Splits off the metric. collectd puts a name in quotes if it has a blank, a quote or a backslash, and escapes the last two.
+fn split_metric(text: &str) -> (Cow<'_, str>, &str) {
+    if let Some(quoted) = text.trim_ascii_start().strip_prefix('"') {
+        let (mut name, mut letters) = (String::new(), quoted.chars());
+        while let Some(letter) = letters.next() {
+            match letter {
+                '"' if letters.as_str().starts_with([' ', '\t']) => {
+                    return (Cow::Owned(name), letters.as_str());
+                }
+                '"' => break,
+                '\\' => name.extend(letters.next()),
+                _ => name.push(letter),
+            }
+        }
+    }
+    let (name, rest) = first_word(text);
+    (Cow::Borrowed(name), rest)
 }
 
 /// Adds a point of JSON, in which numbers may be in quotes.
@@ -104,6 +131,13 @@ mod tests {
         for refused in ["sys.cpu 1700000000", "sys.cpu now 1", "sys.cpu 1 1 host"] {
             assert!(!is_read(refused), "{refused}");
         }
+    }
+
+    #[test]
+    fn a_metric_may_be_in_quotes() {
+        assert_eq!(split_metric(r#" "Core 0\\\"" 1 2"#), (r#"Core 0\""#.into(), " 1 2"));
+        assert_eq!(split_metric(r#""open 1 2"#), (r#""open"#.into(), "1 2"));
+        assert_eq!(split_metric(r#""a"b 1 2"#), (r#""a"b"#.into(), "1 2"));
     }
 
     #[test]

@@ -15,12 +15,12 @@ pub(super) struct TimeSeries {
     #[prost(message, repeated, tag = "2")]
     pub(super) samples: Vec<Sample>,
     #[prost(message, repeated, tag = "4")]
-    pub(super) histograms: Vec<Histogram>,
+    pub(super) histograms: Vec<Unsupported>,
 }
 
-/// A native histogram, of which only the presence is looked at.
+/// A native histogram or an exemplar, of which only the presence is looked at.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(super) struct Histogram {}
+pub(super) struct Unsupported {}
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub(super) struct Label {
@@ -98,7 +98,9 @@ pub(super) struct TimeSeries2 {
     #[prost(message, repeated, tag = "2")]
     pub(super) samples: Vec<Sample>,
     #[prost(message, repeated, tag = "3")]
-    pub(super) histograms: Vec<Histogram>,
+    pub(super) histograms: Vec<Unsupported>,
+    #[prost(message, repeated, tag = "4")]
+    pub(super) exemplars: Vec<Unsupported>,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -40,7 +40,7 @@ pub(crate) async fn write(call: Call) -> Result<Response, Failure> {
     call.shared.metrics.rows_in("prometheus", written.kept);
     let outcome = match written.refused.first() {
         Some((_, error)) => Err(Failure::of_rows(error)),
-        None if refused.count > 0 => Err(refused.failure(written.kept)),
+        None if refused.count + refused.exemplars > 0 => Err(refused.failure(written.kept)),
         None => Ok(StatusCode::NO_CONTENT),
     };
     let statistics = [
@@ -51,13 +51,27 @@ pub(crate) async fn write(call: Call) -> Result<Response, Failure> {
     Ok((statistics, outcome).into_response())
 }
 
+/// Answers Vector's health check, a GET without a body: 200 if the login and the database are right.
+pub(crate) async fn check(call: Call) -> Result<StatusCode, Failure> {
+    if !call.body.is_empty() {
+        return Err(Failure::bad_request("a remote write needs the method POST"));
+    }
+    call.session.write_batches(&[]).await?;
+    Ok(StatusCode::OK)
+}
+
 /// Reads the series of the message that the content type names.
-fn series_of(call: &Call) -> Result<Vec<TimeSeries>, Failure> {
+fn series_of(call: &Call, refused: &mut Refused) -> Result<Vec<TimeSeries>, Failure> {
     let mut parameters = content_type(&call.headers).filter_map(|pair| pair.split_once('='));
     let proto = parameters.find(|(name, _)| name.eq_ignore_ascii_case("proto"));
     match proto.map_or(VERSION_1, |(_, name)| name.trim_matches('"')) {
         VERSION_1 => Ok(message::<WriteRequest>(call, WRITE_BYTES_MAX)?.timeseries),
-        VERSION_2 => with_labels(message(call, WRITE_BYTES_MAX)?),
+        VERSION_2 => {
+            let request: WriteRequest2 = message(call, WRITE_BYTES_MAX)?;
+            // Version 2 forbids a success if anything was dropped; version 1 does not specify exemplars.
+            refused.exemplars = request.timeseries.iter().map(|one| one.exemplars.len()).sum();
+            with_labels(request)
+        }
         other => {
             let message = format!("message \"{other}\" is neither {VERSION_1} nor {VERSION_2}");
             Err(Failure::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "0A000", message))
@@ -78,7 +92,7 @@ fn with_labels(request: WriteRequest2) -> Result<Vec<TimeSeries>, Failure> {
         }
         Ok(text.clone())
     };
-    let series = |TimeSeries2 { labels_refs, samples, histograms }| {
+    let series = |TimeSeries2 { labels_refs, samples, histograms, .. }| {
         let label =
             |pair: &[u32]| Ok(Label { name: symbol(pair.first())?, value: symbol(pair.get(1))? });
         let labels = labels_refs.chunks(2).map(label).collect::<Result<_, Failure>>()?;
@@ -93,6 +107,8 @@ struct Refused {
     count: usize,
     /// Why, of the first.
     reasons: Vec<String>,
+    /// How many exemplars were dropped; the samples of their series are stored.
+    exemplars: usize,
 }
 
 impl Refused {
@@ -105,8 +121,15 @@ impl Refused {
 
     /// Says what was not taken, by a status after which Prometheus does not repeat.
     fn failure(&self, stored: usize) -> Failure {
-        let (count, reasons) = (self.count, self.reasons.join("; "));
-        let message = format!("{stored} samples were taken, {count} series were not: {reasons}");
+        let Self { count, reasons, exemplars } = self;
+        let mut message = format!("{stored} samples were taken");
+        if *count > 0 {
+            message += &format!(", {count} series were not: {}", reasons.join("; "));
+        }
+        if *exemplars > 0 {
+            message +=
+                &format!("; {exemplars} exemplars are not supported: set send_exemplars to false");
+        }
         Failure::new(StatusCode::BAD_REQUEST, "22P02", message)
     }
 }
@@ -114,7 +137,7 @@ impl Refused {
 /// Returns the samples of a request, and what is wrong with the others.
 fn samples_of(call: &Call) -> Result<(Samples, Refused), Failure> {
     let (mut samples, mut refused) = (Samples::default(), Refused::default());
-    for series in series_of(call)? {
+    for series in series_of(call, &mut refused)? {
         if let Err(reason) = add_series(&mut samples, series) {
             refused.push(reason);
         }
