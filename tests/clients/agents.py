@@ -170,6 +170,31 @@ def test_all_units_of_time_name_the_same_instant():
     assert "precision=s" in send(200, "/api/v1/write", "units f=1 1700000000").json()["warning"]
 
 
+def test_the_routes_of_influxdb_1_and_2_never_guess_a_unit():
+    for path in ["/write", "/api/v2/write"]:
+        send(204, path, "unguessed f=1 1700000000")
+    expect("SELECT time FROM unguessed", "1970-01-01T00:00:01.700")
+
+
+def test_a_rate_limit_has_the_status_after_which_each_agent_sends_again():
+    sql("CREATE TENANT slow WITH http_writes remote_max = 1 remote_refill = 1 remote_interval = 3600000")
+    send(204, "/write?tenant=slow", "m f=1")
+    for status, path in [(503, "/write"), (429, "/api/v2/write"), (429, "/api/v3/write_lp"), (429, "/api/v1/prom/write"), (429, "/api/put")]:
+        assert send(status, f"{path}?tenant=slow", "m f=1").headers["Retry-After"]
+
+
+def test_a_byte_order_mark_is_no_part_of_a_metric():
+    send(204, "/api/v1/opentsdb/write", "\ufeffmarked 1700000000 1")
+    send(204, "/api/put", '\ufeff{"metric": "marked", "timestamp": 1700000001, "value": 2}')
+    expect("SELECT value FROM marked ORDER BY time", "1.0", "2.0")
+
+
+def test_headers_are_read_by_weight_and_in_any_case():
+    headers = {"Accept": "text/csv;q=0.5, Application/JSON", "Accept-Encoding": "gzip;q=0.1, DEFLATE", "Authorization": "TOKEN root:"}
+    answer = send(200, "/api/v1/sql", gzip.compress(b"SELECT repeat('x', 9000) AS x"), headers={**headers, "Content-Encoding": "GZip"})
+    assert (answer.json(), answer.headers["Content-Encoding"]) == ([{"x": "x" * 9000}], "deflate")
+
+
 def test_lines_are_read_as_windows_and_old_macs_save_them():
     for number, (encoding, end) in enumerate([("utf-8-sig", "\r\n"), ("utf-16", "\r\n"), ("utf-8", "\r")]):
         send(204, "/write", f"saved,t=é f=1 {number}0{end}saved,t=é f=1 {number}1{end}".encode(encoding))

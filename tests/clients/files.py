@@ -182,6 +182,22 @@ class Files(unittest.TestCase):
         copy("time,note,temperature,n,room\n" + BODY)
         self.noticed("by position")
 
+    def test_names_may_have_the_signs_of_units(self):
+        columns = '"wind m/s", "rain %", "°C", "µg/m³"'
+        content = "time,wind m/s,rain %,°C,µg/m³\n2024-01-31,1,2,3,4\n"
+        db.execute(f"CREATE TABLE \"km/h\" ({columns.replace(',', ' BIGINT,')} BIGINT)")
+        db.execute(f"COPY INTO \"km/h\" FROM '{save(content)}'")
+        for table in '"km/h"', external(content):
+            self.assertEqual(query(f"SELECT {columns} FROM {table}"), [(1, 2, 3, 4)])
+
+    def test_a_table_without_a_key_keeps_rows_of_one_time(self):
+        content = at("2024-01-31", "2024-01-31")
+        db.execute(f"CREATE TABLE keyless {DECLARED}")
+        db.execute(f"COPY INTO keyless FROM '{save(content)}'")
+        with db.cursor().copy("COPY keyless FROM STDIN (FORMAT csv, HEADER)") as sink:
+            sink.write(content)
+        self.assertEqual(len(rows("keyless")), 4)
+
     def test_times_are_read_in_all_usual_forms(self):
         six = ["1706680800", "1706680800000", "1706680800000000", "1706680800000000000", "202401310600", "20240131060000",
                "20240131T060000", "31-Jan-2024 06:00:00", "1/31/2024 6:00 AM", "31.1.2024 08:00+02"]

@@ -41,6 +41,18 @@ fn a_log_level_that_would_turn_the_log_off_is_refused() {
 }
 
 #[test]
+fn an_unknown_setting_is_refused_by_name() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = folder.path().join("cnosdb.toml");
+    for text in ["colour = 1", "[log]\ncolour = 1", "[colour]\nfilter = 1"] {
+        std::fs::write(&settings, text).unwrap();
+        let checked = Command::new(binary("cnosdb")).arg("check").arg(&settings).output().unwrap();
+        let is_named = String::from_utf8_lossy(&checked.stderr).contains("colour");
+        assert!(!checked.status.success() && is_named, "{text}: {checked:?}");
+    }
+}
+
+#[test]
 fn transfers_survive_slow_and_broken_links() {
     let seconds = std::env::var("CNOSDB_SLOW_LINK_SECONDS").unwrap_or_else(|_| "0".to_owned());
     let server = binary("cnosdb").display().to_string();
