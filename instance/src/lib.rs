@@ -4,6 +4,7 @@
 //!
 //! | folder     | holds                                                                            |
 //! |------------|----------------------------------------------------------------------------------|
+//! | `functions` | functions that read a session's names, settings and catalog                     |
 //! | `settings` | the settings that a session can have: names, defaults, checks                    |
 //! | `catalog`  | databases and tables as DataFusion sees them, and the schemas that describe them |
 //! | `files`    | places outside of the database, formats of rows, rows to files                   |
@@ -16,4 +17,5 @@ pub mod access;
 pub mod catalog;
 pub mod database;
 pub mod files;
+pub mod functions;
 pub mod settings;

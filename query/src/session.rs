@@ -3,7 +3,6 @@
 pub(crate) mod advisory;
 mod backend;
 pub(crate) mod connect;
-pub(crate) mod functions;
 pub(crate) mod notice;
 pub(crate) mod prepared;
 pub(crate) mod transaction;
@@ -30,7 +29,6 @@ use values::named::{ObjectNames, SessionObjects};
 use values::time_zone::Zone;
 
 use crate::session::advisory::Actor;
-use crate::session::functions::{SessionContext, SessionNames, register_functions};
 use crate::session::notice::Notice;
 use crate::session::prepared::Kept;
 use crate::session::transaction::Transaction;
@@ -45,6 +43,7 @@ use instance::database::notifications::Notification;
 use instance::database::quotas::Admission;
 use instance::database::running::{CopyProgress, Running};
 use instance::database::usage::{Counters, RouteUsage, UsageKey};
+use instance::functions::{SessionContext, SessionNames, register_functions};
 use instance::settings::Settings;
 
 /// A connected client.

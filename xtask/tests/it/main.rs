@@ -139,7 +139,10 @@ fn crates_name_only_those_below_them() {
 
 #[test]
 fn folders_of_instance_name_lower_folders_only() {
-    check_layers("instance/src", &["access", "database", "files", "catalog", "settings"]);
+    check_layers(
+        "instance/src",
+        &["access", "database", "files", "catalog", "settings", "functions"],
+    );
 }
 
 #[test]

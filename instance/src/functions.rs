@@ -25,9 +25,9 @@ use datafusion::logical_expr::{
 };
 use parking_lot::Mutex;
 
-use instance::settings::{SERVER_VERSION, Settings};
+use crate::settings::{SERVER_VERSION, Settings};
 
-pub(crate) use lookups::SessionContext;
+pub use lookups::SessionContext;
 
 /// The functions that read the session through the options of a query, and so are the same for all.
 static LOOKUPS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
@@ -36,11 +36,11 @@ static LOOKUPS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
 });
 
 /// What a session's own functions answer.
-pub(crate) struct SessionNames {
-    pub(crate) tenant: String,
-    pub(crate) database: String,
-    pub(crate) user: String,
-    pub(crate) settings: Arc<Mutex<Settings>>,
+pub struct SessionNames {
+    pub tenant: String,
+    pub database: String,
+    pub user: String,
+    pub settings: Arc<Mutex<Settings>>,
 }
 
 /// A function that answers the same to everything.
@@ -76,7 +76,7 @@ fn constant(name: &'static str, value: ScalarValue) -> ScalarUDF {
 }
 
 /// Registers PostgreSQL's information functions for a session.
-pub(crate) fn register_functions(state: &mut SessionState, names: &SessionNames) -> Result<()> {
+pub fn register_functions(state: &mut SessionState, names: &SessionNames) -> Result<()> {
     let version = format!("PostgreSQL {SERVER_VERSION}");
     let constants = [
         ("current_database", &names.tenant),

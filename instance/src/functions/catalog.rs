@@ -7,12 +7,12 @@ use values::pg_type::{
     BOOL, INT4, INT8, NAME, NAME_ARRAY, OID, REGCLASS, REGNAMESPACE, REGPROCEDURE, REGTYPE, TEXT,
 };
 
-use crate::session::functions::lookups::{Answer, Call, Lookup};
-use instance::catalog::pg_catalog::exported::{FunctionRow, PG_CATALOG_OID, exported};
-use instance::catalog::pg_catalog::listings::{index_definition, key_list, own_index_definition};
-use instance::catalog::pg_catalog::names::quoted;
-use instance::catalog::pg_catalog::rows::text_array;
-use instance::catalog::pg_catalog::types;
+use crate::catalog::pg_catalog::exported::{FunctionRow, PG_CATALOG_OID, exported};
+use crate::catalog::pg_catalog::listings::{index_definition, key_list, own_index_definition};
+use crate::catalog::pg_catalog::names::quoted;
+use crate::catalog::pg_catalog::rows::text_array;
+use crate::catalog::pg_catalog::types;
+use crate::functions::lookups::{Answer, Call, Lookup};
 
 /// The encoding of everything, and its number.
 const ENCODING: (&str, i32) = ("UTF8", 6);

@@ -3,9 +3,9 @@
 use values::error::Error;
 use values::pg_type::{BOOL, INT4, INT8, OID, TEXT, TIMESTAMPTZ, XID8};
 
-use crate::session::functions::catalog::truth;
-use crate::session::functions::lookups::{Answer, Call, Lookup};
-use instance::catalog::pg_catalog::objects::{ALIAS_OID, TEMPORARY_OID, tenant_oid};
+use crate::catalog::pg_catalog::objects::{ALIAS_OID, TEMPORARY_OID, tenant_oid};
+use crate::functions::catalog::truth;
+use crate::functions::lookups::{Answer, Call, Lookup};
 
 pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("pg_database_size", (1, 1), INT8, database_size),

@@ -18,15 +18,15 @@ use values::error::Error;
 use values::named::ObjectNames;
 use values::pg_type::{REGCLASS, arrow_type, pg_field};
 
-use instance::catalog::pg_catalog::names::CatalogNames;
-use instance::catalog::pg_catalog::rows::column;
+use crate::catalog::pg_catalog::names::CatalogNames;
+use crate::catalog::pg_catalog::rows::column;
 
 /// What functions know of the session, among the options of its queries.
 #[derive(Clone, Debug)]
-pub(crate) struct SessionContext {
-    pub(crate) names: Arc<CatalogNames>,
+pub struct SessionContext {
+    pub names: Arc<CatalogNames>,
     /// The number that clients know the connection by.
-    pub(crate) pid: i32,
+    pub pid: i32,
 }
 
 impl ConfigExtension for SessionContext {

@@ -3,11 +3,11 @@
 use values::error::{Error, Result};
 use values::pg_type::{ACLITEM_ARRAY, BOOL, TEXT_ARRAY};
 
-use crate::session::functions::catalog::truth;
-use crate::session::functions::lookups::{Answer, Call, Lookup};
-use instance::access::{Identity, Need, Object, check};
-use instance::catalog::pg_catalog::acl;
-use instance::catalog::pg_catalog::rows::text_array;
+use crate::access::{Identity, Need, Object, check};
+use crate::catalog::pg_catalog::acl;
+use crate::catalog::pg_catalog::rows::text_array;
+use crate::functions::catalog::truth;
+use crate::functions::lookups::{Answer, Call, Lookup};
 
 pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("has_table_privilege", (2, 3), BOOL, |call| of_relation(call, 1)),

@@ -11,7 +11,7 @@ use datafusion::logical_expr::{
 use expressions::functions::{no_such_call, scalar_if};
 use parking_lot::Mutex;
 
-use instance::settings::Settings;
+use crate::settings::Settings;
 
 /// Returns the functions of a session's settings.
 pub(super) fn all(settings: &Arc<Mutex<Settings>>) -> Vec<ScalarUDF> {
