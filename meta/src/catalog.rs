@@ -503,13 +503,18 @@ impl Catalog {
         self.databases.values()
     }
 
-    /// Returns a table of a database by name.
+    /// Returns a series table of a database by name.
     pub fn table(&self, database: DatabaseId, name: &str) -> Option<&Arc<Table>> {
+        self.relation(database, name).filter(|table| table.is_series())
+    }
+
+    /// Returns a table of any kind, or a sequence, by name.
+    pub fn relation(&self, database: DatabaseId, name: &str) -> Option<&Arc<Table>> {
         let id = self.table_names.get(&(database, name.to_owned()))?;
         self.tables.get(id)
     }
 
-    /// Returns a table by id.
+    /// Returns a table of any kind, or a sequence, by id.
     pub fn table_by_id(&self, id: TableId) -> Option<&Arc<Table>> {
         self.tables.get(&id)
     }
@@ -527,8 +532,13 @@ impl Catalog {
         vnode.0 <= self.counters.vnode && !self.counters.vnodes_skipped.is_some_and(skipped)
     }
 
-    /// Returns the tables of a database, by name.
+    /// Returns the series tables of a database, by name.
     pub fn tables(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<Table>> {
+        self.relations(database).filter(|table| table.is_series())
+    }
+
+    /// Returns the tables of all kinds and the sequences of a database, by name.
+    pub fn relations(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<Table>> {
         let names = self.table_names.range((database, String::new())..);
         let names = names.take_while(move |((of, _), _)| *of == database);
         names.filter_map(|(_, id)| self.tables.get(id))

@@ -7,6 +7,7 @@
 //! | `ids`        | newtypes of every id                                              |
 //! | `wire`       | bounded reading and writing of little-endian bytes                |
 //! | `schema`     | columns and tables                                                |
+//! | `ordinary`   | tables without `time`, their constraints, sequences               |
 //! | `codec`      | the encodings a column's pages may have                           |
 //! | `lossy`      | codecs that change values within a bound                          |
 //! | `series_key` | the canonical bytes of a series                                   |
@@ -19,7 +20,7 @@
 //! | `generations` | a cache of what was asked for lately                             |
 //! | `clock`      | wall time, system or set by a test                                |
 //!
-//! Change a column type here: also touch `points`, `tskv::tsm` and `query::types`.
+//! Change a column type here: also touch `points`, `tskv::tsm` and `values::types`.
 
 pub mod clock;
 pub mod codec;
@@ -27,6 +28,7 @@ pub mod error;
 pub mod generations;
 pub mod ids;
 pub mod lossy;
+pub mod ordinary;
 pub mod placement;
 pub mod points;
 pub mod schema;

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Codec;
 use crate::ids::{ColumnId, DatabaseId, TableId};
+use crate::ordinary::{OrdinaryTable, Relation, Sequence};
 use crate::shape::Shape;
 
 /// The most columns a table may have, dropped ones not counted.
@@ -126,9 +127,33 @@ pub struct TableSchema {
     /// Whether rows have no key, so that each is kept. Else `time` and the tags are the key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keyless: bool,
+    /// What it is besides or instead of a series table. An ordinary table and a sequence have no `columns`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relation: Option<Box<Relation>>,
 }
 
 impl TableSchema {
+    /// Returns whether its rows are series.
+    pub fn is_series(&self) -> bool {
+        matches!(self.relation.as_deref(), None | Some(Relation::Undecided(_)))
+    }
+
+    /// Returns its definition if it is an ordinary table.
+    pub fn ordinary(&self) -> Option<&OrdinaryTable> {
+        match self.relation.as_deref()? {
+            Relation::Table(table) => Some(table),
+            _ => None,
+        }
+    }
+
+    /// Returns its definition if it is a sequence.
+    pub fn sequence(&self) -> Option<&Sequence> {
+        match self.relation.as_deref()? {
+            Relation::Sequence(sequence) => Some(sequence),
+            _ => None,
+        }
+    }
+
     /// Returns the column of a name.
     pub fn column(&self, name: &str) -> Option<&Column> {
         self.columns.iter().find(|column| column.name == name)

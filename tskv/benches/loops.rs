@@ -124,6 +124,7 @@ fn table(codec: Codec) -> TableSchema {
         name: "m".to_owned(),
         version: 1,
         next_column: 3,
+        relation: None,
         columns,
         keyless: false,
     }

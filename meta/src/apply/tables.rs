@@ -15,7 +15,7 @@ use super::{Changes, check_name};
 
 /// Refuses a name that a table or a view has.
 fn check_free(catalog: &Catalog, database: DatabaseId, name: &str) -> Result<()> {
-    if catalog.table(database, name).is_some() || catalog.view(database, name).is_some() {
+    if catalog.relation(database, name).is_some() || catalog.view(database, name).is_some() {
         return Err(Error::exists("table", name));
     }
     Ok(())
@@ -51,6 +51,7 @@ pub(super) fn create_table(
         name,
         version: 1,
         next_column: 1,
+        relation: None,
         columns: Vec::new(),
         keyless,
     };

@@ -31,7 +31,7 @@ pub(super) fn create_view(
     database_of(catalog, database)?;
     let old = catalog.view(database, &name);
     let replaces = old.is_none_or(|old| replace && old.external == external);
-    if catalog.table(database, &name).is_some() || !replaces {
+    if catalog.relation(database, &name).is_some() || !replaces {
         return Err(Error::exists("table", &name));
     }
     if catalog.views(database).count() >= VIEWS_MAX {

@@ -114,6 +114,7 @@ pub(crate) async fn check_default(
         name: String::new(),
         version: 0,
         next_column: 0,
+        relation: None,
         columns: vec![column.clone()],
         keyless: false,
     };

@@ -1,0 +1,327 @@
+//! The definitions of ordinary tables, which have no `time`, and of their sequences.
+//!
+//! Rows and each index lie in a key space of their own. A change that rewrites them takes a new space; compaction
+//! removes the spaces that a definition has left.
+// FORMAT: docs/formats/meta.md, v1
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{ColumnId, TableId};
+
+/// What a relation is, if it is not simply a series table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Relation {
+    /// An ordinary table.
+    Table(OrdinaryTable),
+    /// A sequence.
+    Sequence(Sequence),
+    /// A series table that becomes this ordinary table if its first rows come without `time`.
+    Undecided(OrdinaryTable),
+}
+
+/// The keys of a table's rows, or of one of its indexes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SpaceId(pub u32);
+
+/// An ordinary table.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OrdinaryTable {
+    /// Grows with each change of the definition, from 1 on. The store has it too, and refuses writers with another.
+    pub epoch: u32,
+    /// Where the rows are.
+    pub rows: SpaceId,
+    /// The next id of a space. Ids are never used twice.
+    pub next_space: u32,
+    /// The next id of a column. Ids are never used twice.
+    pub next_column: u32,
+    /// In the order of `SELECT *`.
+    pub columns: Vec<OrdinaryColumn>,
+    /// The primary key and unique constraints are among them.
+    pub indexes: Vec<Index>,
+    /// Its CHECK constraints.
+    pub checks: Vec<Check>,
+    /// Its references to tables of the same database.
+    pub foreign_keys: Vec<ForeignKey>,
+}
+
+/// A column of an ordinary table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OrdinaryColumn {
+    /// Stable over renames. A row without a value for it has NULL.
+    pub id: ColumnId,
+    /// The present name.
+    pub name: String,
+    /// The type of its values.
+    pub column_type: ColumnType,
+    /// Whether NULL is refused.
+    pub not_null: bool,
+    /// What fills it where a new row leaves it out; `None`: NULL.
+    pub default: Option<ColumnDefault>,
+}
+
+/// What fills a column.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ColumnDefault {
+    /// An SQL expression.
+    Expression(String),
+    /// `serial`, or `DEFAULT nextval(…)`.
+    Serial(TableId),
+    /// `GENERATED … AS IDENTITY`.
+    Identity {
+        /// Its sequence.
+        sequence: TableId,
+        /// Whether a value that an INSERT gives is refused.
+        is_always: bool,
+    },
+}
+
+/// The type of a column.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ColumnType {
+    /// `boolean`.
+    Bool,
+    /// `smallint`.
+    I16,
+    /// `integer`.
+    I32,
+    /// `bigint`.
+    I64,
+    /// `real`.
+    F32,
+    /// `double precision`.
+    F64,
+    /// `numeric`, with its precision and scale if they were given.
+    Numeric(Option<(u8, i8)>),
+    /// `text`.
+    Text,
+    /// `character varying`, with its most characters if they were given.
+    Varchar(Option<u32>),
+    /// `character`, with its most characters. Values are stored without blanks at their end.
+    Char(u32),
+    /// `bytea`.
+    Bytes,
+    /// `date`.
+    Date,
+    /// `time`.
+    Time,
+    /// `timestamp`.
+    Timestamp,
+    /// `timestamptz`.
+    TimestampTz,
+    /// `interval`.
+    Interval,
+    /// `uuid`.
+    Uuid,
+    /// `json`.
+    Json,
+    /// `jsonb`.
+    Jsonb,
+    /// An array of one dimension.
+    Array(Box<ColumnType>),
+}
+
+/// An index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Index {
+    /// From the counter of tables, so that it has an OID.
+    pub id: TableId,
+    /// Also the name of its constraint.
+    pub name: String,
+    /// Where its entries are.
+    pub space: SpaceId,
+    /// What it enforces.
+    pub kind: IndexKind,
+    /// Entries are in ascending order of these, whatever order was asked for.
+    pub keys: Vec<IndexKey>,
+    /// The SQL condition of a partial index.
+    pub predicate: Option<String>,
+}
+
+/// What an index enforces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IndexKind {
+    /// Nothing.
+    Plain,
+    /// Nothing. It finds the rows of a foreign key that has no other index, and clients are not shown it.
+    Hidden,
+    /// `CREATE UNIQUE INDEX`.
+    Unique,
+    /// A `UNIQUE` constraint.
+    UniqueConstraint,
+    /// The primary key.
+    PrimaryKey,
+}
+
+/// A part of an index's key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IndexKey {
+    /// A column, and whether `DESC` was written behind it.
+    Column(ColumnId, bool),
+    /// An SQL expression of the table's columns.
+    Expression(String),
+}
+
+/// A CHECK constraint.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Check {
+    /// From the counter of tables, so that it has an OID.
+    pub id: TableId,
+    /// Its name.
+    pub name: String,
+    /// An SQL expression of the table's columns.
+    pub condition: String,
+}
+
+/// A foreign key. Its table always has an index that begins with its columns.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForeignKey {
+    /// From the counter of tables, so that it has an OID.
+    pub id: TableId,
+    /// Its name.
+    pub name: String,
+    /// The referring columns, in the order of the keys of `parent_index`.
+    pub columns: Vec<ColumnId>,
+    /// The table that it refers to.
+    pub parent: TableId,
+    /// The unique index of that table.
+    pub parent_index: TableId,
+    /// What happens to rows whose parent is deleted.
+    pub on_delete: Action,
+    /// What happens to rows whose parent gets another key.
+    pub on_update: Action,
+    /// When it is checked.
+    pub timing: Timing,
+}
+
+/// What happens to the rows that refer to a key which goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Action {
+    /// They are an error when the constraint is checked.
+    NoAction,
+    /// They are an error at once.
+    Restrict,
+    /// They are deleted, or get the new key.
+    Cascade,
+    /// They get NULL.
+    SetNull,
+    /// They get their default.
+    SetDefault,
+}
+
+/// When a constraint is checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Timing {
+    /// After each statement.
+    NotDeferrable,
+    /// After each statement, unless `SET CONSTRAINTS` defers it.
+    Immediate,
+    /// At COMMIT, unless `SET CONSTRAINTS` asks for it earlier.
+    Deferred,
+}
+
+/// A sequence. Its present number is in the store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sequence {
+    /// `I16`, `I32` or `I64`.
+    pub column_type: ColumnType,
+    /// The first number.
+    pub start: i64,
+    /// Never 0.
+    pub increment: i64,
+    /// The lowest number.
+    pub min: i64,
+    /// The highest number.
+    pub max: i64,
+    /// Whether it starts again at its end.
+    pub cycles: bool,
+    /// The column that it is dropped with.
+    pub owner: Option<(TableId, ColumnId)>,
+}
+
+impl OrdinaryTable {
+    /// Returns the position and the column of a name.
+    pub fn column(&self, name: &str) -> Option<(usize, &OrdinaryColumn)> {
+        self.columns.iter().enumerate().find(|(_, column)| column.name == name)
+    }
+
+    /// Returns the position of a column.
+    pub fn position(&self, id: ColumnId) -> Option<usize> {
+        self.columns.iter().position(|column| column.id == id)
+    }
+
+    /// Returns the primary key.
+    pub fn primary_key(&self) -> Option<&Index> {
+        self.indexes.iter().find(|index| index.kind == IndexKind::PrimaryKey)
+    }
+
+    /// Hands out a space.
+    pub fn new_space(&mut self) -> SpaceId {
+        self.next_space += 1;
+        SpaceId(self.next_space - 1)
+    }
+
+    /// Returns whether keys of a space are still wanted. One that this definition is too old to know is.
+    pub fn keeps(&self, space: SpaceId) -> bool {
+        space.0 >= self.next_space
+            || space == self.rows
+            || self.indexes.iter().any(|index| index.space == space)
+    }
+}
+
+impl Index {
+    /// Returns whether two rows may not share a key that has no NULL.
+    pub fn is_unique(&self) -> bool {
+        !matches!(self.kind, IndexKind::Plain | IndexKind::Hidden)
+    }
+
+    /// Returns the columns that its key begins with.
+    pub fn leading_columns(&self) -> impl Iterator<Item = ColumnId> {
+        self.keys.iter().map_while(|key| match key {
+            IndexKey::Column(id, _) => Some(*id),
+            IndexKey::Expression(_) => None,
+        })
+    }
+}
+
+impl ColumnDefault {
+    /// Returns the sequence that gives the values.
+    pub fn sequence(&self) -> Option<TableId> {
+        match self {
+            Self::Expression(_) => None,
+            Self::Serial(sequence) | Self::Identity { sequence, .. } => Some(*sequence),
+        }
+    }
+}
+
+impl ColumnType {
+    /// Returns the type as PostgreSQL's `format_type` spells it.
+    pub fn sql(&self) -> String {
+        match self {
+            Self::Bool => "boolean",
+            Self::I16 => "smallint",
+            Self::I32 => "integer",
+            Self::I64 => "bigint",
+            Self::F32 => "real",
+            Self::F64 => "double precision",
+            Self::Numeric(None) => "numeric",
+            Self::Numeric(Some((precision, scale))) => {
+                return format!("numeric({precision},{scale})");
+            }
+            Self::Text => "text",
+            Self::Varchar(None) => "character varying",
+            Self::Varchar(Some(length)) => return format!("character varying({length})"),
+            Self::Char(length) => return format!("character({length})"),
+            Self::Bytes => "bytea",
+            Self::Date => "date",
+            Self::Time => "time without time zone",
+            Self::Timestamp => "timestamp without time zone",
+            Self::TimestampTz => "timestamp with time zone",
+            Self::Interval => "interval",
+            Self::Uuid => "uuid",
+            Self::Json => "json",
+            Self::Jsonb => "jsonb",
+            Self::Array(element) => return format!("{}[]", element.sql()),
+        }
+        .to_owned()
+    }
+}
