@@ -86,6 +86,11 @@ pub(crate) fn user_error(error: Error, severity: &str) -> PgWireError {
     let mut info = ErrorInfo::new(severity.to_owned(), error.sqlstate.to_owned(), message);
     info.severity_nonlocalized = Some(severity.to_owned());
     info.hint = error.hint;
+    if let Some(details) = error.details {
+        info.detail = details.text.map(|text| text.replace('\0', ""));
+        (info.table, info.column, info.constraint) =
+            (details.table, details.column, details.constraint);
+    }
     info.position = error.position.map(|position| position.to_string());
     PgWireError::UserError(Box::new(info))
 }

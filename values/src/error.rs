@@ -22,8 +22,23 @@ pub struct Error {
     pub hint: Option<String>,
     /// Where in the statement's text, in characters from 1.
     pub position: Option<usize>,
+    /// What few errors have.
+    pub details: Option<Box<Details>>,
     /// Whether it is of series that are too many, and not of others.
     of_series: bool,
+}
+
+/// Further fields of PostgreSQL's error message. Programs map them to the fields of their forms.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Details {
+    /// DETAIL: whole sentences.
+    pub text: Option<String>,
+    /// The table whose constraint is violated.
+    pub table: Option<String>,
+    /// The column that refuses NULL.
+    pub column: Option<String>,
+    /// The constraint that is violated.
+    pub constraint: Option<String>,
 }
 
 /// Shorthand of a result of a statement.
@@ -37,7 +52,8 @@ impl Error {
 
     /// Makes an error.
     pub fn new(sqlstate: &'static str, message: impl Into<String>) -> Self {
-        Self { sqlstate, message: message.into(), hint: None, position: None, of_series: false }
+        let message = message.into();
+        Self { sqlstate, message, hint: None, position: None, details: None, of_series: false }
     }
 
     /// Returns whether an error is of some of the rows that were written, so that others may be taken: not
@@ -58,6 +74,29 @@ impl Error {
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
+        self
+    }
+
+    /// Adds a DETAIL.
+    #[must_use]
+    pub fn detail(mut self, text: impl Into<String>) -> Self {
+        self.details.get_or_insert_default().text = Some(text.into());
+        self
+    }
+
+    /// Names the constraint that is violated.
+    #[must_use]
+    pub fn of_constraint(mut self, table: &str, constraint: &str) -> Self {
+        let details = self.details.get_or_insert_default();
+        (details.table, details.constraint) = (Some(table.to_owned()), Some(constraint.to_owned()));
+        self
+    }
+
+    /// Names the column that refuses a value.
+    #[must_use]
+    pub fn of_column(mut self, table: &str, column: &str) -> Self {
+        let details = self.details.get_or_insert_default();
+        (details.table, details.column) = (Some(table.to_owned()), Some(column.to_owned()));
         self
     }
 
