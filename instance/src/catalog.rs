@@ -88,6 +88,9 @@ impl CatalogProvider for TenantCatalog {
             USAGE_SCHEMA => Some(Arc::new(system_schemas::UsageSchema(self.0.clone()))),
             CLUSTER_SCHEMA => Some(Arc::new(system_schemas::ClusterSchema(self.0.clone()))),
             TEMPORARY_SCHEMA => Some(Arc::new(TemporarySchema(Arc::clone(&self.0.temporary)))),
+            ordinary::STORED_SCHEMA => {
+                Some(Arc::new(database_schema::StoredSchema(self.0.clone())))
+            }
             PG_CATALOG => Some(Arc::clone(&self.0.system) as Arc<dyn SchemaProvider>),
             _ => {
                 let catalog = self.0.system.catalog();

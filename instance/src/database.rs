@@ -33,6 +33,7 @@ use meta::{Catalog, MetaClient};
 use model::Clock;
 use model::schema::TIME_ZONE;
 use objects::FilesConfig;
+use ordinary::sequences::Sequences;
 use tokio::runtime::Handle;
 use values::error::{Error, Result};
 
@@ -99,6 +100,7 @@ pub struct Database {
     plans: PlanCache,
     listeners: Arc<Listeners>,
     backends: Arc<Backends>,
+    sequences: Arc<Sequences>,
 }
 
 impl Database {
@@ -148,6 +150,7 @@ impl Database {
             plans: PlanCache::default(),
             listeners,
             backends,
+            sequences: Arc::default(),
         }))
     }
 
@@ -185,6 +188,10 @@ impl Database {
 
     pub fn backends(&self) -> &Arc<Backends> {
         &self.backends
+    }
+
+    pub fn sequences(&self) -> &Arc<Sequences> {
+        &self.sequences
     }
 
     pub fn plans(&self) -> &PlanCache {

@@ -11,6 +11,7 @@
 mod catalog;
 mod lookups;
 mod privileges;
+pub mod sequences;
 mod server;
 mod settings;
 

@@ -289,6 +289,7 @@ impl Session {
             if scans.view.confirm().await.map_err(storage_error)? {
                 return Ok(plan);
             }
+            state.config_mut().set_extension(self.row_scans());
         }
     }
 

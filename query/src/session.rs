@@ -43,6 +43,7 @@ use instance::database::notifications::Notification;
 use instance::database::quotas::Admission;
 use instance::database::running::{CopyProgress, Running};
 use instance::database::usage::{Counters, RouteUsage, UsageKey};
+use instance::functions::sequences::SessionSequences;
 use instance::functions::{SessionContext, SessionNames, register_functions};
 use instance::settings::Settings;
 
@@ -64,6 +65,7 @@ pub struct Session {
     pub(crate) kept: Kept,
     /// What it agrees on with other sessions.
     pub(crate) actor: Actor,
+    pub(crate) sequences: Arc<SessionSequences>,
 }
 
 impl std::fmt::Debug for Session {
@@ -102,6 +104,11 @@ impl Session {
         let system = Arc::new(SystemCatalog::new(shared, identity, tenant.clone(), shown));
         let actor = Actor::new(&database, identity, &settings);
         Ok(Self {
+            sequences: SessionSequences::new(
+                Arc::clone(&database),
+                identity,
+                Arc::clone(&settings),
+            ),
             database,
             identity,
             user,
@@ -423,6 +430,8 @@ impl Session {
         };
         register_functions(&mut state, &names)?;
         advisory::register(&mut state, &self.actor)?;
+        self.sequences.register(&mut state)?;
+        state.config_mut().set_extension(self.row_scans());
         state.mark_start_execution();
         // As PostgreSQL's clock: its drivers read no finer.
         let now = &mut state.execution_props_mut().query_execution_start_time;

@@ -9,6 +9,9 @@ use datafusion::common::Result;
 use datafusion::logical_expr::TableType;
 use execution::table::TskvTable;
 use model::schema::TIME_ZONE;
+use model::{TableId, TableSchema};
+use ordinary::read::OrdinaryRows;
+use ordinary::read::sequence::SequenceRow;
 use values::time_zone::Zone;
 
 use crate::access::{Need, Object, check};
@@ -27,7 +30,7 @@ pub(crate) struct DatabaseSchema {
 impl SchemaProvider for DatabaseSchema {
     fn table_names(&self) -> Vec<String> {
         let catalog = self.catalogs.system.catalog();
-        let tables = catalog.tables(self.database.id).map(|table| table.name.clone());
+        let tables = catalog.relations(self.database.id).map(|table| table.name.clone());
         let views = catalog.views(self.database.id).map(|view| view.name.clone());
         tables.chain(views).collect()
     }
@@ -45,6 +48,17 @@ impl SchemaProvider for DatabaseSchema {
                 cluster,
                 self.catalogs.bound.clone(),
             ))));
+        }
+        if let Some(relation) = catalog.relation(self.database.id, name) {
+            if let Some(rows) = ordinary_rows(&self.catalogs, relation)? {
+                return Ok(Some(Arc::new(rows)));
+            }
+            let database = &self.catalogs.database;
+            return Ok(Some(Arc::new(SequenceRow {
+                sequence: Arc::clone(relation),
+                sequences: Arc::clone(database.sequences()),
+                cluster: Arc::clone(database.cluster()),
+            })));
         }
         if let Some(view) = catalog.view(self.database.id, name) {
             if view.external {
@@ -72,10 +86,54 @@ impl SchemaProvider for DatabaseSchema {
 
     fn table_exist(&self, name: &str) -> bool {
         let catalog = self.catalogs.system.catalog();
-        catalog.table(self.database.id, name).is_some()
+        catalog.relation(self.database.id, name).is_some()
             || catalog.view(self.database.id, name).is_some()
             || (name.starts_with("pg_") && self.catalogs.system.table_exist(name))
     }
+}
+
+/// The ordinary tables of a tenant by their ids, with their rows as they are stored. UPDATE and DELETE read these.
+#[derive(Debug)]
+pub(crate) struct StoredSchema(pub(super) SessionCatalogs);
+
+impl StoredSchema {
+    fn find(&self, name: &str) -> Option<Arc<TableSchema>> {
+        let catalog = self.0.system.catalog();
+        let table = catalog.table_by_id(TableId(name.parse().ok()?))?;
+        let is_own = catalog.database_by_id(table.database)?.tenant == self.0.identity.tenant;
+        is_own.then(|| Arc::clone(table))
+    }
+}
+
+#[async_trait]
+impl SchemaProvider for StoredSchema {
+    fn table_names(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
+        let Some(table) = self.find(name) else { return Ok(None) };
+        Ok(ordinary_rows(&self.0, &table)?
+            .map(|rows| Arc::new(rows.with_stored()) as Arc<dyn TableProvider>))
+    }
+
+    fn table_exist(&self, name: &str) -> bool {
+        self.find(name).is_some()
+    }
+}
+
+/// Checks the right to read a relation. Returns its rows if it is an ordinary table.
+fn ordinary_rows(
+    catalogs: &SessionCatalogs,
+    relation: &Arc<TableSchema>,
+) -> Result<Option<OrdinaryRows>> {
+    let owner = relation.sequence().and_then(|sequence| sequence.owner);
+    let object = Object::table(relation.database, owner.map_or(relation.id, |(table, _)| table));
+    check(&catalogs.system.catalog(), catalogs.identity, Need::Read(object))?;
+    Ok(relation.ordinary().map(|table| {
+        let schema = in_zone(&ordinary::types::schema(table), &catalogs.zone);
+        OrdinaryRows::new(Arc::clone(relation), schema, Arc::clone(catalogs.database.cluster()))
+    }))
 }
 
 /// Returns a schema whose times are given in a zone.

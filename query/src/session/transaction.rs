@@ -18,6 +18,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use ordinary::changes::Changes;
+use ordinary::read::{Protects, RowScans};
 use values::error::{Error, Result};
 
 use crate::session::Session;
@@ -54,6 +56,8 @@ pub(crate) struct Transaction {
     pub(crate) state: TransactionState,
     /// `None` until the first statement that writes.
     pub(crate) held: Option<Arc<Held>>,
+    /// The same for ordinary tables, or until a query whose rows COMMIT checks.
+    rows: Option<Arc<Changes>>,
     pub(crate) checks: Checks,
     /// Whether the cluster was asked to commit it, and has not refused.
     pub(crate) may_be_committed: bool,
@@ -79,6 +83,7 @@ struct Savepoint {
     scope: Scope,
     cursors: SavedCursors,
     held: Position,
+    rows: usize,
     checks_count: usize,
     created_count: usize,
     notifications_count: usize,
@@ -142,9 +147,32 @@ impl Session {
         self.held().map(Holder::new)
     }
 
+    /// Returns what the transaction has written to ordinary tables, and read of them.
+    pub(crate) fn row_changes(&self) -> Option<Arc<Changes>> {
+        self.transaction.lock().rows.clone()
+    }
+
+    fn start_row_changes(&self) {
+        let pool = Arc::clone(&self.runtime().memory_pool);
+        self.transaction.lock().rows.get_or_insert_with(|| Arc::new(Changes::new(&pool)));
+    }
+
+    /// Returns what the scans of ordinary tables share in a plan that is made now.
+    pub(crate) fn row_scans(&self) -> Arc<RowScans> {
+        if !self.is_in_block() || self.fixed_now_ns().is_none() {
+            return Arc::new(RowScans::new(self.row_changes(), Protects::Nothing));
+        }
+        self.start_row_changes();
+        let is_serializable = self.settings.lock().is_serializable();
+        let protects = if is_serializable { Protects::Ranges } else { Protects::Rows };
+        Arc::new(RowScans::new(self.row_changes(), protects))
+    }
+
     /// Returns whether COMMIT has anything to store.
     pub(crate) fn has_changes(&self) -> bool {
-        self.held().is_some_and(|held| !held.changes().is_empty()) || self.deferred().is_some()
+        self.held().is_some_and(|held| !held.changes().is_empty())
+            || self.deferred().is_some()
+            || self.row_changes().is_some_and(|rows| rows.has_writes())
     }
 
     /// Prepares the transaction for a statement that writes.
@@ -155,6 +183,7 @@ impl Session {
         if self.database.cluster().has_transactions().await {
             let held = Held::new(&self.runtime().memory_pool);
             self.transaction.lock().held = Some(Arc::new(held));
+            self.start_row_changes();
             return Ok(());
         }
         let all_are_new =
@@ -257,6 +286,7 @@ impl Session {
             scope,
             cursors,
             held: transaction.held.as_ref().map(|held| held.position()).unwrap_or_default(),
+            rows: transaction.rows.as_ref().map_or(0, |rows| rows.position()),
             checks_count: transaction.checks.all.len(),
             created_count: transaction.created.len(),
             notifications_count: self.actor.mailbox.unsent_count(),
@@ -273,6 +303,9 @@ impl Session {
         let mut transaction = self.transaction.lock();
         if let Some(held) = &transaction.held {
             held.truncate(savepoint.held);
+        }
+        if let Some(rows) = &transaction.rows {
+            rows.truncate(savepoint.rows);
         }
         transaction.checks.truncate(savepoint.checks_count);
         if transaction.may_be_committed {

@@ -38,6 +38,8 @@ use instance::database::usage::{Counted, Counters};
 
 /// The tag of TRUNCATE.
 const TRUNCATE: &str = "TRUNCATE TABLE";
+/// How often a query starts again because an ordinary table was altered while it was planned.
+const OUTDATED_ATTEMPTS: usize = 5;
 
 fn canceled() -> Error {
     Error::new("57014", "canceling statement due to user request")
@@ -167,7 +169,16 @@ impl Session {
             )
         };
         let before = progress();
-        match self.run(statement, params).await {
+        let mut outcome = self.run(statement, params).await;
+        for _ in 0..OUTDATED_ATTEMPTS {
+            let only_reads = matches!(statement, Statement::Query(_) | Statement::Copy(_));
+            if !only_reads || !outcome.as_ref().is_err_and(ordinary::is_outdated) {
+                break;
+            }
+            self.database.meta().refresh().await;
+            outcome = self.run(statement, params).await;
+        }
+        match outcome {
             Err(error)
                 if error.names_unknown()
                     && !transaction::ends(statement)
@@ -268,6 +279,7 @@ impl Session {
         self.kept.deallocate(None)?;
         self.settings.lock().reset();
         self.temporary.clear();
+        self.sequences.discard();
         self.actor.mailbox.unlisten(None);
         self.actor.owner.unlock_all(Until::SessionEnds);
         Ok(Output::Done("DISCARD ALL"))

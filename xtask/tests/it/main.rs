@@ -9,7 +9,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crate → the crates of ours it may name (dev-dependencies too).
-const ARROWS: [(&str, &[&str]); 20] = [
+const ARROWS: [(&str, &[&str]); 21] = [
     ("model", &[]),
     ("tskv", &["model"]),
     ("replication", &["model"]),
@@ -22,6 +22,10 @@ const ARROWS: [(&str, &[&str]); 20] = [
     ("sql", &["model", "meta", "values", "expressions"]),
     ("execution", &["model", "meta", "cluster", "values", "expressions"]),
     (
+        "ordinary",
+        &["model", "meta", "cluster", "values", "expressions", "sql", "execution", "intake"],
+    ),
+    (
         "instance",
         &[
             "model",
@@ -33,6 +37,7 @@ const ARROWS: [(&str, &[&str]); 20] = [
             "execution",
             "objects",
             "intake",
+            "ordinary",
         ],
     ),
     (
@@ -47,6 +52,7 @@ const ARROWS: [(&str, &[&str]); 20] = [
             "execution",
             "objects",
             "intake",
+            "ordinary",
             "instance",
         ],
     ),

@@ -1,0 +1,206 @@
+//! A snapshot of a database's ordinary tables under the writes of one transaction.
+//!
+//! What writers read here becomes a condition of their commit. Queries read without conditions unless they lock rows.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cluster::{Cluster, Digest, KeyRange, TableSnapshot};
+use execution::storage_error::storage_error;
+use model::{DatabaseId, TableId, TableSchema};
+use values::error::{Error, Result};
+
+use crate::changes::{Changes, Written};
+use crate::key::fence_key;
+
+/// Entries that are read at once.
+pub(crate) const PAGE_ENTRIES: usize = 8_192;
+/// How the message about an outdated definition ends.
+const OUTDATED: &str = "was altered or dropped meanwhile";
+
+/// Reads and writes for a transaction.
+#[derive(Clone, Debug)]
+pub struct Access {
+    database: DatabaseId,
+    snapshot: TableSnapshot,
+    changes: Arc<Changes>,
+    /// Whether reads become conditions.
+    is_checked: bool,
+}
+
+/// The entries of a range, page by page, with the transaction's writes as they were when it began.
+#[derive(Clone, Debug)]
+pub(crate) struct Cursor {
+    access: Access,
+    /// `None` at the end.
+    rest: Option<KeyRange>,
+    own: VecDeque<Written>,
+}
+
+/// Returns whether an error says that a statement used an old definition of a table, and can run again.
+pub fn is_outdated(error: &Error) -> bool {
+    error.sqlstate == "40001" && error.message.ends_with(OUTDATED)
+}
+
+fn digest_of(key: &[u8], value: Option<&[u8]>) -> Digest {
+    let mut digest = Digest::default();
+    value.into_iter().for_each(|value| digest.add(key, value));
+    digest
+}
+
+impl Access {
+    /// Takes a snapshot that has all acknowledged commits.
+    pub async fn open(
+        cluster: &Cluster,
+        database: DatabaseId,
+        changes: Arc<Changes>,
+    ) -> Result<Self> {
+        let snapshot = cluster.table_snapshot(database, None).await.map_err(storage_error)?;
+        Ok(Self::of(database, snapshot, changes))
+    }
+
+    pub(crate) fn of(database: DatabaseId, snapshot: TableSnapshot, changes: Arc<Changes>) -> Self {
+        Self { database, snapshot, changes, is_checked: true }
+    }
+
+    /// Returns the same view, whose reads leave no conditions.
+    #[must_use]
+    pub fn unchecked(&self) -> Self {
+        Self { is_checked: false, ..self.clone() }
+    }
+
+    /// Checks that the keys of a table are those of this definition.
+    ///
+    /// # Errors
+    /// 40001; see [`is_outdated`].
+    pub async fn enter(&self, table: &TableSchema) -> Result<()> {
+        let key = fence_key(table.id);
+        // The transaction's own rows are of the definition that it met first.
+        let is_checked =
+            self.is_checked || self.changes.depends_on(self.database, &KeyRange::key(&key));
+        let is_own = self.changes.written(self.database, &key).is_some();
+        let fence = self.unchecked().get(std::slice::from_ref(&key)).await?.pop().flatten();
+        let epoch = table.ordinary().map(|table| table.epoch.to_be_bytes());
+        if fence.as_deref() != epoch.as_ref().map(|epoch| &epoch[..]) {
+            let message = format!("table \"{}\" {OUTDATED}", table.name);
+            return Err(Error::new("40001", message).hint("run the transaction again"));
+        }
+        if is_checked && !is_own {
+            self.changes.depend_on(
+                self.database,
+                KeyRange::key(&key),
+                digest_of(&key, fence.as_deref()),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Writes the epoch of a table; `None` if it is dropped.
+    pub fn set_fence(&self, table: TableId, epoch: Option<u32>) -> Result<()> {
+        let value = epoch.map(|epoch| Bytes::copy_from_slice(&epoch.to_be_bytes()));
+        self.changes.write(self.database, (fence_key(table), value))
+    }
+
+    /// Returns the value of each key.
+    pub async fn get(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
+        let mut values = Vec::with_capacity(keys.len());
+        let (mut places, mut asked) = (Vec::new(), Vec::new());
+        for (at, key) in keys.iter().enumerate() {
+            let own = self.changes.written(self.database, key);
+            if own.is_none() {
+                places.push(at);
+                asked.push(key.clone());
+            }
+            values.push(own.and_then(|(_, value)| value));
+        }
+        if asked.is_empty() {
+            return Ok(values);
+        }
+        let found = self.snapshot.get(&asked).await.map_err(storage_error)?;
+        for (at, value) in places.into_iter().zip(found) {
+            if self.is_checked {
+                let digest = digest_of(&keys[at], value.as_deref());
+                self.changes.depend_on(self.database, KeyRange::key(&keys[at]), digest)?;
+            }
+            values[at] = value;
+        }
+        Ok(values)
+    }
+
+    /// Returns all entries of a range, in order.
+    pub async fn scan(&self, range: &KeyRange) -> Result<Vec<(Bytes, Bytes)>> {
+        let (mut cursor, mut entries) = (self.cursor(range), Vec::new());
+        while let Some(page) = cursor.next_page().await? {
+            entries.extend(page);
+        }
+        Ok(entries)
+    }
+
+    pub(crate) fn cursor(&self, range: &KeyRange) -> Cursor {
+        Cursor {
+            access: self.clone(),
+            rest: (range.start < range.end).then(|| range.clone()),
+            own: self.changes.written_in(self.database, range).into(),
+        }
+    }
+
+    /// Makes the commit depend on a value that a query has read, unless the transaction wrote it itself.
+    pub fn expect(&self, key: &Bytes, value: &[u8]) -> Result<()> {
+        if self.changes.written(self.database, key).is_some() {
+            return Ok(());
+        }
+        self.changes.depend_on(self.database, KeyRange::key(key), digest_of(key, Some(value)))
+    }
+
+    /// Writes a value.
+    ///
+    /// # Errors
+    /// 54000 or 53200 if the transaction is too large.
+    pub fn put(&self, key: Bytes, value: Bytes) -> Result<()> {
+        self.changes.write(self.database, (key, Some(value)))
+    }
+
+    /// Deletes a key.
+    ///
+    /// # Errors
+    /// As [`Self::put`].
+    pub fn delete(&self, key: Bytes) -> Result<()> {
+        self.changes.write(self.database, (key, None))
+    }
+}
+
+impl Cursor {
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.rest.is_none()
+    }
+
+    /// Returns the next entries, perhaps none; `None` at the end.
+    pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<(Bytes, Bytes)>>> {
+        let Some(rest) = self.rest.take() else { return Ok(None) };
+        let Access { database, snapshot, changes, is_checked } = &self.access;
+        let page = snapshot.scan(&rest, PAGE_ENTRIES).await.map_err(storage_error)?;
+        let last = page.entries.last().filter(|_| !page.is_last);
+        self.rest =
+            last.map(|(key, _)| KeyRange { start: KeyRange::key(key).end, end: rest.end.clone() });
+        if *is_checked {
+            let mut digest = Digest::default();
+            page.entries.iter().for_each(|(key, value)| digest.add(key, value));
+            // A condition for each page: a query with LIMIT reads no further.
+            let end = self.rest.as_ref().map_or(rest.end, |next| next.start.clone());
+            changes.depend_on(*database, KeyRange { start: rest.start, end }, digest)?;
+        }
+        let mut entries = Vec::with_capacity(page.entries.len());
+        for (key, value) in page.entries {
+            let mut value = Some(value);
+            while let Some((own, new)) = self.own.pop_front_if(|(own, _)| *own <= key) {
+                if own == key { value = new } else { entries.extend(new.map(|new| (own, new))) }
+            }
+            entries.extend(value.map(|value| (key, value)));
+        }
+        if self.rest.is_none() {
+            entries.extend(self.own.drain(..).filter_map(|(key, value)| Some((key, value?))));
+        }
+        Ok(Some(entries))
+    }
+}

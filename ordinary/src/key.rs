@@ -1,0 +1,215 @@
+//! The keys of a table set: table id, space id, then a row id or the values of an index.
+//!
+//! Invariant: index keys sort as their values do, NULL last, and values that are equal in SQL have equal bytes.
+// FORMAT: docs/formats/ordinary.md, v1
+
+use bytes::Bytes;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{
+    DataType, Decimal128Type, Float64Type, Int64Type, IntervalMonthDayNanoType, IntervalUnit,
+};
+use model::TableId;
+use model::ordinary::{Index, SpaceId};
+use values::error::{Error, Result};
+
+use crate::row::RowId;
+
+/// The most bytes of the values in an index entry.
+const INDEX_KEY_BYTES_MAX: usize = 8 << 10;
+/// The table of keys that outlive their tables' other keys.
+const SYSTEM: TableId = TableId(0);
+const FENCES: SpaceId = SpaceId(0);
+const SEQUENCES: SpaceId = SpaceId(1);
+
+/// Stands before a value.
+pub(crate) const VALUE: u8 = 1;
+/// Stands for NULL.
+pub(crate) const NULL: u8 = 2;
+const NANOS_OF_DAY: i128 = 86_400_000_000_000;
+
+/// The values of an index entry, without a row id. Fewer values give a prefix of it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct IndexPrefix {
+    /// Table, space and values.
+    pub bytes: Bytes,
+    /// Whether one of the values is NULL.
+    pub has_null: bool,
+}
+
+impl IndexPrefix {
+    /// Returns the key of a row's entry. Its value is the row id.
+    pub fn entry(&self, index: &Index, id: RowId) -> Bytes {
+        if index.is_unique() && !self.has_null {
+            self.bytes.clone()
+        } else {
+            [&self.bytes, id.bytes()].concat().into()
+        }
+    }
+}
+
+fn key(table: TableId, space: SpaceId, rest: &[u8]) -> Vec<u8> {
+    [&table.0.to_be_bytes()[..], &space.0.to_be_bytes(), rest].concat()
+}
+
+/// Returns what all keys of a space begin with.
+pub fn space_prefix(table: TableId, space: SpaceId) -> Bytes {
+    key(table, space, &[]).into()
+}
+
+/// Returns the key of a row.
+pub fn row_key(table: TableId, space: SpaceId, id: RowId) -> Bytes {
+    key(table, space, id.bytes()).into()
+}
+
+/// Returns the key that has the epoch of a table.
+pub(crate) fn fence_key(table: TableId) -> Bytes {
+    key(SYSTEM, FENCES, &table.0.to_be_bytes()).into()
+}
+
+/// Returns the key that has the number of a sequence.
+pub fn sequence_key(sequence: TableId) -> Bytes {
+    key(SYSTEM, SEQUENCES, &sequence.0.to_be_bytes()).into()
+}
+
+/// Encodes the values of each row. All types of integers give the same bytes, and so do all types of texts.
+///
+/// # Errors
+/// 54000 for values that are too long.
+pub fn index_prefixes(
+    table: TableId,
+    space: SpaceId,
+    values: &[ArrayRef],
+) -> Result<Vec<IndexPrefix>> {
+    let values = values.iter().map(widened).collect::<Result<Vec<_>>>()?;
+    let prefix = |row| {
+        let mut bytes = key(table, space, &[]);
+        values.iter().try_for_each(|column| put(column, row, &mut bytes))?;
+        if bytes.len() > INDEX_KEY_BYTES_MAX {
+            let message = format!("an index entry has more than {INDEX_KEY_BYTES_MAX} bytes");
+            return Err(
+                Error::new("54000", message).hint("index a hash of the value, such as md5(…)")
+            );
+        }
+        let has_null = values.iter().any(|column| column.is_null(row));
+        Ok(IndexPrefix { bytes: bytes.into_boxed_slice().into(), has_null })
+    };
+    (0..values.first().map_or(0, |column| column.len())).map(prefix).collect()
+}
+
+/// Casts to the one type that stands for its kin.
+fn widened(values: &ArrayRef) -> Result<ArrayRef> {
+    let wide = match values.data_type() {
+        DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View | DataType::BinaryView => {
+            DataType::Binary
+        }
+        DataType::Float32 => DataType::Float64,
+        DataType::Boolean | DataType::Date32 | DataType::Time64(_) | DataType::Timestamp(..) => {
+            DataType::Int64
+        }
+        other if other.is_integer() => DataType::Int64,
+        other => other.clone(),
+    };
+    Ok(cast(values, &wide)?)
+}
+
+fn put(values: &ArrayRef, row: usize, out: &mut Vec<u8>) -> Result<()> {
+    if values.is_null(row) {
+        out.push(NULL);
+        return Ok(());
+    }
+    out.push(VALUE);
+    match values.data_type() {
+        DataType::Int64 => {
+            out.extend((values.as_primitive::<Int64Type>().value(row) ^ i64::MIN).to_be_bytes())
+        }
+        DataType::Decimal128(..) => out
+            .extend((values.as_primitive::<Decimal128Type>().value(row) ^ i128::MIN).to_be_bytes()),
+        DataType::Float64 => {
+            let value = values.as_primitive::<Float64Type>().value(row);
+            // Adding 0 turns -0 into 0.
+            let bits = if value.is_nan() { f64::NAN.abs() } else { value + 0.0 }.to_bits();
+            out.extend((if bits >> 63 == 1 { !bits } else { bits | (1 << 63) }).to_be_bytes());
+        }
+        DataType::Interval(IntervalUnit::MonthDayNano) => {
+            let value = values.as_primitive::<IntervalMonthDayNanoType>().value(row);
+            let days = i128::from(value.months) * 30 + i128::from(value.days);
+            out.extend(
+                ((days * NANOS_OF_DAY + i128::from(value.nanoseconds)) ^ i128::MIN).to_be_bytes(),
+            );
+        }
+        DataType::Binary => {
+            for byte in values.as_binary::<i32>().value(row) {
+                out.push(*byte);
+                out.extend((*byte == 0).then_some(0xFF));
+            }
+            out.extend([0, 0]);
+        }
+        DataType::List(_) => {
+            let elements = widened(&values.as_list::<i32>().value(row))?;
+            (0..elements.len()).try_for_each(|at| put(&elements, at, out))?;
+            out.push(0);
+        }
+        other => return Err(Error::unsupported(format!("an index of values of the type {other}"))),
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use datafusion::arrow::array::{Float64Array, Int16Array, Int64Array, StringArray};
+
+    use super::*;
+
+    fn keys(columns: &[ArrayRef]) -> Vec<Bytes> {
+        index_prefixes(TableId(1), SpaceId(1), columns)
+            .unwrap()
+            .into_iter()
+            .map(|prefix| prefix.bytes)
+            .collect()
+    }
+
+    #[test]
+    fn keys_sort_as_their_values_and_none_begins_with_another() {
+        let floats = [f64::NEG_INFINITY, -1.5, 0.0, 1e-300, 2.0, f64::INFINITY, f64::NAN];
+        let columns: [ArrayRef; 3] = [
+            Arc::new(Int64Array::from(vec![
+                Some(i64::MIN),
+                Some(-1),
+                Some(0),
+                Some(i64::MAX),
+                None,
+            ])),
+            Arc::new(Float64Array::from(floats.to_vec())),
+            Arc::new(StringArray::from(vec![
+                Some(""),
+                Some("\0"),
+                Some("a"),
+                Some("a\0"),
+                Some("ab"),
+                None,
+            ])),
+        ];
+        for column in columns {
+            let keys = keys(&[column]);
+            assert!(
+                keys.windows(2).all(|pair| pair[0] < pair[1] && !pair[1].starts_with(&pair[0])),
+                "{keys:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn equal_values_have_equal_keys() {
+        assert_eq!(
+            keys(&[Arc::new(Int16Array::from(vec![-7]))]),
+            keys(&[Arc::new(Int64Array::from(vec![-7]))])
+        );
+        assert_eq!(
+            keys(&[Arc::new(Float64Array::from(vec![-0.0, -f64::NAN]))]),
+            keys(&[Arc::new(Float64Array::from(vec![0.0, f64::NAN]))])
+        );
+    }
+}

@@ -1,0 +1,24 @@
+//! Ordinary tables: rows, indexes and constraints on top of the ordered map that a database's table set keeps.
+//!
+//! | module      | holds                                                               |
+//! |-------------|---------------------------------------------------------------------|
+//! | `types`     | the Arrow types of columns                                          |
+//! | `row`       | rows as bytes                                                       |
+//! | `key`       | the keys of rows, index entries, fences and sequences               |
+//! | `changes`   | what a transaction has written and read                             |
+//! | `access`    | a snapshot under a transaction's own writes                         |
+//! | `sequences` | the numbers of sequences                                            |
+//! | `read`      | tables and sequences as DataFusion sees them; the choice of an index |
+//!
+//! Nothing here knows sessions. Invariant: whatever a write depends on is a condition of its commit.
+
+pub mod access;
+pub mod changes;
+pub mod key;
+pub mod read;
+pub mod row;
+pub mod sequences;
+pub mod types;
+
+pub use access::is_outdated;
+pub use read::STORED_SCHEMA;

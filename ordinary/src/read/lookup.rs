@@ -1,0 +1,304 @@
+//! Finds rows by an index: by equal values of its first columns, and a range of the next.
+//!
+//! Invariant: the rows that are found include all that pass the filters.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use cluster::KeyRange;
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use model::ordinary::{Index, OrdinaryTable};
+use model::{ColumnId, TableId, TableSchema};
+use values::error::{Error, Result};
+
+use crate::access::Access;
+use crate::key::{NULL, VALUE, index_prefixes, row_key, space_prefix};
+use crate::row::{RowId, StoredRow};
+use crate::types::arrow_type;
+
+/// With more rows, or more bytes of them, the whole table is read instead.
+const ROWS_MAX: usize = 50_000;
+const BYTES_MAX: usize = 32 << 20;
+/// The most ranges of an index that are read one after another.
+const RANGES_MAX: usize = 1_024;
+/// Rows that are asked for at once.
+const ROWS_AT_ONCE: usize = 1_024;
+
+/// What filters say of one column. Bounds are inclusive.
+#[derive(Debug, Default)]
+struct Known {
+    values: Option<Vec<ScalarValue>>,
+    lower: Option<ScalarValue>,
+    upper: Option<ScalarValue>,
+}
+
+/// What is read of an index.
+#[derive(Debug)]
+enum Entries {
+    Keys(Vec<Bytes>),
+    Ranges(Vec<KeyRange>),
+}
+
+/// Returns whether a filter depends on its row alone, and can be computed at once.
+pub(super) fn is_plain(filter: &Expr) -> bool {
+    let needs_more = |expr: &Expr| {
+        let is_call = matches!(expr, Expr::ScalarFunction(call) if call.func.as_async().is_some());
+        Ok(is_call
+            || matches!(
+                expr,
+                Expr::Placeholder(_)
+                    | Expr::OuterReferenceColumn(..)
+                    | Expr::ScalarSubquery(_)
+                    | Expr::InSubquery(_)
+                    | Expr::Exists(_)
+            ))
+    };
+    !filter.is_volatile() && !filter.exists(needs_more).unwrap_or(true)
+}
+
+/// Returns the rows that the best index finds, in the order of the table. `None` if no index helps.
+pub(super) async fn rows(
+    access: &Access,
+    table: &TableSchema,
+    filters: &[Expr],
+) -> Result<Option<Vec<StoredRow>>> {
+    let Some(defined) = table.ordinary() else { return Ok(None) };
+    let Some(entries) = best_entries(table.id, defined, filters) else { return Ok(None) };
+    let Some(mut ids) = row_ids(access, entries).await? else { return Ok(None) };
+    ids.sort_unstable();
+    ids.dedup();
+    let (mut rows, mut bytes) = (Vec::with_capacity(ids.len()), 0);
+    for ids in ids.chunks(ROWS_AT_ONCE) {
+        let keys: Vec<Bytes> = ids.iter().map(|id| row_key(table.id, defined.rows, *id)).collect();
+        for (id, value) in ids.iter().zip(access.get(&keys).await?) {
+            // Only the transaction's own index entries can be older than the committed rows.
+            let gone = || {
+                Error::new("40001", format!("a row of \"{}\" was deleted meanwhile", table.name))
+            };
+            let value = value.ok_or_else(gone)?;
+            bytes += value.len();
+            rows.push(StoredRow { id: *id, value });
+        }
+        if bytes > BYTES_MAX {
+            return Ok(None);
+        }
+    }
+    Ok(Some(rows))
+}
+
+async fn row_ids(access: &Access, entries: Entries) -> Result<Option<Vec<RowId>>> {
+    let mut ids = Vec::new();
+    match entries {
+        Entries::Keys(keys) => ids.extend(access.get(&keys).await?.into_iter().flatten()),
+        Entries::Ranges(ranges) => {
+            for range in ranges {
+                let mut cursor = access.cursor(&range);
+                while let Some(page) = cursor.next_page().await? {
+                    ids.extend(page.into_iter().map(|(_, id)| id));
+                    if ids.len() > ROWS_MAX {
+                        return Ok(None);
+                    }
+                }
+            }
+        }
+    }
+    ids.iter().map(|id| RowId::from_bytes(id).map(Some)).collect()
+}
+
+fn best_entries(id: TableId, table: &OrdinaryTable, filters: &[Expr]) -> Option<Entries> {
+    let mut known: HashMap<ColumnId, Known> = HashMap::new();
+    for filter in filters {
+        if let Some((column, values)) = equal_values(table, filter) {
+            known.entry(column).or_default().values = Some(values);
+        } else if let Some((column, operator, value)) = comparison(table, filter) {
+            match operator {
+                Operator::Gt | Operator::GtEq => {
+                    known.entry(column).or_default().lower = Some(value)
+                }
+                Operator::Lt | Operator::LtEq => {
+                    known.entry(column).or_default().upper = Some(value)
+                }
+                _ => {}
+            }
+        }
+    }
+    let whole = table.indexes.iter().filter(|index| index.predicate.is_none());
+    let all = whole.filter_map(|index| entries_of(id, index, &known));
+    all.max_by_key(|(worth, _)| *worth).map(|(_, entries)| entries)
+}
+
+/// Returns the entries of an index that can match, and how good that is: higher is better.
+fn entries_of(
+    table: TableId,
+    index: &Index,
+    known: &HashMap<ColumnId, Known>,
+) -> Option<(usize, Entries)> {
+    let head = space_prefix(table, index.space);
+    let encoded = |values: &[ScalarValue]| -> Option<Vec<Bytes>> {
+        let arrays: Vec<ArrayRef> =
+            values.iter().map(|value| value.to_array().ok()).collect::<Option<_>>()?;
+        let one = |array| {
+            Some(
+                index_prefixes(table, index.space, &[array]).ok()?.pop()?.bytes.slice(head.len()..),
+            )
+        };
+        arrays.into_iter().map(one).collect()
+    };
+    let joined = |prefix: &[u8], rest: &[u8]| Bytes::from([prefix, rest].concat());
+    let (mut prefixes, mut equal, mut range) = (vec![head.clone()], 0, None);
+    for column in index.leading_columns().map_while(|column| known.get(&column)) {
+        let Some(values) =
+            column.values.as_ref().filter(|values| values.len() * prefixes.len() <= ROWS_MAX)
+        else {
+            range = Some(column).filter(|column| column.lower.is_some() || column.upper.is_some());
+            break;
+        };
+        let values = encoded(values)?;
+        prefixes = prefixes
+            .iter()
+            .flat_map(|prefix| values.iter().map(|value| joined(prefix, value)))
+            .collect();
+        equal += 1;
+    }
+    if index.is_unique() && equal == index.keys.len() {
+        return Some((usize::MAX, Entries::Keys(prefixes)));
+    }
+    if (equal == 0 && range.is_none()) || prefixes.len() > RANGES_MAX {
+        return None;
+    }
+    let Some(Known { lower, upper, .. }) = range else {
+        return Some((
+            2 * equal,
+            Entries::Ranges(prefixes.iter().map(|prefix| KeyRange::prefix(prefix)).collect()),
+        ));
+    };
+    let (lower, upper) = (encoded(lower.as_slice())?.pop(), encoded(upper.as_slice())?.pop());
+    let within = |prefix: &Bytes| KeyRange {
+        start: joined(prefix, lower.as_deref().unwrap_or(&[VALUE])),
+        end: upper.as_ref().map_or_else(
+            || joined(prefix, &[NULL]),
+            |upper| KeyRange::prefix(&joined(prefix, upper)).end,
+        ),
+    };
+    Some((2 * equal + 1, Entries::Ranges(prefixes.iter().map(within).collect())))
+}
+
+/// Reads `=`, IN, and OR of such filters on one column.
+fn equal_values(table: &OrdinaryTable, filter: &Expr) -> Option<(ColumnId, Vec<ScalarValue>)> {
+    match filter {
+        Expr::InList(list) if !list.negated => {
+            let values = list.list.iter().map(|value| column_and_value(table, &list.expr, value));
+            let (columns, values): (Vec<_>, Vec<_>) =
+                values.collect::<Option<Vec<_>>>()?.into_iter().unzip();
+            Some((*columns.first()?, values))
+        }
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
+            let ((column, mut values), (same, more)) =
+                (equal_values(table, left)?, equal_values(table, right)?);
+            values.extend(more);
+            (column == same).then_some((column, values))
+        }
+        _ => match comparison(table, filter)? {
+            (column, Operator::Eq, value) => Some((column, vec![value])),
+            _ => None,
+        },
+    }
+}
+
+fn comparison(table: &OrdinaryTable, filter: &Expr) -> Option<(ColumnId, Operator, ScalarValue)> {
+    let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter else { return None };
+    if let Some((column, value)) = column_and_value(table, left, right) {
+        return Some((column, *op, value));
+    }
+    let (column, value) = column_and_value(table, right, left)?;
+    Some((column, op.swap()?, value))
+}
+
+/// Returns a column and a constant if the constant's key sorts among the column's keys as SQL compares them.
+fn column_and_value(
+    table: &OrdinaryTable,
+    column: &Expr,
+    value: &Expr,
+) -> Option<(ColumnId, ScalarValue)> {
+    let (Expr::Literal(value, _), is_cast) = (value, matches!(column, Expr::Cast(_))) else {
+        return None;
+    };
+    let column = if let Expr::Cast(cast) = column { &cast.expr } else { column };
+    let (_, column) = table.column(&column.try_as_col()?.name)?;
+    let fits = match (arrow_type(&column.column_type), value.data_type()) {
+        (own, DataType::Int64) if own.is_signed_integer() => true,
+        (DataType::Utf8, DataType::Utf8 | DataType::Utf8View | DataType::LargeUtf8) => true,
+        _ if is_cast => false,
+        (DataType::Timestamp(own, _), DataType::Timestamp(unit, _)) => own == unit,
+        (DataType::Interval(_) | DataType::List(_), _) => false,
+        (own, other) => own == other,
+    };
+    (fits && !value.is_null()).then(|| (column.id, value.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use datafusion::logical_expr::{col, lit};
+    use model::ordinary::{ColumnType, IndexKey, IndexKind, OrdinaryColumn, SpaceId};
+
+    use super::*;
+
+    fn table() -> OrdinaryTable {
+        let column = |id, name: &str| OrdinaryColumn {
+            id: ColumnId(id),
+            name: name.to_owned(),
+            column_type: ColumnType::I64,
+            not_null: false,
+            default: None,
+        };
+        let index = Index {
+            id: TableId(2),
+            name: "key".to_owned(),
+            space: SpaceId(1),
+            kind: IndexKind::PrimaryKey,
+            keys: vec![IndexKey::Column(ColumnId(1), false), IndexKey::Column(ColumnId(2), false)],
+            predicate: None,
+        };
+        OrdinaryTable {
+            columns: vec![column(1, "a"), column(2, "b")],
+            indexes: vec![index],
+            ..OrdinaryTable::default()
+        }
+    }
+
+    /// Returns which of the rows (0, 0) to (2, 2) an index finds, as tens and ones.
+    fn found(filters: &[Expr]) -> Option<Vec<i64>> {
+        let entries = best_entries(TableId(1), &table(), filters)?;
+        let is_found = |row: &i64| {
+            let values =
+                [row / 10, row % 10].map(|value| ScalarValue::from(value).to_array().unwrap());
+            let key = index_prefixes(TableId(1), SpaceId(1), &values).unwrap().remove(0).bytes;
+            match &entries {
+                Entries::Keys(keys) => keys.contains(&key),
+                Entries::Ranges(ranges) => ranges.iter().any(|range| range.contains(&key)),
+            }
+        };
+        Some([0, 1, 2, 10, 11, 12, 20, 21, 22].into_iter().filter(is_found).collect())
+    }
+
+    #[test]
+    fn an_index_is_read_as_narrowly_as_the_filters_allow() {
+        let (a, b) = (|| col("a"), || col("b"));
+        assert_eq!(
+            found(&[a().eq(lit(1_i64)), b().eq(lit(0_i64)).or(b().eq(lit(2_i64)))]),
+            Some(vec![10, 12])
+        );
+        assert_eq!(
+            found(&[a().in_list(vec![lit(0_i64), lit(2_i64)], false), lit(1_i64).lt_eq(b())]),
+            Some(vec![1, 2, 21, 22])
+        );
+        assert_eq!(found(&[a().lt_eq(lit(0_i64))]), Some(vec![0, 1, 2]));
+        assert_eq!(found(&[b().eq(lit(1_i64))]), None);
+        assert_eq!(found(&[a().eq(lit(1_i64)).or(b().eq(lit(1_i64)))]), None);
+        assert_eq!(found(&[a().eq(lit(1.0))]), None);
+    }
+}

@@ -1,0 +1,232 @@
+//! The numbers of sequences. A node takes them from the store in blocks, by commits of their own: a rollback gives
+//! none back, and a restart leaves a gap.
+// FORMAT: docs/formats/ordinary.md, v1
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cluster::{Cluster, Condition, Digest, KeyRange, RowChanges, Transaction};
+use execution::storage_error::storage_error;
+use model::ordinary::Sequence;
+use model::{TableId, TableSchema};
+use parking_lot::Mutex;
+use values::error::{Error, Result};
+
+use crate::key::sequence_key;
+
+/// Numbers that a node takes at once, at least.
+const BLOCK_NUMBERS: usize = 32;
+/// With more sequences in use, the blocks of idle ones are given up.
+const BLOCKS_MAX: usize = 10_000;
+/// How often a node tries to take a block while others take theirs.
+const ATTEMPTS_MAX: usize = 100;
+
+/// The blocks of numbers that this node has taken.
+#[derive(Debug, Default)]
+pub struct Sequences(Mutex<HashMap<TableId, Arc<tokio::sync::Mutex<Block>>>>);
+
+#[derive(Debug, Default)]
+struct Block {
+    /// The definition that it was taken under.
+    version: u32,
+    next: i64,
+    left: usize,
+    /// The number that was handed out last.
+    given: i64,
+    /// Its last number.
+    end: i64,
+}
+
+/// The last number, and whether it has been handed out.
+type State = (i64, bool);
+
+impl Sequences {
+    /// Hands out the next numbers.
+    ///
+    /// # Errors
+    /// 2200H at the end of a sequence.
+    pub async fn take(
+        &self,
+        cluster: &Arc<Cluster>,
+        sequence: &TableSchema,
+        count: usize,
+    ) -> Result<Vec<i64>> {
+        let increment = definition(sequence)?.increment;
+        let mut block = self.block(sequence.id).lock_owned().await;
+        let mut numbers = Vec::with_capacity(count);
+        while numbers.len() < count {
+            if block.left == 0 || block.version != sequence.version {
+                *block =
+                    take_block(cluster, sequence, BLOCK_NUMBERS.max(count - numbers.len())).await?;
+            }
+            numbers.push(block.next);
+            (block.given, block.next, block.left) =
+                (block.next, block.next.wrapping_add(increment), block.left - 1);
+        }
+        Ok(numbers)
+    }
+
+    /// Sets the number. Other nodes first use up the blocks that they have.
+    ///
+    /// # Errors
+    /// 22003 outside of the sequence's bounds.
+    pub async fn set(
+        &self,
+        cluster: &Arc<Cluster>,
+        sequence: &TableSchema,
+        value: i64,
+        is_called: bool,
+    ) -> Result<()> {
+        let Sequence { min, max, .. } = *definition(sequence)?;
+        if !(min..=max).contains(&value) {
+            let name = &sequence.name;
+            let message = format!(
+                "setval: value {value} is out of bounds for sequence \"{name}\" ({min}..{max})"
+            );
+            return Err(Error::new("22003", message));
+        }
+        let mut block = self.block(sequence.id).lock_owned().await;
+        block.left = 0;
+        store(cluster, sequence, Vec::new(), (value, is_called)).await.map_err(storage_error)
+    }
+
+    /// Returns the last number, and whether it has been handed out. No number after it has been.
+    pub async fn state(&self, cluster: &Arc<Cluster>, sequence: &TableSchema) -> Result<State> {
+        let block = self.block(sequence.id).lock_owned().await;
+        let (state, _) = load(cluster, sequence).await?;
+        Ok(if block.left > 0 && state == (block.end, true) { (block.given, true) } else { state })
+    }
+
+    fn block(&self, sequence: TableId) -> Arc<tokio::sync::Mutex<Block>> {
+        let mut blocks = self.0.lock();
+        if blocks.len() >= BLOCKS_MAX {
+            blocks.retain(|_, block| Arc::strong_count(block) > 1);
+        }
+        Arc::clone(blocks.entry(sequence).or_default())
+    }
+}
+
+fn definition(sequence: &TableSchema) -> Result<&Sequence> {
+    sequence
+        .sequence()
+        .ok_or_else(|| Error::new("42809", format!("\"{}\" is not a sequence", sequence.name)))
+}
+
+async fn take_block(
+    cluster: &Arc<Cluster>,
+    sequence: &TableSchema,
+    wanted: usize,
+) -> Result<Block> {
+    let defined = definition(sequence)?;
+    for _ in 0..ATTEMPTS_MAX {
+        let (state, unchanged) = load(cluster, sequence).await?;
+        let Some((next, left, end)) = block_after(defined, state, wanted) else {
+            let (which, bound) = if defined.increment > 0 {
+                ("maximum", defined.max)
+            } else {
+                ("minimum", defined.min)
+            };
+            let message = format!(
+                "nextval: reached {which} value of sequence \"{}\" ({bound})",
+                sequence.name
+            );
+            return Err(Error::new("2200H", message));
+        };
+        match store(cluster, sequence, vec![unchanged], (end, true)).await {
+            Ok(()) => return Ok(Block { version: sequence.version, next, left, given: next, end }),
+            // A block that may have been taken is only a gap.
+            Err(
+                cluster::Error::ConditionFailed
+                | cluster::Error::LockLost
+                | cluster::Error::CommitUnknown(_),
+            ) => {}
+            Err(error) => return Err(storage_error(error)),
+        }
+    }
+    Err(Error::new("40001", format!("sequence \"{}\" is too busy", sequence.name))
+        .hint("run the transaction again"))
+}
+
+/// Returns the first number of the next block, how many it has, and its last. `None` at the end of the sequence.
+fn block_after(
+    sequence: &Sequence,
+    (last, is_called): State,
+    wanted: usize,
+) -> Option<(i64, usize, i64)> {
+    let step = i128::from(sequence.increment);
+    let (near, far) =
+        if step > 0 { (sequence.min, sequence.max) } else { (sequence.max, sequence.min) };
+    let next = i64::try_from(i128::from(last) + if is_called { step } else { 0 }).ok();
+    let next = next
+        .filter(|next| (sequence.min..=sequence.max).contains(next))
+        .or(sequence.cycles.then_some(near))?;
+    let count = ((i128::from(far) - i128::from(next)) / step + 1).min(wanted as i128);
+    Some((
+        next,
+        usize::try_from(count).ok()?,
+        i64::try_from(i128::from(next) + (count - 1) * step).ok()?,
+    ))
+}
+
+/// Returns the stored state, and the condition that it stays so.
+async fn load(cluster: &Cluster, sequence: &TableSchema) -> Result<(State, Condition)> {
+    let keys = [sequence_key(sequence.id)];
+    let snapshot = cluster.table_snapshot(sequence.database, None).await.map_err(storage_error)?;
+    let mut condition = Condition { range: KeyRange::key(&keys[0]), digest: Digest::default() };
+    let Some(value) = snapshot.get(&keys).await.map_err(storage_error)?.pop().flatten() else {
+        return Ok(((definition(sequence)?.start, false), condition));
+    };
+    condition.digest.add(&keys[0], &value);
+    match value.split_first_chunk() {
+        Some((number, [is_called])) => {
+            Ok(((i64::from_be_bytes(*number), *is_called == 1), condition))
+        }
+        _ => Err(Error::new(
+            "XX001",
+            format!("the number of sequence \"{}\" cannot be read", sequence.name),
+        )),
+    }
+}
+
+async fn store(
+    cluster: &Arc<Cluster>,
+    sequence: &TableSchema,
+    conditions: Vec<Condition>,
+    (number, is_called): State,
+) -> cluster::Result<()> {
+    let value = Bytes::from([&number.to_be_bytes()[..], &[u8::from(is_called)]].concat());
+    let changes = RowChanges { conditions, writes: vec![(sequence_key(sequence.id), Some(value))] };
+    cluster
+        .commit(Transaction { rows: vec![(sequence.database, changes)], ..Transaction::default() })
+        .await
+}
+
+#[cfg(test)]
+mod tests {
+    use model::ordinary::ColumnType;
+
+    use super::*;
+
+    #[test]
+    fn a_block_stays_within_the_bounds_of_its_sequence() {
+        let (column_type, owner) = (ColumnType::I64, None);
+        let up = Sequence {
+            column_type,
+            start: 1,
+            increment: 3,
+            min: 1,
+            max: i64::MAX,
+            cycles: false,
+            owner,
+        };
+        assert_eq!(block_after(&up, (1, false), 32), Some((1, 32, 94)));
+        assert_eq!(
+            block_after(&up, (i64::MAX - 7, true), 32),
+            Some((i64::MAX - 4, 2, i64::MAX - 1))
+        );
+        assert_eq!(block_after(&up, (i64::MAX - 1, true), 32), None);
+        let down = Sequence { increment: -2, min: -5, max: -1, cycles: true, ..up };
+        assert_eq!(block_after(&down, (-5, true), 32), Some((-1, 3, -5)));
+    }
+}

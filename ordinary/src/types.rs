@@ -1,0 +1,60 @@
+//! The Arrow types that the columns of ordinary tables are held in.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use model::ordinary::{ColumnType, OrdinaryColumn, OrdinaryTable};
+use values::pg_type::{self, pg_metadata};
+
+/// The digits of a `numeric` without a precision: in all, and behind the point.
+const NUMERIC_DIGITS: (u8, i8) = (38, 10);
+/// The OID of `character`.
+const BPCHAR: i32 = 1042;
+
+/// Returns the columns of `SELECT *`. All may be NULL to Arrow.
+pub fn schema(table: &OrdinaryTable) -> SchemaRef {
+    Arc::new(Schema::new(table.columns.iter().map(field).collect::<Vec<_>>()))
+}
+
+/// Returns the field of a column. It tells PostgreSQL's type where that is held as a text.
+pub fn field(column: &OrdinaryColumn) -> Field {
+    let field = Field::new(&column.name, arrow_type(&column.column_type), true);
+    let oid = match column.column_type {
+        ColumnType::Varchar(_) => pg_type::VARCHAR,
+        ColumnType::Char(_) => BPCHAR,
+        ColumnType::Uuid => pg_type::UUID,
+        ColumnType::Json => pg_type::JSON,
+        ColumnType::Jsonb => pg_type::JSONB,
+        _ => return field,
+    };
+    field.with_metadata(pg_metadata(oid))
+}
+
+/// Returns the Arrow type of a column's values.
+pub fn arrow_type(column_type: &ColumnType) -> DataType {
+    pg_type::arrow_type(match column_type {
+        ColumnType::Bool => pg_type::BOOL,
+        ColumnType::I16 => pg_type::INT2,
+        ColumnType::I32 => pg_type::INT4,
+        ColumnType::I64 => pg_type::INT8,
+        ColumnType::F32 => pg_type::FLOAT4,
+        ColumnType::F64 => pg_type::FLOAT8,
+        ColumnType::Bytes => pg_type::BYTEA,
+        ColumnType::Date => pg_type::DATE,
+        ColumnType::Time => pg_type::TIME,
+        ColumnType::Timestamp => pg_type::TIMESTAMP,
+        ColumnType::TimestampTz => pg_type::TIMESTAMPTZ,
+        ColumnType::Interval => pg_type::INTERVAL,
+        ColumnType::Text
+        | ColumnType::Varchar(_)
+        | ColumnType::Char(_)
+        | ColumnType::Uuid
+        | ColumnType::Json
+        | ColumnType::Jsonb => pg_type::TEXT,
+        ColumnType::Numeric(digits) => {
+            let (precision, scale) = digits.unwrap_or(NUMERIC_DIGITS);
+            return DataType::Decimal128(precision, scale);
+        }
+        ColumnType::Array(element) => return DataType::new_list(arrow_type(element), true),
+    })
+}
