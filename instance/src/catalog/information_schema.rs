@@ -1,5 +1,6 @@
 //! information_schema: the views of the SQL standard (`standard`), and what is CnosDB's own.
 
+mod constraints;
 mod standard;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use crate::access::{Need, check};
 use crate::catalog::descriptions::{self, OPTIONS, options_in_words};
 use crate::catalog::information_schema::standard::Source;
 use crate::catalog::pg_catalog::exported::exported;
+use crate::catalog::pg_catalog::names::CatalogNames;
 use crate::catalog::pg_catalog::rows::Rows;
 use crate::catalog::{PG_CATALOG, SessionCatalogs};
 use crate::database::running;
@@ -117,6 +119,7 @@ impl InformationSchema {
             let user = catalog.user_by_id(self.0.identity.user);
             let source = Source {
                 system: &self.0.system,
+                names: &CatalogNames { system: Arc::clone(&self.0.system), schema: self.0.system.search_path() },
                 objects: &self.0.system.objects(),
                 exported,
                 user: user.map_or("", |user| &user.name),

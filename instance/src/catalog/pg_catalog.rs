@@ -4,9 +4,13 @@
 //! |-------------|--------------------------------------------------------------------------|
 //! | `exported`  | what PostgreSQL says of its own types, functions and system tables       |
 //! | `objects`   | what a tenant has, under OIDs                                            |
+//! | `parts`     | the indexes, constraints and sequence of a relation                      |
+//! | `definitions` | ordinary tables and sequences as relations                             |
 //! | `acl`       | roles and their grants, as access control lists                          |
 //! | `rows`      | rows of system tables, and how they become columns                       |
-//! | `relations` | the tenant's rows of `pg_class`, `pg_attribute`, `pg_index` …            |
+//! | `relations` | the tenant's rows of `pg_class`, `pg_attribute`, `pg_depend` …           |
+//! | `constraints` | the tenant's rows of `pg_index` and `pg_constraint`                    |
+//! | `sequences` | the rows of `pg_sequence` and `pg_sequences`                             |
 //! | `listings`  | the tenant's rows of `pg_tables`, `pg_views`, `pg_indexes` …             |
 //! | `server`    | users, settings, running statements, extensions, time zones              |
 //! | `sessions`  | advisory locks, idle connections                                         |
@@ -17,12 +21,16 @@
 //! and kept until the catalog changes.
 
 pub mod acl;
+mod constraints;
+mod definitions;
 pub mod exported;
 pub mod listings;
 pub mod names;
 pub mod objects;
-mod relations;
+pub mod parts;
+pub(crate) mod relations;
 pub mod rows;
+mod sequences;
 mod server;
 mod sessions;
 pub mod types;
@@ -51,6 +59,9 @@ use crate::database::Database;
 pub trait ShownSettings: Debug + Send + Sync {
     /// Returns all settings with their values.
     fn shown(&self) -> Vec<(String, String)>;
+
+    /// Returns the database that names without one are looked up in.
+    fn search_path(&self) -> String;
 }
 
 /// pg_catalog of one tenant, as one session sees it.
@@ -104,6 +115,10 @@ impl SystemCatalog {
     pub fn catalog(&self) -> Arc<Catalog> {
         let shared = self.database.catalog();
         self.deferred().and_then(|deferred| deferred.applied_to(&shared).ok()).unwrap_or(shared)
+    }
+
+    pub(crate) fn search_path(&self) -> String {
+        self.settings.search_path()
     }
 
     pub fn deferred(&self) -> Option<Arc<Deferred>> {
@@ -190,7 +205,7 @@ impl SystemCatalog {
         }
         drop(kept);
         if !relations::add(&mut rows, name, &objects, exported)? {
-            listings::add(&mut rows, name, &objects, exported)?;
+            listings::add(&mut rows, name, &objects, exported);
         }
         let made = batches(exported.batch(table)?, rows.finish()?)?;
         let mut kept = self.kept.lock();
@@ -211,6 +226,9 @@ impl SchemaProvider for SystemCatalog {
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
         if name == sessions::PG_LOCKS {
             return Ok(Some(Arc::new(sessions::locks(self).await?)));
+        }
+        if name == sequences::PG_SEQUENCES {
+            return Ok(Some(Arc::new(sequences::listed(self).await?)));
         }
         Ok(self.table_of(name)?)
     }

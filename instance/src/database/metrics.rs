@@ -78,7 +78,8 @@ impl Database {
                     .with("kind", kind)
             };
             let databases: Vec<_> = catalog.all_databases().cloned().collect();
-            let tables = databases.iter().map(|database| catalog.tables(database.id).count()).sum();
+            let relations = databases.iter().flat_map(|database| catalog.relations(database.id));
+            let tables = relations.filter(|one| one.sequence().is_none()).count();
             let pool = &self.template().runtime_env().memory_pool;
             let mut measures = vec![
                 count("tenant", catalog.tenants().count()),

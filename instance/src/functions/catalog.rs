@@ -8,8 +8,8 @@ use values::pg_type::{
 };
 
 use crate::catalog::pg_catalog::exported::{FunctionRow, PG_CATALOG_OID, exported};
-use crate::catalog::pg_catalog::listings::{index_definition, key_list, own_index_definition};
-use crate::catalog::pg_catalog::names::quoted;
+use crate::catalog::pg_catalog::listings::{full_name, index_definition, own_index_definition};
+use crate::catalog::pg_catalog::relations::NEXT_VALUE;
 use crate::catalog::pg_catalog::rows::text_array;
 use crate::catalog::pg_catalog::types;
 use crate::functions::lookups::{Answer, Call, Lookup};
@@ -27,7 +27,12 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("pg_get_indexdef", (1, 3), TEXT, index_definition_of),
     Lookup::new("pg_get_constraintdef", (1, 2), TEXT, constraint_definition),
     Lookup::new("pg_get_viewdef", (1, 2), TEXT, view_definition),
-    Lookup::new("pg_get_expr", (2, 3), TEXT, |call| Ok(Some(call.text(0).into_owned()))),
+    Lookup::new("pg_get_expr", (2, 3), TEXT, expression),
+    Lookup::new("pg_get_serial_sequence", (2, 2), TEXT, serial_sequence),
+    Lookup::new("pg_sequence_last_value", (1, 1), INT8, |_| {
+        let error = Error::unsupported("pg_sequence_last_value");
+        Err(error.hint("read last_value of pg_sequences"))
+    }),
     Lookup::new("pg_get_function_arguments", (1, 1), TEXT, |call| {
         of_function(call, |found| Ok(types::function_arguments(exported()?, found, true)))
     }),
@@ -50,7 +55,7 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("pg_relation_is_publishable", (1, 1), BOOL, |call| {
         let oid = call.relation(0)?;
         let objects = call.session.names.system.objects();
-        Ok(Some(truth(objects.by_oid(oid).is_some_and(|found| found.definition.is_none()))))
+        Ok(Some(truth(objects.by_oid(oid).is_some_and(|found| found.letter() == "r"))))
     }),
     Lookup::new("pg_encoding_to_char", (1, 1), NAME, |call| {
         let known = call.number(0) == Some(ENCODING.1);
@@ -72,12 +77,10 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     // None of these objects is here.
     Lookup::new("pg_get_partkeydef", (1, 1), TEXT, |_| Ok(None)),
     Lookup::new("pg_get_ruledef", (1, 2), TEXT, |_| Ok(None)),
-    Lookup::new("pg_get_serial_sequence", (2, 2), TEXT, |_| Ok(None)),
     Lookup::new("pg_get_statisticsobjdef", (1, 1), TEXT, |_| Ok(None)),
     Lookup::new("pg_get_statisticsobjdef_columns", (1, 1), TEXT, |_| Ok(None)),
     Lookup::new("pg_get_triggerdef", (1, 2), TEXT, |_| Ok(None)),
     Lookup::new("pg_get_function_sqlbody", (1, 1), TEXT, |_| Ok(None)),
-    Lookup::new("pg_sequence_last_value", (1, 1), INT8, |_| Ok(None)),
     // All of PostgreSQL's own are found by their names alone.
     visible("pg_collation_is_visible"),
     visible("pg_conversion_is_visible"),
@@ -130,25 +133,55 @@ fn type_is_visible(call: &Call<'_>) -> Answer {
 }
 
 fn index_definition_of(call: &Call<'_>) -> Answer {
-    let oid = call.number(0).unwrap_or_default();
-    let objects = call.session.names.system.objects();
-    let Some(found) = objects.owning(oid).filter(|found| found.key_index() == oid) else {
-        return Ok(own_index_definition(exported()?, oid));
-    };
-    match call.number(1).filter(|place| *place > 0) {
-        Some(place) => {
-            let column = found.key_columns().nth(place.unsigned_abs() as usize - 1);
-            column.map(|column| quoted(&column.name)).transpose()
-        }
-        None => index_definition(found).map(Some),
+    let (names, oid) = (&call.session.names, call.relation(0)?);
+    let objects = names.system.objects();
+    let found = objects.owning(oid).and_then(|table| Some((table, table.parts.index(oid)?)));
+    let Some((table, index)) = found else { return Ok(own_index_definition(exported()?, oid)) };
+    let is_pretty = call.text(2) == "t";
+    if let Some(place) = call.number(1).filter(|place| *place > 0) {
+        let key = index.keys.get(place.unsigned_abs() as usize - 1);
+        return Ok(text(key.map_or("", |key| key.text.get(is_pretty))));
     }
+    let short = names.name(REGCLASS, table.oid).filter(|_| is_pretty);
+    Ok(Some(index_definition(index, &short.unwrap_or_else(|| full_name(table)), is_pretty)))
+}
+
+/// Writes a default, a CHECK's condition or that of a partial index. The catalog has them as text.
+fn expression(call: &Call<'_>) -> Answer {
+    let (names, stored) = (&call.session.names, call.text(0));
+    if let Some(sequence) = stored.strip_prefix(NEXT_VALUE) {
+        return Ok(sequence.parse().ok().and_then(|oid| names.next_value(oid)));
+    }
+    let objects = names.system.objects();
+    let table = call.number(1).and_then(|oid| objects.by_oid(oid));
+    let mut conditions = table.into_iter().flat_map(|table| table.parts.conditions());
+    let found = conditions.find(|condition| condition.full == stored);
+    Ok(text(found.map_or(&*stored, |condition| condition.get(call.text(2) == "t"))))
+}
+
+/// Names the sequence that a column owns.
+fn serial_sequence(call: &Call<'_>) -> Answer {
+    let (oid, column) = (call.relation(0)?, call.text(1));
+    let objects = call.session.names.system.objects();
+    let Some(table) = objects.by_oid(oid) else { return Ok(None) };
+    let Some((_, place)) = table.columns.iter().zip(1..).find(|(own, _)| own.name == column) else {
+        let message = format!("column \"{column}\" of relation \"{}\" does not exist", table.name);
+        return Err(Error::new("42703", message));
+    };
+    let owned = objects.relations.iter().find(|one| {
+        one.parts.sequence.as_ref().is_some_and(|sequence| sequence.owner == Some((oid, place)))
+    });
+    Ok(owned.map(full_name))
 }
 
 fn constraint_definition(call: &Call<'_>) -> Answer {
-    let oid = call.number(0).unwrap_or_default();
-    let objects = call.session.names.system.objects();
-    if let Some(found) = objects.owning(oid).filter(|found| found.key_constraint() == oid) {
-        return Ok(Some(format!("PRIMARY KEY ({})", key_list(found)?)));
+    let (names, oid) = (&call.session.names, call.number(0).unwrap_or_default());
+    let objects = names.system.objects();
+    if let Some(found) = objects.owning(oid).and_then(|table| table.parts.constraint(oid)) {
+        let own = found.text.get(call.text(1) == "t");
+        let Some(reference) = found.reference() else { return Ok(text(own)) };
+        let parent = names.name(REGCLASS, reference.parent);
+        return Ok(parent.map(|parent| format!("{own}{parent}{}", reference.rest)));
     }
     let (exported, wanted) = (exported()?, oid.to_string());
     let mut constraints = exported.fields("pg_constraint", [0, 3, 7, 18]);

@@ -17,7 +17,7 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("has_database_privilege", (2, 3), BOOL, of_database),
     Lookup::new("has_function_privilege", (2, 3), BOOL, of_own),
     Lookup::new("has_language_privilege", (2, 3), BOOL, of_own),
-    Lookup::new("has_sequence_privilege", (2, 3), BOOL, of_own),
+    Lookup::new("has_sequence_privilege", (2, 3), BOOL, of_sequence),
     Lookup::new("has_tablespace_privilege", (2, 3), BOOL, of_own),
     Lookup::new("has_type_privilege", (2, 3), BOOL, of_own),
     Lookup::new("pg_has_role", (2, 3), BOOL, of_role),
@@ -74,6 +74,22 @@ fn of_relation(call: &Call<'_>, rest: usize) -> Answer {
             Some(found.object.map_or(Need::See, Need::Write))
         }
         "REFERENCES" | "TRIGGER" => Some(found.object.map_or(Need::See, Need::Define)),
+        _ => None,
+    })
+}
+
+fn of_sequence(call: &Call<'_>) -> Answer {
+    let (who, at) = who(call, 1)?;
+    let (oid, names) = (call.relation(at)?, &call.session.names);
+    let objects = names.system.objects();
+    let found = objects.by_oid(oid).filter(|found| found.parts.sequence.is_some());
+    let Some(object) = found.and_then(|found| found.object) else {
+        let Some((_, name)) = names.relation_name(oid) else { return Ok(None) };
+        return Err(Error::new("42809", format!("\"{name}\" is not a sequence")));
+    };
+    holds(call, who, |one| match one {
+        "SELECT" => Some(Need::Read(object)),
+        "USAGE" | "UPDATE" => Some(Need::Write(object)),
         _ => None,
     })
 }

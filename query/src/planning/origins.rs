@@ -24,9 +24,14 @@ pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> S
 fn origin(session: &Session, plan: &LogicalPlan, at: usize) -> Option<(i32, i16)> {
     match plan {
         LogicalPlan::TableScan(scan) => {
-            let (_, table) = session.user_table(&scan.table_name.to_vec()).ok()?;
+            let (catalog, parts) = (session.catalog(), scan.table_name.to_vec());
+            let (database, table) = session.split_table(&parts).ok()?;
+            let table = catalog.relation(session.user_database(&database).ok()?.id, table)?;
             let name = scan.projected_schema.fields().get(at)?.name();
-            let place = table.columns.iter().position(|column| column.name == *name)?;
+            let place = match table.ordinary() {
+                Some(table) => table.column(name)?.0,
+                None => table.columns.iter().position(|column| column.name == *name)?,
+            };
             Some((relation_oid(table.id), i16::try_from(place + 1).ok()?))
         }
         LogicalPlan::Projection(node) => {

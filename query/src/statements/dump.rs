@@ -1,7 +1,7 @@
 //! The catalog as the statements that make it: SHOW DDL.
 //!
 //! Run in their order, in the tenants that `\change_tenant` names, they make tenants, users, roles, databases,
-//! tables and views as they are here. Passwords are told as their verifiers.
+//! tables, sequences and views as they are here. Passwords are told as their verifiers.
 
 use std::fmt::Write;
 use std::str::FromStr;
@@ -10,6 +10,7 @@ use datafusion::arrow::datatypes::DataType;
 use meta::{Catalog, Database, GrantObject, PlacementPolicy, Tenant, User, View};
 use model::time::Span;
 use model::{Codec, Column, ColumnKind, TableSchema};
+use ordinary::written::dump::{Numbers, statements};
 use values::error::{Error, Result};
 use values::quoting;
 
@@ -21,7 +22,7 @@ use instance::catalog::external::{ExternalParts, external_parts};
 
 impl Session {
     /// Returns the statements that make some tenants, or all, and the users of the installation.
-    pub(crate) fn ddl_lines(&self, tenants: &[String]) -> Result<Vec<Vec<String>>> {
+    pub(crate) async fn ddl_lines(&self, tenants: &[String]) -> Result<Vec<Vec<String>>> {
         self.check(Need::Administer)?;
         let catalog = self.catalog();
         if let Some(unknown) = tenants.iter().find(|name| catalog.tenant(name).is_none()) {
@@ -32,8 +33,14 @@ impl Session {
         let wanted = |tenant: &&Tenant| tenants.is_empty() || tenants.contains(&tenant.name);
         let all: Vec<&Tenant> = catalog.tenants().map(AsRef::as_ref).collect();
         let all = all.into_iter().filter(|tenant| tenant.drop_at.is_none());
-        for tenant in all.filter(wanted) {
-            tenant_lines(&catalog, tenant, &mut lines);
+        for tenant in all.filter(wanted).collect::<Vec<_>>() {
+            let relations = catalog.databases(tenant.id).flat_map(|one| catalog.relations(one.id));
+            let sequences: Vec<_> = relations.filter(|one| one.sequence().is_some()).collect();
+            let (mut numbers, database) = (Numbers::new(), self.database());
+            for one in sequences {
+                numbers.insert(one.id, database.sequences().state(database.cluster(), one).await?);
+            }
+            tenant_lines(&catalog, tenant, &numbers, &mut lines);
         }
         Ok(lines.into_iter().map(|line| vec![line]).collect())
     }
@@ -86,7 +93,7 @@ fn put(line: &mut String, what: std::fmt::Arguments<'_>) {
     line.write_fmt(what).expect("a text takes what is written");
 }
 
-fn tenant_lines(catalog: &Catalog, tenant: &Tenant, lines: &mut Vec<String>) {
+fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &mut Vec<String>) {
     let name = quoting::name(&tenant.name);
     let mut options = vec![format!("comment = {}", quoting::text(&tenant.comment))];
     if let Some(ns) = tenant.drop_after_ns {
@@ -111,6 +118,7 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, lines: &mut Vec<String>) {
     }
     for database in catalog.databases(tenant.id) {
         database_lines(catalog, database, lines);
+        lines.extend(statements(catalog, database.id, numbers));
     }
     // Behind all they may read: in the order they were made.
     let mut views: Vec<&View> = catalog
@@ -210,7 +218,8 @@ fn table_lines(database: &str, table: &TableSchema, lines: &mut Vec<String>) {
     let is_more = |column: &&Column| match column.kind {
         ColumnKind::Time => column.default.is_some(),
         ColumnKind::Tag => column.not_null || column.default.is_some(),
-        ColumnKind::Field(_) => false,
+        // Without a tag or a key, such a field would make an ordinary table.
+        ColumnKind::Field(_) => tags.is_empty() && (column.not_null || column.default.is_some()),
     };
     if table.keyless {
         parts.extend(table.columns.iter().map(field_text));

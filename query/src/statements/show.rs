@@ -5,6 +5,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use execution::storage_error::storage_error;
 use model::ColumnKind;
+use ordinary::written::dump::described;
 use sql::statement::{Compacted, Show};
 use values::error::{Error, Result};
 
@@ -98,7 +99,7 @@ pub(crate) async fn show(session: &Arc<Session>, shown: &Show) -> Result<Output>
         Show::Series(series) => return session.show_series(series).await,
         Show::TagValues(series, keys) => return session.show_tag_values(series, keys).await,
         Show::TagKeys(..) | Show::FieldKeys(..) => session.key_lines(shown)?,
-        Show::Ddl(tenants) => session.ddl_lines(tenants)?,
+        Show::Ddl(tenants) => session.ddl_lines(tenants).await?,
         Show::Queries => session.query_lines()?,
         Show::Compactions => session.compaction_lines().await?,
         Show::Nodes => session.node_lines().await?,
@@ -150,7 +151,8 @@ impl Session {
                 self.check(Need::See)?;
                 let name = on.clone().unwrap_or_else(|| self.database_name());
                 let database = self.user_database(&name)?.id;
-                catalog.tables(database).map(|table| vec![table.name.clone()]).collect()
+                let tables = catalog.relations(database).filter(|one| one.sequence().is_none());
+                tables.map(|table| vec![table.name.clone()]).collect()
             }
             Show::Tenants => {
                 self.check(Need::Administer)?;
@@ -172,14 +174,24 @@ impl Session {
             }
             Show::Table(name) => {
                 self.check(Need::See)?;
-                let (_, table) = self.user_table(name)?;
-                if table.keyless {
-                    let message = format!("table \"{}\" has no key: each row is kept", table.name);
-                    self.notice(Notice::plain(message));
-                }
-                table.columns.iter().map(describe_column).collect()
+                self.column_lines(name)?
             }
         })
+    }
+
+    fn column_lines(&self, name: &[String]) -> Result<Vec<Vec<String>>> {
+        let (catalog, (database, own)) = (self.catalog(), self.split_table(name)?);
+        let found = catalog.relation(self.user_database(&database)?.id, own);
+        if let Some(table) = found.and_then(|found| found.ordinary()) {
+            let lines = described(&catalog, table).into_iter();
+            return Ok(lines.map(|line| line.into_iter().chain([String::new()]).collect()).collect());
+        }
+        let (_, table) = self.user_table(name)?;
+        if table.keyless {
+            let message = format!("table \"{}\" has no key: each row is kept", table.name);
+            self.notice(Notice::plain(message));
+        }
+        Ok(table.columns.iter().map(describe_column).collect())
     }
 
     /// Lists the vnodes of the tenant that are open.

@@ -8,6 +8,7 @@ use crate::catalog::INFORMATION_SCHEMA;
 use crate::catalog::pg_catalog::SystemCatalog;
 use crate::catalog::pg_catalog::exported::Exported;
 use crate::catalog::pg_catalog::listings::{OWNER, schema_of};
+use crate::catalog::pg_catalog::names::CatalogNames;
 use crate::catalog::pg_catalog::objects::{Attribute, Objects, Relation, RelationKind};
 use crate::catalog::pg_catalog::rows::{Cell, Rows};
 use crate::catalog::pg_catalog::types;
@@ -18,6 +19,7 @@ const PRIVILEGES: [&str; 4] = ["INSERT", "SELECT", "UPDATE", "DELETE"];
 /// What the rows are made of.
 pub(super) struct Source<'a> {
     pub(super) system: &'a SystemCatalog,
+    pub(super) names: &'a CatalogNames,
     pub(super) objects: &'a Objects,
     pub(super) exported: &'a Exported,
     pub(super) user: &'a str,
@@ -25,7 +27,7 @@ pub(super) struct Source<'a> {
     pub(super) own: &'a [&'a str],
 }
 
-type Named<'a> = (&'a str, Cell<'a>);
+pub(super) type Named<'a> = (&'a str, Cell<'a>);
 
 impl Source<'_> {
     /// Adds the rows of a view; none where nothing here has any.
@@ -38,10 +40,6 @@ impl Source<'_> {
             "tables" => self.tables(rows),
             "columns" => self.columns(rows),
             "views" => self.views(rows),
-            "table_constraints" => self.table_constraints(rows),
-            "key_column_usage" | "constraint_column_usage" | "constraint_table_usage" => {
-                self.keys(rows, name);
-            }
             "table_privileges" | "role_table_grants" => self.table_privileges(rows),
             "column_privileges" | "role_column_grants" => self.column_privileges(rows),
             "character_sets" => rows.add([
@@ -60,12 +58,16 @@ impl Source<'_> {
                     ]);
                 }
             }
-            _ => {}
+            _ => self.add_constraints(rows, name),
         }
     }
 
-    /// Returns the relations that who asks may read.
+    /// Returns the tables and views that the user may read.
     fn readable(&self) -> impl Iterator<Item = &Relation> {
+        self.readable_with_sequences().filter(|one| one.kind != RelationKind::Sequence)
+    }
+
+    pub(super) fn readable_with_sequences(&self) -> impl Iterator<Item = &Relation> {
         let catalog = self.system.catalog();
         let who: Identity = self.system.identity;
         let reads = move |one: &&Relation| {
@@ -75,20 +77,11 @@ impl Source<'_> {
     }
 
     /// Names a relation.
-    fn named<'a>(&'a self, one: &'a Relation) -> [Named<'a>; 3] {
+    pub(super) fn named<'a>(&'a self, one: &'a Relation) -> [Named<'a>; 3] {
         [
             ("table_catalog", (&self.system.name).into()),
             ("table_schema", (&one.schema_name).into()),
             ("table_name", (&one.name).into()),
-        ]
-    }
-
-    /// Names the constraint of a relation's key.
-    fn constraint<'a>(&'a self, one: &'a Relation) -> [Named<'a>; 3] {
-        [
-            ("constraint_catalog", (&self.system.name).into()),
-            ("constraint_schema", (&one.schema_name).into()),
-            ("constraint_name", (&one.key_name).into()),
         ]
     }
 
@@ -109,6 +102,7 @@ impl Source<'_> {
                 RelationKind::Temporary => ("LOCAL TEMPORARY", "YES"),
                 RelationKind::View => ("VIEW", "NO"),
                 RelationKind::External => ("FOREIGN", "NO"),
+                RelationKind::Sequence => continue,
             };
             let rest = [
                 ("table_type", kind.into()),
@@ -147,7 +141,7 @@ impl Source<'_> {
                     ("is_updatable", updatable.into()),
                 ];
                 let names = self.named(one).into_iter();
-                rows.add(names.chain(self.column(at, column)).chain(own));
+                rows.add(names.chain(self.column(at, column)).chain(own).chain(self.identity(column)));
             }
         }
         for one in self.exported.relations().iter().filter(|one| one.kind != "i") {
@@ -161,10 +155,8 @@ impl Source<'_> {
                 let column = Attribute {
                     name: column.name.clone(),
                     type_oid: column.type_oid,
-                    digits: None,
                     not_null: column.not_null,
-                    default: None,
-                    own: ("FIELD", String::new()),
+                    ..Attribute::default()
                 };
                 let column = self.column(at, &column);
                 rows.add(names.into_iter().chain(column).chain([("is_updatable", "NO".into())]));
@@ -172,16 +164,14 @@ impl Source<'_> {
         }
     }
 
-    fn column<'a>(&'a self, at: usize, column: &'a Attribute) -> [Named<'a>; 18] {
+    fn column<'a>(&'a self, at: usize, column: &'a Attribute) -> [Named<'a>; 20] {
         let found = self.exported.type_by_oid(column.type_oid);
         let data_type = match found {
             Some(found) if found.is_array => Some("ARRAY".to_owned()),
             _ => types::written(self.exported, column.type_oid, None),
         };
         let (precision, radix, scale) = match column.type_oid {
-            pg::INT2 => (Some(16), Some(2), Some(0)),
-            pg::INT4 => (Some(32), Some(2), Some(0)),
-            pg::INT8 => (Some(64), Some(2), Some(0)),
+            pg::INT2 | pg::INT4 | pg::INT8 => (integer_bits(column.type_oid), Some(2), Some(0)),
             pg::FLOAT4 => (Some(24), Some(2), None),
             pg::FLOAT8 => (Some(53), Some(2), None),
             pg::NUMERIC => {
@@ -189,15 +179,19 @@ impl Source<'_> {
             }
             _ => (None, None, None),
         };
-        let is_time = matches!(column.type_oid, pg::TIMESTAMP | pg::TIMESTAMPTZ | pg::INTERVAL);
+        let is_time = matches!(column.type_oid, pg::TIME | pg::TIMESTAMP | pg::TIMESTAMPTZ | pg::INTERVAL);
         let time = if column.type_oid == pg::DATE { Some(0) } else { is_time.then_some(6) };
-        let bytes = matches!(column.type_oid, pg::TEXT | pg::VARCHAR).then_some(1 << 30);
+        let is_text = matches!(column.type_oid, pg::TEXT | pg::VARCHAR | types::BPCHAR);
+        let length = column.length.filter(|_| is_text);
+        let bytes = length.map(|length| length.saturating_mul(4)).or(is_text.then_some(1 << 30));
+        let serial = column.serial().and_then(|sequence| self.names.next_value(sequence));
         [
             ("column_name", (&column.name).into()),
             ("ordinal_position", (at + 1).into()),
-            ("column_default", column.default.as_ref().into()),
+            ("column_default", serial.or_else(|| column.default.clone()).into()),
             ("is_nullable", if column.not_null { "NO" } else { "YES" }.into()),
             ("data_type", data_type.into()),
+            ("character_maximum_length", length.into()),
             ("character_octet_length", bytes.into()),
             ("numeric_precision", precision.into()),
             ("numeric_precision_radix", radix.into()),
@@ -208,10 +202,27 @@ impl Source<'_> {
             ("udt_name", found.map(|found| &found.name).into()),
             ("dtd_identifier", (at + 1).into()),
             ("is_self_referencing", "NO".into()),
-            ("is_identity", "NO".into()),
+            ("is_identity", yes_or_no(column.generation.is_some())),
+            ("identity_generation", column.generation.into()),
             ("identity_cycle", "NO".into()),
             ("is_generated", "NEVER".into()),
         ]
+    }
+
+    /// Describes the sequence of an identity column.
+    fn identity(&self, column: &Attribute) -> impl Iterator<Item = Named<'_>> {
+        let sequence = column.sequence.filter(|_| column.generation.is_some());
+        let sequence = sequence.and_then(|oid| self.objects.by_oid(oid)?.parts.sequence.as_ref());
+        sequence.into_iter().flat_map(|sequence| {
+            let options = &sequence.options;
+            [
+                ("identity_start", options.start.into()),
+                ("identity_increment", options.increment.into()),
+                ("identity_maximum", options.max.into()),
+                ("identity_minimum", options.min.into()),
+                ("identity_cycle", yes_or_no(options.cycles)),
+            ]
+        })
     }
 
     fn views(&self, rows: &mut Rows<'_>) {
@@ -224,34 +235,6 @@ impl Source<'_> {
             ];
             let may = may.clone().map(|name| (name, "NO".into()));
             rows.add(self.named(one).into_iter().chain(rest).chain(may));
-        }
-    }
-
-    fn table_constraints(&self, rows: &mut Rows<'_>) {
-        for one in self.readable().filter(|one| !one.key.is_empty()) {
-            let rest = [
-                ("constraint_type", "PRIMARY KEY".into()),
-                ("is_deferrable", "NO".into()),
-                ("initially_deferred", "NO".into()),
-                ("enforced", "YES".into()),
-            ];
-            rows.add(self.constraint(one).into_iter().chain(self.named(one)).chain(rest));
-        }
-    }
-
-    fn keys(&self, rows: &mut Rows<'_>, name: &str) {
-        for one in self.readable().filter(|one| !one.key.is_empty()) {
-            let names = || self.constraint(one).into_iter().chain(self.named(one));
-            if name == "constraint_table_usage" {
-                rows.add(names());
-                continue;
-            }
-            for (at, column) in one.key_columns().enumerate() {
-                let column = ("column_name", (&column.name).into());
-                let place = ("ordinal_position", (at + 1).into());
-                let place = (name == "key_column_usage").then_some(place);
-                rows.add(names().chain([column]).chain(place));
-            }
         }
     }
 
@@ -292,5 +275,18 @@ impl Source<'_> {
                 }
             }
         }
+    }
+}
+
+pub(super) fn yes_or_no(is_so: bool) -> Cell<'static> {
+    if is_so { "YES" } else { "NO" }.into()
+}
+
+pub(super) fn integer_bits(type_oid: i32) -> Option<i32> {
+    match type_oid {
+        pg::INT2 => Some(16),
+        pg::INT4 => Some(32),
+        pg::INT8 => Some(64),
+        _ => None,
     }
 }

@@ -2,11 +2,10 @@
 
 use std::borrow::Cow;
 
-use values::error::Result;
-
 use crate::catalog::pg_catalog::exported::{Exported, PG_CATALOG_OID, RelationRow};
 use crate::catalog::pg_catalog::names::quoted;
 use crate::catalog::pg_catalog::objects::{Objects, Relation, RelationKind};
+use crate::catalog::pg_catalog::parts::Index;
 use crate::catalog::pg_catalog::rows::Rows;
 use crate::catalog::{INFORMATION_SCHEMA, PG_CATALOG};
 
@@ -19,16 +18,16 @@ pub(super) fn add(
     name: &str,
     objects: &Objects,
     exported: &Exported,
-) -> Result<bool> {
-    let tables = || objects.relations.iter().filter(|one| one.kind != RelationKind::View);
+) -> bool {
+    let tables = || objects.relations.iter().filter(|one| one.letter() == "r");
     match name {
         "pg_tables" => {
             for one in tables() {
-                let has_index = !one.key.is_empty();
-                table(rows, [&one.schema_name, &one.name], has_index);
+                let has = [!one.parts.indexes.is_empty(), one.parts.has_references];
+                table(rows, [&one.schema_name, &one.name], has);
             }
             for one in exported.relations().iter().filter(|one| one.kind == "r") {
-                table(rows, [schema_of(one), &one.name], one.has_index);
+                table(rows, [schema_of(one), &one.name], [one.has_index, false]);
             }
         }
         "pg_views" => {
@@ -42,18 +41,20 @@ pub(super) fn add(
             }
         }
         "pg_indexes" => {
-            for one in tables().filter(|one| !one.key.is_empty()) {
-                rows.add([
-                    ("schemaname", (&one.schema_name).into()),
-                    ("tablename", (&one.name).into()),
-                    ("indexname", (&one.key_name).into()),
-                    ("indexdef", index_definition(one)?.into()),
-                ]);
+            for one in tables() {
+                for index in &one.parts.indexes {
+                    rows.add([
+                        ("schemaname", (&one.schema_name).into()),
+                        ("tablename", (&one.name).into()),
+                        ("indexname", (&index.name).into()),
+                        ("indexdef", index_definition(index, &full_name(one), false).into()),
+                    ]);
+                }
             }
         }
-        _ => return Ok(statistics(rows, name, objects)),
+        _ => return statistics(rows, name, objects),
     }
-    Ok(true)
+    true
 }
 
 /// Returns the name of a system table's schema.
@@ -61,10 +62,10 @@ pub(crate) fn schema_of(one: &RelationRow) -> &'static str {
     if one.schema == PG_CATALOG_OID { PG_CATALOG } else { INFORMATION_SCHEMA }
 }
 
-fn table(rows: &mut Rows<'_>, [schema, name]: [&str; 2], has_index: bool) {
+fn table(rows: &mut Rows<'_>, [schema, name]: [&str; 2], [has_index, has_triggers]: [bool; 2]) {
     let names = [("schemaname", schema.into()), ("tablename", name.into())];
-    let flags = ["hasrules", "hastriggers", "rowsecurity"].map(|flag| (flag, false.into()));
-    let rest = [("tableowner", OWNER.into()), ("hasindexes", has_index.into())];
+    let flags = ["hasrules", "rowsecurity"].map(|flag| (flag, false.into()));
+    let rest = [("tableowner", OWNER.into()), ("hasindexes", has_index.into()), ("hastriggers", has_triggers.into())];
     rows.add(names.into_iter().chain(rest).chain(flags));
 }
 
@@ -85,26 +86,25 @@ fn statistics(rows: &mut Rows<'_>, name: &str, objects: &Objects) -> bool {
         ];
         if of_tables {
             rows.add(names);
-        } else if of_indexes && !one.key.is_empty() {
-            let index = ("indexrelid", one.key_index().into());
-            let index = [index, ("indexrelname", (&one.key_name).into())];
-            rows.add(names.into_iter().chain(index));
+        } else if of_indexes {
+            for index in &one.parts.indexes {
+                let own = [("indexrelid", index.oid.into()), ("indexrelname", (&index.name).into())];
+                rows.add(names.clone().into_iter().chain(own));
+            }
         }
     }
     of_tables || of_indexes
 }
 
-/// Writes the statement that would make the index of a table's key.
-pub fn index_definition(one: &Relation) -> Result<String> {
-    let (schema, table, name) =
-        (quoted(&one.schema_name)?, quoted(&one.name)?, quoted(&one.key_name)?);
-    Ok(format!("CREATE UNIQUE INDEX {name} ON {schema}.{table} USING btree ({})", key_list(one)?))
+/// Writes the name of a relation with its schema.
+pub(crate) fn full_name(one: &Relation) -> String {
+    format!("{}.{}", quoted(&one.schema_name), quoted(&one.name))
 }
 
-/// Writes the columns of a table's key.
-pub fn key_list(one: &Relation) -> Result<String> {
-    let names = one.key_columns().map(|column| quoted(&column.name));
-    Ok(names.collect::<Result<Vec<_>>>()?.join(", "))
+/// Writes the statement that would make an index, given the written name of its table.
+pub(crate) fn index_definition(index: &Index, table: &str, is_pretty: bool) -> String {
+    let unique = if index.is_unique { "UNIQUE " } else { "" };
+    format!("CREATE {unique}INDEX {} ON {table} {}", quoted(&index.name), index.body.get(is_pretty))
 }
 
 /// Writes the statement that would make an index of a system table.

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use ordinary::written::next_value;
 use values::error::{Error, Result};
 use values::named::ObjectNames;
 use values::pg_type as pg;
@@ -21,13 +22,17 @@ pub struct CatalogNames {
     pub schema: String,
 }
 
-/// Writes a name as SQL needs it: in quotes where it would be read as another one.
-pub fn quoted(name: &str) -> Result<String> {
+/// Returns whether a name is read as itself without quotes.
+pub(crate) fn is_plain(name: &str) -> bool {
     let is_letter = |c: char| c.is_ascii_lowercase() || c == '_';
-    let is_plain = name.starts_with(is_letter)
+    name.starts_with(is_letter)
         && name.chars().all(|c| is_letter(c) || c.is_ascii_digit() || c == '$')
-        && !exported()?.is_reserved(name);
-    Ok(if is_plain { name.to_owned() } else { values::quoting::name(name) })
+        && exported().is_ok_and(|exported| !exported.is_reserved(name))
+}
+
+/// Writes a name as SQL needs it: in quotes where it would be read as another one.
+pub fn quoted(name: &str) -> String {
+    if is_plain(name) { name.to_owned() } else { values::quoting::name(name) }
 }
 
 /// Splits a dotted name, and folds what stands in no quotes.
@@ -106,7 +111,8 @@ impl CatalogNames {
             [schema, name] => (schema, name),
             _ => return Ok(None),
         };
-        Ok(self.system.objects().relation(schema, name).map(Relation::row_type))
+        let is_typed = |one: &&Relation| one.parts.sequence.is_none();
+        Ok(self.system.objects().relation(schema, name).filter(is_typed).map(Relation::row_type))
     }
 
     /// Finds a function by its name, or by its name and the types of its arguments.
@@ -146,11 +152,7 @@ impl CatalogNames {
         }
         let objects = self.system.objects();
         let found = objects.owning(oid)?;
-        let name = match oid - found.oid {
-            0 => &found.name,
-            2 if !found.key.is_empty() => &found.key_name,
-            _ => return None,
-        };
+        let name = if oid == found.oid { &found.name } else { &found.parts.index(oid)?.name };
         Some((found.schema_name.clone(), name.clone()))
     }
 
@@ -161,6 +163,11 @@ impl CatalogNames {
         Some(found == Some(oid))
     }
 
+    /// Writes the default that calls a sequence.
+    pub(crate) fn next_value(&self, sequence: i32) -> Option<String> {
+        Some(next_value(&self.name(pg::REGCLASS, sequence)?))
+    }
+
     /// Writes a type with its modifier.
     pub fn type_name(&self, oid: i32, modifier: Option<i32>) -> Option<String> {
         if let Some(name) = types::written(exported().ok()?, oid, modifier) {
@@ -168,16 +175,16 @@ impl CatalogNames {
         }
         let objects = self.system.objects();
         let found = objects.owning(oid).filter(|found| found.row_type() == oid)?;
-        self.qualified(&found.schema_name, &found.name)
+        Some(self.qualified(&found.schema_name, &found.name))
     }
 
     /// Writes a name, with its schema where it is another than the session's.
-    fn qualified(&self, schema: &str, name: &str) -> Option<String> {
-        let name = quoted(name).ok()?;
+    fn qualified(&self, schema: &str, name: &str) -> String {
+        let name = quoted(name);
         if schema == self.schema || schema == PG_CATALOG || schema == TEMPORARY_SCHEMA {
-            return Some(name);
+            return name;
         }
-        Some(format!("{}.{name}", quoted(schema).ok()?))
+        format!("{}.{name}", quoted(schema))
     }
 }
 
@@ -238,12 +245,12 @@ impl ObjectNames for CatalogNames {
         match reg {
             pg::REGCLASS => {
                 let (schema, name) = self.relation_name(oid)?;
-                self.qualified(&schema, &name)
+                Some(self.qualified(&schema, &name))
             }
             pg::REGTYPE => self.type_name(oid, None),
             pg::REGPROC => {
                 let name = &exported.function_by_oid(oid)?.name;
-                Some(told_apart(quoted(name).ok()?, exported.functions_named(name).len()))
+                Some(told_apart(quoted(name), exported.functions_named(name).len()))
             }
             pg::REGOPER => {
                 let name = own_name(exported, "pg_operator", oid)?;
@@ -256,7 +263,7 @@ impl ObjectNames for CatalogNames {
                 let types = found.arguments.iter();
                 let types = types.map(|one| types::written(exported, *one, None));
                 let types: Vec<String> = types.map(Option::unwrap_or_default).collect();
-                Some(format!("{}({})", quoted(&found.name).ok()?, types.join(",")))
+                Some(format!("{}({})", quoted(&found.name), types.join(",")))
             }
             pg::REGOPERATOR => {
                 let mut rows = exported.fields("pg_operator", [0, 1, 7, 8]);
@@ -270,9 +277,9 @@ impl ObjectNames for CatalogNames {
             }
             pg::REGNAMESPACE => {
                 let found = self.system.schemas().into_iter().find(|one| one.0 == oid);
-                quoted(&found?.1).ok()
+                Some(quoted(&found?.1))
             }
-            pg::REGROLE => quoted(&self.system.role(oid)?).ok(),
+            pg::REGROLE => Some(quoted(&self.system.role(oid)?)),
             _ => own_name(exported, own_table(reg), oid),
         }
     }

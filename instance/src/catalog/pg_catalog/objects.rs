@@ -19,7 +19,8 @@ use values::pg_type::type_oid;
 use values::quoting;
 
 use crate::access::{Identity, Object};
-use crate::catalog::pg_catalog::acl;
+use crate::catalog::pg_catalog::parts::Parts;
+use crate::catalog::pg_catalog::{acl, definitions};
 use crate::catalog::temporary::TEMPORARY_SCHEMA;
 use crate::catalog::temporary::table::TemporaryTable;
 use crate::catalog::views::view_schema;
@@ -68,9 +69,10 @@ pub enum RelationKind {
     Temporary,
     External,
     View,
+    Sequence,
 }
 
-/// A table, a view or an external table of a tenant.
+/// A table, a view, an external table or a sequence of a tenant.
 #[derive(Debug)]
 pub struct Relation {
     pub oid: i32,
@@ -81,7 +83,7 @@ pub struct Relation {
     /// What privileges are asked of; a temporary table needs none.
     pub object: Option<Object>,
     pub columns: Vec<Attribute>,
-    /// The places of the key's columns, from 1 on; a view and a table without a key have none.
+    /// The places of the key's columns, from 1 on; an ordinary table has its keys in `parts` alone.
     pub key: Vec<i16>,
     /// The name of the key's index, and of its constraint.
     pub(crate) key_name: String,
@@ -89,20 +91,34 @@ pub struct Relation {
     pub definition: Option<String>,
     /// The dotted names of the relations that a view reads.
     pub reads: Vec<Vec<String>>,
+    pub parts: Parts,
 }
 
 /// A column of a relation.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Attribute {
     pub name: String,
     pub type_oid: i32,
     /// The precision and scale of a numeric.
     pub digits: Option<(i32, i32)>,
+    /// The most characters of a `varchar` or `char`.
+    pub length: Option<i32>,
     pub not_null: bool,
     /// The expression that fills the column where a new row leaves it out.
     pub default: Option<String>,
+    /// The OID of the sequence that fills it instead.
+    pub sequence: Option<i32>,
+    /// `ALWAYS` or `BY DEFAULT` for an identity column.
+    pub generation: Option<&'static str>,
     /// `TIME`, `TAG` or `FIELD`, and how values are packed: what `information_schema` adds.
     pub own: (&'static str, String),
+}
+
+impl Attribute {
+    /// Returns the OID of the sequence that its default calls. An identity column has no default.
+    pub(crate) fn serial(&self) -> Option<i32> {
+        self.sequence.filter(|_| self.generation.is_none())
+    }
 }
 
 impl Relation {
@@ -128,7 +144,16 @@ impl Relation {
 
     /// Returns the letter that `pg_class` has for its kind.
     pub(crate) fn letter(&self) -> &'static str {
-        if self.kind == RelationKind::View { "v" } else { "r" }
+        match self.kind {
+            RelationKind::View => "v",
+            RelationKind::Sequence => "S",
+            RelationKind::Table | RelationKind::Temporary | RelationKind::External => "r",
+        }
+    }
+
+    /// Returns the column at a place, from 1 on.
+    pub(crate) fn column(&self, place: i16) -> Option<&Attribute> {
+        self.columns.get(usize::try_from(place).ok()?.checked_sub(1)?)
     }
 
     /// Returns the columns of the key.
@@ -155,6 +180,8 @@ pub struct Objects {
     pub roles: Vec<acl::Role>,
     /// The places in `relations`, by OID.
     places: HashMap<i32, usize>,
+    /// The OIDs of relations, by the OIDs of their indexes and constraints.
+    owners: HashMap<i32, i32>,
     /// The OIDs of relations and indexes, by schema and name.
     oids: HashMap<String, HashMap<String, i32>>,
 }
@@ -169,12 +196,16 @@ impl Objects {
                 database: Some(database.id),
                 acl: acl::of_schema(&made.roles, database),
             });
-            let tables = catalog.tables(database.id).map(|table| table.name.as_str());
+            let defined = definitions::relations(catalog, database);
+            let indexes = defined.iter().flat_map(|one| &one.parts.indexes);
+            let tables = catalog.relations(database.id).map(|table| table.name.as_str());
+            let tables = tables.chain(indexes.map(|index| index.name.as_str()));
             let views = catalog.views(database.id).map(|view| view.name.as_str());
             let mut taken: HashSet<String> = tables.chain(views).map(str::to_owned).collect();
             for table in catalog.tables(database.id) {
                 made.relations.push(of_table(database, table, &mut taken));
             }
+            made.relations.extend(defined);
             made.relations.extend(catalog.views(database.id).map(|view| of_view(database, view)));
         }
         if !temporary.is_empty() {
@@ -183,13 +214,18 @@ impl Objects {
             let mut taken = temporary.iter().map(|table| table.name().to_owned()).collect();
             made.relations.extend(temporary.iter().map(|table| of_temporary(table, &mut taken)));
         }
-        for (at, one) in made.relations.iter().enumerate() {
+        for (at, one) in made.relations.iter_mut().enumerate() {
+            if !one.key.is_empty() {
+                one.parts = Parts::of_key(one);
+            }
             made.places.insert(one.oid, at);
             let oids = made.oids.entry(one.schema_name.clone()).or_default();
             oids.insert(one.name.clone(), one.oid);
-            if !one.key.is_empty() {
-                oids.insert(one.key_name.clone(), one.key_index());
+            for index in &one.parts.indexes {
+                oids.insert(index.name.clone(), index.oid);
+                made.owners.insert(index.oid, one.oid);
             }
+            made.owners.extend(one.parts.constraints.iter().map(|part| (part.oid, one.oid)));
         }
         made
     }
@@ -208,14 +244,14 @@ impl Objects {
         self.places.get(&oid).map(|at| &self.relations[*at])
     }
 
-    /// Returns the relation that an OID between its own and the next belongs to: its row type, index or constraint.
+    /// Returns the relation that an OID belongs to: its own, or that of its row type, an index or a constraint.
     pub fn owning(&self, oid: i32) -> Option<&Relation> {
-        self.by_oid(oid - oid % 4)
+        self.by_oid(self.owners.get(&oid).copied().unwrap_or(oid - oid % 4))
     }
 }
 
 /// Numbers a column from 1 on.
-fn place(at: usize) -> i16 {
+pub(super) fn place(at: usize) -> i16 {
     i16::try_from(at + 1).unwrap_or(i16::MAX)
 }
 
@@ -249,6 +285,7 @@ fn of_temporary(table: &TemporaryTable, taken: &mut HashSet<String>) -> Relation
         key_name: key_name(table.name(), taken),
         definition: None,
         reads: Vec::new(),
+        parts: Parts::default(),
     }
 }
 
@@ -275,6 +312,7 @@ fn of_table(
             not_null: column.not_null || column.kind == ColumnKind::Time,
             default: column.default.clone(),
             own: (kind, column.codec.to_string()),
+            ..Attribute::default()
         }
     });
     Relation {
@@ -289,6 +327,7 @@ fn of_table(
         key_name: key_name(&table.name, taken),
         definition: None,
         reads: Vec::new(),
+        parts: Parts::default(),
     }
 }
 
@@ -308,6 +347,7 @@ fn of_view(database: &Arc<meta::Database>, view: &Arc<meta::View>) -> Relation {
         key_name: String::new(),
         definition,
         reads: reads.unwrap_or_default(),
+        parts: Parts::default(),
     }
 }
 
@@ -340,9 +380,8 @@ fn columns_of(schema: &Schema) -> Vec<Attribute> {
         name: field.name().clone(),
         type_oid: type_oid(field),
         digits: digits(field.data_type()),
-        not_null: false,
-        default: None,
         own: ("FIELD", "DEFAULT".to_owned()),
+        ..Attribute::default()
     };
     schema.fields().iter().map(column).collect()
 }

@@ -3,26 +3,31 @@
 use std::collections::HashMap;
 
 use values::error::Result;
-use values::pg_type::{TEXT, TEXT_ARRAY, TIMESTAMPTZ};
+use values::pg_type::{TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY};
 
-use crate::catalog::pg_catalog::acl;
 use crate::catalog::pg_catalog::exported::Exported;
 use crate::catalog::pg_catalog::objects::{
-    Attribute, OWNER_OID, Objects, PUBLIC, Relation, RelationKind,
+    Attribute, OWNER_OID, Objects, PUBLIC, Relation, RelationKind, place,
 };
+use crate::catalog::pg_catalog::parts::{Numbering, Reference};
 use crate::catalog::pg_catalog::rows::{Cell, Rows};
+use crate::catalog::pg_catalog::types::{BPCHAR, HEADER};
+use crate::catalog::pg_catalog::{acl, constraints, sequences};
 
 /// The access methods of tables and of indexes.
 const HEAP: i32 = 2;
-const BTREE: i32 = 403;
+pub(super) const BTREE: i32 = 403;
 /// The collation of texts.
 const DEFAULT_COLLATION: i32 = 100;
-/// How texts and instants are ordered in an index.
-const TEXT_OPS: i32 = 3_126;
-const TIMESTAMPTZ_OPS: i32 = 3_127;
+const BPCHAR_ARRAY: i32 = 1_014;
+/// A default that calls a sequence is this and the sequence's OID: `pg_get_expr` names it as the search path asks.
+pub(crate) const NEXT_VALUE: &str = "{NEXTVAL} ";
+/// A storage parameter that changes nothing in PostgreSQL. In a dump it keeps a table with a column `time` ordinary.
+const ORDINARY_OPTION: &str = "fillfactor=100";
 
 /// The system tables that `pg_depend` and `pg_description` refer to.
 const PG_CLASS: i32 = 1_259;
+const PG_ATTRDEF: i32 = 2_604;
 const PG_CONSTRAINT: i32 = 2_606;
 const PG_NAMESPACE: i32 = 2_615;
 const PG_REWRITE: i32 = 2_618;
@@ -53,8 +58,9 @@ pub(super) fn add(
         }
         "pg_type" => objects.relations.iter().for_each(|one| row_type(rows, one)),
         "pg_attrdef" => objects.relations.iter().for_each(|one| defaults(rows, one)),
-        "pg_index" => objects.relations.iter().for_each(|one| index(rows, one)),
-        "pg_constraint" => objects.relations.iter().for_each(|one| constraint(rows, one)),
+        "pg_index" => constraints::indexes(rows, &objects.relations, exported),
+        "pg_sequence" => objects.relations.iter().for_each(|one| sequences::options(rows, one)),
+        "pg_constraint" => objects.relations.iter().for_each(|one| constraints::constraints(rows, one)),
         "pg_rewrite" => objects.relations.iter().for_each(|one| rule(rows, one)),
         "pg_depend" => objects.relations.iter().for_each(|one| dependencies(rows, one, objects)),
         "pg_description" => {
@@ -91,28 +97,33 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
         ]
     };
     let is_view = one.kind == RelationKind::View;
+    let (is_table, parts) = (one.letter() == "r", &one.parts);
     // A view reads with the privileges of its user.
-    let acl =
-        one.object.filter(|_| !is_view).and_then(|table| acl::of_table(&objects.roles, table));
+    let acl = one.object.filter(|_| is_table).and_then(|table| acl::of_table(&objects.roles, table));
+    let has_time = parts.is_ordinary && one.columns.iter().any(|column| column.name == "time");
+    let checks = parts.constraints.iter().filter(|constraint| constraint.condition().is_some());
     let own = [
         ("relacl", Cell::texts(acl.as_deref())),
-        ("reltype", one.row_type().into()),
-        ("relam", if is_view { 0 } else { HEAP }.into()),
-        ("relhasindex", (!one.key.is_empty()).into()),
+        ("reltype", if parts.sequence.is_some() { 0 } else { one.row_type() }.into()),
+        ("relam", if is_table { HEAP } else { 0 }.into()),
+        ("relhasindex", (!parts.indexes.is_empty()).into()),
         ("relkind", one.letter().into()),
         ("relnatts", one.columns.len().into()),
+        ("relchecks", checks.count().into()),
         ("relhasrules", is_view.into()),
-        ("relreplident", if is_view { "n" } else { "d" }.into()),
+        ("relhastriggers", parts.has_references.into()),
+        ("relreplident", if is_table { "d" } else { "n" }.into()),
+        ("reloptions", if has_time { Cell::array([ORDINARY_OPTION]) } else { Cell::NULL }),
     ];
     rows.add(common(one.oid, (&one.name).into()).into_iter().chain(own));
-    if !one.key.is_empty() {
+    for index in &parts.indexes {
         let own = [
             ("relam", BTREE.into()),
             ("relkind", "i".into()),
-            ("relnatts", one.key.len().into()),
+            ("relnatts", index.keys.len().into()),
             ("relreplident", "n".into()),
         ];
-        rows.add(common(one.key_index(), (&one.key_name).into()).into_iter().chain(own));
+        rows.add(common(index.oid, (&index.name).into()).into_iter().chain(own));
     }
 }
 
@@ -130,7 +141,11 @@ fn layouts(exported: &Exported) -> Layouts {
 }
 
 fn attributes(rows: &mut Rows<'_>, one: &Relation, layouts: &Layouts) {
-    let mut add = |oid: i32, at: usize, column: &Attribute, not_null: bool| {
+    let mut add = |oid: i32, at: usize, column: &Attribute| {
+        let is_own = oid == one.oid;
+        let has_default = column.default.is_some() || column.serial().is_some();
+        let identity = column.generation.filter(|_| is_own);
+        let identity = identity.map(|when| if when == "ALWAYS" { "a" } else { "d" });
         let layout = layouts.get(&column.type_oid);
         let part = |at: usize| layout.map(|layout| layout[at].as_str()).into();
         rows.add([
@@ -141,32 +156,51 @@ fn attributes(rows: &mut Rows<'_>, one: &Relation, layouts: &Layouts) {
             ("attlen", part(0)),
             ("attnum", (at + 1).into()),
             ("attcacheoff", (-1_i32).into()),
-            (
-                "atttypmod",
-                column.digits.map_or(-1, |(precision, scale)| (precision << 16) + scale + 4).into(),
-            ),
+            ("atttypmod", modifier(column).into()),
             ("attbyval", part(1)),
             ("attalign", part(2)),
             ("attstorage", part(3)),
-            ("attnotnull", not_null.into()),
-            ("atthasdef", (column.default.is_some() && oid == one.oid).into()),
+            ("attnotnull", (column.not_null && is_own).into()),
+            ("atthasdef", (has_default && is_own).into()),
+            ("attidentity", identity.unwrap_or_default().into()),
             ("attislocal", true.into()),
             ("attcollation", collation(column.type_oid).into()),
         ]);
     };
     for (at, column) in one.columns.iter().enumerate() {
-        add(one.oid, at, column, column.not_null);
+        add(one.oid, at, column);
     }
-    for (at, column) in one.key_columns().enumerate() {
-        add(one.key_index(), at, column, false);
+    for index in &one.parts.indexes {
+        for (at, key) in index.keys.iter().enumerate() {
+            // The type of an expression is not known without planning it.
+            let name = key.text.full.split('(').next().filter(|call| !call.is_empty());
+            let name = name.unwrap_or("expr").to_lowercase();
+            let computed = Attribute { name, type_oid: TEXT, ..Attribute::default() };
+            add(index.oid, at, one.column(key.place).unwrap_or(&computed));
+        }
     }
+}
+
+/// Returns the length or the digits of a column as one number; -1 without them.
+fn modifier(column: &Attribute) -> i32 {
+    let digits = column.digits.map(|(precision, scale)| (precision << 16) + (scale & 0x7ff));
+    digits.or(column.length).map_or(-1, |number| number.saturating_add(HEADER))
+}
+
+/// Returns the OID of a column's default. Tables share these only if their ids are half a million apart.
+fn default_oid(one: &Relation, at: usize) -> i32 {
+    const COLUMNS: usize = 1 << 11;
+    const OIDS: usize = 1 << 30;
+    let number = (one.oid.unsigned_abs() as usize / 4 * COLUMNS + at) % OIDS;
+    i32::try_from(OIDS + number).unwrap_or(i32::MAX)
 }
 
 fn defaults(rows: &mut Rows<'_>, one: &Relation) {
     for (at, column) in one.columns.iter().enumerate() {
-        let Some(default) = &column.default else { continue };
+        let serial = column.serial().map(|sequence| format!("{NEXT_VALUE}{sequence}"));
+        let Some(default) = serial.as_ref().or(column.default.as_ref()) else { continue };
         rows.add([
-            ("oid", one.oid.into()),
+            ("oid", default_oid(one, at).into()),
             ("adrelid", one.oid.into()),
             ("adnum", (at + 1).into()),
             ("adbin", default.into()),
@@ -174,11 +208,15 @@ fn defaults(rows: &mut Rows<'_>, one: &Relation) {
     }
 }
 
-fn collation(type_oid: i32) -> i32 {
-    if matches!(type_oid, TEXT | TEXT_ARRAY) { DEFAULT_COLLATION } else { 0 }
+pub(super) fn collation(type_oid: i32) -> i32 {
+    let texts = [TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY, BPCHAR, BPCHAR_ARRAY];
+    if texts.contains(&type_oid) { DEFAULT_COLLATION } else { 0 }
 }
 
 fn row_type(rows: &mut Rows<'_>, one: &Relation) {
+    if one.parts.sequence.is_some() {
+        return;
+    }
     // What reads and writes rows: record_in, record_out, record_recv, record_send.
     let [input, output, receive, send] = [2_290, 2_291, 2_402, 2_403];
     rows.add([
@@ -199,52 +237,6 @@ fn row_type(rows: &mut Rows<'_>, one: &Relation) {
         ("typalign", "d".into()),
         ("typstorage", "x".into()),
         ("typtypmod", (-1_i32).into()),
-    ]);
-}
-
-fn index(rows: &mut Rows<'_>, one: &Relation) {
-    if one.key.is_empty() {
-        return;
-    }
-    let types = || one.key_columns().map(|column| column.type_oid);
-    let classes =
-        types().map(|type_oid| if type_oid == TIMESTAMPTZ { TIMESTAMPTZ_OPS } else { TEXT_OPS });
-    rows.add([
-        ("indexrelid", one.key_index().into()),
-        ("indrelid", one.oid.into()),
-        ("indnatts", one.key.len().into()),
-        ("indnkeyatts", one.key.len().into()),
-        ("indisunique", true.into()),
-        ("indisprimary", true.into()),
-        ("indimmediate", true.into()),
-        ("indisvalid", true.into()),
-        ("indisready", true.into()),
-        ("indislive", true.into()),
-        ("indkey", Cell::vector(&one.key)),
-        ("indcollation", Cell::vector(types().map(collation))),
-        ("indclass", Cell::vector(classes)),
-        ("indoption", Cell::vector(one.key.iter().map(|_| 0))),
-    ]);
-}
-
-fn constraint(rows: &mut Rows<'_>, one: &Relation) {
-    if one.key.is_empty() {
-        return;
-    }
-    rows.add([
-        ("oid", one.key_constraint().into()),
-        ("conname", (&one.key_name).into()),
-        ("connamespace", one.schema.into()),
-        ("contype", "p".into()),
-        ("convalidated", true.into()),
-        ("conrelid", one.oid.into()),
-        ("conindid", one.key_index().into()),
-        ("confupdtype", " ".into()),
-        ("confdeltype", " ".into()),
-        ("confmatchtype", " ".into()),
-        ("conislocal", true.into()),
-        ("connoinherit", true.into()),
-        ("conkey", Cell::array(&one.key)),
     ]);
 }
 
@@ -275,11 +267,29 @@ fn dependencies(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
         ]);
     };
     add((PG_CLASS, one.oid), (PG_NAMESPACE, one.schema, 0), "n");
-    for column in &one.key {
-        add((PG_CONSTRAINT, one.key_constraint()), (PG_CLASS, one.oid, *column), "a");
+    for constraint in &one.parts.constraints {
+        let own = (PG_CONSTRAINT, constraint.oid);
+        constraint.places.iter().for_each(|place| add(own, (PG_CLASS, one.oid, *place), "a"));
+        if let Some(Reference { parent, places, .. }) = constraint.reference() {
+            add(own, (PG_CLASS, constraint.index, 0), "n");
+            places.iter().for_each(|place| add(own, (PG_CLASS, *parent, *place), "n"));
+        }
     }
-    if !one.key.is_empty() {
-        add((PG_CLASS, one.key_index()), (PG_CONSTRAINT, one.key_constraint(), 0), "i");
+    for index in &one.parts.indexes {
+        let own = (PG_CLASS, index.oid);
+        let mut keys = one.parts.constraints.iter().filter(|key| key.reference().is_none());
+        match keys.find(|key| key.index == index.oid) {
+            Some(key) => add(own, (PG_CONSTRAINT, key.oid, 0), "i"),
+            None => index.keys.iter().for_each(|key| add(own, (PG_CLASS, one.oid, key.place), "a")),
+        }
+    }
+    for (at, column) in one.columns.iter().enumerate() {
+        let Some(sequence) = column.serial() else { continue };
+        add((PG_ATTRDEF, default_oid(one, at)), (PG_CLASS, one.oid, place(at)), "a");
+        add((PG_ATTRDEF, default_oid(one, at)), (PG_CLASS, sequence, 0), "n");
+    }
+    if let Some(Numbering { owner: Some((table, place)), is_identity, .. }) = &one.parts.sequence {
+        add((PG_CLASS, one.oid), (PG_CLASS, *table, *place), if *is_identity { "i" } else { "a" });
     }
     if one.kind == RelationKind::View {
         add((PG_REWRITE, one.view_rule()), (PG_CLASS, one.oid, 0), "i");

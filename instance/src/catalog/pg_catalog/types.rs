@@ -27,13 +27,13 @@ const WRITTEN: [(i32, &str); 15] = [
     (VARBIT, "bit varying"),
 ];
 
-const BPCHAR: i32 = 1_042;
+pub(crate) const BPCHAR: i32 = 1_042;
 const TIME: i32 = 1_083;
 const TIMETZ: i32 = 1_266;
 const BIT: i32 = 1_560;
 const VARBIT: i32 = 1_562;
 /// What a modifier of a length begins to count from.
-const HEADER: i32 = 4;
+pub(super) const HEADER: i32 = 4;
 
 /// Writes a type of PostgreSQL's own with its modifier; `None` where it is none of them. Without a modifier there is a
 /// difference between -1 and NULL, as `format_type` has it.
@@ -54,7 +54,7 @@ pub fn written(exported: &Exported, oid: i32, modifier: Option<i32>) -> Option<S
         BIT | VARBIT => format!("{name}({given})"),
         pg::NUMERIC => {
             let digits = given - HEADER;
-            format!("{name}({},{})", (digits >> 16) & 0xffff, digits & 0x7ff)
+            format!("{name}({},{})", (digits >> 16) & 0xffff, ((digits & 0x7ff) ^ 0x400) - 0x400)
         }
         // The precision follows the first word.
         TIME | TIMETZ | pg::TIMESTAMP | pg::TIMESTAMPTZ => {

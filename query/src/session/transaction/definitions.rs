@@ -149,7 +149,7 @@ impl Created {
 
     fn drop_command(self, catalog: &Catalog) -> Option<Command> {
         let is_empty =
-            |id| catalog.tables(id).next().is_none() && catalog.views(id).next().is_none();
+            |id| catalog.relations(id).next().is_none() && catalog.views(id).next().is_none();
         match self {
             Self::Database(database) => {
                 is_empty(database).then_some(Command::DropDatabase { database })

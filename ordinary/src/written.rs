@@ -1,0 +1,134 @@
+//! Definitions as SQL text, in PostgreSQL's spelling: for `pg_get_indexdef` and its like, DESCRIBE and SHOW DDL.
+
+pub mod dump;
+mod expression;
+
+use model::ColumnId;
+use model::ordinary::{
+    Action, ColumnDefault, ColumnType, ForeignKey, Index, IndexKey, IndexKind, OrdinaryTable,
+    Timing,
+};
+use values::quoting;
+
+/// Writes the parts of one table.
+#[derive(Clone, Copy, Debug)]
+pub struct Writer<'a> {
+    /// The table.
+    pub table: &'a OrdinaryTable,
+    /// Tells whether a name needs no quotes.
+    pub is_plain: fn(&str) -> bool,
+    /// Whether parentheses that change nothing are left out, as psql asks for.
+    pub is_pretty: bool,
+}
+
+impl Writer<'_> {
+    /// Writes a name.
+    pub fn name(&self, name: &str) -> String {
+        if (self.is_plain)(name) { name.to_owned() } else { quoting::name(name) }
+    }
+
+    /// Writes a list of columns.
+    pub fn columns(&self, ids: impl IntoIterator<Item = ColumnId>) -> String {
+        let places = ids.into_iter().filter_map(|id| self.table.position(id));
+        let names: Vec<String> = places.map(|at| self.name(&self.table.columns[at].name)).collect();
+        names.join(", ")
+    }
+
+    /// Writes a part of an index's key, without its direction.
+    pub fn key(&self, key: &IndexKey) -> String {
+        match key {
+            IndexKey::Column(id, _) => self.columns([*id]),
+            IndexKey::Expression(text) if expression::is_call(text) => self.expression(text),
+            IndexKey::Expression(text) => format!("({})", self.expression(text)),
+        }
+    }
+
+    /// Writes what follows the table's name in CREATE INDEX.
+    pub fn index(&self, index: &Index) -> String {
+        let key = |key: &IndexKey| match key {
+            IndexKey::Column(_, true) => format!("{} DESC", self.key(key)),
+            _ => self.key(key),
+        };
+        let keys: Vec<String> = index.keys.iter().map(key).collect();
+        let rows = index.predicate.as_ref().map(|text| format!(" WHERE {}", self.expression(text)));
+        format!("USING btree ({}){}", keys.join(", "), rows.unwrap_or_default())
+    }
+
+    /// Writes the constraint that an index is, if it is one.
+    pub fn key_constraint(&self, index: &Index) -> Option<String> {
+        let kind = match index.kind {
+            IndexKind::PrimaryKey => "PRIMARY KEY",
+            IndexKind::UniqueConstraint => "UNIQUE",
+            IndexKind::Plain | IndexKind::Hidden | IndexKind::Unique => return None,
+        };
+        Some(format!("{kind} ({})", self.columns(index.leading_columns())))
+    }
+
+    /// Writes a CHECK constraint.
+    pub fn check(&self, condition: &str) -> String {
+        format!("CHECK ({})", self.expression(condition))
+    }
+
+    /// Writes a foreign key in two halves. The name of the parent table goes between them.
+    pub fn foreign_key(&self, key: &ForeignKey, parent: &OrdinaryTable) -> [String; 2] {
+        let referred = Writer { table: parent, ..*self }.columns(referred_columns(key, parent));
+        let mut rest = format!("({referred})");
+        for (event, action) in [("UPDATE", key.on_update), ("DELETE", key.on_delete)] {
+            if action != Action::NoAction {
+                rest += &format!(" ON {event} {}", action_name(action));
+            }
+        }
+        rest += match key.timing {
+            Timing::NotDeferrable => "",
+            Timing::Immediate => " DEFERRABLE",
+            Timing::Deferred => " DEFERRABLE INITIALLY DEFERRED",
+        };
+        [format!("FOREIGN KEY ({}) REFERENCES ", self.columns(key.columns.iter().copied())), rest]
+    }
+
+    /// Writes a stored expression.
+    pub fn expression(&self, text: &str) -> String {
+        expression::respelled(self, text).unwrap_or_else(|| text.to_owned())
+    }
+
+    /// Writes the expression of a [`ColumnDefault::Expression`].
+    pub fn default(&self, text: &str, column_type: &ColumnType) -> String {
+        expression::literal(text, column_type).unwrap_or_else(|| self.expression(text))
+    }
+}
+
+/// Returns the columns that a stored expression names, in the order of their first use.
+pub fn columns_in(table: &OrdinaryTable, text: &str) -> Vec<ColumnId> {
+    expression::columns_in(table, text)
+}
+
+/// Returns the columns of the parent table that a foreign key refers to.
+pub fn referred_columns(key: &ForeignKey, parent: &OrdinaryTable) -> Vec<ColumnId> {
+    let index = parent.indexes.iter().filter(|index| index.id == key.parent_index);
+    index.flat_map(Index::leading_columns).collect()
+}
+
+/// Writes what happens to the rows that refer to a key.
+pub fn action_name(action: Action) -> &'static str {
+    match action {
+        Action::NoAction => "NO ACTION",
+        Action::Restrict => "RESTRICT",
+        Action::Cascade => "CASCADE",
+        Action::SetNull => "SET NULL",
+        Action::SetDefault => "SET DEFAULT",
+    }
+}
+
+/// Writes when an identity column is filled, if the column is one.
+pub fn generation(default: &ColumnDefault) -> Option<&'static str> {
+    match default {
+        ColumnDefault::Identity { is_always: true, .. } => Some("ALWAYS"),
+        ColumnDefault::Identity { is_always: false, .. } => Some("BY DEFAULT"),
+        ColumnDefault::Expression(_) | ColumnDefault::Serial(_) => None,
+    }
+}
+
+/// Writes the default of a `serial` column, given the written name of its sequence.
+pub fn next_value(sequence: &str) -> String {
+    format!("nextval({}::regclass)", quoting::text(sequence))
+}

@@ -1,0 +1,151 @@
+//! The statements that make the ordinary tables and the sequences of a database, and the lines of DESCRIBE TABLE.
+//!
+//! The statements may be run again. Foreign keys come last, so that tables may refer to each other.
+
+use std::collections::HashMap;
+
+use meta::Catalog;
+use model::ordinary::{ColumnDefault, IndexKind, OrdinaryColumn, OrdinaryTable, Sequence};
+use model::{DatabaseId, TableId, TableSchema};
+use values::quoting;
+
+use super::{Writer, generation, next_value};
+
+/// The `last_value` and `is_called` of sequences.
+pub type Numbers = HashMap<TableId, (i64, bool)>;
+
+/// Returns the statements, in the order in which they must run.
+pub fn statements(catalog: &Catalog, database: DatabaseId, numbers: &Numbers) -> Vec<String> {
+    let relations = || catalog.relations(database);
+    let tables = || relations().filter_map(|one| Some((one, one.ordinary()?)));
+    let sequences = || relations().filter_map(|one| Some((one, one.sequence()?)));
+    let defaults = tables().flat_map(|(_, table)| &table.columns).flat_map(|one| &one.default);
+    let identities = defaults.filter(|default| generation(default).is_some());
+    let identities: Vec<TableId> = identities.filter_map(ColumnDefault::sequence).collect();
+    let separate = || sequences().filter(|(one, _)| !identities.contains(&one.id));
+    let mut lines = Vec::new();
+    for (one, sequence) in separate() {
+        let (name, of_type) = (full_name(catalog, one.id), sequence.column_type.sql());
+        lines.push(format!("CREATE SEQUENCE IF NOT EXISTS {name} AS {of_type} {}", options(sequence)));
+    }
+    for (one, table) in tables() {
+        table_statements(catalog, one.id, table, &mut lines);
+    }
+    for (one, sequence) in separate() {
+        if let Some((owner, column)) = sequence.owner
+            && let Some(table) = ordinary(catalog, owner)
+        {
+            let (name, owner) = (full_name(catalog, one.id), full_name(catalog, owner));
+            let column = writer(table).columns([column]);
+            lines.push(format!("ALTER SEQUENCE {name} OWNED BY {owner}.{column}"));
+        }
+    }
+    for (one, sequence) in sequences() {
+        let unused = (sequence.start, false);
+        if let Some((value, is_called)) = numbers.get(&one.id).filter(|state| **state != unused) {
+            // A sequence that is in use there is not set back.
+            let name = full_name(catalog, one.id);
+            let set = format!("setval({}, {value}, {is_called})", quoting::text(&name));
+            lines.push(format!("SELECT {set} FROM {name} WHERE NOT is_called"));
+        }
+    }
+    for (one, table) in tables() {
+        foreign_keys(catalog, one.id, table, &mut lines);
+    }
+    lines
+}
+
+/// Returns the name, the type with its constraints, and the kind of each column.
+pub fn described(catalog: &Catalog, table: &OrdinaryTable) -> Vec<[String; 3]> {
+    let line = |column: &OrdinaryColumn| {
+        let written = column_type(catalog, table, column);
+        [column.name.clone(), written, column_kind(table, column).to_owned()]
+    };
+    table.columns.iter().map(line).collect()
+}
+
+/// Returns what stands where a series table has TIME, TAG or FIELD.
+pub fn column_kind(table: &OrdinaryTable, column: &OrdinaryColumn) -> &'static str {
+    let key = table.primary_key();
+    let is_key = key.is_some_and(|key| key.leading_columns().any(|id| id == column.id));
+    if is_key { "KEY" } else { "COLUMN" }
+}
+
+fn writer(table: &OrdinaryTable) -> Writer<'_> {
+    Writer { table, is_plain: |_| false, is_pretty: true }
+}
+
+fn ordinary(catalog: &Catalog, id: TableId) -> Option<&OrdinaryTable> {
+    catalog.table_by_id(id)?.ordinary()
+}
+
+fn full_name(catalog: &Catalog, id: TableId) -> String {
+    let name = |relation: &TableSchema| {
+        let database = catalog.database_by_id(relation.database)?;
+        Some(format!("{}.{}", quoting::name(&database.name), quoting::name(&relation.name)))
+    };
+    catalog.table_by_id(id).and_then(|relation| name(relation)).unwrap_or_default()
+}
+
+fn options(sequence: &Sequence) -> String {
+    let Sequence { start, increment, min, max, cycles, .. } = sequence;
+    let cycle = if *cycles { " CYCLE" } else { "" };
+    format!("START WITH {start} INCREMENT BY {increment} MINVALUE {min} MAXVALUE {max}{cycle}")
+}
+
+fn column_type(catalog: &Catalog, table: &OrdinaryTable, column: &OrdinaryColumn) -> String {
+    let default = column.default.as_ref().map(|default| match default {
+        ColumnDefault::Expression(text) => format!(" DEFAULT {}", writer(table).expression(text)),
+        ColumnDefault::Serial(id) => format!(" DEFAULT {}", next_value(&full_name(catalog, *id))),
+        ColumnDefault::Identity { .. } => {
+            format!(" GENERATED {} AS IDENTITY", generation(default).unwrap_or_default())
+        }
+    });
+    let not_null = if column.not_null { " NOT NULL" } else { "" };
+    format!("{}{not_null}{}", column.column_type.sql(), default.unwrap_or_default())
+}
+
+fn table_statements(
+    catalog: &Catalog,
+    id: TableId,
+    table: &OrdinaryTable,
+    lines: &mut Vec<String>,
+) {
+    let (name, writer) = (full_name(catalog, id), writer(table));
+    let column = |column: &OrdinaryColumn| {
+        let text = format!("{} {}", writer.name(&column.name), column_type(catalog, table, column));
+        if let Some(ColumnDefault::Identity { sequence: id, .. }) = column.default
+            && let Some(sequence) = catalog.table_by_id(id).and_then(|one| one.sequence())
+        {
+            return format!("{text} (SEQUENCE NAME {} {})", full_name(catalog, id), options(sequence));
+        }
+        text
+    };
+    let keys = table.indexes.iter().filter_map(|one| Some((&one.name, writer.key_constraint(one)?)));
+    let checks = table.checks.iter().map(|check| (&check.name, writer.check(&check.condition)));
+    let constraints =
+        keys.chain(checks).map(|(name, text)| format!("CONSTRAINT {} {text}", writer.name(name)));
+    let parts: Vec<String> = table.columns.iter().map(column).chain(constraints).collect();
+    lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({}) USING heap", parts.join(", ")));
+    for index in &table.indexes {
+        let kind = match index.kind {
+            IndexKind::Plain => "INDEX",
+            IndexKind::Unique => "UNIQUE INDEX",
+            IndexKind::Hidden | IndexKind::UniqueConstraint | IndexKind::PrimaryKey => continue,
+        };
+        let (own, keys) = (writer.name(&index.name), writer.index(index));
+        lines.push(format!("CREATE {kind} IF NOT EXISTS {own} ON {name} {keys}"));
+    }
+}
+
+fn foreign_keys(catalog: &Catalog, id: TableId, table: &OrdinaryTable, lines: &mut Vec<String>) {
+    let (name, writer) = (full_name(catalog, id), writer(table));
+    for key in &table.foreign_keys {
+        let Some(parent) = ordinary(catalog, key.parent) else { continue };
+        let (own, text) = (writer.name(&key.name), writer.foreign_key(key, parent));
+        let text = text.join(&full_name(catalog, key.parent));
+        lines.push(format!(
+            "ALTER TABLE {name} DROP CONSTRAINT IF EXISTS {own}, ADD CONSTRAINT {own} {text}"
+        ));
+    }
+}
