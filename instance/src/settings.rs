@@ -107,6 +107,10 @@ impl ShownSettings for Mutex<Settings> {
         let all = self.lock().all();
         all.into_iter().map(|(known, value)| (known.name.to_owned(), value)).collect()
     }
+
+    fn search_path(&self) -> String {
+        self.lock().search_path().to_owned()
+    }
 }
 
 impl Settings {

@@ -9,6 +9,7 @@
 //! | `access`    | a snapshot under a transaction's own writes                         |
 //! | `sequences` | the numbers of sequences                                            |
 //! | `read`      | tables and sequences as DataFusion sees them; the choice of an index |
+//! | `written`   | definitions as SQL text                                             |
 //!
 //! Nothing here knows sessions. Invariant: whatever a write depends on is a condition of its commit.
 
@@ -19,6 +20,7 @@ pub mod read;
 pub mod row;
 pub mod sequences;
 pub mod types;
+pub mod written;
 
 pub use access::is_outdated;
 pub use read::STORED_SCHEMA;

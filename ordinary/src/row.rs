@@ -219,7 +219,10 @@ fn array_of(data_type: &DataType, cells: &[Option<&[u8]>]) -> Result<ArrayRef> {
                 match cell {
                     Some(cell) if cell.len() == width => bytes.extend_from_slice(cell),
                     Some(cell) => {
-                        return Err(damaged(format!("{} bytes for a value of {other}", cell.len())));
+                        return Err(damaged(format!(
+                            "{} bytes for a value of {other}",
+                            cell.len()
+                        )));
                     }
                     None => bytes.extend_zeros(width),
                 }

@@ -24,7 +24,7 @@ import servers
 HERE = Path(__file__).resolve().parent / "matrix"
 PAGE = HERE.parents[2] / "docs/clients.md"
 CACHE = Path.home() / ".cache/cnosdb/clients"
-PYTHON = CACHE / "bin/python"
+PYTHON = Path(os.environ.get("CNOSDB_CLIENTS_PYTHON", CACHE / "bin/python"))
 STEPS = ["connect", "create", "load", "query", "reflect"]
 SECONDS_MAX = 900
 ENVIRONMENT = {

@@ -41,7 +41,7 @@ fn package(binaries: Option<String>) -> bool {
     }
 }
 
-/// Builds the server and runs the clients that are named, or all.
+/// Builds the server and runs the clients that are named, or all of them and the frameworks.
 fn clients() -> bool {
     let target = std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned());
     let mut arguments = vec![format!("{target}/debug/cnosdb")];
@@ -50,6 +50,7 @@ fn clients() -> bool {
     // The targets of `make test`, so that nothing is built twice.
     run("cargo", &["build", "--locked", "--workspace", "--all-targets"], &[])
         && run("tests/clients/matrix.py", &arguments, &[])
+        && (arguments.len() > 1 || run("tests/clients/frameworks.py", &arguments, &[]))
 }
 
 fn main() -> ExitCode {

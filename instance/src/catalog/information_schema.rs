@@ -119,7 +119,10 @@ impl InformationSchema {
             let user = catalog.user_by_id(self.0.identity.user);
             let source = Source {
                 system: &self.0.system,
-                names: &CatalogNames { system: Arc::clone(&self.0.system), schema: self.0.system.search_path() },
+                names: &CatalogNames {
+                    system: Arc::clone(&self.0.system),
+                    schema: self.0.system.search_path(),
+                },
                 objects: &self.0.system.objects(),
                 exported,
                 user: user.map_or("", |user| &user.name),

@@ -75,7 +75,8 @@ fn relation_size(call: &Call<'_>) -> Answer {
     let Some(found) = objects.owning(oid) else {
         return Ok(call.session.names.relation_name(oid).and_then(|_| zero()));
     };
-    let table = found.object.and_then(|object| object.table).filter(|_| found.oid == oid);
+    let has_rows = found.oid == oid && found.parts.sequence.is_none();
+    let table = found.object.and_then(|object| object.table).filter(|_| has_rows);
     let bytes = table.map_or(0, |table| system.database.cluster().table_bytes_here(table));
     Ok(Some(bytes.to_string()))
 }

@@ -26,7 +26,10 @@ pub fn statements(catalog: &Catalog, database: DatabaseId, numbers: &Numbers) ->
     let mut lines = Vec::new();
     for (one, sequence) in separate() {
         let (name, of_type) = (full_name(catalog, one.id), sequence.column_type.sql());
-        lines.push(format!("CREATE SEQUENCE IF NOT EXISTS {name} AS {of_type} {}", options(sequence)));
+        lines.push(format!(
+            "CREATE SEQUENCE IF NOT EXISTS {name} AS {of_type} {}",
+            options(sequence)
+        ));
     }
     for (one, table) in tables() {
         table_statements(catalog, one.id, table, &mut lines);
@@ -117,11 +120,16 @@ fn table_statements(
         if let Some(ColumnDefault::Identity { sequence: id, .. }) = column.default
             && let Some(sequence) = catalog.table_by_id(id).and_then(|one| one.sequence())
         {
-            return format!("{text} (SEQUENCE NAME {} {})", full_name(catalog, id), options(sequence));
+            return format!(
+                "{text} (SEQUENCE NAME {} {})",
+                full_name(catalog, id),
+                options(sequence)
+            );
         }
         text
     };
-    let keys = table.indexes.iter().filter_map(|one| Some((&one.name, writer.key_constraint(one)?)));
+    let keys =
+        table.indexes.iter().filter_map(|one| Some((&one.name, writer.key_constraint(one)?)));
     let checks = table.checks.iter().map(|check| (&check.name, writer.check(&check.condition)));
     let constraints =
         keys.chain(checks).map(|(name, text)| format!("CONSTRAINT {} {text}", writer.name(name)));

@@ -28,7 +28,11 @@ pub(super) fn respelled(writer: &Writer<'_>, text: &str) -> Option<String> {
     spelling.types.sort_by_key(|name| std::cmp::Reverse(name.len()));
     let lower = |text: String, name: &String| text.replace(name, &name.to_lowercase());
     let lowered = spelling.types.iter().fold(text.clone(), lower);
-    Some(if read_expression(&lowered).is_ok_and(|read| read == expression) { lowered } else { text })
+    Some(if read_expression(&lowered).is_ok_and(|read| read == expression) {
+        lowered
+    } else {
+        text
+    })
 }
 
 /// Writes a default that is a literal with the type that it takes in its column.
@@ -154,10 +158,14 @@ impl VisitorMut for Spelling<'_> {
             }
             Expr::Cast { data_type, .. } => self.types.push(format!("::{data_type}")),
             Expr::Nested(_) => unwrap_if(expression, |inner| {
-                matches!(inner, Expr::Nested(_)) || is_pretty && matches!(inner, Expr::Identifier(_))
+                matches!(inner, Expr::Nested(_))
+                    || is_pretty && matches!(inner, Expr::Identifier(_))
             }),
             Expr::BinaryOp { left, op: op @ (BinaryOperator::And | BinaryOperator::Or), right } => {
-                unwrap_if(left, |inner| matches!(inner, Expr::BinaryOp { op: own, .. } if *own == *op));
+                unwrap_if(
+                    left,
+                    |inner| matches!(inner, Expr::BinaryOp { op: own, .. } if *own == *op),
+                );
                 if is_pretty {
                     unwrap_if(left, is_test);
                     unwrap_if(right, is_test);

@@ -184,7 +184,9 @@ impl Session {
         let found = catalog.relation(self.user_database(&database)?.id, own);
         if let Some(table) = found.and_then(|found| found.ordinary()) {
             let lines = described(&catalog, table).into_iter();
-            return Ok(lines.map(|line| line.into_iter().chain([String::new()]).collect()).collect());
+            return Ok(lines
+                .map(|line| line.into_iter().chain([String::new()]).collect())
+                .collect());
         }
         let (_, table) = self.user_table(name)?;
         if table.keyless {

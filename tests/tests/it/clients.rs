@@ -142,6 +142,9 @@ CREATE DATABASE d WITH TTL '100d' SHARD 3 VNODE_DURATION '1d' PRECISION 'ms' STR
 CREATE TABLE d.\"M m\" (v DOUBLE CODEC(SDT(0.5)), n BIGINT UNSIGNED, place GEOMETRY(POINT, 0), TAGS(k, \"L\"));
 ALTER TABLE d.\"M m\" ADD TAG late; ALTER TABLE d.\"M m\" ADD FIELD s STRING CODEC(ZSTD);
 CREATE TABLE d.keyed (a STRING NOT NULL, v BOOLEAN, PRIMARY KEY (time, a));
+CREATE TABLE d.tagless (v DOUBLE NOT NULL DEFAULT 1, PRIMARY KEY (time));
+CREATE TABLE d.site (id serial PRIMARY KEY, parent integer REFERENCES d.site, name text UNIQUE);
+INSERT INTO d.site (name) VALUES ('a'); GRANT READ ON TABLE d.site TO ROLE reader;
 CREATE VIEW d.later AS SELECT k, v FROM d.\"M m\" WHERE v > 1;
 CREATE VIEW d.earlier (one) AS SELECT k FROM d.later;
 CREATE EXTERNAL TABLE d.files (a INT, b TEXT) STORED AS CSV WITH HEADER ROW DELIMITER ';' LOCATION 'x.csv';
@@ -262,6 +265,29 @@ fn pg_dump_is_restored_here_and_into_postgresql() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());
     assert!(python("dump.py", &[server.url()]).ends_with("ok\n"));
+}
+
+#[test]
+fn ordinary_tables_are_described_dumped_and_restored() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    assert!(python("ordinary_dump.py", &[server.url()]).ends_with("ok\n"));
+}
+
+/// Runs a part of `cargo xtask clients`.
+fn framework(name: &str) {
+    let arguments = [binary("cnosdb").display().to_string(), name.to_owned()];
+    assert_eq!(python("frameworks.py", &arguments), format!("{name}: ok\n"));
+}
+
+#[test]
+fn django_migrates_and_runs_its_admin() {
+    framework("django");
+}
+
+#[test]
+fn sqlalchemy_and_alembic_create_reflect_and_migrate() {
+    framework("sqlalchemy");
 }
 
 /// `CNOSDB_COMPARED_STATEMENTS` sets how many, `CNOSDB_COMPARED_SEED` where the random numbers begin.

@@ -62,7 +62,9 @@ impl Source<'_> {
             Some((constraint.name.clone(), format!("({})", constraint.condition()?.full)))
         });
         for (name, clause) in checks.chain(not_null(one)) {
-            rows.add(self.constraint(one, &name).into_iter().chain([("check_clause", clause.into())]));
+            rows.add(
+                self.constraint(one, &name).into_iter().chain([("check_clause", clause.into())]),
+            );
         }
     }
 

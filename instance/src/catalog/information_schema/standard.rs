@@ -141,7 +141,9 @@ impl Source<'_> {
                     ("is_updatable", updatable.into()),
                 ];
                 let names = self.named(one).into_iter();
-                rows.add(names.chain(self.column(at, column)).chain(own).chain(self.identity(column)));
+                rows.add(
+                    names.chain(self.column(at, column)).chain(own).chain(self.identity(column)),
+                );
             }
         }
         for one in self.exported.relations().iter().filter(|one| one.kind != "i") {
@@ -179,7 +181,8 @@ impl Source<'_> {
             }
             _ => (None, None, None),
         };
-        let is_time = matches!(column.type_oid, pg::TIME | pg::TIMESTAMP | pg::TIMESTAMPTZ | pg::INTERVAL);
+        let is_time =
+            matches!(column.type_oid, pg::TIME | pg::TIMESTAMP | pg::TIMESTAMPTZ | pg::INTERVAL);
         let time = if column.type_oid == pg::DATE { Some(0) } else { is_time.then_some(6) };
         let is_text = matches!(column.type_oid, pg::TEXT | pg::VARCHAR | types::BPCHAR);
         let length = column.length.filter(|_| is_text);

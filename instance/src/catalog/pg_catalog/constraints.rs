@@ -18,7 +18,8 @@ const DESCENDING: i16 = 3;
 pub(super) fn indexes(rows: &mut Rows<'_>, relations: &[Relation], exported: &Exported) {
     // OID, method, type, whether it is the default.
     let classes = exported.fields("pg_opclass", [0, 1, 6, 7]);
-    let classes = classes.filter(|[_, method, _, usual]| method.parse() == Ok(BTREE) && usual == "t");
+    let classes =
+        classes.filter(|[_, method, _, usual]| method.parse() == Ok(BTREE) && usual == "t");
     let classes: Vec<(i32, i32)> =
         classes.filter_map(|[oid, _, of, _]| Some((of.parse().ok()?, oid.parse().ok()?))).collect();
     let class = |type_oid: i32| {

@@ -38,13 +38,15 @@ pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Rel
             let sequence = Some(numbering(catalog, one, one.sequence()?));
             (RelationKind::Sequence, sequence_columns(), Parts { sequence, ..Parts::default() })
         };
+        // A column's sequence has the privileges of its table.
+        let owner = one.sequence().and_then(|sequence| sequence.owner);
         Some(Relation {
             oid: relation_oid(one.id),
             schema: schema_oid(database.id),
             schema_name: database.name.clone(),
             name: one.name.clone(),
             kind,
-            object: Some(Object::table(database.id, one.id)),
+            object: Some(Object::table(database.id, owner.map_or(one.id, |(table, _)| table))),
             columns,
             key: Vec::new(),
             key_name: String::new(),
@@ -80,7 +82,8 @@ fn type_oid(column_type: &ColumnType) -> i32 {
         ColumnType::Array(element) => {
             let element = type_oid(element);
             let mut types = exported().into_iter().flat_map(|exported| exported.types());
-            let array = types.find(|row| row.is_array && row.element == element && row.name.starts_with('_'));
+            let array = types
+                .find(|row| row.is_array && row.element == element && row.name.starts_with('_'));
             array.map_or(pg::TEXT_ARRAY, |row| row.oid)
         }
     }
@@ -123,7 +126,8 @@ fn attribute(table: &OrdinaryTable, column: &OrdinaryColumn) -> Attribute {
 
 /// Writes a part of a table in both forms.
 fn text(table: &OrdinaryTable, write: impl Fn(Writer<'_>) -> String) -> Text {
-    let [full, pretty] = [false, true].map(|is_pretty| write(Writer { table, is_plain, is_pretty }));
+    let [full, pretty] =
+        [false, true].map(|is_pretty| write(Writer { table, is_plain, is_pretty }));
     Text { full, pretty }
 }
 

@@ -13,12 +13,7 @@ use crate::catalog::{INFORMATION_SCHEMA, PG_CATALOG};
 pub const OWNER: &str = "root";
 
 /// Adds the rows of one of these views. Returns whether it is one of them.
-pub(super) fn add(
-    rows: &mut Rows<'_>,
-    name: &str,
-    objects: &Objects,
-    exported: &Exported,
-) -> bool {
+pub(super) fn add(rows: &mut Rows<'_>, name: &str, objects: &Objects, exported: &Exported) -> bool {
     let tables = || objects.relations.iter().filter(|one| one.letter() == "r");
     match name {
         "pg_tables" => {
@@ -65,7 +60,11 @@ pub(crate) fn schema_of(one: &RelationRow) -> &'static str {
 fn table(rows: &mut Rows<'_>, [schema, name]: [&str; 2], [has_index, has_triggers]: [bool; 2]) {
     let names = [("schemaname", schema.into()), ("tablename", name.into())];
     let flags = ["hasrules", "rowsecurity"].map(|flag| (flag, false.into()));
-    let rest = [("tableowner", OWNER.into()), ("hasindexes", has_index.into()), ("hastriggers", has_triggers.into())];
+    let rest = [
+        ("tableowner", OWNER.into()),
+        ("hasindexes", has_index.into()),
+        ("hastriggers", has_triggers.into()),
+    ];
     rows.add(names.into_iter().chain(rest).chain(flags));
 }
 
@@ -88,7 +87,8 @@ fn statistics(rows: &mut Rows<'_>, name: &str, objects: &Objects) -> bool {
             rows.add(names);
         } else if of_indexes {
             for index in &one.parts.indexes {
-                let own = [("indexrelid", index.oid.into()), ("indexrelname", (&index.name).into())];
+                let own =
+                    [("indexrelid", index.oid.into()), ("indexrelname", (&index.name).into())];
                 rows.add(names.clone().into_iter().chain(own));
             }
         }

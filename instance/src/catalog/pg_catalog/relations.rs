@@ -60,7 +60,9 @@ pub(super) fn add(
         "pg_attrdef" => objects.relations.iter().for_each(|one| defaults(rows, one)),
         "pg_index" => constraints::indexes(rows, &objects.relations, exported),
         "pg_sequence" => objects.relations.iter().for_each(|one| sequences::options(rows, one)),
-        "pg_constraint" => objects.relations.iter().for_each(|one| constraints::constraints(rows, one)),
+        "pg_constraint" => {
+            objects.relations.iter().for_each(|one| constraints::constraints(rows, one))
+        }
         "pg_rewrite" => objects.relations.iter().for_each(|one| rule(rows, one)),
         "pg_depend" => objects.relations.iter().for_each(|one| dependencies(rows, one, objects)),
         "pg_description" => {
@@ -99,7 +101,8 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
     let is_view = one.kind == RelationKind::View;
     let (is_table, parts) = (one.letter() == "r", &one.parts);
     // A view reads with the privileges of its user.
-    let acl = one.object.filter(|_| is_table).and_then(|table| acl::of_table(&objects.roles, table));
+    let acl =
+        one.object.filter(|_| is_table).and_then(|table| acl::of_table(&objects.roles, table));
     let has_time = parts.is_ordinary && one.columns.iter().any(|column| column.name == "time");
     let checks = parts.constraints.iter().filter(|constraint| constraint.condition().is_some());
     let own = [

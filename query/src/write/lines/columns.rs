@@ -65,8 +65,13 @@ fn changes(
             return Err(Error::new("42809", message));
         }
         if table.is_none() && catalog.relation(database.id, &batch.table).is_some() {
-            let message = format!("\"{}\" is an ordinary table or a sequence, not a series table", batch.table);
-            return Err(Error::new("42809", message).hint("write to it with SQL, or use another name"));
+            let message = format!(
+                "\"{}\" is an ordinary table or a sequence, not a series table",
+                batch.table
+            );
+            return Err(
+                Error::new("42809", message).hint("write to it with SQL, or use another name")
+            );
         }
         let missing = missing.entry(&batch.table).or_default();
         add_missing(table, batch, missing)?;
