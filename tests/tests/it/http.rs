@@ -59,6 +59,17 @@ fn good_lines_are_kept_and_bad_ones_named() {
 }
 
 #[test]
+fn lines_for_an_ordinary_table_are_refused_and_cost_no_others() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    sql(&server, "CREATE TABLE site (id integer PRIMARY KEY)");
+    let answer = send(&server, "POST /api/v1/write?db=public", "site id=1i 1\nm f=2 2\n");
+    assert_eq!(answer.status, 400);
+    assert!(answer.body.contains("is an ordinary table"), "{}", answer.body);
+    assert_eq!(sql(&server, "SELECT f FROM m"), "f\n2.0\n");
+}
+
+#[test]
 fn lines_older_than_the_ttl_cost_no_others() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());
