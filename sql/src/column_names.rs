@@ -298,6 +298,13 @@ fn name_items(
             _ => beside_wildcard = true,
         }
     }
+    let starred = starred_tables(select).filter(|_| level == Level::Within);
+    let is_apart = |expr: &ast::Expr| match (expr, &starred) {
+        (ast::Expr::CompoundIdentifier(parts), Some(starred)) => {
+            parts.iter().rev().nth(1).is_some_and(|table| !starred.contains(&fold(table)))
+        }
+        _ => false,
+    };
     let mut written = BTreeSet::new();
     for (at, item) in select.projection.iter_mut().enumerate() {
         let fresh = || ast::Ident::with_quote('"', format!("?column {}?", at + 1));
@@ -307,7 +314,9 @@ fn name_items(
             {
                 *alias = fresh();
             }
-            ast::SelectItem::UnnamedExpr(expr) if !is_column(expr) || beside_wildcard => {
+            ast::SelectItem::UnnamedExpr(expr)
+                if !is_column(expr) || beside_wildcard && !is_apart(expr) =>
+            {
                 let name = column_name(expr);
                 // What a wildcard gives may have that name already; and of what is grouped by a column,
                 // its cast is another thing.
@@ -329,6 +338,24 @@ fn name_items(
         }
     }
     of_groups
+}
+
+/// Returns the tables of which a SELECT takes all columns; `None` if it takes those of all tables.
+fn starred_tables(select: &ast::Select) -> Option<BTreeSet<String>> {
+    let mut tables = BTreeSet::new();
+    for item in &select.projection {
+        match item {
+            ast::SelectItem::UnnamedExpr(_) | ast::SelectItem::ExprWithAlias { .. } => {}
+            ast::SelectItem::QualifiedWildcard(
+                ast::SelectItemQualifiedWildcardKind::ObjectName(name),
+                _,
+            ) => {
+                tables.insert(fold(name.0.last()?.as_ident()?));
+            }
+            _ => return None,
+        }
+    }
+    Some(tables)
 }
 
 /// Returns whether an expression is called after a column, as a cast of one is.
