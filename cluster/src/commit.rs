@@ -6,11 +6,13 @@
 mod recovery;
 mod two_phase;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meta::{Command, Formats, NodeLoad};
-use model::{ErrorKind, ReplicaSetId};
+use model::{DatabaseId, ErrorKind, ReplicaSetId, TableId};
+use rowstore::{CONTROL_TABLE, RowChanges};
 use tskv::{adds_rows, encode_transaction, renumber};
 
 use crate::Cluster;
@@ -18,13 +20,14 @@ use crate::change::ChangeLock;
 use crate::error::{Error, Result};
 use crate::held::{HeldChange, Placed, SetChanges, check_size};
 use crate::replaced::bucket_guards;
+use crate::table_set::encode_rows;
 use crate::write::Consistency;
 pub(crate) use two_phase::Coordinator;
 
 /// The most changes to one replica set.
 const COMMITTED_MIB_MAX: usize = 256;
 /// Changes are packed into commands of about this size, which replicate within a heartbeat.
-const PART_BYTES: usize = 1 << 20;
+pub(crate) const PART_BYTES: usize = 1 << 20;
 /// Attempts before the change locks are taken.
 const UNLOCKED_ATTEMPTS: u32 = 2;
 const ATTEMPTS_MAX: u32 = 8;
@@ -34,6 +37,8 @@ const ATTEMPTS_MAX: u32 = 8;
 pub struct Transaction {
     /// Changes to rows, in order.
     pub changes: Vec<HeldChange>,
+    /// Conditions and writes of ordinary tables, once for each database. Conditions without writes are checked too.
+    pub rows: Vec<(DatabaseId, RowChanges)>,
     /// The lock under which rows were read for them.
     pub lock: Option<ChangeLock>,
     /// Changes to the catalog, in order.
@@ -69,7 +74,7 @@ impl Cluster {
     /// Without [`Self::has_transactions`], the changes are applied one after another.
     ///
     /// # Errors
-    /// `LockLost`: lock, read and commit again. `CommitUnknown`: it may have committed.
+    /// `LockLost`, `ConditionFailed`: read and commit again. `CommitUnknown`: it may have committed.
     pub fn commit(self: &Arc<Self>, transaction: Transaction) -> BoxFuture<'static, Result<()>> {
         let task = tokio::spawn(Arc::clone(self).run_commit(transaction));
         Box::pin(
@@ -78,9 +83,10 @@ impl Cluster {
     }
 
     async fn run_commit(self: Arc<Self>, transaction: Transaction) -> Result<()> {
-        let Transaction { changes, mut lock, catalog, consistency } = transaction;
+        let Transaction { changes, rows, mut lock, catalog, consistency } = transaction;
         let (mut ddl, has_read) = (flatten(catalog), lock.is_some());
-        if changes.is_empty() && ddl.is_empty() {
+        let rows = encode_rows(rows).await?;
+        if changes.is_empty() && rows.is_empty() && ddl.is_empty() {
             return Ok(());
         }
         if let Some(lock) = &lock {
@@ -90,18 +96,11 @@ impl Cluster {
             }
             ddl.extend(bucket_guards(&catalog, &ddl));
         }
-        // A table that the transaction creates is known to nobody else.
-        let is_new = |table| {
-            ddl.iter().any(|command| matches!(command, Command::WithId { id, .. } if *id == table))
-        };
-        let keyless = changes.iter().filter_map(|held| match &held.change {
-            crate::RowChange::Write(points) if points.keyless && !is_new(points.table) => {
-                Some(points.table)
-            }
-            _ => None,
-        });
-        let keyless: Vec<_> = keyless.collect();
-        if !self.has_transactions().await {
+        let keyless = keyless_tables(&changes, &ddl);
+        let mut tables: BTreeSet<TableId> = changes.iter().map(HeldChange::table).collect();
+        tables.extend(rows.first().map(|_| CONTROL_TABLE));
+        // No table set is created without the formats of transactions.
+        if rows.is_empty() && !self.has_transactions().await {
             if !ddl.is_empty() {
                 self.meta.submit(&Command::All(ddl)).await?;
             }
@@ -109,6 +108,7 @@ impl Cluster {
         }
         for attempt in 1..=ATTEMPTS_MAX {
             let (catalog, mut placed) = self.place_changes(&changes).await?;
+            self.place_rows(&rows, &mut placed).await?;
             if let Some(lock) = lock.as_ref().filter(|_| !ddl.is_empty()) {
                 // DDL relies on what was read until it is decided, and only a `prepare` outlasts a leader.
                 lock.add_unwritten(&catalog, &mut placed);
@@ -121,7 +121,7 @@ impl Cluster {
             if keyless.iter().any(|table| self.meta.catalog().table_was_dropped(*table)) {
                 break;
             }
-            match Box::pin(self.attempt(&changes, &placed, &ddl, lock.take())).await {
+            match Box::pin(self.attempt(&tables, &placed, &ddl, lock.take())).await {
                 Ok(applied) if consistency == Consistency::All => {
                     self.check_not_replaced(&keyless).await?;
                     return self.wait_for_replicas(&placed, applied).await;
@@ -144,7 +144,7 @@ impl Cluster {
 
     async fn attempt(
         &self,
-        changes: &[HeldChange],
+        tables: &BTreeSet<TableId>,
         placed: &Placed,
         ddl: &[Command],
         lock: Option<ChangeLock>,
@@ -152,8 +152,7 @@ impl Cluster {
         if let Some(lock) = &lock {
             lock.check_unwritten(placed).await?;
         }
-        let tables = changes.iter().map(HeldChange::table).collect();
-        let _turn = self.gate.enter(self.held.lock_id(self.vnodes.session()), tables).await;
+        let _turn = self.gate.enter(self.held.lock_id(self.vnodes.session()), tables.clone()).await;
         // Waiting for one lock while holding others could deadlock; a `prepare` does not wait.
         let is_one_entry = |only: &SetChanges| {
             (only.commands.len() == 1 || only.bytes() <= PART_BYTES)
@@ -222,6 +221,20 @@ impl Cluster {
         }
         Ok(())
     }
+}
+
+/// Returns the written tables without a key, except those that the transaction creates: nobody else knows them.
+fn keyless_tables(changes: &[HeldChange], ddl: &[Command]) -> Vec<TableId> {
+    let is_new = |table| {
+        ddl.iter().any(|command| matches!(command, Command::WithId { id, .. } if *id == table))
+    };
+    let keyless = changes.iter().filter_map(|held| match &held.change {
+        crate::RowChange::Write(points) if points.keyless && !is_new(points.table) => {
+            Some(points.table)
+        }
+        _ => None,
+    });
+    keyless.collect()
 }
 
 fn partial(changes: &SetChanges, first: String) -> Error {

@@ -112,7 +112,7 @@ impl Cluster {
         only: Option<VnodeId>,
     ) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            for bucket in self.meta.catalog().buckets(database, model::TimeRange::ALL) {
+            for bucket in self.meta.catalog().database_buckets(database) {
                 for set in &bucket.replica_sets {
                     let wanted = |place: &&VnodePlace| only.is_none_or(|only| only == place.id);
                     for place in set.vnodes.iter().filter(wanted) {

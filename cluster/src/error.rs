@@ -96,6 +96,9 @@ pub enum Error {
     /// A prepared transaction or a lock is in the way. Nothing was stored.
     #[error("the rows are held by a transaction whose commit has not finished: try again")]
     Busy,
+    /// Rows of ordinary tables were changed after the transaction read them. Nothing was applied.
+    #[error("could not serialize access due to concurrent update")]
+    ConditionFailed,
     /// A fault of ours.
     #[error("internal error: {0}")]
     Internal(String),
@@ -122,6 +125,7 @@ impl Error {
             | Self::CommitUnknown(_)
             | Self::Ended { .. }
             | Self::Unanswered(_) => ErrorKind::Unavailable,
+            Self::ConditionFailed => ErrorKind::Conflict,
             Self::Internal(_) => ErrorKind::Internal,
         }
     }

@@ -11,7 +11,7 @@ use meta::{Bucket, ReplicaSet, VnodePlace};
 use model::{ErrorKind, NodeId, VnodeId};
 use replication::transport::CallError;
 use tokio::time::Instant;
-use tskv::{CommitStep, commit_step};
+use tskv::{CommitStep, Outcome, commit_step};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -100,10 +100,29 @@ impl<'a> Search<'a> {
 
     /// A transaction must not be reported as failed if only its repetition was refused.
     fn refusal(&self, error: Error, command: &[u8]) -> Error {
-        if self.may_be_done && commit_step(command) == Some(CommitStep::Whole) {
+        if self.is_in_doubt(command) {
             return Error::Unanswered(error.to_string());
         }
         error
+    }
+
+    /// The same for a refusal at apply. It leaves no trace in the session, so the other copy may still be applied.
+    fn answer(&self, response: Response, command: &[u8]) -> Result<Response> {
+        let is_refusal = |code| Outcome::from_code(code).is_some_and(Outcome::is_refusal);
+        match response {
+            Response::Proposed { outcome, .. }
+                if self.is_in_doubt(command) && is_refusal(outcome) =>
+            {
+                Err(Error::Unanswered(
+                    "it was sent twice, and only one copy was refused".to_owned(),
+                ))
+            }
+            response => Ok(response),
+        }
+    }
+
+    fn is_in_doubt(&self, command: &[u8]) -> bool {
+        self.may_be_done && commit_step(command) == Some(CommitStep::Whole)
     }
 
     fn place(&mut self) -> Result<VnodePlace> {
@@ -237,7 +256,9 @@ impl Cluster {
         loop {
             match Box::pin(search.next()).await.map_err(|error| search.refusal(error, payload))? {
                 Leader::Here(hosted) => match Box::pin(here(hosted)).await {
-                    Ok((response, payload)) => return Ok((self.config.node, response, payload)),
+                    Ok((response, bytes)) => {
+                        return Ok((self.config.node, search.answer(response, payload)?, bytes));
+                    }
                     Err(Error::Replication(replication::Error::NotLeader { leader })) => {
                         search.not_leader(leader.map(|(_, node)| node)).await;
                     }
@@ -253,10 +274,10 @@ impl Cluster {
                 },
                 Leader::There(place) => {
                     let answer = search.ask(place, &request(place.id), payload).await;
-                    if let Some((response, payload)) =
+                    if let Some((response, bytes)) =
                         answer.map_err(|error| search.refusal(error, payload))?
                     {
-                        return Ok((place.node, response, payload));
+                        return Ok((place.node, search.answer(response, payload)?, bytes));
                     }
                 }
             }

@@ -23,6 +23,8 @@
 //! | `read_view`   | scans of a statement that see the same transactions                     |
 //! | `commit_gate` | commits paused for such scans                                           |
 //! | `read`        | the scans that a query needs                                            |
+//! | `table_set`   | the replica set of a database's ordinary tables                         |
+//! | `table_snapshot` | reads of ordinary tables, here or on another node                    |
 //! | `read_any`    | the scans of any replica, the first that answers                        |
 //! | `compaction`  | compactions, one at a time                                              |
 //! | `coordination` | advisory locks, and messages between sessions                          |
@@ -70,6 +72,8 @@ mod series_limit;
 mod service;
 mod sleep;
 mod stopped_log;
+mod table_set;
+mod table_snapshot;
 mod upkeep;
 mod vnodes;
 mod wire_batch;
@@ -115,9 +119,11 @@ pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
 pub use read_mark::ReadMark;
 pub use read_view::ReadView;
 pub use replica_set::{VnodeLogStore, VnodeMachine};
+pub use rowstore::{Condition, Digest, KeyRange, Page, RowChanges, fence_key, fence_value};
 use series_limit::KnownSeries;
 use service::{Held, RowsService, VnodeMembers};
 pub use stopped_log::StoppedLog;
+pub use table_snapshot::TableSnapshot;
 pub use tskv::wal::WalTotals;
 pub use tskv::{
     Comparison, ExactCounts, KnownField, KnownGroup, Number, ScanColumn, ScanRequest, SeriesFilter,

@@ -107,6 +107,8 @@ pub(crate) enum Request {
     },
     /// Let go of it.
     CloseScan { scan: u64 },
+    /// Read ordinary tables.
+    Tables(TablesRequest),
     /// Flush and compact a vnode to one run.
     Compact { vnode: VnodeId },
     /// What vnodes are open, and how large are they?
@@ -123,6 +125,19 @@ pub(crate) enum Request {
     HandOver { vnode: VnodeId, to: VnodeId },
     /// Close a vnode that has applied all of its log, which ends there, until somebody calls it.
     Sleep { vnode: VnodeId, term: u64, index: u64 },
+}
+
+/// What a node is asked about a snapshot of a table set. Payloads are lists of `rowstore::wire`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum TablesRequest {
+    /// Pin the map of a vnode that leads.
+    Open { vnode: VnodeId },
+    /// The values of the first keys of the payload. Like `Scan`, it renews the lease.
+    Get { snapshot: u64 },
+    /// The first keys and values of the range whose start and end are the payload.
+    Scan { snapshot: u64, entries_max: usize },
+    /// Drop it.
+    Close { snapshot: u64 },
 }
 
 /// A lock: the session of the node that asked for it, and a number there.
@@ -156,6 +171,15 @@ pub(crate) enum Response {
     /// Not yet: ask again.
     Busy,
     Scan(ScanInfo),
+    /// A pinned snapshot of a table set.
+    Tables {
+        snapshot: u64,
+        commits: SeenCommits,
+    },
+    /// The payload is a list of values, or of keys and values.
+    List {
+        is_last: bool,
+    },
     Files(Vec<VnodeFiles>),
     HandedOff(Vec<HandedOff>),
     Groups(Vec<GroupReport>),

@@ -8,8 +8,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
-use model::{ErrorKind, NodeId, TableId};
+use model::{DatabaseId, ErrorKind, NodeId, TableId};
 use parking_lot::Mutex;
+use rowstore::CONTROL_TABLE;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tskv::SeenCommits;
@@ -18,6 +19,7 @@ use crate::Cluster;
 use crate::commit_gate::DRAIN_PATIENCE;
 use crate::error::{Error, Result};
 use crate::peers::{LockId, Request};
+use crate::table_snapshot::TableSnapshot;
 
 const ATTEMPTS_MAX: u32 = 32;
 /// A pause ends by itself after this long, plus twice the time that the last attempt took.
@@ -40,6 +42,8 @@ struct Attempt {
     /// A table that is read twice is here twice.
     tables: Vec<TableId>,
     scans: usize,
+    /// One for all ordinary tables of a database, so that they agree.
+    snapshots: Vec<(DatabaseId, TableSnapshot)>,
     saw_new_one_phase: bool,
     saw_new_two_phase: bool,
     /// The newest version of the catalog that a transaction in the scans names.
@@ -111,6 +115,29 @@ impl ReadView {
         }
     }
 
+    pub(crate) fn table_snapshot(&self, database: DatabaseId) -> Option<TableSnapshot> {
+        self.attempt.lock().as_ref()?.snapshot_of(database)
+    }
+
+    /// Notes a snapshot that was just pinned. Returns the one to use: another may have been pinned meanwhile.
+    pub(crate) fn note_table_snapshot(
+        &self,
+        database: DatabaseId,
+        snapshot: TableSnapshot,
+        seen: SeenCommits,
+    ) -> TableSnapshot {
+        if let Some(attempt) = &mut *self.attempt.lock() {
+            if let Some(first) = attempt.snapshot_of(database) {
+                return first;
+            }
+            attempt.snapshots.push((database, snapshot.clone()));
+            attempt.tables.push(CONTROL_TABLE);
+        }
+        // A commit in one phase changes this table set alone, which is pinned only once.
+        self.note_scan(SeenCommits { one_phase: None, ..seen });
+        snapshot
+    }
+
     async fn begin_again(&self, failed: Attempt) -> Result<()> {
         let Attempt { number, began, tables, mut pause, .. } = failed;
         let Some(cluster) = self.cluster.upgrade().filter(|_| number < ATTEMPTS_MAX) else {
@@ -153,11 +180,16 @@ impl Attempt {
             catalog_version: cluster.meta.catalog().version(),
             tables: Vec::new(),
             scans: 0,
+            snapshots: Vec::new(),
             saw_new_one_phase: false,
             saw_new_two_phase: false,
             catalog_wanted: 0,
             pause,
         }
+    }
+
+    fn snapshot_of(&self, database: DatabaseId) -> Option<TableSnapshot> {
+        self.snapshots.iter().find(|(of, _)| *of == database).map(|(_, one)| one.clone())
     }
 
     fn may_be_torn(&self) -> bool {

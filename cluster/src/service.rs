@@ -25,6 +25,7 @@ use crate::end::last_time;
 use crate::error::{Error, Result};
 use crate::peers::{self, LockId, PinnedScan, Request, Response, ScanInfo, WireScan, failed};
 use crate::read::{Scan, SetScan, UNCONFIRMED};
+use crate::table_snapshot::host::HeldSnapshots;
 use crate::vnodes::HostedVnode;
 use crate::wire_batch;
 
@@ -57,6 +58,7 @@ pub(crate) struct Held {
     next: AtomicU64,
     locks: Mutex<HashMap<LockId, HeldLock>>,
     scans: Mutex<HashMap<u64, HeldScan>>,
+    pub(crate) snapshots: HeldSnapshots,
 }
 
 #[derive(Clone, Debug)]
@@ -104,7 +106,7 @@ impl Held {
         Self { next: AtomicU64::new(session << 40), ..Self::default() }
     }
 
-    fn number(&self) -> u64 {
+    pub(crate) fn number(&self) -> u64 {
         self.next.fetch_add(1, Ordering::Relaxed) + 1
     }
 
@@ -113,12 +115,14 @@ impl Held {
         let now = Instant::now();
         self.locks.lock().retain(|_, lock| lock.until > now);
         self.scans.lock().retain(|_, scan| scan.until > now);
+        self.snapshots.expire(now);
     }
 
     /// Lets go of everything.
     pub(crate) fn clear(&self) {
         self.locks.lock().clear();
         self.scans.lock().clear();
+        self.snapshots.clear();
     }
 
     /// Returns an id for a lock, which no other lock of any node has.
@@ -222,6 +226,9 @@ impl Cluster {
                 proposed => proposed,
             };
         }
+        if tskv::writes_only_control_keys(&command) {
+            return Box::pin(self.propose_past_lock(hosted, bucket, command)).await;
+        }
         // Kept until the command is applied, even where the writer waits no longer: who changes rows must see it.
         let shared = Arc::clone(&hosted.beside.changes).read_owned();
         let is_prepare = step == Some(CommitStep::Prepare);
@@ -246,6 +253,26 @@ impl Cluster {
         let bounds =
             Bounds { term: Some(term), guard: Some(Box::new((guard, series))), durable: None };
         self.propose_bounded(hosted, (bucket, false), bounds, command).await
+    }
+
+    /// Proposes without the change lock, whose holder may be waiting for this command to advance a sequence. Conditions
+    /// keep both correct.
+    async fn propose_past_lock(
+        &self,
+        hosted: &Arc<HostedVnode>,
+        bucket: BucketId,
+        command: Bytes,
+    ) -> Result<(u8, u64)> {
+        let deadline = Instant::now() + LOCK_PATIENCE;
+        loop {
+            let proposed = self
+                .propose_bounded(hosted, (bucket, false), Bounds::default(), command.clone())
+                .await?;
+            if proposed.0 != Outcome::Busy.code() || Instant::now() >= deadline {
+                return Ok(proposed);
+            }
+            wait_for_resolved(hosted, &hosted.beside.vnode.prepared(Duration::ZERO)).await?;
+        }
     }
 
     async fn propose_bounded(
@@ -461,9 +488,14 @@ impl Cluster {
         if self.is_committing(transaction) { Response::Busy } else { Response::Done }
     }
 
-    async fn answer(self: &Arc<Self>, request: Request, payload: Bytes) -> Result<Response> {
+    async fn answer(
+        self: &Arc<Self>,
+        request: Request,
+        payload: Bytes,
+    ) -> Result<(Response, Bytes)> {
         let done = |result: Result<()>| result.map(|()| Response::Done);
-        Ok(match request {
+        let response = match request {
+            Request::Tables(request) => return self.answer_tables(request, &payload).await,
             Request::Propose { vnode, bucket, lock, only_durable } => {
                 let hosted = self.vnode_by_id(vnode).await?;
                 let how = (bucket, lock, only_durable);
@@ -489,15 +521,13 @@ impl Cluster {
                 Response::Done
             }
             Request::ReadIndex { vnode } => {
-                let hosted = self.vnode_by_id(vnode).await?;
-                self.proposed(0, read_index(&hosted).await?)
+                self.proposed(0, read_index(&*self.vnode_by_id(vnode).await?).await?)
             }
             Request::LastTime { vnode } => {
                 Response::LastTime(last_time(&*self.vnode_by_id(vnode).await?).await?)
             }
             Request::Lead { vnode } => {
-                self.vnode_by_id(vnode).await?.group.read_barrier().await?;
-                Response::Done
+                done(read_index(&*self.vnode_by_id(vnode).await?).await.map(drop))?
             }
             Request::Renew { lock } => done(self.held.renew(lock))?,
             Request::Unlock { lock } => {
@@ -529,7 +559,8 @@ impl Cluster {
             Request::HandOver { vnode, to } => done(
                 self.hand_over_here(&*self.vnode_by_id(vnode).await?, to, LOCK_PATIENCE).await,
             )?,
-        })
+        };
+        Ok((response, Bytes::new()))
     }
 
     /// Returns a scan that is pinned here for another node. It does not end with its lease.
@@ -603,7 +634,10 @@ async fn wait_for_commits(hosted: &HostedVnode, scan: SetScan<'_>) -> Result<()>
     wait_for_resolved(hosted, &hosted.beside.vnode.in_doubt(scan.request.table)).await
 }
 
-async fn wait_for_resolved(hosted: &HostedVnode, transactions: &[TransactionId]) -> Result<()> {
+pub(crate) async fn wait_for_resolved(
+    hosted: &HostedVnode,
+    transactions: &[TransactionId],
+) -> Result<()> {
     if transactions.is_empty() {
         return Ok(());
     }
@@ -634,9 +668,9 @@ impl Service for RowsService {
         async move {
             let cluster = self.0.upgrade().ok_or_else(stopping)?;
             let (request, payload) = peers::decode(&request)?;
-            let response = cluster.answer(request, payload).await;
-            let response = response.unwrap_or_else(|error| failed(&error));
-            Ok(peers::encode(&response, &[]))
+            let answer = cluster.answer(request, payload).await;
+            let (response, payload) = answer.unwrap_or_else(|error| (failed(&error), Bytes::new()));
+            Ok(peers::encode(&response, &payload))
         }
         .boxed()
     }

@@ -201,7 +201,7 @@ impl Cluster {
         let database = catalog.database_by_id(bucket.database);
         let database = database.ok_or_else(|| Error::internal("the database was dropped"))?;
         // A statement may hold an older catalog: what was dropped must not come to life again.
-        if !catalog.buckets(bucket.database, bucket.times).iter().any(|one| one.id == bucket.id) {
+        if catalog.bucket(bucket.id).is_none() {
             return Err(Error::internal("the bucket was dropped"));
         }
         Ok(folder(

@@ -14,7 +14,7 @@ pub fn storage_error(error: impl Into<cluster::Error>) -> Error {
         cluster::Error::Partial { .. } | cluster::Error::CommitUnknown(_) => "40003",
         cluster::Error::Overloaded { .. } => "53200",
         cluster::Error::Locked { .. } => "55P03",
-        cluster::Error::LockLost => LOCK_LOST,
+        cluster::Error::LockLost | cluster::Error::ConditionFailed => LOCK_LOST,
         cluster::Error::TooLarge { .. } | cluster::Error::TransactionTooLarge { .. } => "54000",
         cluster::Error::DiskFull { .. } => "53100",
         // Another node's disk.

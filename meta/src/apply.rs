@@ -23,7 +23,7 @@ use crate::command::{COMMANDS_MAX, Command, NewUser, Reply};
 use crate::error::{Error, Result};
 use crate::limits::{ObjectLimits, Rates};
 pub use buckets::pause_before_bucket;
-use buckets::{begin_end, create_bucket, end_bucket, reset_replica_set};
+use buckets::{begin_end, create_bucket, create_table_set, end_bucket, reset_replica_set};
 pub(crate) use databases::default_options;
 use databases::{define_database, new_database};
 pub use nodes::cluster_number;
@@ -138,6 +138,9 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::DropView { view } => changes.delete(Key::View(view)),
         Command::CreateBucket { database, time, nodes, now } => {
             return create_bucket(catalog, database, (time, now), &nodes, changes);
+        }
+        Command::CreateTableSet { database, nodes } => {
+            create_table_set(catalog, database, &nodes, changes)?;
         }
         Command::ResetReplicaSet { replica_set, nodes } => {
             reset_replica_set(catalog, replica_set, &nodes, changes)?;

@@ -259,7 +259,7 @@ pub struct View {
     pub external: bool,
 }
 
-/// A time slice of a database.
+/// A time slice of a database; or, without any time, the place of its ordinary tables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bucket {
     /// Its id.
@@ -274,6 +274,13 @@ pub struct Bucket {
     /// rows, or soon will.
     #[serde(default)]
     pub ending: Option<i64>,
+}
+
+impl Bucket {
+    /// Returns whether its one replica set is the table set of its database.
+    pub fn holds_tables(&self) -> bool {
+        self.times.is_empty()
+    }
 }
 
 /// The vnodes that hold the same rows.
@@ -415,6 +422,8 @@ pub struct Catalog {
     table_names: BTreeMap<(DatabaseId, String), TableId>,
     /// Buckets of a database by their last instant, so that the one of a time is found by a search.
     bucket_ends: BTreeMap<(DatabaseId, i64), BucketId>,
+    /// The buckets of table sets, which no search by time finds.
+    table_buckets: BTreeMap<DatabaseId, BucketId>,
     vnode_buckets: BTreeMap<VnodeId, BucketId>,
     set_buckets: BTreeMap<ReplicaSetId, BucketId>,
 }
@@ -574,6 +583,18 @@ impl Catalog {
         buckets.take_while(|bucket| bucket.times.overlaps(&times)).map(Arc::clone).collect()
     }
 
+    /// Returns the bucket of a database's table set, if it was created.
+    pub fn table_bucket(&self, database: DatabaseId) -> Option<&Arc<Bucket>> {
+        self.buckets.get(self.table_buckets.get(&database)?)
+    }
+
+    /// Returns all buckets of a database: in order of time, then that of its table set.
+    pub fn database_buckets(&self, database: DatabaseId) -> Vec<Arc<Bucket>> {
+        let mut buckets = self.buckets(database, TimeRange::ALL);
+        buckets.extend(self.table_bucket(database).cloned());
+        buckets
+    }
+
     /// Returns the buckets of all databases.
     pub fn all_buckets(&self) -> impl Iterator<Item = &Arc<Bucket>> {
         self.buckets.values()
@@ -667,7 +688,11 @@ impl Catalog {
                 self.tables.insert(table.id, Arc::new(table));
             }
             Entity::Bucket(bucket) => {
-                self.bucket_ends.insert((bucket.database, bucket.times.max), bucket.id);
+                if bucket.holds_tables() {
+                    self.table_buckets.insert(bucket.database, bucket.id);
+                } else {
+                    self.bucket_ends.insert((bucket.database, bucket.times.max), bucket.id);
+                }
                 let vnodes = bucket.replica_sets.iter().flat_map(|set| &set.vnodes);
                 self.vnode_buckets.extend(vnodes.map(|place| (place.id, bucket.id)));
                 let sets = bucket.replica_sets.iter().map(|set| (set.id, bucket.id));
@@ -710,7 +735,11 @@ impl Catalog {
             }
             Key::Bucket(id) => {
                 if let Some(old) = self.buckets.remove(&id) {
-                    self.bucket_ends.remove(&(old.database, old.times.max));
+                    if old.holds_tables() {
+                        self.table_buckets.remove(&old.database);
+                    } else {
+                        self.bucket_ends.remove(&(old.database, old.times.max));
+                    }
                     for set in &old.replica_sets {
                         self.set_buckets.remove(&set.id);
                         for place in &set.vnodes {

@@ -225,6 +225,13 @@ pub enum Command {
         /// The caller's clock, nanoseconds.
         now: i64,
     },
+    /// Creates the replica set of a database's ordinary tables, if it is not there.
+    CreateTableSet {
+        /// Of which database.
+        database: DatabaseId,
+        /// As for `CreateBucket`.
+        nodes: Vec<NodeId>,
+    },
     /// Notes that a bucket shall hold no rows later than this; a later time takes the place of an earlier.
     BeginEnd {
         /// Which.
@@ -383,7 +390,8 @@ pub struct NewNode {
 #[serde(default)]
 pub struct Formats {
     /// Commands of the catalog. 1: CREATE TABLE says where `time` stands. 2: it makes tables without a key; who reads
-    /// that reads their rows. 3: columns have defaults, and fields refuse NULL. 4: transactions, here and in vnodes.
+    /// that reads their rows. 3: columns have defaults, and fields refuse NULL. 4: transactions and ordinary
+    /// tables, here and in vnodes.
     pub catalog: u32,
 }
 
@@ -600,6 +608,7 @@ impl Command {
                 | Self::Settle(_)
                 | Self::ReserveTable
                 | Self::CreateBucket { .. }
+                | Self::CreateTableSet { .. }
                 | Self::DropBucket { .. }
                 | Self::BeginEnd { .. }
                 | Self::EndBucket { .. }

@@ -269,7 +269,8 @@ impl MetaService {
         }
         let catalog = self.catalog.borrow().clone();
         let placed = match &mut command {
-            Command::CreateBucket { nodes, database, .. } => Some((*database, nodes)),
+            Command::CreateBucket { nodes, database, .. }
+            | Command::CreateTableSet { nodes, database } => Some((*database, nodes)),
             Command::ResetReplicaSet { nodes, replica_set } => {
                 catalog.replica_set(*replica_set).map(|(bucket, _)| (bucket.database, nodes))
             }

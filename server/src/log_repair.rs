@@ -72,8 +72,11 @@ impl DamagedLog {
                 2 => "the other replica has them, and sends them once its node was restarted too",
                 _ => "the other replicas rebuild this one",
             };
-            let (min, max) = (day(min), day(max));
-            Some(format!("writes and deletes in database \"{database}\", {min} to {max}; {others}"))
+            let part = match bucket.holds_tables() {
+                true => "ordinary tables".to_owned(),
+                false => format!("{} to {}", day(min), day(max)),
+            };
+            Some(format!("writes and deletes in database \"{database}\", {part}; {others}"))
         });
         found.unwrap_or_else(|| "writes and deletes".to_owned())
     }

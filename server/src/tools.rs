@@ -32,6 +32,8 @@ pub(crate) struct Inspect {
 enum Inspected {
     /// The row groups and pages of a TSM file.
     Tsm { file: PathBuf },
+    /// The tables and spaces of a file of ordinary tables.
+    Rows { file: PathBuf },
     /// The records of the log, in the folder `wal` of a data directory.
     Wal { folder: PathBuf },
     /// The edits of a vnode's summary.
@@ -80,6 +82,7 @@ pub(crate) fn inspect(arguments: &Inspect) -> Result<(), String> {
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let table = match &arguments.what {
         Inspected::Tsm { file } => inspect::tsm(&*disk, file),
+        Inspected::Rows { file } => inspect::rows(&*disk, file),
         Inspected::Wal { folder } => inspect::wal(&disk, folder),
         Inspected::Summary { file } => inspect::summary(&*disk, file),
         Inspected::Index { file } => inspect::index(&*disk, file),

@@ -11,6 +11,7 @@ use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{Float64Type, Int64Type, UInt64Type};
 use model::series_key::hash_bytes;
 use model::{ColumnId, TableId, ValueType};
+use rowstore::{CONTROL_TABLE, KeyRange, KeySpace, Snapshot};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -38,6 +39,7 @@ pub(crate) struct PinnedRows {
     pub(crate) since: Instant,
     index: u64,
     tables: Vec<(TableId, SuperVersion)>,
+    ordinary: Snapshot,
 }
 
 impl std::fmt::Debug for PinnedRows {
@@ -55,7 +57,8 @@ impl Vnode {
         let tables: BTreeSet<TableId> =
             in_memory.map(|(table, _)| table).chain(in_files.map(|(table, _)| table)).collect();
         let tables = tables.into_iter().map(|table| (table, state.pin(table))).collect();
-        *self.pinned_rows.lock() = Some(PinnedRows { since: Instant::now(), index, tables });
+        let (since, ordinary) = (Instant::now(), state.pin_rows());
+        *self.pinned_rows.lock() = Some(PinnedRows { since, index, tables, ordinary });
     }
 
     /// Returns the checksum of the rows kept last; `None` where none are kept. Blocks on the disk.
@@ -63,7 +66,8 @@ impl Vnode {
     /// # Errors
     /// A damaged file.
     pub fn checksum(&self) -> Result<Option<VnodeChecksum>> {
-        let Some(PinnedRows { index, tables, .. }) = self.pinned_rows.lock().take() else {
+        let Some(PinnedRows { index, tables, ordinary, .. }) = self.pinned_rows.lock().take()
+        else {
             return Ok(None);
         };
         let mut sum = VnodeChecksum { index, rows: 0, hash: 0 };
@@ -78,8 +82,25 @@ impl Vnode {
                 add_run(&mut sum, table, &run, (&series, &self.series))?;
             }
         }
+        self.add_ordinary(&mut sum, &ordinary)?;
         self.damage.clear();
         Ok(Some(sum))
+    }
+
+    /// Adds each entry of the map that the catalog still wants.
+    fn add_ordinary(&self, sum: &mut VnodeChecksum, map: &Snapshot) -> Result<()> {
+        let is_wanted = |KeySpace { table, space }| match self.schemas.table(table) {
+            TableFate::Live(schema) => schema.ordinary().is_some_and(|table| table.keeps(space)),
+            _ => table == CONTROL_TABLE,
+        };
+        let mut wanted = HashMap::new();
+        Ok(map.for_each(&KeyRange::ALL, |key, value| {
+            if *wanted.entry(KeySpace::of(key)).or_insert_with_key(|space| is_wanted(*space)) {
+                let hashes = [key, value].map(|bytes| hash_bytes(bytes).to_le_bytes());
+                sum.rows += 1;
+                sum.hash = sum.hash.wrapping_add(hash_bytes(hashes.as_flattened()));
+            }
+        })?)
     }
 }
 

@@ -1,14 +1,19 @@
 //! The commands of a replica set's log: versioned bytes, encoded once by the writer.
 #![deny(clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
+mod rows;
 mod transaction;
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use model::wire::{Decoded, Reader, Write, malformed};
 use model::{ColumnId, Points, TableId, TimeRange};
+use rowstore::Batch;
 
 use crate::index::SeriesFilter;
 use crate::sessions::WriteId;
+pub use rows::{encode_rows, writes_only_control_keys};
 pub use transaction::{Prepare, Resolve, encode_prepare, encode_resolve, encode_transaction};
 
 const VERSION: u8 = 1;
@@ -24,6 +29,7 @@ const RESOLVE: u8 = 13;
 /// As `WRITE` and `MOVE`, of tables without a key; nodes of package version 0.1.0 do not read them.
 const WRITE_KEYLESS: u8 = 14;
 const MOVE_KEYLESS: u8 = 15;
+const ROWS: u8 = 16;
 /// Version, kind, session, sequence and time.
 const HEAD_BYTES: usize = 26;
 
@@ -46,6 +52,8 @@ pub(crate) enum Change {
     DeleteMatching { table: TableId, filter: SeriesFilter, times: TimeRange },
     /// Rows are deleted and others written in their stead.
     Move { deleted: Points, written: Points },
+    /// Keys of ordinary tables are written, if conditions hold.
+    Rows(Arc<Batch>),
     /// Nothing changes; what is visible is kept for a checksum.
     Checksum,
     /// No rows later than this are taken any more.
@@ -101,6 +109,8 @@ pub enum Outcome {
     Ended,
     /// It conflicts with a prepared transaction; nothing of it was applied.
     Busy,
+    /// Keys that it has read have changed; nothing of it was applied.
+    ConditionFailed,
 }
 
 /// Encodes a write of rows; `time_ns` is the writer's clock.
@@ -185,7 +195,10 @@ pub fn rows_written(command: &[u8]) -> Decoded<Vec<Points>> {
 pub fn adds_rows(command: &[u8]) -> bool {
     match command.get(1).copied() {
         Some(WRITE | MOVE | WRITE_KEYLESS | MOVE_KEYLESS) => true,
-        Some(TRANSACTION | PREPARE) => transaction::any_adds_rows(command),
+        Some(ROWS) => rows::adds_rows(command),
+        Some(TRANSACTION | PREPARE) => {
+            transaction::changes_of(command).is_ok_and(|changes| changes.into_iter().any(adds_rows))
+        }
         _ => false,
     }
 }
@@ -243,6 +256,7 @@ impl Command {
                     written: Points { keyless: kind == MOVE_KEYLESS, ..written },
                 }
             }
+            ROWS => rows::take_rows(&mut reader)?,
             CHECKSUM => Change::Checksum,
             END => Change::End { until: reader.i64()? },
             TRANSACTION => transaction::take_transaction(&mut reader)?,
@@ -285,6 +299,7 @@ impl Change {
                 changes.iter().flat_map(Self::written).collect()
             }
             Self::DeleteRows(_)
+            | Self::Rows(_)
             | Self::Resolve(_)
             | Self::DeleteMatching { .. }
             | Self::Checksum
@@ -297,6 +312,17 @@ impl Change {
         self.written().iter().any(|points| points.times.iter().any(|time| *time > until))
     }
 
+    /// Returns its conditions and writes of ordinary tables.
+    pub(crate) fn row_batches(&self) -> Vec<&Arc<Batch>> {
+        match self {
+            Self::Rows(batch) => vec![batch],
+            Self::Transaction { changes, .. } | Self::Prepare { changes, .. } => {
+                changes.iter().flat_map(Self::row_batches).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns the batches it names series by.
     pub(crate) fn batches(&self) -> Vec<&Points> {
         match self {
@@ -306,9 +332,11 @@ impl Change {
             Self::Transaction { changes, .. } | Self::Prepare { changes, .. } => {
                 changes.iter().flat_map(Self::batches).collect()
             }
-            Self::DeleteMatching { .. } | Self::Checksum | Self::Resolve(_) | Self::End { .. } => {
-                Vec::new()
-            }
+            Self::DeleteMatching { .. }
+            | Self::Rows(_)
+            | Self::Checksum
+            | Self::Resolve(_)
+            | Self::End { .. } => Vec::new(),
         }
     }
 }
@@ -322,12 +350,25 @@ impl Outcome {
             Self::Unknown => 2,
             Self::Ended => 3,
             Self::Busy => 4,
+            Self::ConditionFailed => 5,
         }
+    }
+
+    /// Returns whether the command was not applied, and not noted either: a repetition may be applied.
+    pub fn is_refusal(self) -> bool {
+        matches!(self, Self::Ended | Self::Busy | Self::ConditionFailed)
     }
 
     /// Returns the outcome a byte stands for.
     pub fn from_code(code: u8) -> Option<Self> {
-        let all = [Self::Applied, Self::AppliedBefore, Self::Unknown, Self::Ended, Self::Busy];
+        let all = [
+            Self::Applied,
+            Self::AppliedBefore,
+            Self::Unknown,
+            Self::Ended,
+            Self::Busy,
+            Self::ConditionFailed,
+        ];
         all.into_iter().find(|outcome| outcome.code() == code)
     }
 }

@@ -28,11 +28,11 @@ const LEVEL_FILES: usize = 8;
 /// Files of this level are merged no more by themselves.
 const LEVEL_MAX: u8 = 4;
 /// Compactions of more bytes happen only on demand or when a vnode has become cold.
-const BYTES_MAX: u64 = 8 << 30;
+pub(crate) const BYTES_MAX: u64 = 8 << 30;
 /// A cold vnode with fewer bytes is always made one run.
-const COLD_BYTES: u64 = 256 << 20;
+pub(crate) const COLD_BYTES: u64 = 256 << 20;
 /// A larger one once this share of its bytes is not in its largest run.
-const COLD_SHARE: u64 = 10;
+pub(crate) const COLD_SHARE: u64 = 10;
 /// With so many recorded deletes, readers are relieved of them.
 const TOMBSTONES_MAX: usize = 64;
 
@@ -73,6 +73,11 @@ impl CompactionTotals {
         self.flushed_bytes.fetch_add(bytes, Ordering::AcqRel);
     }
 
+    pub(crate) fn compacted(&self, bytes: u64) {
+        self.compacted_bytes.fetch_add(bytes, Ordering::AcqRel);
+        self.compactions.fetch_add(1, Ordering::AcqRel);
+    }
+
     /// Returns bytes written by flushes, bytes written by compactions, and the number of these.
     pub fn get(&self) -> (u64, u64, u64) {
         let load = |counter: &AtomicU64| counter.load(Ordering::Acquire);
@@ -94,7 +99,9 @@ impl Vnode {
     /// Returns whether a wish would find work.
     pub fn compaction_is_due(&self, wish: CompactionWish) -> bool {
         let version = Arc::clone(&self.state.lock().version);
-        self.pick(&version, wish).is_some() || self.pick_segments(wish).is_some()
+        self.pick(&version, wish).is_some()
+            || self.pick_segments(wish).is_some()
+            || self.pick_row_files(&version, wish).is_some()
     }
 
     /// Returns whether files hold rows of tables that the catalog takes for dropped.
@@ -122,7 +129,8 @@ impl Vnode {
         let Some(_only) = self.compacting.try_lock() else { return Ok(None) };
         let version = Arc::clone(&self.state.lock().version);
         let (files, segments) = (self.pick(&version, wish), self.pick_segments(wish));
-        if files.is_none() && segments.is_none() {
+        let rows = self.pick_row_files(&version, wish);
+        if files.is_none() && segments.is_none() && rows.is_none() {
             return Ok(None);
         }
         self.totals.running.store(true, Ordering::Release);
@@ -130,9 +138,13 @@ impl Vnode {
             Some(segments) => self.merge_segments(&segments, stop),
             None => Ok(()),
         };
-        let report = merged.and_then(|()| match files {
-            Some(range) => self.merge_files(&version, range, stop),
+        let merged = merged.and_then(|()| match rows {
+            Some(rows) => self.merge_row_files(rows, stop),
             None => Ok(Some(CompactionReport::default())),
+        });
+        let report = merged.and_then(|report| match files {
+            Some(range) => self.merge_files(&version, range, stop),
+            None => Ok(report),
         });
         self.totals.running.store(false, Ordering::Release);
         self.damage.note(report)
@@ -175,7 +187,7 @@ impl Vnode {
     }
 
     /// Begins an edit that covers no more of the log than all before it.
-    fn edit_without_progress(&self, whole: &VersionEdit) -> VersionEdit {
+    pub(crate) fn edit_without_progress(&self, whole: &VersionEdit) -> VersionEdit {
         VersionEdit {
             next_file: self.next_file.load(Ordering::Acquire),
             applied: whole.applied,
@@ -184,12 +196,13 @@ impl Vnode {
             until: whole.until,
             catalog_version: whole.catalog_version,
             prepared: whole.prepared,
+            row_files: whole.row_files.clone(),
             ..VersionEdit::default()
         }
     }
 
     /// Removes half a file, which is of no use; should this fail too, the next start removes it.
-    fn discard(&self, path: &Path) {
+    pub(crate) fn discard(&self, path: &Path) {
         if let Err(error) = self.disk.remove(path) {
             tracing::debug!(%error, path = %path.display(), "left behind");
         }
@@ -275,7 +288,7 @@ impl Vnode {
             seen: seen.unwrap_or(0),
             level: if whole { LEVEL_MAX } else { (level + 1).min(LEVEL_MAX) },
         };
-        let pinned = Version { files: inputs.to_vec(), tombstones: version.tombstones.clone() };
+        let pinned = Version { files: inputs.to_vec(), ..version.clone() };
         let path = file_path(&self.folder, entry.number);
         let written = self.write_merged(pinned, entry, stop);
         let written = match written {
@@ -291,8 +304,7 @@ impl Vnode {
             bytes_written: written.as_ref().map_or(0, |one| one.file.bytes()),
         };
         self.install(inputs, written)?;
-        self.totals.compacted_bytes.fetch_add(report.bytes_written, Ordering::AcqRel);
-        self.totals.compactions.fetch_add(1, Ordering::AcqRel);
+        self.totals.compacted(report.bytes_written);
         Ok(Some(report))
     }
 

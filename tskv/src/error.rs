@@ -60,6 +60,17 @@ impl Error {
     }
 }
 
+impl From<rowstore::Error> for Error {
+    fn from(error: rowstore::Error) -> Self {
+        match error {
+            rowstore::Error::Io { context, source } => Self::Io { context, source },
+            rowstore::Error::Corrupt { path, offset, reason } => {
+                Self::Corrupt { path, offset, reason }
+            }
+        }
+    }
+}
+
 /// Gives an IO error its context.
 pub(crate) trait Context<T> {
     fn context(self, doing: &str, path: &Path) -> Result<T>;

@@ -14,6 +14,7 @@ use crate::memcache::{Memcache, TableRows};
 use crate::merge::{Columns, merge};
 use crate::prepared;
 use crate::reader::survivors;
+use crate::rows::files::NumberedFile;
 use crate::run::Run;
 use crate::sessions::Sessions;
 use crate::summary::{FileEntry, VersionEdit};
@@ -46,6 +47,7 @@ struct Added {
     files: Vec<VersionFile>,
     tombstones: Vec<(u64, Arc<Tombstone>)>,
     segment: Option<Arc<Segment>>,
+    row_file: Option<NumberedFile>,
 }
 
 impl Vnode {
@@ -70,6 +72,7 @@ impl Vnode {
             sessions: frozen.sessions.clone(),
             until: frozen.until,
             catalog_version: self.schemas.committed_version(),
+            row_files: summary.whole().row_files.clone(),
             ..VersionEdit::default()
         };
         let added = self.write_files(&frozen, &mut edit)?;
@@ -81,6 +84,7 @@ impl Vnode {
         let mut version = state.version.as_ref().clone();
         version.files.extend(added.files);
         version.tombstones.extend(added.tombstones);
+        version.row_files.extend(added.row_file);
         state.version = Arc::new(version);
         if let Some(segment) = added.segment {
             self.series.flushed(segment);
@@ -92,6 +96,7 @@ impl Vnode {
 
     /// Takes what is to be flushed; `None` where nothing was applied since the last flush.
     fn freeze(&self, flushed: &VersionEdit) -> Result<Option<Frozen>> {
+        let _between_entries = self.applying.lock();
         let mut state = self.state.lock();
         if state.is_halfway {
             return Err(Error::Stopped("an entry of the log was applied in part".to_owned()));
@@ -130,6 +135,8 @@ impl Vnode {
             added.files = self.write_rows(&frozen.memcache, frozen.progress.applied)?;
             edit.files.extend(added.files.iter().map(|one| one.entry));
         }
+        added.row_file = self.flush_rows(&frozen.memcache.rows, &frozen.version)?;
+        edit.row_files.extend(added.row_file.iter().map(|(number, _)| *number));
         let kept = self.kept_tombstones(frozen);
         if !kept.is_empty() {
             let number = self.file_number();

@@ -282,6 +282,7 @@ fn version_edits_under_mutation() {
         until: Some(8),
         catalog_version: 12,
         prepared: Some(0),
+        row_files: vec![7, 8],
     };
     let bytes = summary::encode(&edit);
     assert_eq!(summary::decode(&bytes).unwrap(), edit);

@@ -20,10 +20,13 @@ use crate::error::{Context, Error, Result};
 use crate::index::{Segment, SeriesCache, SeriesIndex, segment_path};
 use crate::memcache::Memcache;
 use crate::prepared::{self, Prepared};
+use crate::rows;
 use crate::summary::{self, FileEntry, VersionEdit};
 use crate::tombstone;
 use crate::tsm::TsmFile;
-use crate::version::{Version, VersionFile, file_path, prepared_path, tombstone_path};
+use crate::version::{
+    Version, VersionFile, file_path, prepared_path, row_file_path, tombstone_path,
+};
 use crate::vnode::{Progress, Vnode};
 
 const VERSION: u8 = 1;
@@ -39,6 +42,7 @@ enum Kind {
     Tombstones,
     Series,
     Prepared,
+    Ordinary,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +87,7 @@ impl Kind {
             Self::Tombstones => tombstone_path(folder, number),
             Self::Series => segment_path(folder, number),
             Self::Prepared => prepared_path(folder, number),
+            Self::Ordinary => row_file_path(folder, number),
         }
     }
 }
@@ -105,6 +110,7 @@ fn encode(manifest: &Manifest) -> Bytes {
             Kind::Tombstones => 1,
             Kind::Series => 2,
             Kind::Prepared => 3,
+            Kind::Ordinary => 4,
         });
         out.put_u64(file.number);
         out.put_u64(file.bytes);
@@ -128,6 +134,7 @@ fn decode(bytes: &[u8]) -> Decoded<Manifest> {
             1 => Kind::Tombstones,
             2 => Kind::Series,
             3 => Kind::Prepared,
+            4 => Kind::Ordinary,
             other => return malformed(format!("file kind {other}")),
         };
         files.push(ImageFile { kind, number: reader.u64()?, bytes: reader.u64()? });
@@ -153,14 +160,10 @@ impl Vnode {
             let progress = Progress { applied: whole.applied, raft_state: whole.raft_state };
             return Ok(Some((progress, given)));
         }
-        let rows = whole.files.iter().map(|entry| (Kind::Rows, entry.number));
-        let tombstones = whole.tombstones.iter().map(|number| (Kind::Tombstones, *number));
-        let series = whole.segments.iter().map(|number| (Kind::Series, *number));
-        let prepared = whole.prepared.map(|number| (Kind::Prepared, number));
         let mut manifest =
             Manifest { origin: self.id().0, whole: whole.clone(), files: Vec::new() };
         let mut files = Vec::new();
-        for (kind, number) in rows.chain(tombstones).chain(series).chain(prepared) {
+        for (kind, number) in files_of(&whole) {
             let path = kind.path(&self.folder, number);
             let open = self.disk.open(&path).context("open", &path)?;
             let bytes = open.size().context("measure", &path)?;
@@ -322,6 +325,9 @@ impl Vnode {
         if let Some(number) = manifest.whole.prepared {
             edit.prepared = Some(number_of(Kind::Prepared, number)?);
         }
+        for number in &manifest.whole.row_files {
+            edit.row_files.push(number_of(Kind::Ordinary, *number)?);
+        }
         let prepared = Prepared::load(&*self.disk, &self.folder, &edit)?;
         let (version, series) = load(&*self.disk, &self.folder, &edit, &self.cache)?;
         edit.removed = old.files.iter().map(|entry| entry.number).collect();
@@ -346,6 +352,7 @@ impl Vnode {
                 Kind::Rows => TsmFile::open(&*self.disk, &path).and_then(|file| file.verify()),
                 Kind::Tombstones => tombstone::read(&*self.disk, &path).map(|_| ()),
                 Kind::Prepared => prepared::read(&*self.disk, &path).map(drop),
+                Kind::Ordinary => rows::files::verify(&*self.disk, &path),
                 Kind::Series => Segment::open(&*self.disk, &path, file.number)
                     .and_then(|segment| segment.verify()),
             };
@@ -405,16 +412,27 @@ impl Vnode {
 
     /// Removes the files that the image replaced. Readers that pinned them read on.
     fn remove_replaced(&self, old: &VersionEdit) {
-        let rows = old.files.iter().map(|entry| file_path(&self.folder, entry.number));
-        let tombstones = old.tombstones.iter().map(|number| tombstone_path(&self.folder, *number));
-        let series = old.segments.iter().map(|number| segment_path(&self.folder, *number));
-        let prepared = old.prepared.map(|number| prepared_path(&self.folder, number));
-        for path in rows.chain(tombstones).chain(series).chain(prepared) {
+        for path in paths_of(&self.folder, old) {
             if let Err(error) = self.disk.remove(&path) {
                 tracing::warn!(%error, path = %path.display(), "a replaced file is left behind");
             }
         }
     }
+}
+
+/// Returns the files that a summary names.
+fn files_of(whole: &VersionEdit) -> impl Iterator<Item = (Kind, u64)> {
+    let rows = whole.files.iter().map(|entry| (Kind::Rows, entry.number));
+    let tombstones = whole.tombstones.iter().map(|number| (Kind::Tombstones, *number));
+    let series = whole.segments.iter().map(|number| (Kind::Series, *number));
+    let prepared = whole.prepared.map(|number| (Kind::Prepared, number));
+    let ordinary = whole.row_files.iter().map(|number| (Kind::Ordinary, *number));
+    rows.chain(tombstones).chain(series).chain(prepared).chain(ordinary)
+}
+
+/// Returns the paths of the files that a summary names.
+pub(crate) fn paths_of(folder: &Path, whole: &VersionEdit) -> Vec<PathBuf> {
+    files_of(whole).map(|(kind, number)| kind.path(folder, number)).collect()
 }
 
 /// Opens the files a version consists of, and the series.
@@ -425,7 +443,8 @@ pub(crate) fn load(
     cache: &Arc<SeriesCache>,
 ) -> Result<(Version, SeriesIndex)> {
     let series = SeriesIndex::open(disk, folder, &whole.segments, Arc::clone(cache))?;
-    let mut version = Version::default();
+    let row_files = rows::files::load(disk, folder, &whole.row_files)?;
+    let mut version = Version { row_files, ..Version::default() };
     for entry in &whole.files {
         let file = Arc::new(TsmFile::open(disk, &file_path(folder, entry.number))?);
         version.files.push(VersionFile { entry: *entry, file });

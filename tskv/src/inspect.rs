@@ -5,15 +5,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use model::{VnodeId, series_key};
+use rowstore::{RowFile, SpaceSize};
 
 use crate::disk::{Disk, read_file};
 use crate::error::{Context, Error, Result};
 use crate::index::{Segment, segment_path};
 use crate::prepared;
+use crate::rows::files;
 use crate::summary::{self, VersionEdit};
 use crate::tombstone::{self, Deleted};
 use crate::tsm::{TsmFile, encodings};
-use crate::version::{file_path, prepared_path, tombstone_path};
+use crate::version::{file_path, prepared_path, row_file_path, tombstone_path};
 use crate::vnode::Progress;
 use crate::wal::{self, LogDamage};
 
@@ -103,6 +105,22 @@ pub fn tsm(disk: &dyn Disk, path: &Path) -> Result<Table> {
     Ok(Table { columns, rows })
 }
 
+/// Lists the spaces of a file of ordinary tables.
+///
+/// # Errors
+/// `Corrupt`, naming file and offset.
+pub fn rows(disk: &dyn Disk, path: &Path) -> Result<Table> {
+    let file = RowFile::open(disk, path)?;
+    let rows = file.spaces().iter().map(|SpaceSize { space, entries, deletes, bytes }| {
+        let numbers = [space.table.0.into(), space.space.0.into(), *entries, *deletes, *bytes];
+        numbers.iter().map(u64::to_string).collect()
+    });
+    Ok(Table {
+        columns: vec!["table", "space", "entries", "deletes", "bytes"],
+        rows: rows.collect(),
+    })
+}
+
 /// Lists the series of a segment.
 ///
 /// # Errors
@@ -161,6 +179,7 @@ pub fn summary(disk: &dyn Disk, path: &Path) -> Result<Table> {
             .files
             .iter()
             .map(|file| format!("{:x}@{} (seen {})", file.number, file.level, file.seen));
+        let files = files.chain(edit.row_files.iter().map(|number| format!("{number:x}.rows")));
         vec![
             number.to_string(),
             offset.to_string(),
@@ -252,6 +271,12 @@ pub fn report(disk: &dyn Disk, folder: &Path, in_log: &BTreeMap<VnodeId, u64>) -
                 Err(_) => damaged += 1,
             }
         }
+        for number in &whole.row_files {
+            match RowFile::open(disk, &row_file_path(&vnode, *number)) {
+                Ok(file) => bytes += file.bytes(),
+                Err(_) => damaged += 1,
+            }
+        }
         for number in &whole.segments {
             match Segment::open(disk, &segment_path(&vnode, *number), *number) {
                 Ok(segment) => series += segment.ids().len(),
@@ -260,7 +285,7 @@ pub fn report(disk: &dyn Disk, folder: &Path, in_log: &BTreeMap<VnodeId, u64>) -
         }
         rows.push(vec![
             vnode.display().to_string(),
-            whole.files.len().to_string(),
+            (whole.files.len() + whole.row_files.len()).to_string(),
             bytes.to_string(),
             count.to_string(),
             series.to_string(),
@@ -329,6 +354,10 @@ pub(crate) fn damages_of(disk: &dyn Disk, vnode: &Path) -> Result<Vec<Damage>> {
     for number in &whole.segments {
         let path = segment_path(vnode, *number);
         check(&path, Segment::open(disk, &path, *number).and_then(|segment| segment.verify()))?;
+    }
+    for number in &whole.row_files {
+        let path = row_file_path(vnode, *number);
+        check(&path, files::verify(disk, &path))?;
     }
     if let Some(number) = whole.prepared {
         let path = prepared_path(vnode, number);

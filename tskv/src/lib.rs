@@ -4,7 +4,6 @@
 //!
 //! | module       | holds                                                                     |
 //! |--------------|---------------------------------------------------------------------------|
-//! | `disk`       | the seam to files: the system's, or a simulated disk that loses power     |
 //! | `wal`        | the logs of all vnodes in one append stream; the Raft log                 |
 //! | `command`    | the bytes of a write or delete                                            |
 //! | `vnode`      | one replica: open, apply, pin                                             |
@@ -16,6 +15,7 @@
 //! | `prepared`   | transactions that wait for their outcome                                  |
 //! | `held`       | uncommitted changes, shown to the scans of their transaction              |
 //! | `commit_times` | when transactions last changed each table                               |
+//! | `rows`       | the rows of ordinary tables, in a map of the crate `rowstore`             |
 //! | `tsm`        | column files                                                              |
 //! | `sealed`     | small files with a checksum at their end                                  |
 //! | `version`    | the files and tombstones valid together                                   |
@@ -45,7 +45,6 @@ mod commit_times;
 mod compaction;
 mod damage;
 mod decoded;
-pub mod disk;
 mod error;
 mod flush;
 #[cfg(test)]
@@ -60,6 +59,7 @@ mod ordered;
 mod prepared;
 mod reader;
 pub mod repair;
+mod rows;
 mod run;
 mod scan;
 mod schemas;
@@ -77,16 +77,19 @@ pub use checksum::VnodeChecksum;
 pub use command::{
     CommitStep, Move, Outcome, Prepare, Resolve, adds_rows, commit_step, encode_checksum,
     encode_delete_matching, encode_delete_rows, encode_end, encode_move, encode_prepare,
-    encode_resolve, encode_transaction, encode_write, renumber, rows_written,
+    encode_resolve, encode_rows, encode_transaction, encode_write, renumber, rows_written,
+    writes_only_control_keys,
 };
 pub use commit_times::SeenCommits;
 pub use compaction::{CompactionReport, CompactionTotals, CompactionWish};
 pub use decoded::DecodedCache;
+pub use disk;
 pub use error::{Error, Result};
 pub use image::{MissingPiece, PIECE_BYTES_MAX};
 pub use index::{SeriesCache, SeriesCacheTotals, SeriesFilter, TagTest};
 pub use reader::known::{KnownField, KnownGroup, KnownNumbers};
 pub use reader::{ExactCounts, ScanCounts};
+pub use rows::RowSnapshot;
 pub use scan::{ScanColumn, ScanRequest, VnodeScan};
 pub use schemas::{Schemas, TableFate};
 pub use sessions::{SESSION_WINDOW, WriteId};

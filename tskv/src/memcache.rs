@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::TableId;
+use rowstore::Memtable;
 
 use crate::merge::{Columns, merge};
 use crate::run::Run;
@@ -28,6 +29,8 @@ pub(crate) struct TableRows {
 #[derive(Debug, Default)]
 pub(crate) struct Memcache {
     tables: BTreeMap<TableId, TableRows>,
+    /// Writes to ordinary tables; `hold` counts their bytes.
+    pub(crate) rows: Memtable,
     bytes: usize,
 }
 

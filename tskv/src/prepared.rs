@@ -6,12 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use model::series_key::hash_bytes;
 use model::wire::{Decoded, Write, malformed};
 use model::{Points, TableId, TimeRange, TransactionId};
+use rowstore::{Batch, CONTROL_TABLE};
 use tokio::time::Instant;
 
 use crate::command::{Change, Command, Prepare};
@@ -52,6 +54,8 @@ struct Footprint {
     /// By the hash of a series key: its times, and whether rows are only appended to a table without a key.
     series: HashMap<u64, (TimeRange, bool)>,
     last_written: Option<i64>,
+    /// Conditions and writes of ordinary tables. With writes, the control table is among `tables`.
+    rows: Vec<Arc<Batch>>,
 }
 
 impl Vnode {
@@ -171,6 +175,10 @@ impl Footprint {
                 self.tables.insert(*table);
                 self.filtered.insert(*table);
             }
+            Change::Rows(batch) => {
+                self.tables.extend(batch.has_writes().then_some(CONTROL_TABLE));
+                self.rows.push(Arc::clone(batch));
+            }
             _ => {
                 change.batches().into_iter().for_each(|points| self.add_rows(points));
                 let times = change.written().into_iter().flat_map(|points| &points.times);
@@ -198,6 +206,7 @@ impl Footprint {
     fn conflicts(&self, other: &Self) -> bool {
         !self.filtered.is_disjoint(&other.tables)
             || !other.filtered.is_disjoint(&self.tables)
+            || self.rows.iter().any(|own| other.rows.iter().any(|batch| own.conflicts(batch)))
             || self.series.iter().any(|(hash, (times, appends))| {
                 let found = other.series.get(hash);
                 found.is_some_and(|(others, too)| times.overlaps(others) && !(*appends && *too))

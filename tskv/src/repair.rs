@@ -3,7 +3,8 @@
 //! A damaged TSM file is lost with its rows: where there are other replicas, dropping the vnode and letting
 //! it be made anew is better. A damaged segment of series is written anew from its keys, if these can be read.
 //! A damaged file of tombstones or a damaged summary is left: without the first deleted rows would be back,
-//! without the second nobody knows which files count.
+//! without the second nobody knows which files count. So is a damaged file of ordinary tables: without it, old
+//! values would be back and indexes would disagree with their rows.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -91,6 +92,7 @@ fn mend(disk: &Arc<dyn Disk>, vnode: &Path, path: &Path, dry: bool) -> Result<Ac
         until: whole.until,
         catalog_version: whole.catalog_version,
         prepared: whole.prepared,
+        row_files: whole.row_files.clone(),
         next_file: whole.next_file,
         ..VersionEdit::default()
     };

@@ -55,6 +55,8 @@ pub(crate) struct VersionEdit {
     pub(crate) catalog_version: u64,
     /// The file of the transactions that were prepared at `applied`.
     pub(crate) prepared: Option<u64>,
+    /// All files of ordinary tables, oldest first.
+    pub(crate) row_files: Vec<u64>,
 }
 
 /// The open summary.
@@ -190,6 +192,7 @@ impl VersionEdit {
         self.until = later.until;
         self.catalog_version = later.catalog_version;
         self.prepared = later.prepared;
+        self.row_files = later.row_files;
     }
 }
 
@@ -249,9 +252,13 @@ pub(crate) fn encode(edit: &VersionEdit) -> Vec<u8> {
     out.put_u64(edit.applied);
     out.put_bytes(&edit.raft_state);
     edit.sessions.encode(&mut out);
-    if edit.catalog_version > 0 || edit.prepared.is_some() {
+    if edit.catalog_version > 0 || edit.prepared.is_some() || !edit.row_files.is_empty() {
         out.put_u64(edit.catalog_version);
         out.put_u64(edit.prepared.map_or(0, |number| number + 1));
+    }
+    if !edit.row_files.is_empty() {
+        out.put_varint(edit.row_files.len() as u64);
+        edit.row_files.iter().for_each(|number| out.put_u64(*number));
     }
     if let Some(until) = edit.until {
         out.put_i64(until);
@@ -282,6 +289,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Decoded<VersionEdit> {
     } else {
         (0, None)
     };
+    let count = if reader.remaining() > size_of::<i64>() { reader.count(8)? } else { 0 };
+    let row_files = (0..count).map(|_| reader.u64()).collect::<Decoded<_>>()?;
     let until = (reader.remaining() > 0).then(|| reader.i64()).transpose()?;
     if reader.remaining() > 0 {
         return malformed("edit too long");
@@ -298,5 +307,6 @@ pub(crate) fn decode(bytes: &[u8]) -> Decoded<VersionEdit> {
         until,
         catalog_version,
         prepared,
+        row_files,
     })
 }

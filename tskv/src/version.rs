@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::disk::Disk;
 use crate::error::{Context, Result};
+use crate::rows::files::NumberedFile;
 use crate::run::Run;
 use crate::summary::FileEntry;
 use crate::tombstone::{Masks, Tombstone};
@@ -26,6 +27,8 @@ pub(crate) struct Version {
     pub(crate) files: Vec<VersionFile>,
     /// The file each tombstone is kept in, and the tombstone.
     pub(crate) tombstones: Vec<(u64, Arc<Tombstone>)>,
+    /// The files of ordinary tables, oldest first.
+    pub(crate) row_files: Vec<NumberedFile>,
 }
 
 /// What a reader of one table pins.
@@ -67,6 +70,11 @@ pub(crate) fn file_path(folder: &Path, number: u64) -> PathBuf {
 /// Returns the path of a file of tombstones.
 pub(crate) fn tombstone_path(folder: &Path, number: u64) -> PathBuf {
     folder.join("tsm").join(format!("{number:016x}.tombstones"))
+}
+
+/// Returns the path of a file of ordinary tables.
+pub(crate) fn row_file_path(folder: &Path, number: u64) -> PathBuf {
+    folder.join("tsm").join(format!("{number:016x}.rows"))
 }
 
 /// Returns the path of a file of prepared transactions.

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use model::series_key::hash_bytes;
 use model::{Points, TableId, TimeRange, VnodeId};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::checksum::PinnedRows;
@@ -27,10 +27,11 @@ use crate::disk::{Disk, FewOpen};
 use crate::error::{Context, Error, Result};
 use crate::held;
 use crate::image::{self, PinnedImage};
-use crate::index::{SeriesCache, SeriesIndex, SeriesView, segment_path};
+use crate::index::{SeriesCache, SeriesIndex, SeriesView};
 use crate::memcache::Memcache;
 use crate::prepared::{self, Prepared};
 use crate::reader::survivors;
+use crate::rows;
 use crate::run::Run;
 use crate::scan::{ScanRequest, VnodeScan};
 use crate::schemas::Schemas;
@@ -38,9 +39,7 @@ use crate::sessions::{Seen, Sessions};
 use crate::summary::{self, Summary, VersionEdit};
 use crate::tombstone::{Deleted, Masks, Tombstone};
 use crate::tsm::{RowGroup, TsmFile};
-use crate::version::{
-    SuperVersion, Version, file_path, prepared_path, remove_orphans, tombstone_path,
-};
+use crate::version::{SuperVersion, Version, remove_orphans};
 
 /// A change of rows without a key looks through so many times as many rows in memory for those that it replaces.
 const REWRITTEN_SHARE: usize = 8;
@@ -92,6 +91,8 @@ pub struct Vnode {
     decoded: Arc<DecodedCache>,
     pub(crate) series: Arc<SeriesIndex>,
     pub(crate) state: Mutex<State>,
+    /// Held through an entry, during which `state` may be unlocked: no flush sees a part of it. Taken before `state`.
+    pub(crate) applying: Mutex<()>,
     /// Held through a flush, so that flushes follow one another, and while an edit is appended.
     pub(crate) summary: Mutex<Summary>,
     /// Held through a compaction.
@@ -134,7 +135,7 @@ pub struct Progress {
 /// What a vnode holds, for people.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct VnodeSize {
-    /// TSM files.
+    /// TSM files, and files of ordinary tables.
     pub files: usize,
     /// Their bytes.
     pub file_bytes: u64,
@@ -193,6 +194,7 @@ impl Vnode {
             decoded,
             series: Arc::new(series),
             state: Mutex::new(state),
+            applying: Mutex::new(()),
             summary: Mutex::new(summary),
             compacting: Mutex::new(()),
             next_file: AtomicU64::new(whole.next_file),
@@ -261,30 +263,55 @@ impl Vnode {
             self.series.find(&points.series)?;
         }
         let mut outcomes = Vec::with_capacity(decoded.len());
+        let _applying = self.applying.lock();
         let mut state = self.state.lock();
         let held = state.mutable.bytes();
-        for (command, bytes) in decoded.into_iter().zip(commands) {
-            outcomes.push(match state.note(&command) {
-                Some(outcome) => outcome,
-                None => {
-                    if let Change::Prepare { part, changes } = &command.change {
-                        state.prepared.add(*part, changes, bytes);
-                    }
-                    let applied = self.apply_change(&mut state, progress.applied, command.change);
-                    if let Err(error) = applied {
-                        state.is_halfway = true;
-                        self.gauge.0.fetch_add(state.mutable.bytes() - held, Ordering::AcqRel);
-                        return Err(error);
-                    }
-                    Outcome::Applied
+        for command in decoded.into_iter().zip(commands) {
+            match self.apply_command(&mut state, progress.applied, command) {
+                Ok(outcome) => outcomes.push(outcome),
+                Err(error) => {
+                    state.is_halfway = true;
+                    self.gauge.0.fetch_add(state.mutable.bytes() - held, Ordering::AcqRel);
+                    return Err(error);
                 }
-            });
+            }
         }
         self.gauge.0.fetch_add(state.mutable.bytes() - held, Ordering::AcqRel);
         let before = state.progress.as_ref().map_or(0, |before| before.applied);
         assert!(before <= progress.applied, "apply went back from {before}: {progress:?}");
         state.progress = Some(progress);
         Ok(outcomes)
+    }
+
+    /// Applies a command, unless it is a retry or is refused. A refused command is not noted in its session.
+    fn apply_command(
+        &self,
+        state: &mut MutexGuard<'_, State>,
+        index: u64,
+        (Command { id, time_ns, change }, bytes): (Command, &Bytes),
+    ) -> Result<Outcome> {
+        if state.sessions.seen(id) == Seen::Never {
+            if state.until.is_some_and(|until| change.is_later_than(until)) {
+                return Ok(Outcome::Ended);
+            }
+            if state.prepared.blocks(&change) {
+                return Ok(Outcome::Busy);
+            }
+            if !self.conditions_hold(state, &change)? {
+                return Ok(Outcome::ConditionFailed);
+            }
+        }
+        match state.sessions.note(id, time_ns) {
+            Seen::Before => return Ok(Outcome::AppliedBefore),
+            Seen::TooLongAgo => return Ok(Outcome::Unknown),
+            Seen::Never => {}
+        }
+        if let Change::Prepare { part, changes } = &change {
+            state.prepared.add(*part, changes, bytes);
+        }
+        self.apply_change(state, index, change)?;
+        rows::merge_runs(state);
+        Ok(Outcome::Applied)
     }
 
     /// Does what a command says.
@@ -311,6 +338,10 @@ impl Vnode {
                     state.mutable.thin_out(deleted.table, rows_max, left_of);
                 }
                 self.apply_change(state, index, Change::Write(vec![written]))?;
+            }
+            Change::Rows(batch) => {
+                let bytes = state.mutable.rows.push(&batch);
+                state.mutable.hold(bytes);
             }
             Change::Transaction { catalog_version, changes } => {
                 self.commit(state, index, changes, (CommitStep::Whole, catalog_version))?;
@@ -446,9 +477,10 @@ impl Vnode {
     pub fn size(&self) -> VnodeSize {
         let memcache_bytes = self.memcache_bytes();
         let version = Arc::clone(&self.state.lock().version);
+        let row_bytes = version.row_files.iter().map(|(_, file)| file.bytes());
         VnodeSize {
-            files: version.files.len(),
-            file_bytes: version.files.iter().map(|one| one.file.bytes()).sum(),
+            files: version.files.len() + version.row_files.len(),
+            file_bytes: version.files.iter().map(|one| one.file.bytes()).chain(row_bytes).sum(),
             tombstones: version.tombstones.len(),
             memcache_bytes,
             series: self.series.len(),
@@ -464,7 +496,8 @@ impl Vnode {
         };
         let in_files = pinned.version.files.iter().map(|one| in_file(&one.file));
         let in_memory = pinned.runs.iter().map(|(_, run)| run.bytes() as u64);
-        in_files.chain(in_memory).sum()
+        let rows = self.state.lock().pin_rows();
+        in_files.chain(in_memory).sum::<u64>() + rows.table_bytes(table)
     }
 
     /// Pins what is visible now and prepares to read it. Blocks on the disk.
@@ -504,28 +537,12 @@ impl Vnode {
     pub fn verify(&self) -> Result<()> {
         let version = Arc::clone(&self.state.lock().version);
         version.files.iter().try_for_each(|one| one.file.verify())?;
+        version.row_files.iter().try_for_each(|(_, file)| file.verify())?;
         self.series.segments().iter().try_for_each(|segment| segment.verify())
     }
 }
 
 impl State {
-    /// Notes a command. Returns its outcome where it is a retry, or refused: then it was never seen.
-    fn note(&mut self, command: &Command) -> Option<Outcome> {
-        if self.until.is_some_and(|until| command.change.is_later_than(until))
-            && self.sessions.seen(command.id) == Seen::Never
-        {
-            return Some(Outcome::Ended);
-        }
-        if self.prepared.blocks(&command.change) && self.sessions.seen(command.id) == Seen::Never {
-            return Some(Outcome::Busy);
-        }
-        match self.sessions.note(command.id, command.time_ns) {
-            Seen::Before => Some(Outcome::AppliedBefore),
-            Seen::TooLongAgo => Some(Outcome::Unknown),
-            Seen::Never => None,
-        }
-    }
-
     pub(crate) fn pin(&self, table: TableId) -> SuperVersion {
         let memcaches = [self.frozen.as_deref(), Some(&self.mutable)];
         let rows = || memcaches.iter().flatten().filter_map(|memcache| memcache.table(table));
@@ -552,14 +569,9 @@ impl Drop for Vnode {
 
 /// Removes the files that no version has: of a flush or compaction that a crash interrupted.
 fn remove_strangers(disk: &dyn Disk, folder: &Path, whole: &VersionEdit) -> Result<()> {
-    let files = whole.files.iter().map(|entry| file_path(folder, entry.number));
-    let tombstones = whole.tombstones.iter().map(|number| tombstone_path(folder, *number));
-    let prepared = whole.prepared.map(|number| prepared_path(folder, number));
-    let known: Vec<PathBuf> = files.chain(tombstones).chain(prepared).collect();
+    let known = image::paths_of(folder, whole);
     remove_orphans(disk, &folder.join("tsm"), &known)?;
     let incoming = folder.join("incoming");
     disk.remove_folder(&incoming).context("remove", &incoming)?;
-    let known: Vec<PathBuf> =
-        whole.segments.iter().map(|number| segment_path(folder, *number)).collect();
     remove_orphans(disk, &folder.join("index"), &known)
 }

@@ -58,6 +58,25 @@ pub(super) fn create_bucket(
     Ok(Reply::Bucket(id))
 }
 
+/// Creates the one replica set of a database's ordinary tables, in a bucket without times.
+pub(super) fn create_table_set(
+    catalog: &Catalog,
+    database: DatabaseId,
+    nodes: &[NodeId],
+    changes: &mut Changes,
+) -> Result<()> {
+    let replicas = database_of(catalog, database)?.options.replicas as usize;
+    if catalog.table_bucket(database).is_some() {
+        return Ok(());
+    }
+    let policy = catalog.policy_of(database).map(AsRef::as_ref);
+    let replica_sets = vec![new_set(catalog, policy, nodes, replicas, changes)?];
+    changes.counters.bucket += 1;
+    let (id, times) = (BucketId(changes.counters.bucket), TimeRange::EMPTY);
+    changes.put(Entity::Bucket(Bucket { id, database, times, replica_sets, ending: None }));
+    Ok(())
+}
+
 fn new_set(
     catalog: &Catalog,
     policy: Option<&PlacementPolicy>,
@@ -99,8 +118,10 @@ pub(super) fn reset_replica_set(
     Ok(())
 }
 
+/// Returns a bucket of times: that of a table set never ends.
 fn bucket_by_id(catalog: &Catalog, id: BucketId) -> Result<Bucket> {
-    let bucket = catalog.bucket(id).map(|bucket| Bucket::clone(bucket));
+    let bucket = catalog.bucket(id).filter(|bucket| !bucket.holds_tables());
+    let bucket = bucket.map(|bucket| Bucket::clone(bucket));
     bucket.ok_or_else(|| Error::not_found("bucket", &id.to_string()))
 }
 

@@ -1,7 +1,7 @@
 //! What concerns databases: their options, and the limits a tenant has on them.
 
 use model::time::Span;
-use model::{DatabaseId, ErrorKind, TenantId, TimeRange};
+use model::{DatabaseId, ErrorKind, TenantId};
 
 use crate::catalog::{
     Catalog, Database, DatabaseOptions, Entity, GrantObject, Key, Precision, Tenant,
@@ -203,7 +203,7 @@ pub(super) fn remove_database(catalog: &Catalog, database: &Database, changes: &
         changes.delete(Key::Table(table.id));
     }
     drop_views(catalog, database.id, changes);
-    for bucket in catalog.buckets(database.id, TimeRange::ALL) {
+    for bucket in catalog.database_buckets(database.id) {
         changes.delete(Key::Bucket(bucket.id));
     }
     changes.delete(Key::Database(database.id));

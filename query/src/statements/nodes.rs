@@ -7,7 +7,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
 use execution::storage_error::storage_error;
 use meta::{Bucket, Catalog, Command, NodeChange, ReplicaSet};
-use model::{NodeId, ReplicaSetId, TimeRange, VnodeId};
+use model::{NodeId, ReplicaSetId, VnodeId};
 use sql::statement::NodeStatement;
 use values::error::{Error, Result};
 
@@ -144,7 +144,7 @@ impl Session {
     fn replica_sets(&self, catalog: &Catalog) -> Vec<(String, Arc<Bucket>, ReplicaSet)> {
         let mut sets = Vec::new();
         for database in catalog.databases(self.identity().tenant) {
-            for bucket in catalog.buckets(database.id, TimeRange::ALL) {
+            for bucket in catalog.database_buckets(database.id) {
                 for set in &bucket.replica_sets {
                     sets.push((database.name.clone(), Arc::clone(&bucket), set.clone()));
                 }
@@ -166,12 +166,13 @@ impl Session {
                 let star = if leads(place.id) { "*" } else { "" };
                 format!("{}{star}", place.node)
             });
+            let time = |ns| if bucket.holds_tables() { "tables".to_owned() } else { time_text(ns) };
             vec![
                 set.id.to_string(),
                 places.collect::<Vec<_>>().join(","),
                 database,
-                time_text(bucket.times.min),
-                time_text(bucket.times.max),
+                time(bucket.times.min),
+                time(bucket.times.max),
             ]
         });
         Ok(lines.collect())

@@ -73,7 +73,7 @@ pub(crate) async fn compact(session: &Session, what: &Compacted) -> Result<Outpu
             let catalog = session.catalog();
             for vnode in vnodes {
                 let database = catalog.databases(session.identity().tenant).find(|database| {
-                    let buckets = catalog.buckets(database.id, model::TimeRange::ALL);
+                    let buckets = catalog.database_buckets(database.id);
                     let mut places = buckets
                         .iter()
                         .flat_map(|bucket| &bucket.replica_sets)

@@ -7,7 +7,7 @@ use model::{NodeId, TransactionId};
 
 use super::{
     Change, Command, DELETE_MATCHING, DELETE_ROWS, HEAD_BYTES, MOVE, MOVE_KEYLESS, PREPARE,
-    RESOLVE, TRANSACTION, WRITE, WRITE_KEYLESS, adds_rows, begin,
+    RESOLVE, ROWS, TRANSACTION, WRITE, WRITE_KEYLESS, begin,
 };
 use crate::sessions::WriteId;
 
@@ -80,9 +80,9 @@ pub(super) fn take_resolve(reader: &mut Reader<'_>) -> Decoded<Change> {
     Ok(Change::Resolve(Resolve { transaction, is_committed, catalog_version: reader.u64()? }))
 }
 
-pub(super) fn any_adds_rows(command: &[u8]) -> bool {
-    let mut reader = Reader::new(command.get(HEAD_BYTES..).unwrap_or_default());
-    take_commands(&mut reader).is_ok_and(|commands| commands.into_iter().any(adds_rows))
+/// Returns the encoded changes of a `transaction` or a `prepare`.
+pub(super) fn changes_of(command: &[u8]) -> Decoded<Vec<&[u8]>> {
+    take_commands(&mut Reader::new(command.get(HEAD_BYTES..).unwrap_or_default()))
 }
 
 fn put_changes(out: &mut Vec<u8>, changes: &[Bytes]) {
@@ -94,9 +94,9 @@ fn take_commands<'a>(reader: &mut Reader<'a>) -> Decoded<Vec<&'a [u8]>> {
     let commands = (0..reader.count(HEAD_BYTES)?).map(|_| {
         let command = reader.bytes()?;
         match command.get(1).copied() {
-            Some(WRITE | WRITE_KEYLESS | MOVE | MOVE_KEYLESS | DELETE_ROWS | DELETE_MATCHING) => {
-                Ok(command)
-            }
+            Some(
+                WRITE | WRITE_KEYLESS | MOVE | MOVE_KEYLESS | DELETE_ROWS | DELETE_MATCHING | ROWS,
+            ) => Ok(command),
             _ => malformed("a transaction contains only writes and deletes"),
         }
     });

@@ -9,12 +9,14 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crate → the crates of ours it may name (dev-dependencies too).
-const ARROWS: [(&str, &[&str]); 21] = [
+const ARROWS: [(&str, &[&str]); 23] = [
     ("model", &[]),
-    ("tskv", &["model"]),
+    ("disk", &[]),
+    ("rowstore", &["model", "disk"]),
+    ("tskv", &["model", "disk", "rowstore"]),
     ("replication", &["model"]),
     ("meta", &["model", "replication"]),
-    ("cluster", &["model", "tskv", "replication", "meta"]),
+    ("cluster", &["model", "rowstore", "tskv", "replication", "meta"]),
     ("objects", &["model"]),
     ("intake", &["model"]),
     ("values", &["model", "intake"]),

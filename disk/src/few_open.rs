@@ -16,7 +16,7 @@ use super::{Disk, DiskFile};
 
 /// A disk of which at most so many files that were opened are open at once. Files that were created stay
 /// open, and so do those whose names are gone.
-pub(crate) struct FewOpen {
+pub struct FewOpen {
     disk: Arc<dyn Disk>,
     pool: Arc<Pool>,
 }
@@ -50,7 +50,8 @@ struct SlotState {
 }
 
 impl FewOpen {
-    pub(crate) fn new(disk: Arc<dyn Disk>, max: usize) -> Self {
+    /// Keeps at most `max` files of `disk` open.
+    pub fn new(disk: Arc<dyn Disk>, max: usize) -> Self {
         Self { disk, pool: Arc::new(Pool { max: max.max(1), known: Mutex::default() }) }
     }
 

@@ -1,4 +1,4 @@
-//! The seam to files: everything tskv stores goes through [`Disk`], the system's or a simulated one.
+//! The seam to files: everything that a node stores goes through [`Disk`], the system's or a simulated one.
 //!
 //! Invariant: nothing counts as stored until `sync` of the file and, for a new or renamed name,
 //! `sync_dir` of its folder have returned.
@@ -12,7 +12,7 @@ use std::io::Result;
 use std::path::Path;
 use std::sync::Arc;
 
-pub(crate) use few_open::FewOpen;
+pub use few_open::FewOpen;
 pub use os::OsDisk;
 pub use sim::{Fault, SimDisk, SimEvent, SimState};
 
@@ -94,6 +94,6 @@ pub fn read_file(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>> {
 }
 
 /// Returns the folder a path lies in.
-pub(crate) fn parent(path: &Path) -> &Path {
+pub fn parent(path: &Path) -> &Path {
     path.parent().unwrap_or_else(|| Path::new("."))
 }

@@ -1,0 +1,42 @@
+//! What storage knows of keys: each begins with the ids of a table and of a space, big-endian.
+//!
+//! The control table holds the fence of each table, which is the epoch of its definition. A transaction that touches a
+//! table has a condition on its fence, so it cannot commit under another definition.
+// FORMAT: docs/formats/rows.md, v1
+
+use bytes::Bytes;
+use model::TableId;
+use model::ordinary::SpaceId;
+
+/// Holds fences and the numbers of sequences. No relation has this id, and its keys sort first.
+pub const CONTROL_TABLE: TableId = TableId(0);
+
+/// The beginning of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct KeySpace {
+    /// The table.
+    pub table: TableId,
+    /// Its rows, or one of its indexes.
+    pub space: SpaceId,
+}
+
+impl KeySpace {
+    /// Returns the space of a key. A short key is padded with zeros.
+    pub fn of(key: &[u8]) -> Self {
+        let mut prefix = [0; 8];
+        let len = key.len().min(prefix.len());
+        prefix[..len].copy_from_slice(&key[..len]);
+        let ids = u64::from_be_bytes(prefix);
+        Self { table: TableId((ids >> 32) as u32), space: SpaceId(ids as u32) }
+    }
+}
+
+/// Returns the key of a table's fence, which is absent before the table is created and after it is dropped.
+pub fn fence_key(table: TableId) -> Bytes {
+    [CONTROL_TABLE.0, 0, table.0].map(u32::to_be_bytes).concat().into()
+}
+
+/// Returns the value of a fence. A later epoch sorts later.
+pub fn fence_value(epoch: u32) -> Bytes {
+    Bytes::copy_from_slice(&epoch.to_be_bytes())
+}

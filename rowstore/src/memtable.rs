@@ -1,0 +1,78 @@
+//! The writes that are not in a file yet, as immutable sorted runs. A clone is a snapshot.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::changes::Batch;
+use crate::entries::{Entries, EntriesWriter};
+use crate::filter::{Filter, KeyHash};
+use crate::merge::{Cursor, Merge};
+
+/// Runs are not merged beyond this size, which bounds the time that one merge takes.
+const RUN_BYTES_MAX: usize = 16 << 20;
+
+/// Runs, oldest first.
+#[derive(Clone, Debug, Default)]
+pub struct Memtable {
+    pub(crate) runs: Vec<Arc<Run>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Run {
+    pub(crate) entries: Arc<Entries>,
+    pub(crate) filter: Filter,
+}
+
+impl Memtable {
+    /// Adds the writes of a batch. Returns the bytes of memory that they take.
+    pub fn push(&mut self, batch: &Batch) -> usize {
+        if !batch.has_writes() {
+            return 0;
+        }
+        let run = Run::new(Arc::clone(&batch.writes));
+        let bytes = run.entries.bytes() + run.filter.bytes();
+        self.runs.push(Arc::new(run));
+        bytes
+    }
+
+    /// Returns whether it has no writes.
+    pub fn is_empty(&self) -> bool {
+        self.runs.is_empty()
+    }
+
+    /// Returns the same writes with neighbouring runs of similar size merged, so that there are only logarithmically many.
+    pub fn merged(&self) -> Self {
+        let mut groups: Vec<(Range<usize>, usize)> = Vec::new();
+        for (at, run) in self.runs.iter().enumerate() {
+            let (mut start, mut bytes) = (at, run.entries.bytes());
+            while let Some((older, older_bytes)) =
+                groups.pop_if(|(_, older)| *older < 2 * bytes && *older + bytes <= RUN_BYTES_MAX)
+            {
+                (start, bytes) = (older.start, older_bytes + bytes);
+            }
+            groups.push((start..at + 1, bytes));
+        }
+        Self { runs: groups.into_iter().map(|(group, _)| merge(&self.runs[group])).collect() }
+    }
+}
+
+impl Run {
+    fn new(entries: Arc<Entries>) -> Self {
+        let mut filter = Filter::for_keys(entries.len());
+        (0..entries.len()).for_each(|at| filter.add(KeyHash::of(entries.key(at))));
+        Self { entries, filter }
+    }
+}
+
+fn merge(runs: &[Arc<Run>]) -> Arc<Run> {
+    if let [only] = runs {
+        return Arc::clone(only);
+    }
+    let mut out = EntriesWriter::sized_for(runs.iter().map(|run| &*run.entries));
+    let mut merge = Merge::new(runs.iter().map(|run| Cursor::in_memory(&run.entries, &[])));
+    while let Some((entries, at)) = merge.current() {
+        out.push(entries.key(at), entries.value(at));
+        merge.advance().expect("runs in memory read no file");
+    }
+    Arc::new(Run::new(Arc::new(out.finish())))
+}

@@ -1,0 +1,249 @@
+//! The map at one moment: reads by key and by range, tests of conditions, and merging into one file.
+
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use disk::Disk;
+use model::TableId;
+
+use crate::changes::Batch;
+use crate::condition::{Condition, Digest};
+use crate::entries::Entries;
+use crate::error::Result;
+use crate::file::RowFile;
+use crate::file::write::FileWriter;
+use crate::filter::KeyHash;
+use crate::layout::KeySpace;
+use crate::memtable::{Memtable, Run};
+use crate::merge::{Cursor, Merge};
+use crate::range::KeyRange;
+
+/// A page ends with the entry that takes it to this size.
+const PAGE_BYTES: usize = 4 << 20;
+
+/// Files and runs that never change. All methods block on the disk.
+#[derive(Clone, Debug, Default)]
+pub struct Snapshot {
+    /// Oldest first, and all older than the runs.
+    files: Vec<Arc<RowFile>>,
+    runs: Vec<Arc<Run>>,
+}
+
+/// The first entries of a range.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Page {
+    /// Keys with their values, ascending. Empty only in the last page.
+    pub entries: Vec<(Bytes, Bytes)>,
+    /// Whether the range is known to have no more entries.
+    pub is_last: bool,
+}
+
+/// What a merged file does with deletes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deletes {
+    /// They are kept, because older files exist.
+    Keep,
+    /// They are left out.
+    Drop,
+}
+
+/// Reads by key. It keeps the last block of each file, so keys in order share their blocks.
+struct Lookup<'a> {
+    snapshot: &'a Snapshot,
+    blocks: Vec<Option<(usize, Entries)>>,
+}
+
+impl Snapshot {
+    /// Takes files and memtables, each oldest first.
+    pub fn new<'a>(
+        files: impl IntoIterator<Item = Arc<RowFile>>,
+        memtables: impl IntoIterator<Item = &'a Memtable>,
+    ) -> Self {
+        let runs = memtables.into_iter().flat_map(|memtable| &memtable.runs);
+        Self { files: files.into_iter().collect(), runs: runs.map(Arc::clone).collect() }
+    }
+
+    /// Returns the values of the first keys: at least one, and no more once they fill a page.
+    ///
+    /// # Errors
+    /// A damaged file, or a failed read.
+    pub fn get(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
+        let (mut lookup, mut values, mut bytes) = (Lookup::new(self), Vec::new(), 0);
+        for key in keys {
+            // A copy, so that a small value does not keep its block in memory.
+            let value = lookup.find(key, Bytes::copy_from_slice)?;
+            bytes += value.as_ref().map_or(0, Bytes::len);
+            values.push(value);
+            if bytes >= PAGE_BYTES {
+                break;
+            }
+        }
+        Ok(values)
+    }
+
+    /// Returns the first entries of a range: at most `entries_max`, or 1 if that is 0.
+    ///
+    /// # Errors
+    /// A damaged file, or a failed read.
+    pub fn scan(&self, range: &KeyRange, entries_max: usize) -> Result<Page> {
+        Ok(self.scan_within(range, entries_max, usize::MAX)?.unwrap_or_default())
+    }
+
+    /// Like [`Self::scan`], but gives up after `steps_max` entries and deletes.
+    ///
+    /// # Errors
+    /// A damaged file, or a failed read.
+    pub fn scan_within(
+        &self,
+        range: &KeyRange,
+        entries_max: usize,
+        steps_max: usize,
+    ) -> Result<Option<Page>> {
+        if range.is_one_key() {
+            let entry = |value: &[u8]| (range.start.clone(), Bytes::copy_from_slice(value));
+            let entries = Lookup::new(self).find(&range.start, entry)?.into_iter().collect();
+            return Ok(Some(Page { entries, is_last: true }));
+        }
+        let (mut entries, mut bytes, mut steps) = (Vec::new(), 0, 0);
+        let visited = self.visit(range, |source, at| {
+            steps += 1;
+            if entries.len() >= entries_max.max(1) || bytes >= PAGE_BYTES || steps > steps_max {
+                return Ok(ControlFlow::Break(()));
+            }
+            if let Some((key, value)) = source.shared(at) {
+                bytes += key.len() + value.len();
+                entries.push((key, value));
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok((steps <= steps_max).then_some(Page { entries, is_last: visited.is_continue() }))
+    }
+
+    /// Calls `each` with every key of a range and its value, ascending.
+    ///
+    /// # Errors
+    /// A damaged file, or a failed read.
+    pub fn for_each(&self, range: &KeyRange, mut each: impl FnMut(&[u8], &[u8])) -> Result<()> {
+        let visited = self.visit(range, |source, at| {
+            if let Some(value) = source.value(at) {
+                each(source.key(at), value);
+            }
+            Ok(ControlFlow::Continue(()))
+        });
+        visited.map(drop)
+    }
+
+    /// Returns about how many bytes a table takes, in files and in memory. It reads nothing.
+    pub fn table_bytes(&self, table: TableId) -> u64 {
+        let range = KeyRange::prefix(&table.0.to_be_bytes());
+        let in_files = self.files.iter().map(|file| file.bytes_of(&range));
+        in_files.chain(self.runs.iter().map(|run| run.entries.bytes_of(&range) as u64)).sum()
+    }
+
+    /// Returns whether all conditions of a batch hold. They are tested in key order, up to the first that fails.
+    ///
+    /// # Errors
+    /// A damaged file, or a failed read.
+    pub fn satisfies(&self, batch: &Batch) -> Result<bool> {
+        let mut lookup = Lookup::new(self);
+        for Condition { range, digest } in &batch.conditions {
+            let mut found = Digest::default();
+            if range.is_one_key() {
+                lookup.find(&range.start, |value| found.add(&range.start, value))?;
+            } else {
+                self.for_each(range, |key, value| found.add(key, value))?;
+            }
+            if found != *digest {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Writes the newest entry of each key to a new, durable file, except in the `dropped` spaces. Returns `None`, and
+    /// leaves no file, if there is no entry or `stop` was set.
+    ///
+    /// # Errors
+    /// A damaged source, or a failure of the disk. A part of the file may be left.
+    pub fn write(
+        &self,
+        (disk, path): (&dyn Disk, &Path),
+        deletes: Deletes,
+        dropped: impl Fn(KeySpace) -> bool,
+        stop: &AtomicBool,
+    ) -> Result<Option<RowFile>> {
+        let spaces = self.files.iter().flat_map(|file| file.spaces());
+        let in_files = spaces.filter(|size| !dropped(size.space)).map(|size| size.entries as usize);
+        let keys_max = in_files.chain(self.runs.iter().map(|run| run.entries.len())).sum();
+        let mut writer = FileWriter::create(disk, path, keys_max)?;
+        let mut last = None;
+        let visited = self.visit(&KeyRange::ALL, |source, at| {
+            if stop.load(Ordering::Acquire) {
+                return Ok(ControlFlow::Break(()));
+            }
+            let (key, value) = (source.key(at), source.value(at));
+            let space = KeySpace::of(key);
+            last.take_if(|(last, _)| *last != space);
+            let (_, is_dropped) = *last.get_or_insert_with(|| (space, dropped(space)));
+            if !is_dropped && (value.is_some() || deletes == Deletes::Keep) {
+                writer.push(key, value)?;
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        if visited.is_break() {
+            return writer.abandon().map(|()| None);
+        }
+        writer.finish()?.then(|| RowFile::open(disk, path)).transpose()
+    }
+
+    /// Visits the newest entry of each key of a range, deletes included.
+    fn visit(
+        &self,
+        range: &KeyRange,
+        mut each: impl FnMut(&Entries, usize) -> Result<ControlFlow<()>>,
+    ) -> Result<ControlFlow<()>> {
+        let mut cursors = Vec::with_capacity(self.files.len() + self.runs.len());
+        for file in &self.files {
+            cursors.extend(Cursor::in_file(file, range)?);
+        }
+        cursors.extend(self.runs.iter().map(|run| Cursor::in_memory(&run.entries, &range.start)));
+        let mut merge = Merge::new(cursors.into_iter());
+        while let Some((source, at)) = merge.current()
+            && range.ends_after(source.key(at))
+        {
+            if each(source, at)?.is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+            merge.advance()?;
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+}
+
+impl<'a> Lookup<'a> {
+    fn new(snapshot: &'a Snapshot) -> Self {
+        Self { snapshot, blocks: snapshot.files.iter().map(|_| None).collect() }
+    }
+
+    fn find<T>(&mut self, key: &[u8], map: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
+        let hash = KeyHash::of(key);
+        let mut runs = self.snapshot.runs.iter().rev().filter(|run| run.filter.may_have(hash));
+        if let Some(value) = runs.find_map(|run| run.entries.find(key)) {
+            return Ok(value.map(map));
+        }
+        for (file, kept) in self.snapshot.files.iter().zip(&mut self.blocks).rev() {
+            let Some(block) = file.block_of(key, hash) else { continue };
+            let (_, entries) = match kept {
+                Some(kept) if kept.0 == block => &*kept,
+                _ => &*kept.insert((block, file.read_block(block)?)),
+            };
+            if let Some(value) = entries.find(key) {
+                return Ok(value.map(map));
+            }
+        }
+        Ok(None)
+    }
+}
