@@ -104,20 +104,20 @@ fn takes(node: &Node, seen: &Seen) -> bool {
         && !seen.full.contains(&node.id)
 }
 
-/// Returns the node with the fewest vnodes that can take one of a set in the stead of another, in a zone of
-/// its own where there is one.
+/// Returns the node with the fewest vnodes that can take one of a set in the stead of another or beside all,
+/// in a zone of its own where there is one.
 pub(crate) fn target(
     catalog: &Catalog,
     set: &ReplicaSet,
-    going: &VnodePlace,
+    going: Option<VnodeId>,
     seen: &Seen,
 ) -> Option<NodeId> {
     let held = catalog.vnodes_by_node();
-    let zones = zones(catalog, set.vnodes.iter().filter(|place| place.id != going.id));
+    let zones = zones(catalog, set.vnodes.iter().filter(|place| Some(place.id) != going));
     let fit = catalog.nodes().filter(|node| {
         takes(node, seen)
             && set.vnodes.iter().all(|place| place.node != node.id)
-            && is_allowed(catalog, set, going.id, node)
+            && is_allowed(catalog, set, going, node)
     });
     let best = fit.min_by_key(|node| (zones.contains(node.zone.as_str()), held.get(&node.id)));
     best.map(|node| node.id)
@@ -125,10 +125,10 @@ pub(crate) fn target(
 
 /// Returns whether the placement policy of a set's database lets a node have a replica in the stead of
 /// another.
-fn is_allowed(catalog: &Catalog, set: &ReplicaSet, going: VnodeId, node: &Node) -> bool {
+fn is_allowed(catalog: &Catalog, set: &ReplicaSet, going: Option<VnodeId>, node: &Node) -> bool {
     let database = catalog.replica_set(set.id).map(|(bucket, _)| bucket.database);
     let policy = database.and_then(|database| catalog.policy_of(database));
-    let others = set.vnodes.iter().filter(|place| place.id != going);
+    let others = set.vnodes.iter().filter(|place| Some(place.id) != going);
     let others = others.filter_map(|place| catalog.node(place.node).map(AsRef::as_ref));
     policy.is_none_or(|policy| policy.terms.allows_beside(node, others))
 }
@@ -179,7 +179,7 @@ fn next_step(catalog: &Catalog, seen: &Seen) -> Option<Step> {
             let mut then = zones(catalog, stay);
             then.insert(catalog.node(to)?.zone.as_str());
             let fits = place_on(set, to).is_none()
-                && is_allowed(catalog, set, vnode, catalog.node(to)?)
+                && is_allowed(catalog, set, Some(vnode), catalog.node(to)?)
                 && then.len() >= zones(catalog, set.vnodes.iter()).len();
             // Of those that fit the newest, for that is where rows come.
             fits.then_some(((leads_too == (at == 0), bucket.times.max), vnode))

@@ -200,7 +200,19 @@ impl Cluster {
         let Some(database) = catalog.database_by_id(bucket.database) else { return Ok(()) };
         let leaves = |place: &VnodePlace| place.state.leaves() || leaving(place.node);
         let going = set.vnodes.iter().find(|place| leaves(place));
-        let Some(going) = going else { return Ok(()) };
+        let Some(going) = going else {
+            // New buckets get a raised REPLICA, but a table set is never succeeded by another.
+            let is_short = set.vnodes.len() < database.options.replicas as usize;
+            if bucket.holds_tables()
+                && is_short
+                && let Some(node) = target(catalog, set, None, seen)
+            {
+                self.ensure_led(bucket, set).await?;
+                let add = Command::AddVnode { replica_set: set.id, node, replaces: None };
+                self.meta.submit(&add).await?;
+            }
+            return Ok(());
+        };
         let staying: Vec<_> = set.vnodes.iter().filter(|place| !leaves(place)).collect();
         let replicas = (database.options.replicas as usize).min(set.vnodes.len());
         let joined = staying.iter().filter(|place| place.state.counts()).count();
@@ -217,7 +229,7 @@ impl Cluster {
             if joined == 0 && seen.silent.contains_key(&going.node) {
                 return Err(Error::internal("no other vnode holds its rows"));
             }
-            let target = target(catalog, set, going, seen);
+            let target = target(catalog, set, Some(going.id), seen);
             let target =
                 target.ok_or_else(|| Error::internal("no node can take one more vnode"))?;
             let add = Command::AddVnode { replica_set: set.id, node: target, replaces: None };

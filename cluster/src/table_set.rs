@@ -97,6 +97,10 @@ pub(crate) async fn encode_rows(rows: Vec<(DatabaseId, RowChanges)>) -> Result<E
         if changes.bytes() > CHANGED_MIB_MAX << 20 {
             return Err(Error::TransactionTooLarge { action: "commit", max_mib: CHANGED_MIB_MAX });
         }
+        if let Some(table) = changes.unfenced_table() {
+            // Replicas that have compacted differently could disagree about such a condition.
+            return Err(Error::internal(format!("conditions on table {table} lack its fence")));
+        }
         let mut parts = Vec::new();
         for part in changes.split(PART_BYTES) {
             if !parts.is_empty() {

@@ -1,14 +1,16 @@
 //! What a transaction commits to one map: conditions and writes, their bytes in the log, and conflicts between them.
 // FORMAT: docs/formats/rows.md, v1
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::TableId;
 use model::wire::{Decoded, Reader, Write, malformed};
 
 use crate::condition::{Condition, Digest};
 use crate::entries::{Entries, put_entry};
-use crate::layout::{CONTROL_TABLE, KeySpace};
+use crate::layout::{CONTROL_TABLE, KeySpace, fence_key};
 use crate::range::KeyRange;
 use crate::wire::{put_section, take_section};
 
@@ -55,6 +57,18 @@ impl RowChanges {
     /// Returns whether they put a key outside the control table.
     pub fn adds_rows(&self) -> bool {
         self.writes.iter().any(|(key, value)| value.is_some() && !is_control(key))
+    }
+
+    /// Returns a table whose keys have conditions although its fence is neither expected nor written.
+    pub fn unfenced_table(&self) -> Option<TableId> {
+        let starts = self.conditions.iter().map(|condition| &condition.range.start);
+        let keys = starts.clone().chain(self.writes.iter().map(|(key, _)| key));
+        let control: HashSet<&Bytes> = keys.filter(|key| is_control(key)).collect();
+        let mut tables: Vec<TableId> = starts.map(|start| KeySpace::of(start).table).collect();
+        tables.dedup();
+        tables
+            .into_iter()
+            .find(|table| *table != CONTROL_TABLE && !control.contains(&fence_key(*table)))
     }
 
     /// Splits them into parts of about `part_bytes`: conditions first, then writes. Input that is out of order is sorted,
