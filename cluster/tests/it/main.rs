@@ -13,4 +13,5 @@ mod flips;
 mod groups;
 mod node;
 mod raft_log;
+mod table_sets;
 mod transactions;

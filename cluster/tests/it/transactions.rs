@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::node::{TestNode, count_rows, new_node, points};
 
-async fn start() -> (TempDir, TestNode) {
+pub(crate) async fn start() -> (TempDir, TestNode) {
     let folder = tempfile::tempdir().unwrap();
     let node = TestNode::start(folder.path()).await.unwrap();
     let (database, change) = (node.database(), DatabaseChange::Shards(3));
@@ -20,7 +20,7 @@ async fn start() -> (TempDir, TestNode) {
 }
 
 /// Writes a value to 20 series.
-fn writing(node: &TestNode, times: std::ops::Range<i64>, value: i64) -> Transaction {
+pub(crate) fn writing(node: &TestNode, times: std::ops::Range<i64>, value: i64) -> Transaction {
     let rows: Vec<_> = times.map(|time| (time as u32 % 20, time, value)).collect();
     let changes = rows.chunks(10_000).map(|rows| HeldChange {
         database: node.database(),
@@ -29,7 +29,7 @@ fn writing(node: &TestNode, times: std::ops::Range<i64>, value: i64) -> Transact
     Transaction { changes: changes.collect(), ..Transaction::default() }
 }
 
-fn create(node: &TestNode, name: &str) -> Command {
+pub(crate) fn create(node: &TestNode, name: &str) -> Command {
     let column = |name: &str, kind| NewColumn {
         name: name.to_owned(),
         kind,

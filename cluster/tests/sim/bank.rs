@@ -4,6 +4,8 @@
 //! workload and faults; the catalog's store uses real threads, so a run does not repeat exactly.
 
 mod nodes;
+mod ordinary;
+mod table_sets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,6 +34,8 @@ const ACCOUNTS: i64 = 8;
 const MIRRORS: [(&str, i64); 5] = [("m0", 0), ("m1", 0), ("m2", 0), ("m3", 0), ("m4", 0)];
 /// Its rows are at the number of their transaction and hold `from * ACCOUNTS + to`.
 const LEDGER: &str = "ledger";
+/// The ledger entry of a transaction that also changes ordinary tables. It moves nothing.
+const MIXED: i64 = ACCOUNTS + 1;
 /// One of this many transactions also creates a table.
 const DDL_EVERY: i64 = 7;
 const FAULTS: usize = 5;
@@ -114,8 +118,19 @@ impl Bank {
 
     async fn check(&self, cluster: &Cluster, from: ReadFrom) -> cluster::Result<BTreeSet<i64>> {
         let before = self.known.lock().clone();
-        let seen =
-            audit(&self.read(cluster, ReadOptions { from, ..ReadOptions::default() }).await?.0);
+        let view = cluster.read_view();
+        let (rows, snapshot) = loop {
+            let options = ReadOptions { from, view: Some(&view), ..ReadOptions::default() };
+            let rows = self.read(cluster, options).await?.0;
+            let snapshot = cluster.table_snapshot(DATABASE, Some(&view)).await?;
+            if view.confirm().await? {
+                break (rows, snapshot);
+            }
+        };
+        let (mut seen, mixed) = ordinary::audit(&snapshot).await?;
+        let in_series = rows.iter().filter(|((tag, _), entry)| tag == LEDGER && **entry == MIXED);
+        assert!(in_series.map(|((_, number), _)| number).eq(&mixed), "{mixed:?}: {rows:?}");
+        seen.extend(audit(&rows));
         for (number, is_committed) in before {
             assert_eq!(seen.contains(&number), is_committed, "transaction {number}, {from:?}");
         }
@@ -161,7 +176,7 @@ impl Bank {
         number: i64,
         random: &mut StdRng,
     ) -> cluster::Result<bool> {
-        let mut transaction = match random.random_range(0..6) {
+        let mut transaction = match random.random_range(0..9) {
             0 => return self.check(cluster, ReadFrom::Leader).await.map(|_| false),
             1 => {
                 return self
@@ -173,6 +188,13 @@ impl Bank {
                 changes: vec![write(&MIRRORS, number), write(&[(LEDGER, number)], 0)],
                 ..Transaction::default()
             },
+            kind @ 4..=6 => {
+                let is_mixed = kind == 6;
+                let rows = ordinary::transfer(cluster, (number, is_mixed), random).await?;
+                let changes = is_mixed.then(|| write(&[(LEDGER, number)], MIXED));
+                let (changes, rows) = (changes.into_iter().collect(), vec![(DATABASE, rows)]);
+                Transaction { changes, rows, ..Transaction::default() }
+            }
             _ => self.transfer(cluster, number, random).await?,
         };
         if number % DDL_EVERY == 0 {
@@ -277,19 +299,22 @@ async fn run(seed: u64) -> (usize, i64) {
     (seen.len(), bank.reads.into_inner())
 }
 
+fn simulate<T>(seed: u64, work: impl Future<Output = T>) -> T {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    // With equal seeds, vnodes opened on different threads would share their salt in the series cache.
+    let threads = AtomicU64::new(seed << 32);
+    runtime.on_thread_start(move || crate::entropy::seed(threads.fetch_add(1, Ordering::Relaxed)));
+    let (runtime, work) =
+        (runtime.enable_time().start_paused(true).build().unwrap(), Box::pin(work));
+    runtime.block_on(async { timeout(Duration::from_secs(300), work).await }).unwrap()
+}
+
 #[test]
 fn no_fault_splits_a_transaction_or_loses_an_update() {
     let (first, mut all) = (crate::number("CNOSDB_SIM_FIRST", 1), 0);
     for seed in first..first + crate::number("CNOSDB_BANK_SEEDS", 2) {
         println!("seed {seed}");
-        let mut runtime = tokio::runtime::Builder::new_current_thread();
-        // With equal seeds, vnodes opened on different threads would share their salt in the series cache.
-        let threads = AtomicU64::new(seed << 32);
-        runtime
-            .on_thread_start(move || crate::entropy::seed(threads.fetch_add(1, Ordering::Relaxed)));
-        let runtime = runtime.enable_time().start_paused(true).build().unwrap();
-        let limited = async { timeout(Duration::from_secs(300), Box::pin(run(seed))).await };
-        let (commits, reads) = runtime.block_on(limited).unwrap();
+        let (commits, reads) = simulate(seed, run(seed));
         println!("{commits} commits, {reads} reads");
         all += commits;
     }

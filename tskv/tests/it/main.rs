@@ -17,6 +17,7 @@ mod images;
 mod keyless;
 mod ordered;
 mod packed;
+mod rows;
 mod store;
 mod tools;
 mod transactions;
