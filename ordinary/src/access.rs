@@ -6,13 +6,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{Cluster, Digest, KeyRange, TableSnapshot};
+use cluster::{Cluster, Digest, KeyRange, TableSnapshot, fence_key, fence_value};
 use execution::storage_error::storage_error;
 use model::{DatabaseId, TableId, TableSchema};
 use values::error::{Error, Result};
 
 use crate::changes::{Changes, Written};
-use crate::key::fence_key;
 
 /// Entries that are read at once.
 pub(crate) const PAGE_ENTRIES: usize = 8_192;
@@ -81,8 +80,8 @@ impl Access {
             self.is_checked || self.changes.depends_on(self.database, &KeyRange::key(&key));
         let is_own = self.changes.written(self.database, &key).is_some();
         let fence = self.unchecked().get(std::slice::from_ref(&key)).await?.pop().flatten();
-        let epoch = table.ordinary().map(|table| table.epoch.to_be_bytes());
-        if fence.as_deref() != epoch.as_ref().map(|epoch| &epoch[..]) {
+        let epoch = table.ordinary().map(|table| fence_value(table.epoch));
+        if fence != epoch {
             let message = format!("table \"{}\" {OUTDATED}", table.name);
             return Err(Error::new("40001", message).hint("run the transaction again"));
         }
@@ -98,7 +97,7 @@ impl Access {
 
     /// Writes the epoch of a table; `None` if it is dropped.
     pub fn set_fence(&self, table: TableId, epoch: Option<u32>) -> Result<()> {
-        let value = epoch.map(|epoch| Bytes::copy_from_slice(&epoch.to_be_bytes()));
+        let value = epoch.map(fence_value);
         self.changes.write(self.database, (fence_key(table), value))
     }
 

@@ -19,7 +19,6 @@ use crate::row::RowId;
 const INDEX_KEY_BYTES_MAX: usize = 8 << 10;
 /// The table of keys that outlive their tables' other keys.
 const SYSTEM: TableId = TableId(0);
-const FENCES: SpaceId = SpaceId(0);
 const SEQUENCES: SpaceId = SpaceId(1);
 
 /// Stands before a value.
@@ -60,11 +59,6 @@ pub fn space_prefix(table: TableId, space: SpaceId) -> Bytes {
 /// Returns the key of a row.
 pub fn row_key(table: TableId, space: SpaceId, id: RowId) -> Bytes {
     key(table, space, id.bytes()).into()
-}
-
-/// Returns the key that has the epoch of a table.
-pub(crate) fn fence_key(table: TableId) -> Bytes {
-    key(SYSTEM, FENCES, &table.0.to_be_bytes()).into()
 }
 
 /// Returns the key that has the number of a sequence.

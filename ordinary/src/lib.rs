@@ -4,7 +4,7 @@
 //! |-------------|---------------------------------------------------------------------|
 //! | `types`     | the Arrow types of columns                                          |
 //! | `row`       | rows as bytes                                                       |
-//! | `key`       | the keys of rows, index entries, fences and sequences               |
+//! | `key`       | the keys of rows, index entries and sequences                        |
 //! | `changes`   | what a transaction has written and read                             |
 //! | `access`    | a snapshot under a transaction's own writes                         |
 //! | `sequences` | the numbers of sequences                                            |

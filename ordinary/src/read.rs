@@ -3,6 +3,7 @@
 //! A scan takes its snapshot when the query is planned. Rows that an index finds, and small tables, are read at once,
 //! so that the planner knows how many they are. Larger tables are read page by page. Filters stay above the scan.
 
+pub mod join_keys;
 mod lookup;
 pub mod sequence;
 

@@ -343,7 +343,7 @@ impl Session {
         if !params.is_empty() || !plan.get_parameter_names()?.is_empty() {
             plan = plan.replace_params_with_values(&ParamValues::from(params))?;
         }
-        Ok(state.create_physical_plan(&plan).await?)
+        Ok(ordinary::read::join_keys::physical_plan(state, &plan).await?)
     }
 
     /// Plans a query. Returns the numbers of parameters that are arrays, too.
