@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{Cluster, Digest, KeyRange, TableSnapshot, fence_key, fence_value};
+use cluster::{Cluster, Condition, Digest, KeyRange, TableSnapshot, fence_key, fence_value};
 use execution::storage_error::storage_error;
 use model::{DatabaseId, TableId, TableSchema};
 use values::error::{Error, Result};
@@ -40,12 +40,6 @@ pub(crate) struct Cursor {
 /// Returns whether an error says that a statement used an old definition of a table, and can run again.
 pub fn is_outdated(error: &Error) -> bool {
     error.sqlstate == "40001" && error.message.ends_with(OUTDATED)
-}
-
-fn digest_of(key: &[u8], value: Option<&[u8]>) -> Digest {
-    let mut digest = Digest::default();
-    value.into_iter().for_each(|value| digest.add(key, value));
-    digest
 }
 
 impl Access {
@@ -86,11 +80,7 @@ impl Access {
             return Err(Error::new("40001", message).hint("run the transaction again"));
         }
         if is_checked && !is_own {
-            self.changes.depend_on(
-                self.database,
-                KeyRange::key(&key),
-                digest_of(&key, fence.as_deref()),
-            )?;
+            self.changes.depend_on(self.database, Condition::key(&key, fence.as_deref()))?;
         }
         Ok(())
     }
@@ -119,8 +109,8 @@ impl Access {
         let found = self.snapshot.get(&asked).await.map_err(storage_error)?;
         for (at, value) in places.into_iter().zip(found) {
             if self.is_checked {
-                let digest = digest_of(&keys[at], value.as_deref());
-                self.changes.depend_on(self.database, KeyRange::key(&keys[at]), digest)?;
+                self.changes
+                    .depend_on(self.database, Condition::key(&keys[at], value.as_deref()))?;
             }
             values[at] = value;
         }
@@ -149,7 +139,7 @@ impl Access {
         if self.changes.written(self.database, key).is_some() {
             return Ok(());
         }
-        self.changes.depend_on(self.database, KeyRange::key(key), digest_of(key, Some(value)))
+        self.changes.depend_on(self.database, Condition::key(key, Some(value)))
     }
 
     /// Writes a value.
@@ -180,14 +170,16 @@ impl Cursor {
         let Access { database, snapshot, changes, is_checked } = &self.access;
         let page = snapshot.scan(&rest, PAGE_ENTRIES).await.map_err(storage_error)?;
         let last = page.entries.last().filter(|_| !page.is_last);
-        self.rest =
-            last.map(|(key, _)| KeyRange { start: KeyRange::key(key).end, end: rest.end.clone() });
+        self.rest = last.map(|(key, _)| rest.after(key));
         if *is_checked {
             let mut digest = Digest::default();
             page.entries.iter().for_each(|(key, value)| digest.add(key, value));
             // A condition for each page: a query with LIMIT reads no further.
             let end = self.rest.as_ref().map_or(rest.end, |next| next.start.clone());
-            changes.depend_on(*database, KeyRange { start: rest.start, end }, digest)?;
+            changes.depend_on(
+                *database,
+                Condition { range: KeyRange { start: rest.start, end }, digest },
+            )?;
         }
         let mut entries = Vec::with_capacity(page.entries.len());
         for (key, value) in page.entries {

@@ -127,8 +127,7 @@ impl Changes {
     pub(crate) fn depend_on(
         &self,
         database: DatabaseId,
-        range: KeyRange,
-        digest: Digest,
+        Condition { range, digest }: Condition,
     ) -> Result<()> {
         let state = &mut *self.0.lock();
         let free = match state.databases.entry(database).or_default().conditions.entry(range) {
@@ -224,7 +223,9 @@ mod tests {
             saved.push((changes.position(), changes.written_in(DATABASE, &all)));
             changes.write(DATABASE, step).unwrap();
         }
-        changes.depend_on(DATABASE, all.clone(), Digest::default()).unwrap();
+        changes
+            .depend_on(DATABASE, Condition { range: all.clone(), digest: Digest::default() })
+            .unwrap();
         for (position, writes) in saved.into_iter().rev() {
             changes.truncate(position);
             assert_eq!(changes.written_in(DATABASE, &all), writes);
@@ -236,9 +237,17 @@ mod tests {
     fn two_digests_of_one_range_are_a_conflict() {
         let (changes, mut other) = (changes(1 << 20), Digest::default());
         other.add(b"k", b"v");
-        changes.depend_on(DATABASE, KeyRange::key(b"k"), Digest::default()).unwrap();
+        changes
+            .depend_on(
+                DATABASE,
+                Condition { range: KeyRange::key(b"k"), digest: Digest::default() },
+            )
+            .unwrap();
         assert_eq!(
-            changes.depend_on(DATABASE, KeyRange::key(b"k"), other).unwrap_err().sqlstate,
+            changes
+                .depend_on(DATABASE, Condition { range: KeyRange::key(b"k"), digest: other })
+                .unwrap_err()
+                .sqlstate,
             "40001"
         );
     }

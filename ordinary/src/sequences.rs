@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{Cluster, Condition, Digest, KeyRange, RowChanges, Transaction};
+use cluster::{Cluster, Condition, RowChanges, Transaction};
 use execution::storage_error::storage_error;
 use model::ordinary::Sequence;
 use model::{TableId, TableSchema};
@@ -173,11 +173,11 @@ fn block_after(
 async fn load(cluster: &Cluster, sequence: &TableSchema) -> Result<(State, Condition)> {
     let keys = [sequence_key(sequence.id)];
     let snapshot = cluster.table_snapshot(sequence.database, None).await.map_err(storage_error)?;
-    let mut condition = Condition { range: KeyRange::key(&keys[0]), digest: Digest::default() };
-    let Some(value) = snapshot.get(&keys).await.map_err(storage_error)?.pop().flatten() else {
+    let value = snapshot.get(&keys).await.map_err(storage_error)?.pop().flatten();
+    let condition = Condition::key(&keys[0], value.as_deref());
+    let Some(value) = value else {
         return Ok(((definition(sequence)?.start, false), condition));
     };
-    condition.digest.add(&keys[0], &value);
     match value.split_first_chunk() {
         Some((number, [is_called])) => {
             Ok(((i64::from_be_bytes(*number), *is_called == 1), condition))
