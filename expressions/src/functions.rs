@@ -87,7 +87,7 @@ pub mod size_limits;
 mod states;
 mod statistics;
 mod sums;
-pub(crate) mod text_input;
+pub mod text_input;
 pub mod texts;
 mod time_bucket;
 pub mod time_ordered;

@@ -162,9 +162,9 @@ mod tests {
             Statement::SetLocal(..) => "set local",
             Statement::ResetAll => "reset",
             Statement::Begin(..) => "begin",
-            Statement::SetTransaction(_) | Statement::SetTransactionDefaults(_) => {
-                "set transaction"
-            }
+            Statement::SetTransaction(_)
+            | Statement::SetTransactionDefaults(_)
+            | Statement::SetConstraints { .. } => "set transaction",
             Statement::Commit => "commit",
             Statement::Rollback => "rollback",
             Statement::Savepoint(_) => "savepoint",

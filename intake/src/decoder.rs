@@ -42,6 +42,9 @@ pub struct CopyRules {
     pub never_null: Vec<bool>,
 }
 
+/// Turns a binary value into text; `None` if the bytes are malformed.
+pub type BinaryReader = Box<dyn Fn(&[u8]) -> Option<String> + Send + Sync>;
+
 /// What comes next.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
@@ -67,6 +70,8 @@ pub struct Decoder {
     /// The columns of the tags, if their fields stand together.
     tags: Option<Range<usize>>,
     reader: CellReader,
+    /// For columns whose binary values are of a type that series do not have.
+    binary_readers: Vec<Option<BinaryReader>>,
     report: Report,
 }
 
@@ -102,6 +107,7 @@ impl Decoder {
             sources,
             date: None,
             reader: CellReader::new(calendar, source, &options),
+            binary_readers: Vec::new(),
             report: Report::new(options),
         }
     }
@@ -147,6 +153,7 @@ impl Decoder {
             sources,
             date,
             reader: CellReader::new(to.calendar.clone(), Source::File, &report.options),
+            binary_readers: Vec::new(),
             report: report.clone(),
         })
     }
@@ -154,6 +161,11 @@ impl Decoder {
     /// Returns the columns that [`Rows`] must have.
     pub fn columns(&self) -> &[Column] {
         &self.columns
+    }
+
+    /// Has the binary values of text columns read by these functions, one or none for each column.
+    pub fn read_binary_with(&mut self, readers: Vec<Option<BinaryReader>>) {
+        self.binary_readers = readers;
     }
 
     /// Returns where the bytes go.
@@ -350,6 +362,10 @@ impl Decoder {
             let mut push = |cell: Cell<'_>| rows.push(at, cell, &mut self.reader);
             let pushed = if field.is_null {
                 push(Cell::Null)
+            } else if let Some(Some(read)) = self.binary_readers.get(at) {
+                let text =
+                    read(bytes).ok_or_else(|| Error::new("22P03", "incorrect binary data format"));
+                text.and_then(|text| push(Cell::Text(&text)))
             } else if binary::is_text(column) {
                 self.report.options.encoding.decode(bytes).and_then(|text| push(Cell::Text(&text)))
             } else {

@@ -109,6 +109,14 @@ impl Options {
         Ok(true)
     }
 
+    /// Returns whether an option says how numbers or times are written, or what happens to bad values.
+    pub fn is_about_values(&self) -> bool {
+        let has_numbers = self.decimal.is_some() || self.thousands.is_some();
+        let has_times =
+            !self.time_patterns.is_empty() || self.has_day_numbers || self.unit_ns.is_some();
+        has_numbers || has_times || self.ignores_errors || self.date_order.is_some()
+    }
+
     /// Checks the options against each other.
     ///
     /// # Errors

@@ -9,6 +9,7 @@
 //! | `access`    | a snapshot under a transaction's own writes                         |
 //! | `sequences` | the numbers of sequences                                            |
 //! | `read`      | tables and sequences as DataFusion sees them; the choice of an index |
+//! | `write`     | INSERT, UPDATE, DELETE, COPY; constraints; rewrites                 |
 //! | `written`   | definitions as SQL text                                             |
 //!
 //! Nothing here knows sessions. Invariant: whatever a write depends on is a condition of its commit.
@@ -20,6 +21,7 @@ pub mod read;
 pub mod row;
 pub mod sequences;
 pub mod types;
+pub mod write;
 pub mod written;
 
 pub use access::is_outdated;

@@ -3,8 +3,8 @@
 use arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use pgwire::api::Type;
 use query::{
-    ELEMENTS_MAX, Encoding, Error, NUMERIC, Result, ScalarValue, Zone, parse_array, parse_date,
-    parse_instant, parse_wall, spell_interval, uuid,
+    ELEMENTS_MAX, Encoding, Error, NUMERIC, Result, ScalarValue, Zone, numeric_text, parse_array,
+    parse_date, parse_instant, parse_wall, spell_interval, uuid,
 };
 
 const EPOCH_2000_US: i64 = 946_684_800_000_000;
@@ -64,39 +64,8 @@ fn text_of(bytes: &[u8], sent: &Type, encoding: Encoding) -> Result<String> {
     })
 }
 
-/// Reads a NUMERIC: how many digits of base 10,000, the weight of the first, the sign, how many decimal
-/// places are shown, then the digits.
 fn numeric(bytes: &[u8]) -> Result<String> {
-    let words: Vec<i16> =
-        bytes.chunks(2).map(|two| Ok(i16::from_be_bytes(array(two)?))).collect::<Result<_>>()?;
-    let [count, weight, sign, places, digits @ ..] = words.as_slice() else {
-        return Err(malformed());
-    };
-    let is_digit = |digit: &i16| (0..10_000).contains(digit);
-    if usize::try_from(*count) != Ok(digits.len()) || !digits.iter().all(is_digit) {
-        return Err(malformed());
-    }
-    let sign = match sign.cast_unsigned() {
-        0 => "",
-        0x4000 => "-",
-        0xC000 => return Ok("NaN".to_owned()),
-        0xD000 => return Ok("Infinity".to_owned()),
-        0xF000 => return Ok("-Infinity".to_owned()),
-        _ => return Err(malformed()),
-    };
-    let at = |place: i32| {
-        let index = usize::try_from(i32::from(*weight) - place).ok();
-        index.and_then(|index| digits.get(index)).copied().unwrap_or(0)
-    };
-    let whole: String =
-        (0..=i32::from(*weight).max(0)).rev().map(|p| format!("{:04}", at(p))).collect();
-    let whole = whole.trim_start_matches('0');
-    let places = usize::try_from(*places).map_err(|_| malformed())?;
-    let behind: String =
-        (1..=places.div_ceil(4) as i32).map(|place| format!("{:04}", at(-place))).collect();
-    let whole = if whole.is_empty() { "0" } else { whole };
-    let point = if places > 0 { "." } else { "" };
-    Ok(format!("{sign}{whole}{point}{}", &behind[..places]))
+    numeric_text(bytes).ok_or_else(malformed)
 }
 
 /// Reads a numeric as a whole number; halves go away from zero.

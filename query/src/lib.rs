@@ -47,6 +47,7 @@ pub use sql::position::located;
 pub use sql::statement::{FetchCount, Statement};
 pub use statements::output::Output;
 pub use values::array::{ELEMENTS_MAX, parse_array};
+pub use values::bytes::numeric_text;
 pub use values::error::{Error, Result};
 pub use values::interval::in_words as spell_interval;
 pub use values::pg_type::{origin, type_oid};

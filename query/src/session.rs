@@ -22,6 +22,7 @@ use intake::encoding::Encoding;
 use meta::Catalog;
 use model::TableSchema;
 use model::schema::TIME_ZONE;
+use ordinary::write::Compiled;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use values::error::{Error, Result, nearest};
@@ -66,6 +67,7 @@ pub struct Session {
     /// What it agrees on with other sessions.
     pub(crate) actor: Actor,
     pub(crate) sequences: Arc<SessionSequences>,
+    pub(crate) compiled: Compiled,
 }
 
 impl std::fmt::Debug for Session {
@@ -122,6 +124,7 @@ impl Session {
             transaction: Mutex::default(),
             was_told_of_1970: AtomicBool::new(false),
             kept: Kept::default(),
+            compiled: Compiled::default(),
             actor,
         })
     }
@@ -241,6 +244,15 @@ impl Session {
         if self.settings.lock().hears_of(notice.severity) {
             self.notices.lock().push(notice);
         }
+    }
+
+    pub(crate) fn notices_count(&self) -> usize {
+        self.notices.lock().len()
+    }
+
+    /// Drops the notices of a statement that starts again.
+    pub(crate) fn truncate_notices(&self, count: usize) {
+        self.notices.lock().truncate(count);
     }
 
     /// Refuses everything to a user who must change the password.

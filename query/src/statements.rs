@@ -5,6 +5,7 @@ pub(crate) mod channels;
 pub(crate) mod copy;
 pub(crate) mod copy_into;
 pub(crate) mod ddl;
+mod describe_rows;
 pub(crate) mod dump;
 pub(crate) mod execute;
 pub(crate) mod explain;

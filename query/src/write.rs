@@ -11,6 +11,7 @@
 //! | `points`     | where all of these end: columns of rows to points, and points to the cluster |
 //! | `defaults`   | what a new row gets where it leaves a column out                             |
 //! | `conflict`   | ON CONFLICT, and rows merged with those they update                          |
+//! | `ordinary`   | all changes of ordinary tables: their transaction, and what they need of it  |
 //! | `commit`     | COMMIT: locks, checks of what was read, and changes to the cluster           |
 //! | `returned`   | RETURNING: expressions over the rows that a statement changed                |
 //! | `coalesce`   | rows in fewer batches                                                        |
@@ -25,5 +26,6 @@ pub(crate) mod import;
 pub(crate) mod insert;
 pub(crate) mod lines;
 pub(crate) mod new_buckets;
+pub(crate) mod ordinary;
 pub(crate) mod points;
 pub(crate) mod returned;

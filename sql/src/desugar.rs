@@ -227,7 +227,7 @@ pub(crate) fn call(function: &ast::Function) -> Option<(String, Vec<&ast::Expr>)
 }
 
 /// Returns an argument that is an expression without a name.
-pub(crate) fn plain(arg: &ast::FunctionArg) -> Option<&ast::Expr> {
+pub fn plain(arg: &ast::FunctionArg) -> Option<&ast::Expr> {
     match arg {
         ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Some(expr),
         _ => None,

@@ -7,6 +7,7 @@ mod copy;
 mod definition;
 mod external;
 mod files;
+pub mod insert;
 pub mod latest_on;
 pub mod limits;
 mod nodes;
@@ -88,7 +89,7 @@ fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
     let tokens = qualified::without_only(signs_apart(tokens));
     let mut tokens = names_alone(qualified::without_schema(tokens));
     plan_format(&mut tokens);
-    latest_on::rewrite(tokens)
+    latest_on::rewrite(insert::rewrite(tokens))
 }
 
 /// Joins texts with a line end between them to one, as SQL has it, and refuses others side by side: the second would be
@@ -391,6 +392,7 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
             Ok(Statement::Deallocate(prepared::name_or_all(p)?))
         }
         ("RESET", _) => reset(p),
+        ("SET", "CONSTRAINTS") => set_constraints(p),
         ("UNLISTEN" | "LISTEN" | "NOTIFY", _) => channels::channel(p, &first),
         ("ABORT", _) => {
             p.advance_token();
@@ -422,6 +424,22 @@ fn reset(p: &mut Parser<'_>) -> Parsed<Statement> {
         return Ok(Statement::Set("session_authorization".to_owned(), None));
     }
     Ok(Statement::Set(object_name(p)?.join("."), None))
+}
+
+/// Reads `SET CONSTRAINTS ALL | name, … DEFERRED | IMMEDIATE`.
+fn set_constraints(p: &mut Parser<'_>) -> Parsed<Statement> {
+    take_all(p, &["SET", "CONSTRAINTS"]);
+    let mut names = Vec::new();
+    let mut has_more = !take(p, "ALL");
+    while has_more {
+        names.push(object_name(p)?);
+        has_more = p.consume_token(&Token::Comma);
+    }
+    let is_deferred = take(p, "DEFERRED");
+    if !is_deferred {
+        expect(p, "IMMEDIATE")?;
+    }
+    Ok(Statement::SetConstraints { names, is_deferred })
 }
 
 fn query(statement: DfStatement) -> Parsed<Statement> {

@@ -79,6 +79,8 @@ pub enum Statement {
     SetTransaction(Modes),
     /// SET SESSION CHARACTERISTICS AS TRANSACTION.
     SetTransactionDefaults(Modes),
+    /// SET CONSTRAINTS; no names mean all.
+    SetConstraints { names: Vec<Vec<String>>, is_deferred: bool },
     /// COMMIT or END.
     Commit,
     /// ROLLBACK.

@@ -56,6 +56,43 @@ pub fn with_escapes(bytes: &[u8]) -> String {
     text
 }
 
+/// Reads a binary `numeric`: how many digits of base 10,000, the weight of the first, the sign, how many decimal
+/// places are shown, then the digits.
+pub fn numeric_text(bytes: &[u8]) -> Option<String> {
+    let words: Vec<i16> = bytes
+        .chunks(2)
+        .map(|two| two.try_into().ok().map(i16::from_be_bytes))
+        .collect::<Option<_>>()?;
+    let [count, weight, sign, places, digits @ ..] = words.as_slice() else {
+        return None;
+    };
+    let is_digit = |digit: &i16| (0..10_000).contains(digit);
+    if usize::try_from(*count) != Some(digits.len()) || !digits.iter().all(is_digit) {
+        return None;
+    }
+    let sign = match sign.cast_unsigned() {
+        0 => "",
+        0x4000 => "-",
+        0xC000 => return Some("NaN".to_owned()),
+        0xD000 => return Some("Infinity".to_owned()),
+        0xF000 => return Some("-Infinity".to_owned()),
+        _ => return None,
+    };
+    let at = |place: i32| {
+        let index = usize::try_from(i32::from(*weight) - place).ok();
+        index.and_then(|index| digits.get(index)).copied().unwrap_or(0)
+    };
+    let whole: String =
+        (0..=i32::from(*weight).max(0)).rev().map(|p| format!("{:04}", at(p))).collect();
+    let whole = whole.trim_start_matches('0');
+    let places = usize::try_from(*places).ok()?;
+    let behind: String =
+        (1..=places.div_ceil(4) as i32).map(|place| format!("{:04}", at(-place))).collect();
+    let whole = if whole.is_empty() { "0" } else { whole };
+    let point = if places > 0 { "." } else { "" };
+    Some(format!("{sign}{whole}{point}{}", &behind[..places]))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -20,6 +20,8 @@ pub enum LockKey {
     One(i64),
     /// A pair of numbers, which never conflicts with a single one.
     Pair(i32, i32),
+    /// The hash of a key of an ordinary table. No function of SQL names one.
+    Row(u64),
 }
 
 /// How a key is locked.

@@ -93,7 +93,11 @@ impl ScalarUDFImpl for ValueOf {
     }
 }
 
-fn read(texts: &StringArray, wanted: &DataType, zone: &Zone) -> Result<ArrayRef> {
+/// Reads texts as floats, dates, times, intervals or bytes.
+///
+/// # Errors
+/// A text that is no value of the type.
+pub fn read(texts: &StringArray, wanted: &DataType, zone: &Zone) -> Result<ArrayRef> {
     let now_ns = || chrono::Utc::now().timestamp_nanos_opt().unwrap_or_default();
     Ok(match wanted {
         DataType::Float32 => Arc::new(each::<Float32Type>(texts, |text| {

@@ -2,6 +2,7 @@
 //! Invariant: the session holds a lock in the cluster exactly while it has a count of it here.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -14,6 +15,11 @@ use parking_lot::Mutex;
 use values::error::{Error, Result};
 
 use crate::database::backends::Backend;
+
+/// A session that holds so many locks takes no more for rows.
+const ROW_LOCKS_MAX: usize = 1_000;
+/// How long a statement waits for the keeper of locks before it goes on without those of rows.
+const KEEPER_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Until when a lock is held, if it is not released before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -72,6 +78,9 @@ impl Owner {
         }
         let backend = Arc::clone(&self.backend);
         let on_lost: OnLockLost = Arc::new(move || {
+            if matches!(key, LockKey::Row(_)) {
+                return;
+            }
             let error =
                 Error::new("57P01", "terminating connection because its advisory locks were lost");
             backend.terminate(error.hint(
@@ -98,6 +107,41 @@ impl Owner {
                 Err(Error::new("53200", format!("more than {ADVISORY_LOCKS_MAX} advisory locks")))
             }
         }
+    }
+
+    /// Locks keys of ordinary tables until the transaction ends, as far as locks can be had. They only make
+    /// transactions wait for each other: the conditions of a commit keep rows right without them.
+    ///
+    /// # Errors
+    /// 55P03 after too long a wait, 40P01 in a deadlock.
+    pub async fn lock_rows(
+        &self,
+        keys: &[impl AsRef<[u8]>],
+        limit: Option<Duration>,
+    ) -> Result<()> {
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        let mut hashes: Vec<u64> = keys.iter().map(|key| hasher.hash_one(key.as_ref())).collect();
+        hashes.sort_unstable();
+        hashes.truncate(ROW_LOCKS_MAX.saturating_sub(self.counts.lock().len()));
+        for hash in hashes {
+            let lock = |if_busy| {
+                self.lock(LockKey::Row(hash), LockMode::Exclusive, Until::BlockEnds, if_busy)
+            };
+            let outcome = match tokio::time::timeout(KEEPER_PATIENCE, lock(IfBusy::GiveUp)).await {
+                Ok(Ok(true)) => continue,
+                Ok(Ok(false)) => lock(IfBusy::Wait(limit)).await,
+                _ => break,
+            };
+            match outcome {
+                Ok(_) => {}
+                Err(error) if error.sqlstate == "40P01" => {
+                    return Err(error.hint("change rows in the same order in all transactions"));
+                }
+                Err(error) if error.sqlstate == "55P03" => return Err(error),
+                Err(_) => break,
+            }
+        }
+        Ok(())
     }
 
     /// Releases a lock once. Returns whether the session held it.
@@ -127,7 +171,8 @@ impl Owner {
 
     fn release(&self, claim: Claim) {
         self.locks.release(claim);
-        self.has_released.store(true, Ordering::Release);
+        // Nobody asks for a row's lock without waiting, so the client need not wait for its release.
+        self.has_released.fetch_or(!matches!(claim.key, LockKey::Row(_)), Ordering::Release);
     }
 
     /// Waits until sessions on other nodes can take what this one released.

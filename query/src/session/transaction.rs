@@ -17,9 +17,12 @@ pub(crate) mod held;
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use cluster::ChangeLock;
 use futures::future::BoxFuture;
 use ordinary::changes::Changes;
 use ordinary::read::{Protects, RowScans};
+use ordinary::write::{Postponed, PostponedPosition};
 use values::error::{Error, Result};
 
 use crate::session::Session;
@@ -58,6 +61,9 @@ pub(crate) struct Transaction {
     pub(crate) held: Option<Arc<Held>>,
     /// The same for ordinary tables, or until a query whose rows COMMIT checks.
     rows: Option<Arc<Changes>>,
+    pub(crate) postponed: Arc<Postponed>,
+    /// Keeps other writers of ordinary tables out until COMMIT.
+    pub(crate) tables_lock: Option<ChangeLock>,
     pub(crate) checks: Checks,
     /// Whether the cluster was asked to commit it, and has not refused.
     pub(crate) may_be_committed: bool,
@@ -79,11 +85,12 @@ pub(crate) struct Scope {
 }
 
 #[derive(Clone, Debug)]
-struct Savepoint {
+pub(crate) struct Savepoint {
     scope: Scope,
     cursors: SavedCursors,
     held: Position,
     rows: usize,
+    postponed: PostponedPosition,
     checks_count: usize,
     created_count: usize,
     notifications_count: usize,
@@ -152,7 +159,7 @@ impl Session {
         self.transaction.lock().rows.clone()
     }
 
-    fn start_row_changes(&self) {
+    pub(crate) fn start_row_changes(&self) {
         let pool = Arc::clone(&self.runtime().memory_pool);
         self.transaction.lock().rows.get_or_insert_with(|| Arc::new(Changes::new(&pool)));
     }
@@ -279,7 +286,22 @@ impl Session {
         }
     }
 
-    fn savepoint(&self) -> Savepoint {
+    /// Undoes what a statement has done since a savepoint of its own. Its locks stay.
+    pub(crate) async fn start_again(&self, savepoint: &Savepoint) {
+        self.drop_created(self.restore(savepoint)).await;
+    }
+
+    /// Waits for the transactions that have locked these keys of ordinary tables, and locks them.
+    pub(crate) async fn lock_rows(&self, keys: &[Bytes]) -> Result<()> {
+        // The holder of a row could never commit.
+        if self.transaction.lock().tables_lock.is_some() {
+            return Ok(());
+        }
+        let limit = self.settings.lock().lock_timeout();
+        self.actor.owner.lock_rows(keys, limit).await
+    }
+
+    pub(crate) fn savepoint(&self) -> Savepoint {
         let (scope, cursors) = (self.scope(), self.kept.save_cursors());
         let transaction = self.transaction.lock();
         Savepoint {
@@ -287,6 +309,7 @@ impl Session {
             cursors,
             held: transaction.held.as_ref().map(|held| held.position()).unwrap_or_default(),
             rows: transaction.rows.as_ref().map_or(0, |rows| rows.position()),
+            postponed: transaction.postponed.position(),
             checks_count: transaction.checks.all.len(),
             created_count: transaction.created.len(),
             notifications_count: self.actor.mailbox.unsent_count(),
@@ -307,6 +330,7 @@ impl Session {
         if let Some(rows) = &transaction.rows {
             rows.truncate(savepoint.rows);
         }
+        transaction.postponed.truncate(savepoint.postponed);
         transaction.checks.truncate(savepoint.checks_count);
         if transaction.may_be_committed {
             return Vec::new();

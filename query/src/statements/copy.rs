@@ -7,6 +7,9 @@ use datafusion::sql::sqlparser::ast;
 use intake::decoder::{CopyRules, Decoder, Format};
 use intake::encoding::Encoding;
 use intake::options::Options as Reading;
+use intake::times::Calendar;
+use model::Column;
+use ordinary::write::CopiedRows;
 use sql::statement::{Copy, CopyOption, Statement};
 use values::error::{Error, Result};
 
@@ -14,8 +17,10 @@ use crate::planning;
 use crate::session::Session;
 use crate::session::notice::Remarks;
 use crate::statements::output::Output;
-use crate::write::copy::{CopyFormat, CopyIn, CopyOut};
+use crate::write::copy::{CopyFormat, CopyIn, CopyOut, Destination, SeriesCopy};
 use crate::write::defaults::Defaults;
+use crate::write::ordinary::load::OrdinaryCopy;
+use crate::write::ordinary::table_named;
 use crate::write::points::{Target, WriteContext};
 use instance::access::Need;
 
@@ -28,8 +33,8 @@ pub(crate) async fn copy(
     let Copy { source, to, options } = copy;
     let options = Options::read(options)?;
     options.check_direction(*to)?;
-    let encoding = options.encoding.unwrap_or_else(|| session.client_encoding());
     if *to {
+        let encoding = options.encoding.unwrap_or_else(|| session.client_encoding());
         session.check(Need::See)?;
         let rows = planning::answer(session, &query_of(source)?, params).await?;
         let schema = rows.schema();
@@ -44,29 +49,31 @@ pub(crate) async fn copy(
     if session.temporary.named(&name).is_some() {
         return Err(Error::unsupported("COPY into a temporary table").hint("use INSERT"));
     }
+    let names: Vec<String> = columns.iter().map(sql::parser::fold).collect();
+    if let Some(table) = table_named(session, &name) {
+        let mut options = options;
+        if options.reading.is_about_values() {
+            let what = "an option about numbers, times or bad rows in COPY into an ordinary table";
+            return Err(Error::unsupported(what).hint("use INSERT … SELECT from an external table"));
+        }
+        // A row of NULLs is a row.
+        options.reading.auto_detect.get_or_insert(false);
+        let (columns, calendar) =
+            (CopiedRows::columns(&table, &names)?, session.zone().calendar(session.now_ns(), 1));
+        let copy = OrdinaryCopy::new(session, table, options.decoder(session, columns, calendar)?)?;
+        return Ok(Output::CopyIn(Box::new(CopyIn(Destination::Ordinary(Box::new(copy))))));
+    }
     let (database, table) = session.user_table(&name)?;
     session.begin_load(&table).await?;
-    let names: Vec<String> = columns.iter().map(sql::parser::fold).collect();
     let target = Target::new(database, table, &names, WriteContext::of(session))?;
     session.check(Need::Write(target.object()))?;
     let defaults = Defaults::of(session, &target.database, &target.table).await?;
     let target = target.with_defaults(defaults)?;
-    let database = Arc::clone(session.database());
-    let names: Vec<&str> = target.columns.iter().map(|column| column.name.as_str()).collect();
-    let rules = CopyRules {
-        matches_header: options.header == Header::Matches,
-        null_in_quotes: options.force_null.places(&names, "FORCE_NULL")?,
-        never_null: options.force_not_null.places(&names, "FORCE_NOT_NULL")?,
-    };
-    let (format, mut reading) = options.into_reading()?;
-    reading.encoding = encoding;
-    session.complete_options(&mut reading);
-    let decoder =
-        Decoder::of_client(format, reading, rules, target.columns.clone(), target.calendar());
-    let mut rows = CopyIn::new(database, target, decoder);
+    let decoder = options.decoder(session, target.columns.clone(), target.calendar())?;
+    let mut rows = SeriesCopy::new(Arc::clone(session.database()), target, decoder);
     rows.tell(Remarks::new(session));
     rows.count_in(session.begin_copy(("COPY FROM", "PIPE"), 0));
-    Ok(Output::CopyIn(Box::new(rows)))
+    Ok(Output::CopyIn(Box::new(CopyIn(Destination::Series(Box::new(rows))))))
 }
 
 fn query_of(source: &ast::CopySource) -> Result<Statement> {
@@ -226,6 +233,25 @@ impl Options {
             return Err(Error::new("22023", "cannot use \"match\" with HEADER in COPY TO"));
         }
         Ok(())
+    }
+
+    fn decoder(
+        self,
+        session: &Session,
+        columns: Vec<Column>,
+        calendar: Calendar,
+    ) -> Result<Decoder> {
+        let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
+        let rules = CopyRules {
+            matches_header: self.header == Header::Matches,
+            null_in_quotes: self.force_null.places(&names, "FORCE_NULL")?,
+            never_null: self.force_not_null.places(&names, "FORCE_NOT_NULL")?,
+        };
+        let encoding = self.encoding.unwrap_or_else(|| session.client_encoding());
+        let (format, mut reading) = self.into_reading()?;
+        reading.encoding = encoding;
+        session.complete_options(&mut reading);
+        Ok(Decoder::of_client(format, reading, rules, columns, calendar))
     }
 
     fn into_reading(mut self) -> Result<(Format, Reading)> {

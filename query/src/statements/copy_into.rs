@@ -13,6 +13,7 @@ use crate::session::Session;
 use crate::statements::output::{Output, rows};
 use crate::write::defaults::Defaults;
 use crate::write::import::{Import, preview};
+use crate::write::ordinary::{load, table_named};
 use instance::access::{Need, Object};
 use instance::database::threads::AbortOnDrop;
 use instance::files::export::Target;
@@ -47,7 +48,11 @@ impl Session {
         if self.temporary.named(table).is_some() {
             return Err(Error::unsupported("COPY into a temporary table").hint("use INSERT"));
         }
-        let (database, table) = self.user_table(table)?;
+        let ordinary = table_named(self, table);
+        let (database, table) = match &ordinary {
+            Some(found) => (self.user_database(&self.split_table(table)?.0)?, Arc::clone(found)),
+            None => self.user_table(table)?,
+        };
         self.check(Need::Write(Object::table(database.id, table.id)))?;
         self.check(Need::Govern)?;
         let Options { format, is_preview, .. } = Options::of(copy)?;
@@ -58,6 +63,14 @@ impl Session {
         let files = location.objects().await.map_err(files_error)?;
         if files.is_empty() {
             return Err(Error::new("58P01", format!("there is no file at \"{}\"", copy.url)));
+        }
+        if ordinary.is_some() {
+            if is_preview {
+                return Err(Error::unsupported("preview for an ordinary table")
+                    .hint("load it in a transaction, and ROLLBACK"));
+            }
+            let loaded = load::import(self, (table, columns), (&location, &form), &files);
+            return Ok(Output::Affected("COPY", Box::pin(loaded).await?));
         }
         let columns = columns.to_vec();
         let session = Arc::clone(self);

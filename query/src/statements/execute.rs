@@ -27,7 +27,7 @@ use crate::statements::{
     channels, copy, copy_into, ddl, explain, lock, nodes, output, prepared, running, show,
     temporary, transaction, views,
 };
-use crate::write::{change, insert};
+use crate::write::{self, change, insert};
 use instance::access::Need;
 use instance::catalog::SYSTEM_SCHEMAS;
 use instance::database::advisory_locks::Until;
@@ -207,6 +207,10 @@ impl Session {
             return Box::pin(temporary::change(self, &table, statement, params)).await;
         }
         transaction::check_read_only(self, statement)?;
+        if write::ordinary::target(self, statement).is_some() {
+            let changed = write::ordinary::change(self, statement, params).await?;
+            return Ok(output::changed(output::tag_of(statement), changed));
+        }
         match statement {
             Statement::Query(_) => {
                 self.check(Need::See)?;
@@ -258,6 +262,7 @@ impl Session {
             Statement::Begin(..)
             | Statement::SetTransaction(_)
             | Statement::SetTransactionDefaults(_)
+            | Statement::SetConstraints { .. }
             | Statement::Commit
             | Statement::Rollback
             | Statement::Savepoint(_) => transaction::control(self, statement).await,

@@ -3,6 +3,7 @@
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use sql::statement::Statement;
 
 use crate::write::copy::{CopyIn, CopyOut};
 use crate::write::returned::ChangedRows;
@@ -43,6 +44,15 @@ impl std::fmt::Debug for Output {
 /// Gives one batch as rows.
 pub(crate) fn rows(batch: RecordBatch) -> Output {
     Output::Rows(stream_of(batch))
+}
+
+/// Returns the first word of the command tag of an INSERT, UPDATE or DELETE.
+pub(crate) fn tag_of(statement: &Statement) -> &'static str {
+    match statement {
+        Statement::Insert(_) => "INSERT",
+        Statement::Update(_) => "UPDATE",
+        _ => "DELETE",
+    }
 }
 
 /// Gives what an INSERT, UPDATE or DELETE did.

@@ -20,7 +20,7 @@ use crate::session::Session;
 use crate::session::prepared::Prepared;
 use crate::statements::{copy_into, explain, show, temporary};
 use crate::write::insert::parameter_columns;
-use crate::write::{change, insert};
+use crate::write::{self, change, insert};
 use instance::database::threads::{caught, run_inline_first};
 
 impl Session {
@@ -89,6 +89,9 @@ impl Session {
                 parameters,
                 ..Prepared::default()
             });
+        }
+        if let Some(table) = write::ordinary::target(self, &statement) {
+            return Box::pin(self.prepare_ordinary(&table, statement, declared)).await;
         }
         match statement {
             Statement::Query(query) => {

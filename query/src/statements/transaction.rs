@@ -18,6 +18,7 @@ use crate::session::notice::Notice;
 use crate::session::transaction::TransactionState::{Explicit, Failed, Idle, Implicit};
 use crate::statements::output::Output;
 use crate::write::commit::commit;
+use crate::write::ordinary::set_constraints;
 
 /// Refuses what would change something in a block that may not.
 pub(crate) fn check_read_only(session: &Session, statement: &Statement) -> Result<()> {
@@ -124,6 +125,10 @@ pub(crate) fn control<'a>(
                 settings_of(*modes, [READ_ONLY_DEFAULT, ISOLATION_DEFAULT])
                     .try_for_each(|(name, value)| session.set(name, Some(value)))?;
                 "SET"
+            }
+            Statement::SetConstraints { names, is_deferred } => {
+                set_constraints(session, names, *is_deferred).await?;
+                "SET CONSTRAINTS"
             }
             Statement::Savepoint(action) => savepoint(session, action).await?,
             Statement::Commit if state != Failed => {

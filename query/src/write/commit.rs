@@ -17,6 +17,7 @@ use values::error::{Error, Result};
 use crate::session::Session;
 use crate::session::transaction::TransactionState;
 use crate::session::transaction::held::{Held, is_write, merged, points_of};
+use crate::write::ordinary::check_deferred;
 use instance::catalog::deferred::catalog_conflict;
 
 /// How often a change is tried if its locks are lost, as they are when a leader changes.
@@ -34,6 +35,7 @@ pub(crate) fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
             session.warn_of_unrepeatable_reads().await;
             return Ok(());
         };
+        Box::pin(check_deferred(session)).await?;
         let mut attempts = 1;
         loop {
             let transaction = session.checked_transaction(&held).await?;
@@ -70,12 +72,12 @@ impl Session {
         read: &[(DatabaseId, TimeRange)],
         changes: &[HeldChange],
     ) -> Result<ChangeLock> {
-        let timeout = self.settings.lock().lock_timeout().unwrap_or(LOCK_TIMEOUT);
-        self.database()
-            .cluster()
-            .lock_for_commit(read, changes, timeout)
-            .await
-            .map_err(storage_error)
+        let locked = self.database().cluster().lock_for_commit(read, changes, self.lock_timeout());
+        locked.await.map_err(storage_error)
+    }
+
+    pub(super) fn lock_timeout(&self) -> Duration {
+        self.settings.lock().lock_timeout().unwrap_or(LOCK_TIMEOUT)
     }
 
     /// Commits the changes of one statement, computed under a lock.
@@ -101,6 +103,13 @@ impl Session {
         let read = self.ranges_read();
         let (mut changes, mut lock) =
             (self.of_live_tables(Vec::clone(&held.changes()), held)?, None);
+        // It does not cover series, and waiting for theirs while holding it could deadlock.
+        let tables_lock = self
+            .transaction
+            .lock()
+            .tables_lock
+            .take()
+            .filter(|_| read.is_empty() && changes.is_empty());
         if !read.is_empty() {
             lock = Some(self.lock_sets(&read, &changes).await?);
         }
@@ -112,7 +121,8 @@ impl Session {
         let catalog = self.deferred().map(|deferred| deferred.commands()).unwrap_or_default();
         Ok(Transaction {
             changes: merged(changes)?,
-            lock,
+            rows: self.row_changes().map(|rows| rows.to_commit()).unwrap_or_default(),
+            lock: lock.or(tables_lock),
             catalog,
             consistency: held.consistency(),
         })
@@ -146,16 +156,18 @@ impl Session {
 
     async fn store_transaction(&self, mut transaction: Transaction) -> cluster::Result<()> {
         let cluster = self.database().cluster();
-        let Transaction { changes, lock, catalog, consistency } = &mut transaction;
-        if changes.is_empty() && lock.is_none() {
+        let Transaction { changes, rows, lock, catalog, consistency } = &mut transaction;
+        if changes.is_empty() && rows.is_empty() && lock.is_none() {
             return Ok(self.submit_now(std::mem::take(catalog)).await?);
         }
         if matches!(consistency, Consistency::Any | Consistency::One) {
             let is_keyed_write = |change| {
                 is_write(change) && points_of(change).is_some_and(|points| !points.keyless)
             };
-            let only_inserts =
-                lock.is_none() && catalog.is_empty() && changes.iter().all(is_keyed_write);
+            let only_inserts = lock.is_none()
+                && catalog.is_empty()
+                && rows.is_empty()
+                && changes.iter().all(is_keyed_write);
             if only_inserts && self.transaction_state() == TransactionState::Implicit {
                 // The client wants its batches taken without a majority, which no atomic commit can do.
                 for HeldChange { database, change } in std::mem::take(changes) {

@@ -1,6 +1,6 @@
 //! COPY: rows from a client, rows to a client, in PostgreSQL's text, csv and binary formats.
 //!
-//! COPY FROM stores each 4 MiB as it comes: a bad row ends it and says up to which line rows are kept.
+//! COPY FROM into a series table stores each 4 MiB as it comes: a bad row ends it and says up to which line rows are kept.
 
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use values::error::{Error, Result};
 
 use crate::session::notice::Remarks;
 use crate::write::new_buckets::make_buckets;
+use crate::write::ordinary::load::OrdinaryCopy;
 use crate::write::points::{RowsBuilder, Target, store};
 use instance::database::Database;
 use instance::database::running::{CopyProgress, Running};
@@ -52,7 +53,15 @@ pub enum CopyFormat {
 }
 
 /// Rows on their way in.
-pub struct CopyIn {
+pub struct CopyIn(pub(crate) Destination);
+
+pub(crate) enum Destination {
+    Series(Box<SeriesCopy>),
+    Ordinary(Box<OrdinaryCopy>),
+}
+
+/// Rows on their way into a series table.
+pub(crate) struct SeriesCopy {
     database: Arc<Database>,
     decoder: Decoder,
     /// `None` for a file, whose statement reports on all its files.
@@ -70,7 +79,7 @@ pub struct CopyIn {
 
 impl std::fmt::Debug for CopyIn {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("CopyIn").field("rows", &self.rows).finish_non_exhaustive()
+        f.debug_struct("CopyIn").finish_non_exhaustive()
     }
 }
 
@@ -87,6 +96,48 @@ pub struct CopyOut {
 }
 
 impl CopyIn {
+    /// Tells of the statement until all rows are in.
+    pub(crate) fn keep_running(&mut self, running: Arc<Running>) {
+        match &mut self.0 {
+            Destination::Series(copy) => copy.running = Some(running),
+            Destination::Ordinary(copy) => copy.running = Some(running),
+        }
+    }
+
+    /// Returns whether the format is binary, and the number of columns.
+    pub fn shape(&self) -> (bool, usize) {
+        match &self.0 {
+            Destination::Series(copy) => {
+                (copy.decoder.is_binary(), copy.builder.target().columns.len())
+            }
+            Destination::Ordinary(copy) => copy.rows.shape(),
+        }
+    }
+
+    /// Takes the next bytes, which may end anywhere.
+    ///
+    /// # Errors
+    /// A bad row, with its line and column and the line up to which rows are kept.
+    pub fn push<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
+        match &mut self.0 {
+            Destination::Series(copy) => copy.push(bytes),
+            Destination::Ordinary(copy) => Box::pin(std::future::ready(copy.push(bytes))),
+        }
+    }
+
+    /// Ends the rows: all are stored when this returns. Returns their number.
+    ///
+    /// # Errors
+    /// As [`CopyIn::push`]; an unfinished last row.
+    pub fn finish(self) -> BoxFuture<'static, Result<u64>> {
+        match self.0 {
+            Destination::Series(copy) => copy.finish(),
+            Destination::Ordinary(copy) => Box::pin(copy.finish()),
+        }
+    }
+}
+
+impl SeriesCopy {
     /// Begins rows of a target.
     pub(crate) fn new(database: Arc<Database>, target: Target, decoder: Decoder) -> Self {
         Self {
@@ -108,26 +159,12 @@ impl CopyIn {
         self.remarks = Some(remarks);
     }
 
-    /// Tells of the statement until all rows are in.
-    pub(crate) fn keep_running(&mut self, running: Arc<Running>) {
-        self.running = Some(running);
-    }
-
     /// Counts the rows as they are read.
     pub(crate) fn count_in(&mut self, progress: Arc<CopyProgress>) {
         self.progress = Some(progress);
     }
 
-    /// Returns whether the format is binary, and the number of columns.
-    pub fn shape(&self) -> (bool, usize) {
-        (self.decoder.is_binary(), self.builder.target().columns.len())
-    }
-
-    /// Takes the next bytes, which may end anywhere.
-    ///
-    /// # Errors
-    /// A bad row, with its line and column and the line up to which rows are kept.
-    pub fn push<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
+    pub(crate) fn push<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             self.running.as_ref().map_or(Ok(()), |running| running.check())?;
             let fed = self.decoder.input().feed(bytes);
@@ -143,11 +180,7 @@ impl CopyIn {
         })
     }
 
-    /// Ends the rows: all are stored when this returns. Returns their number.
-    ///
-    /// # Errors
-    /// As [`CopyIn::push`]; an unfinished last row.
-    pub fn finish(mut self) -> BoxFuture<'static, Result<u64>> {
+    fn finish(mut self) -> BoxFuture<'static, Result<u64>> {
         Box::pin(async move {
             let (rows, report) = self.end().await?;
             if let Some(remarks) = &self.remarks {

@@ -22,7 +22,7 @@ use values::error::{Error, Result};
 
 use crate::session::Session;
 use crate::session::notice::Remarks;
-use crate::write::copy::{CopyIn, with_kept};
+use crate::write::copy::{SeriesCopy, with_kept};
 use crate::write::defaults::Defaults;
 use crate::write::import::preview::FirstValues;
 use crate::write::new_buckets::make_buckets;
@@ -126,7 +126,7 @@ impl Import {
         if self.preview.is_some() {
             return self.check_csv(bytes, decoder, RowsBuilder::new(target), report).await;
         }
-        let mut rows = CopyIn::new(Arc::clone(self.session.database()), target, decoder);
+        let mut rows = SeriesCopy::new(Arc::clone(self.session.database()), target, decoder);
         rows.count_in(Arc::clone(&self.progress));
         rows.push(&[]).await?;
         while has_more && let Some(piece) = bytes.0.next().await {

@@ -23,9 +23,11 @@ use object_store::ObjectMeta;
 use objects::Location;
 use values::error::{Error, Result};
 
+use crate::session::Session;
 use crate::write::import::Import;
 use crate::write::insert::{convert, in_column};
 use crate::write::points::Target;
+use instance::files::format::FileForm;
 use instance::files::listing::Listing;
 
 impl Import {
@@ -36,7 +38,7 @@ impl Import {
         to: &Destination,
         report: &mut Report,
     ) -> Result<u64> {
-        let mut batches = self.scan(file).await?;
+        let mut batches = scan_file(&self.session, (&self.location, &self.form), file).await?;
         let places = to.place_schema(&batches.schema(), report)?;
         let target = self.target(places.iter().flatten().map(|place| &to.columns[*place]))?;
         let loaded: Vec<usize> = (0..places.len()).filter(|at| places[*at].is_some()).collect();
@@ -59,29 +61,34 @@ impl Import {
         self.progress.add_bytes(file.size);
         Ok(rows)
     }
+}
 
-    async fn scan(&self, file: &ObjectMeta) -> Result<SendableRecordBatchStream> {
-        let state = self.state()?;
-        let location = Location { path: file.location.clone(), ..self.location.clone() };
-        let listing = Listing { location, form: self.form.clone(), partitions: Vec::new() };
-        let table = listing.open(&state, "file", None).await?;
-        let source = provider_as_source(Arc::new(table));
-        let plan = LogicalPlanBuilder::scan("file", source, None)?.build()?;
-        let plan = state.create_physical_plan(&plan).await?;
-        Ok(execute_stream(plan, state.task_ctx())?)
-    }
+/// Reads one file of columns.
+pub(crate) async fn scan_file(
+    session: &Session,
+    (location, form): (&Location, &FileForm),
+    file: &ObjectMeta,
+) -> Result<SendableRecordBatchStream> {
+    let state = state(session)?;
+    let location = Location { path: file.location.clone(), ..location.clone() };
+    let listing = Listing { location, form: form.clone(), partitions: Vec::new() };
+    let table = listing.open(&state, "file", None).await?;
+    let source = provider_as_source(Arc::new(table));
+    let plan = LogicalPlanBuilder::scan("file", source, None)?.build()?;
+    let plan = state.create_physical_plan(&plan).await?;
+    Ok(execute_stream(plan, state.task_ctx())?)
+}
 
-    /// Returns a state with stores and caches of its own.
-    fn state(&self) -> Result<SessionState> {
-        let template = self.session.database().template();
-        let runtime = RuntimeEnvBuilder::from_runtime_env(&self.session.runtime())
-            .with_object_store_registry(Arc::new(DefaultObjectStoreRegistry::new()))
-            .with_cache_manager(CacheManagerConfig::default())
-            .build_arc()?;
-        let config = template.config().clone().with_target_partitions(1);
-        let state = SessionStateBuilder::new_from_existing(template.clone());
-        Ok(state.with_config(config).with_runtime_env(runtime).build())
-    }
+/// Returns a state with stores and caches of its own.
+fn state(session: &Session) -> Result<SessionState> {
+    let template = session.database().template();
+    let runtime = RuntimeEnvBuilder::from_runtime_env(&session.runtime())
+        .with_object_store_registry(Arc::new(DefaultObjectStoreRegistry::new()))
+        .with_cache_manager(CacheManagerConfig::default())
+        .build_arc()?;
+    let config = template.config().clone().with_target_partitions(1);
+    let state = SessionStateBuilder::new_from_existing(template.clone());
+    Ok(state.with_config(config).with_runtime_env(runtime).build())
 }
 
 fn converted(

@@ -1,0 +1,321 @@
+//! Everything that changes rows of ordinary tables.
+//!
+//! | module       | holds                                                                  |
+//! |--------------|------------------------------------------------------------------------|
+//! | `assign`     | values of any type to the type of a column                             |
+//! | `given`      | what a statement gives a column: literals, parameters, defaults        |
+//! | `compiled`   | the expressions of a definition, ready to be evaluated                 |
+//! | `writer`     | rows and index entries; NOT NULL, CHECK and UNIQUE                     |
+//! | `references` | foreign keys and their actions                                         |
+//! | `postponed`  | deferred foreign keys, SET CONSTRAINTS                                 |
+//! | `violations` | the errors of constraints, in PostgreSQL's words                       |
+//! | `insert`     | INSERT; `conflict` has its ON CONFLICT                                 |
+//! | `change`     | UPDATE and DELETE                                                      |
+//! | `returning`  | RETURNING                                                              |
+//! | `describe`   | the parameters and columns of these statements                         |
+//! | `copy`       | COPY FROM; `binary` has its binary values                              |
+//! | `redefine`   | the rows' side of a change of definition                               |
+//!
+//! Invariant: a statement reads all that its queries give before it writes. After an error the caller undoes its writes.
+
+mod assign;
+mod binary;
+mod change;
+mod compiled;
+mod conflict;
+mod copy;
+mod describe;
+mod given;
+mod insert;
+mod postponed;
+mod redefine;
+mod references;
+mod returning;
+mod violations;
+mod writer;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cluster::Cluster;
+use datafusion::arrow::array::{ArrayRef, BooleanArray, UInt32Array};
+use datafusion::arrow::compute::{cast, concat_batches, take_record_batch};
+use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion::common::ScalarValue;
+use datafusion::execution::memory_pool::MemoryReservation;
+use datafusion::execution::{SendableRecordBatchStream, SessionState};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::sql::sqlparser::ast;
+use futures::TryStreamExt;
+use futures::future::BoxFuture;
+use meta::Catalog;
+use model::ordinary::OrdinaryTable;
+use model::points::array_bytes;
+use model::schema::TIME_ZONE;
+use model::{ColumnId, TableId, TableSchema};
+use sql::statement::Statement;
+use values::error::{Error, Result, nearest};
+
+use crate::changes::Changes;
+use crate::types;
+pub use assign::Clock;
+pub use compiled::Compiled;
+pub use copy::{CopiedRows, Load};
+pub use describe::{Description, describe};
+pub use postponed::{Postponed, PostponedPosition, check_postponed, set_constraints};
+pub use redefine::{Rows, redefine};
+
+/// Rows are converted and written in parts of so many, between which a statement can be cancelled.
+const PART_ROWS: usize = 8_192;
+/// The most keys that a statement locks. One that changes more rows relies on the conditions of its commit.
+const LOCKED_KEYS_MAX: usize = 64;
+/// The DETAIL of [`is_stale`].
+const STALE: &str = "A row was changed while the statement ran.";
+
+/// Rows under the name that expressions call them by.
+pub type Relation = (ast::Ident, RecordBatch);
+
+/// What writing needs from a session, which this crate cannot name.
+pub trait Host: Send + Sync {
+    /// Runs a query.
+    fn query<'a>(
+        &'a self,
+        query: &'a Statement,
+        params: &'a [ScalarValue],
+    ) -> BoxFuture<'a, Result<SendableRecordBatchStream>>;
+
+    /// Evaluates expressions over relations whose rows stand side by side. The rows may come in any order.
+    fn evaluate<'a>(
+        &'a self,
+        relations: Vec<Relation>,
+        items: &'a [ast::SelectItem],
+        params: &'a [ScalarValue],
+    ) -> BoxFuture<'a, Result<RecordBatch>>;
+
+    /// Plans one expression over the columns of a relation, or over none.
+    fn plan(
+        &self,
+        relation: Option<Relation>,
+        expression: ast::Expr,
+    ) -> BoxFuture<'_, Result<(SessionState, LogicalPlan)>>;
+
+    /// Takes the next numbers of a sequence.
+    fn numbers<'a>(
+        &'a self,
+        sequence: &'a TableSchema,
+        count: usize,
+    ) -> BoxFuture<'a, Result<Vec<i64>>>;
+
+    /// Waits for the transactions that have locked these keys, and locks them until this one ends.
+    fn lock<'a>(&'a self, keys: &'a [Bytes]) -> BoxFuture<'a, Result<()>>;
+
+    /// Counts written rows against the tenant's limits, and lets other tasks run.
+    ///
+    /// # Errors
+    /// 57014 if the statement is cancelled.
+    fn account(&self, rows: usize, bytes: usize) -> BoxFuture<'_, Result<()>>;
+}
+
+/// What one run of a statement writes with.
+pub struct Context<'a> {
+    pub host: &'a dyn Host,
+    pub cluster: &'a Cluster,
+    pub catalog: &'a Catalog,
+    pub compiled: &'a Compiled,
+    pub changes: Arc<Changes>,
+    pub postponed: Arc<Postponed>,
+    pub clock: Clock,
+    /// Takes the rows that the statement has read.
+    pub memory: MemoryReservation,
+    /// Whether the statement commits by itself, so that it can run again after a conflict.
+    pub is_alone: bool,
+}
+
+/// What a statement did.
+#[derive(Debug)]
+pub struct Outcome {
+    /// How many rows it changed.
+    pub count: u64,
+    /// What RETURNING makes of them.
+    pub returned: Option<RecordBatch>,
+}
+
+/// An ordinary table.
+#[derive(Clone)]
+struct Table<'a> {
+    schema: &'a TableSchema,
+    definition: &'a OrdinaryTable,
+    columns: SchemaRef,
+}
+
+/// Runs an INSERT, UPDATE or DELETE of a table.
+///
+/// # Errors
+/// What PostgreSQL reports; see also [`is_stale`] and [`crate::is_outdated`].
+pub fn run<'a>(
+    ctx: &'a Context<'a>,
+    table: &'a TableSchema,
+    statement: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<Outcome>> {
+    Box::pin(async move {
+        let table = Table::of(table)?;
+        match statement {
+            Statement::Insert(insert) => {
+                Box::pin(insert::insert(ctx, &table, insert, params)).await
+            }
+            other => Box::pin(change::Change::of(&table, other)?.run(ctx, params)).await,
+        }
+    })
+}
+
+/// Returns the name of the table that an INSERT, UPDATE or DELETE changes.
+pub fn target_name(statement: &Statement) -> Option<&ast::ObjectName> {
+    let relation = match statement {
+        Statement::Insert(insert) => match &insert.table {
+            ast::TableObject::TableName(name) => return Some(name),
+            _ => return None,
+        },
+        Statement::Update(update) => &update.table,
+        Statement::Delete(delete) => change::deleted_from(delete).first()?,
+        _ => return None,
+    };
+    match &relation.relation {
+        ast::TableFactor::Table { name, .. } => Some(name),
+        _ => None,
+    }
+}
+
+/// Returns whether an error says that rows changed between a statement's query and its writes. It can run again.
+pub fn is_stale(error: &Error) -> bool {
+    error.details.as_ref().is_some_and(|details| details.text.as_deref() == Some(STALE))
+}
+
+fn stale() -> Error {
+    let error = Error::new("40001", "could not serialize access due to concurrent update");
+    error.detail(STALE).hint("run the transaction again")
+}
+
+impl<'a> Context<'a> {
+    fn table(&self, id: TableId) -> Result<Table<'a>> {
+        Table::of(self.catalog.table_by_id(id).ok_or_else(stale)?)
+    }
+
+    /// Reads all rows of a query.
+    async fn collect(&self, query: &Statement, params: &[ScalarValue]) -> Result<RecordBatch> {
+        let mut stream = self.host.query(query, params).await?;
+        let (schema, mut batches) = (stream.schema(), Vec::new());
+        while let Some(batch) = stream.try_next().await? {
+            self.memory.try_grow(batch.columns().iter().map(array_bytes).sum())?;
+            batches.push(batch);
+        }
+        Ok(concat_batches(&schema, &batches)?)
+    }
+
+    /// Returns rows as queries see them: their instants are in the session's zone.
+    fn in_zone(&self, rows: &RecordBatch) -> Result<RecordBatch> {
+        if self.clock.zone.arrow() == TIME_ZONE {
+            return Ok(rows.clone());
+        }
+        let (mut fields, mut columns) = (rows.schema().fields().to_vec(), rows.columns().to_vec());
+        for (field, column) in fields.iter_mut().zip(&mut columns) {
+            if let DataType::Timestamp(unit, Some(_)) = field.data_type() {
+                let shown = DataType::Timestamp(*unit, Some(self.clock.zone.arrow().into()));
+                *column = cast(column, &shown)?;
+                *field = Arc::new(field.as_ref().clone().with_data_type(shown));
+            }
+        }
+        batch_of(Arc::new(Schema::new(fields)), columns, rows.num_rows())
+    }
+
+    /// Locks keys unless they are too many.
+    async fn lock(&self, keys: &[Bytes]) -> Result<()> {
+        if keys.len() > LOCKED_KEYS_MAX {
+            return Ok(());
+        }
+        self.host.lock(keys).await
+    }
+}
+
+impl<'a> Table<'a> {
+    fn of(schema: &'a TableSchema) -> Result<Self> {
+        let definition = schema.ordinary().ok_or_else(|| {
+            Error::new("42809", format!("cannot change sequence \"{}\"", schema.name))
+        })?;
+        Ok(Self { schema, definition, columns: types::schema(definition) })
+    }
+
+    fn name(&self) -> &'a str {
+        &self.schema.name
+    }
+
+    /// Returns the position of a column.
+    fn column(&self, name: &str) -> Result<usize> {
+        self.definition.column(name).map(|(at, _)| at).ok_or_else(|| {
+            let message =
+                format!("column \"{name}\" of relation \"{}\" does not exist", self.name());
+            let error = Error::new("42703", message);
+            match nearest(name, self.definition.columns.iter().map(|column| column.name.as_str())) {
+                Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),
+                None => error,
+            }
+        })
+    }
+
+    /// Returns the positions of the columns that a list names; of all if it is empty.
+    fn listed(&self, names: &[String]) -> Result<Vec<usize>> {
+        if names.is_empty() {
+            return Ok((0..self.definition.columns.len()).collect());
+        }
+        let mut positions = Vec::with_capacity(names.len());
+        for name in names {
+            let at = self.column(name)?;
+            if positions.contains(&at) {
+                return Err(Error::new(
+                    "42701",
+                    format!("column \"{name}\" specified more than once"),
+                ));
+            }
+            positions.push(at);
+        }
+        Ok(positions)
+    }
+
+    fn position(&self, id: ColumnId) -> Result<usize> {
+        let position = self.definition.position(id);
+        position.ok_or_else(|| Error::internal("a constraint names a dropped column"))
+    }
+
+    /// Returns some columns of rows.
+    fn project(&self, rows: &RecordBatch, columns: &[ColumnId]) -> Result<Vec<ArrayRef>> {
+        columns.iter().map(|id| Ok(Arc::clone(rows.column(self.position(*id)?)))).collect()
+    }
+
+    fn batch(&self, columns: Vec<ArrayRef>, count: usize) -> Result<RecordBatch> {
+        batch_of(Arc::clone(&self.columns), columns, count)
+    }
+}
+
+fn batch_of(schema: SchemaRef, columns: Vec<ArrayRef>, count: usize) -> Result<RecordBatch> {
+    let options = RecordBatchOptions::new().with_row_count(Some(count));
+    Ok(RecordBatch::try_new_with_options(schema, columns, &options)?)
+}
+
+fn indices(rows: impl IntoIterator<Item = usize>) -> UInt32Array {
+    UInt32Array::from_iter_values(rows.into_iter().map(|row| row as u32))
+}
+
+fn take_rows(rows: &RecordBatch, which: impl IntoIterator<Item = usize>) -> Result<RecordBatch> {
+    let which = indices(which);
+    if rows.num_columns() == 0 {
+        return batch_of(rows.schema(), Vec::new(), which.len());
+    }
+    Ok(take_record_batch(rows, &which)?)
+}
+
+/// Returns the rows for which a condition is true.
+fn true_rows(condition: &BooleanArray) -> Vec<usize> {
+    let rows = condition.iter().enumerate();
+    rows.filter_map(|(row, value)| (value == Some(true)).then_some(row)).collect()
+}

@@ -1,0 +1,497 @@
+//! Assignment casts: values of any type become those of a column, or fail as in PostgreSQL.
+//!
+//! Unlike there, a computed text is read like a literal: `uuid`, `json` and untyped parameters are texts to the planner.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Float32Array, Int64Array, ListArray,
+    StringArray, StringBuilder, new_null_array,
+};
+use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
+use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
+use datafusion::arrow::datatypes::{
+    DataType, Date32Type, Field, Float64Type, IntervalMonthDayNanoType, Time64NanosecondType,
+    TimeUnit, TimestampNanosecondType,
+};
+use datafusion::arrow::temporal_conversions::timestamp_ns_to_datetime;
+use expressions::functions::text_input;
+use model::ordinary::{ColumnType, OrdinaryColumn};
+use model::schema::TIME_ZONE;
+use sql::desugar::casts::uuid;
+use values::array::parse_nested;
+use values::error::{Error, Result};
+use values::interval::DAY_NS;
+use values::json;
+use values::text::typed_column;
+use values::time_zone::Zone;
+use values::types::pg_name;
+
+use crate::types::arrow_type;
+
+/// The digits that a decimal holds.
+const DIGITS_MAX: usize = 38;
+
+/// The zone and the moment that a statement's times are read in.
+#[derive(Clone, Debug)]
+pub struct Clock {
+    pub zone: Zone,
+    pub now_ns: i64,
+}
+
+/// A number, rounded to some digits behind the point.
+#[derive(Debug, PartialEq, Eq)]
+struct Scaled {
+    /// `None` if it has too many digits.
+    value: Option<i128>,
+    is_exact: bool,
+}
+
+/// Converts values to the type of a column.
+pub(super) fn assign(values: &ArrayRef, column: &OrdinaryColumn, zone: &Zone) -> Result<ArrayRef> {
+    let converted = convert(values, &column.column_type, zone)?;
+    converted.ok_or_else(|| mismatch(column, &type_name(values.data_type())))
+}
+
+/// Converts the digits of number literals, which are exact.
+pub(super) fn assign_numbers(
+    digits: &StringArray,
+    column: &OrdinaryColumn,
+    zone: &Zone,
+) -> Result<ArrayRef> {
+    let to = &column.column_type;
+    match to {
+        ColumnType::I16 | ColumnType::I32 | ColumnType::I64 => rounded_integers(digits, to),
+        ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_) => read(digits, to, zone),
+        _ if is_text(to) => read(digits, to, zone),
+        _ => {
+            let is_whole = digits.iter().flatten().all(|digits| digits.parse::<i64>().is_ok());
+            Err(mismatch(column, if is_whole { "integer" } else { "numeric" }))
+        }
+    }
+}
+
+/// Returns values as clients are sent them.
+pub(super) fn texts(values: &ArrayRef, zone: &Zone) -> Result<StringArray> {
+    let column = typed_column(values, zone)?;
+    let (mut texts, mut text) = (StringBuilder::new(), BytesMut::new());
+    for row in 0..values.len() {
+        text.clear();
+        let is_valid = column.put_text(row, &mut text)?;
+        texts.append_option(is_valid.then(|| String::from_utf8_lossy(&text)));
+    }
+    Ok(texts.finish())
+}
+
+/// Returns the name of a type without its length or digits.
+pub(super) fn bare_name(column_type: &ColumnType) -> String {
+    match column_type {
+        ColumnType::Numeric(_) => "numeric".to_owned(),
+        ColumnType::Varchar(_) => "character varying".to_owned(),
+        ColumnType::Char(_) => "character".to_owned(),
+        ColumnType::Array(element) => format!("{}[]", bare_name(element)),
+        other => other.sql(),
+    }
+}
+
+pub(super) fn is_text(column_type: &ColumnType) -> bool {
+    matches!(column_type, ColumnType::Text | ColumnType::Varchar(_) | ColumnType::Char(_))
+}
+
+fn type_name(data_type: &DataType) -> String {
+    match data_type {
+        DataType::List(item) => format!("{}[]", type_name(item.data_type())),
+        other => pg_name(other).to_owned(),
+    }
+}
+
+fn mismatch(column: &OrdinaryColumn, given: &str) -> Error {
+    let (name, wanted) = (&column.name, bare_name(&column.column_type));
+    let message =
+        format!("column \"{name}\" is of type {wanted} but expression is of type {given}");
+    Error::new("42804", message).hint("You will need to rewrite or cast the expression.")
+}
+
+/// Returns `None` if there is no assignment cast between the types.
+fn convert(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<ArrayRef>> {
+    use ColumnType as To;
+    use DataType as From;
+    let wanted = arrow_type(to);
+    Ok(Some(match (values.data_type(), to) {
+        (From::Null, _) => new_null_array(&wanted, values.len()),
+        (From::Dictionary(_, plain), _) => return convert(&cast(values, plain)?, to, zone),
+        (From::Utf8 | From::LargeUtf8 | From::Utf8View, _) => {
+            read(cast(values, &From::Utf8)?.as_string(), to, zone)?
+        }
+        (From::Boolean, _) if is_text(to) => {
+            read(cast(values, &From::Utf8)?.as_string(), to, zone)?
+        }
+        _ if is_text(to) => read(&texts(values, zone)?, to, zone)?,
+        (from, To::I16 | To::I32 | To::I64) if from.is_numeric() => integers(values, to, zone)?,
+        (from, To::F32 | To::F64) if from.is_numeric() => floats(values, to, zone)?,
+        (from, To::Numeric(_)) if from.is_numeric() => {
+            decimals(&digits(values, zone)?, to, |_| Ok(()))?
+        }
+        (From::Boolean, To::Bool)
+        | (From::Binary | From::LargeBinary | From::BinaryView, To::Bytes)
+        | (From::Date32 | From::Date64, To::Date) => cast(values, &wanted)?,
+        (From::Time32(_) | From::Time64(_), To::Time)
+        | (From::Interval(_) | From::Duration(_), To::Interval) => {
+            in_microseconds(cast(values, &wanted)?)
+        }
+        (From::Timestamp(..), To::Date | To::Time | To::Timestamp | To::TimestampTz)
+        | (From::Date32 | From::Date64, To::Timestamp | To::TimestampTz) => {
+            times(values, to, zone)?
+        }
+        (From::LargeList(item) | From::FixedSizeList(item, _), To::Array(_)) => {
+            return convert(&cast(values, &From::List(Arc::clone(item)))?, to, zone);
+        }
+        (From::List(item), To::Array(_)) if matches!(item.data_type(), From::List(_)) => {
+            return Err(several_dimensions());
+        }
+        (From::List(_), To::Array(element)) => {
+            let lists = values.as_list::<i32>();
+            let offsets = lists.value_offsets();
+            let (start, end) = (offsets[0] as usize, offsets[offsets.len() - 1] as usize);
+            let elements = convert(&lists.values().slice(start, end - start), element, zone)?;
+            let Some(elements) = elements else { return Ok(None) };
+            let lengths = offsets.windows(2).map(|pair| (pair[1] - pair[0]) as usize);
+            list_of(elements, lengths.collect(), lists.nulls().cloned())?
+        }
+        _ => return Ok(None),
+    }))
+}
+
+/// Reads texts as the input function of a type does.
+fn read(texts: &StringArray, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
+    match to {
+        ColumnType::Text | ColumnType::Varchar(None) => Ok(Arc::new(texts.clone())),
+        ColumnType::Varchar(Some(length)) => {
+            mapped(texts, |text| fitted(text, *length, to).map(Cow::from))
+        }
+        ColumnType::Char(length) => {
+            mapped(texts, |text| Ok(fitted(text, *length, to)?.trim_end_matches(' ').into()))
+        }
+        ColumnType::Uuid => mapped(texts, |text| uuid(text).map(Cow::from)),
+        ColumnType::Json => mapped(texts, |text| json::parse(text).map(|_| text.into())),
+        ColumnType::Jsonb => mapped(texts, |text| json::canonical(text).map(Cow::from)),
+        ColumnType::Bool => Ok(Arc::new(each::<_, BooleanArray>(texts, boolean)?)),
+        ColumnType::I16 | ColumnType::I32 | ColumnType::I64 => {
+            let numbers: Int64Array = each(texts, |text| integer(text, to))?;
+            Ok(cast(&numbers, &arrow_type(to))?)
+        }
+        ColumnType::Numeric(Some(_)) => decimals(texts, to, |_| Ok(())),
+        // PostgreSQL would keep every digit.
+        ColumnType::Numeric(None) => decimals(texts, to, |text| {
+            let message = format!("\"{text}\" has more digits behind the point than numeric holds");
+            Err(Error::new("22003", message).hint("declare the column as numeric(p, s)"))
+        }),
+        ColumnType::Array(element) => lists(texts, element, zone),
+        _ => Ok(in_microseconds(text_input::read(texts, &arrow_type(to), zone)?)),
+    }
+}
+
+fn each<'a, T, A: FromIterator<Option<T>>>(
+    texts: &'a StringArray,
+    read: impl Fn(&'a str) -> Result<T>,
+) -> Result<A> {
+    texts.iter().map(|text| text.map(&read).transpose()).collect()
+}
+
+fn mapped<'a>(
+    texts: &'a StringArray,
+    map: impl Fn(&'a str) -> Result<Cow<'a, str>>,
+) -> Result<ArrayRef> {
+    Ok(Arc::new(each::<_, StringArray>(texts, map)?))
+}
+
+fn invalid(text: &str, to: &ColumnType) -> Error {
+    Error::new("22P02", format!("invalid input syntax for type {}: \"{text}\"", bare_name(to)))
+}
+
+fn out_of_range(to: &ColumnType) -> Error {
+    Error::new("22003", format!("{} out of range", to.sql()))
+}
+
+fn several_dimensions() -> Error {
+    Error::unsupported("an array of several dimensions in a column").hint("use jsonb")
+}
+
+/// Cuts a text to a length, if only blanks are beyond it.
+fn fitted<'a>(text: &'a str, length: u32, to: &ColumnType) -> Result<&'a str> {
+    if text.len() <= length as usize {
+        return Ok(text);
+    }
+    match text.char_indices().nth(length as usize) {
+        None => Ok(text),
+        Some((end, _)) if text[end..].bytes().all(|byte| byte == b' ') => Ok(&text[..end]),
+        Some(_) => Err(Error::new("22001", format!("value too long for type {}", to.sql()))),
+    }
+}
+
+/// Reads a truth value; its word may be shortened as long as it is unambiguous.
+fn boolean(text: &str) -> Result<bool> {
+    let word = text.trim().to_ascii_lowercase();
+    let is_any = |words: [&str; 4]| words.iter().any(|whole| whole.starts_with(&word));
+    match (is_any(["true", "yes", "on", "1"]), is_any(["false", "no", "off", "0"])) {
+        (is_true, is_false) if is_true != is_false => Ok(is_true),
+        _ => Err(invalid(text, &ColumnType::Bool)),
+    }
+}
+
+fn within(number: i128, to: &ColumnType) -> Option<i64> {
+    match to {
+        ColumnType::I16 => i16::try_from(number).ok().map(i64::from),
+        ColumnType::I32 => i32::try_from(number).ok().map(i64::from),
+        _ => i64::try_from(number).ok(),
+    }
+}
+
+fn integer(text: &str, to: &ColumnType) -> Result<i64> {
+    let trimmed = text.trim_ascii();
+    let digits = trimmed.strip_prefix(['+', '-']).unwrap_or(trimmed);
+    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(invalid(text, to));
+    }
+    trimmed.parse::<i64>().ok().and_then(|number| within(number.into(), to)).ok_or_else(|| {
+        Error::new("22003", format!("value \"{text}\" is out of range for type {}", to.sql()))
+    })
+}
+
+fn rounded_integers(digits: &StringArray, to: &ColumnType) -> Result<ArrayRef> {
+    let numbers: Int64Array = each(digits, |text| {
+        let number = scaled(text, 0).ok_or_else(|| invalid(text, to))?.value;
+        number.and_then(|number| within(number, to)).ok_or_else(|| out_of_range(to))
+    })?;
+    Ok(cast(&numbers, &arrow_type(to))?)
+}
+
+fn integers(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
+    let whole: ArrayRef = match values.data_type() {
+        from if from.is_integer() => Arc::clone(values),
+        from if from.is_floating() => {
+            let doubles = cast(values, &DataType::Float64)?;
+            Arc::new(
+                doubles.as_primitive::<Float64Type>().unary::<_, Float64Type>(f64::round_ties_even),
+            )
+        }
+        _ => return rounded_integers(&texts(values, zone)?, to),
+    };
+    let options = CastOptions { safe: false, ..CastOptions::default() };
+    cast_with_options(&whole, &arrow_type(to), &options).map_err(|_| out_of_range(to))
+}
+
+fn floats(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
+    match (values.data_type(), to) {
+        (DataType::Float64, ColumnType::F32) => {
+            let narrow: Float32Array = values.as_primitive::<Float64Type>().try_unary(|wide| {
+                let narrow = wide as f32;
+                let fault = match narrow {
+                    _ if narrow.is_infinite() && wide.is_finite() => "overflow",
+                    _ if narrow == 0.0 && wide != 0.0 => "underflow",
+                    _ => return Ok(narrow),
+                };
+                Err(Error::new("22003", format!("value out of range: {fault}")))
+            })?;
+            Ok(Arc::new(narrow))
+        }
+        // Arrow divides by a power of ten, which may miss the nearest float.
+        (DataType::Decimal128(..), _) => read(&texts(values, zone)?, to, zone),
+        _ => Ok(cast(values, &arrow_type(to))?),
+    }
+}
+
+/// Returns the decimal digits of numbers; of floats those that are significant.
+fn digits(values: &ArrayRef, zone: &Zone) -> Result<StringArray> {
+    let behind = match values.data_type() {
+        DataType::Float64 => f64::DIGITS as usize - 1,
+        DataType::Float32 => f32::DIGITS as usize - 1,
+        _ => return texts(values, zone),
+    };
+    let doubles = cast(values, &DataType::Float64)?;
+    let doubles = doubles.as_primitive::<Float64Type>().iter();
+    Ok(doubles.map(|double| double.map(|double| format!("{double:.behind$e}"))).collect())
+}
+
+/// Reads numerics. `if_rounded` may refuse one that loses digits.
+fn decimals(
+    texts: &StringArray,
+    to: &ColumnType,
+    if_rounded: fn(&str) -> Result<()>,
+) -> Result<ArrayRef> {
+    let DataType::Decimal128(precision, scale) = arrow_type(to) else {
+        return Err(Error::internal("a numeric is held as a decimal"));
+    };
+    let overflow = || {
+        let limit = match i32::from(precision) - i32::from(scale) {
+            0 => "1".to_owned(),
+            digits => format!("10^{digits}"),
+        };
+        Error::new("22003", "numeric field overflow").detail(format!(
+            "A field with precision {precision}, scale {scale} must round to an absolute value less than {limit}."
+        ))
+    };
+    let numbers: Decimal128Array = each(texts, |text| {
+        let Some(Scaled { value, is_exact }) = scaled(text, scale) else {
+            return Err(match text.trim().parse::<f64>() {
+                Ok(_) => {
+                    Error::unsupported("NaN or infinity in a numeric").hint("use double precision")
+                }
+                Err(_) => invalid(text, to),
+            });
+        };
+        if !is_exact {
+            if_rounded(text)?;
+        }
+        value.filter(|value| value.abs() < 10_i128.pow(precision.into())).ok_or_else(overflow)
+    })?;
+    Ok(Arc::new(numbers.with_precision_and_scale(precision, scale)?))
+}
+
+/// Reads a number times ten to the power of `scale`; halves go away from zero. `None` if the text is no number.
+fn scaled(text: &str, scale: i8) -> Option<Scaled> {
+    let text = text.trim_ascii();
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
+        Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().ok()?),
+        None => (unsigned, 0),
+    };
+    let (whole, behind) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let all = || whole.bytes().chain(behind.bytes());
+    if all().next().is_none() || !all().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let zeros = all().take_while(|byte| *byte == b'0').count();
+    if zeros == whole.len() + behind.len() {
+        return Some(Scaled { value: Some(0), is_exact: true });
+    }
+    let kept = whole.len() as i64 - zeros as i64 + i64::from(exponent) + i64::from(scale);
+    let Ok(kept) = usize::try_from(kept) else {
+        return Some(Scaled { value: Some(0), is_exact: false });
+    };
+    if kept > DIGITS_MAX {
+        return Some(Scaled { value: None, is_exact: true });
+    }
+    let mut digits = all().skip(zeros).map(|byte| i128::from(byte - b'0'));
+    let value = (0..kept).fold(0, |value, _| value * 10 + digits.next().unwrap_or(0));
+    let next = digits.next().unwrap_or(0);
+    let value = value + i128::from(next >= 5);
+    let is_exact = next == 0 && digits.all(|digit| digit == 0);
+    Some(Scaled { value: Some(if text.starts_with('-') { -value } else { value }), is_exact })
+}
+
+/// Converts among dates, timestamps and times of day.
+fn times(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
+    let beyond = || {
+        Error::new("22008", "timestamp out of range")
+            .hint("times lie between the years 1677 and 2262")
+    };
+    let has_zone = matches!(values.data_type(), DataType::Timestamp(_, Some(_)));
+    let times = match values.data_type() {
+        DataType::Timestamp(_, own) => {
+            let options = CastOptions { safe: false, ..CastOptions::default() };
+            let in_ns = DataType::Timestamp(TimeUnit::Nanosecond, own.clone());
+            let times = cast_with_options(values, &in_ns, &options).map_err(|_| beyond())?;
+            times.as_primitive::<TimestampNanosecondType>().clone()
+        }
+        _ => cast(values, &DataType::Date32)?
+            .as_primitive::<Date32Type>()
+            .try_unary(|days| i64::from(days).checked_mul(DAY_NS).ok_or_else(beyond))?,
+    };
+    let times = times.try_unary::<_, TimestampNanosecondType, _>(|ns| {
+        let moved = match (has_zone, *to == ColumnType::TimestampTz) {
+            (true, false) => ns.checked_add(i64::from(zone.offset_at(ns)) * 1_000_000_000),
+            (false, true) => timestamp_ns_to_datetime(ns).and_then(|wall| zone.instant(&wall)),
+            _ => Some(ns),
+        };
+        moved.map(rounded_ns).ok_or_else(beyond)
+    })?;
+    Ok(match to {
+        ColumnType::Date => {
+            Arc::new(times.unary::<_, Date32Type>(|ns| ns.div_euclid(DAY_NS) as i32))
+        }
+        ColumnType::Time => {
+            Arc::new(times.unary::<_, Time64NanosecondType>(|ns| ns.rem_euclid(DAY_NS)))
+        }
+        ColumnType::TimestampTz => Arc::new(times.with_timezone(TIME_ZONE)),
+        _ => Arc::new(times),
+    })
+}
+
+/// Rounds to microseconds. The ends of the range stay: they stand for infinity.
+fn rounded_ns(ns: i64) -> i64 {
+    let rounded = ns.checked_add(500).and_then(|ns| ns.div_euclid(1_000).checked_mul(1_000));
+    rounded.unwrap_or(ns)
+}
+
+/// Rounds times and intervals as PostgreSQL stores them, so that a value equals the text that a client was sent.
+fn in_microseconds(values: ArrayRef) -> ArrayRef {
+    match values.data_type() {
+        DataType::Timestamp(_, zone) => {
+            let times = values.as_primitive::<TimestampNanosecondType>();
+            Arc::new(
+                times
+                    .unary::<_, TimestampNanosecondType>(rounded_ns)
+                    .with_timezone_opt(zone.clone()),
+            )
+        }
+        DataType::Time64(_) => {
+            let times = values.as_primitive::<Time64NanosecondType>();
+            Arc::new(times.unary::<_, Time64NanosecondType>(rounded_ns))
+        }
+        DataType::Interval(_) => {
+            let intervals = values.as_primitive::<IntervalMonthDayNanoType>();
+            Arc::new(intervals.unary::<_, IntervalMonthDayNanoType>(|mut interval| {
+                interval.nanoseconds = rounded_ns(interval.nanoseconds);
+                interval
+            }))
+        }
+        _ => values,
+    }
+}
+
+fn lists(texts: &StringArray, element: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
+    let (mut elements, mut lengths) = (StringBuilder::new(), Vec::with_capacity(texts.len()));
+    for text in texts {
+        let array = parse_nested(text.unwrap_or("{}"))?;
+        if array.lengths.len() > 1 {
+            return Err(several_dimensions());
+        }
+        lengths.push(array.elements.len());
+        elements.extend(array.elements);
+    }
+    list_of(read(&elements.finish(), element, zone)?, lengths, texts.nulls().cloned())
+}
+
+fn list_of(elements: ArrayRef, lengths: Vec<usize>, nulls: Option<NullBuffer>) -> Result<ArrayRef> {
+    let item = Arc::new(Field::new_list_field(elements.data_type().clone(), true));
+    Ok(Arc::new(ListArray::try_new(item, OffsetBuffer::from_lengths(lengths), elements, nulls)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_rounded_half_away_from_zero() {
+        let cases = [
+            ("1.005", 2, Some(101), false),
+            ("-2.5", 0, Some(-3), false),
+            (" +0012.50 ", 1, Some(125), true),
+            ("1e3", 0, Some(1_000), true),
+            (".5e-1", 1, Some(1), false),
+            ("0.004", 1, Some(0), false),
+            ("150", -2, Some(2), false),
+            ("0e2000000000", 5, Some(0), true),
+            ("1e38", 0, None, true),
+        ];
+        for (text, scale, value, is_exact) in cases {
+            assert_eq!(scaled(text, scale), Some(Scaled { value, is_exact }), "{text}");
+        }
+        for text in ["", ".", "-", "1e", "1.2.3", "--1", "NaN"] {
+            assert_eq!(scaled(text, 0), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,343 @@
+//! UPDATE and DELETE: a query finds the rows and computes their new values; then they are locked and written.
+//!
+//! Invariant: a row is written only if it is still as the query saw it.
+
+use std::collections::HashSet;
+use std::ops::ControlFlow;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, TableFactor, VisitorMut};
+use model::ordinary::ColumnDefault;
+use sql::ast::{parts, quoted, select_from_all, table_as, template};
+use sql::parameters::with_types;
+use sql::parser::fold;
+use sql::statement::Statement;
+use sql::visit::visit_mut;
+use values::error::{Error, Result};
+
+use crate::STORED_SCHEMA;
+use crate::row::{STORED, StoredRow, stored_rows};
+use crate::write::assign::assign;
+use crate::write::given::{Given, is_default};
+use crate::write::returning::{PlainColumns, numbered_items};
+use crate::write::violations::generated_always;
+use crate::write::writer::Writer;
+use crate::write::{Context, Outcome, Relation, Table, stale, take_rows};
+
+/// What the names of the columns begin with that divide the other tables' columns in the query.
+const DIVIDER: &str = "?table?";
+
+/// The columns of SET, by position, and what each gets.
+pub(super) struct Assignments(pub(super) Vec<(usize, Expr)>);
+
+/// An UPDATE or DELETE whose names are resolved.
+pub(super) struct Change<'a> {
+    table: &'a Table<'a>,
+    pub(super) alias: ast::Ident,
+    /// The tables of FROM or USING.
+    pub(super) others: &'a [ast::TableWithJoins],
+    selection: Option<&'a Expr>,
+    /// `None` for a DELETE.
+    pub(super) assignments: Option<Assignments>,
+    pub(super) returning: Option<&'a [SelectItem]>,
+}
+
+pub(super) fn deleted_from(delete: &ast::Delete) -> &[ast::TableWithJoins] {
+    let (ast::FromTable::WithFromKeyword(from) | ast::FromTable::WithoutKeyword(from)) =
+        &delete.from;
+    from
+}
+
+impl Assignments {
+    pub(super) fn of(table: &Table<'_>, assignments: &[ast::Assignment]) -> Result<Self> {
+        let mut all: Vec<(usize, Expr)> = Vec::new();
+        for ast::Assignment { target, value } in assignments {
+            let (names, values) = match target {
+                ast::AssignmentTarget::ColumnName(name) => {
+                    (std::slice::from_ref(name), vec![value.clone()])
+                }
+                ast::AssignmentTarget::Tuple(names) => {
+                    (names.as_slice(), row_values(value, names.len())?)
+                }
+            };
+            for (name, value) in names.iter().zip(values) {
+                let at = table.column(&parts(name)?.join("."))?;
+                let column = &table.definition.columns[at];
+                if all.iter().any(|(other, _)| *other == at) {
+                    return Err(Error::syntax(format!(
+                        "multiple assignments to same column \"{}\"",
+                        column.name
+                    )));
+                }
+                if matches!(column.default, Some(ColumnDefault::Identity { is_always: true, .. }))
+                    && !is_default(&value)
+                {
+                    let message =
+                        format!("column \"{}\" can only be updated to DEFAULT", column.name);
+                    return Err(generated_always(column, message));
+                }
+                all.push((at, value));
+            }
+        }
+        Ok(Self(all))
+    }
+}
+
+impl<'a> Change<'a> {
+    pub(super) fn of(table: &'a Table<'a>, statement: &'a Statement) -> Result<Self> {
+        use ast::UpdateTableFromKind::{AfterSet, BeforeSet};
+        let (target, change) = match statement {
+            Statement::Update(update)
+                if update.or.is_none() && update.order_by.is_empty() && update.limit.is_none() =>
+            {
+                let others =
+                    update.from.as_ref().map(|(AfterSet(from) | BeforeSet(from))| from.as_slice());
+                let assignments = Some(Assignments::of(table, &update.assignments)?);
+                (
+                    std::slice::from_ref(&update.table),
+                    (others, &update.selection, assignments, &update.returning),
+                )
+            }
+            Statement::Delete(delete)
+                if delete.tables.is_empty()
+                    && delete.order_by.is_empty()
+                    && delete.limit.is_none() =>
+            {
+                (
+                    deleted_from(delete),
+                    (delete.using.as_deref(), &delete.selection, None, &delete.returning),
+                )
+            }
+            _ => {
+                let error = Error::unsupported("ORDER BY or LIMIT in UPDATE or DELETE");
+                return Err(error.hint("choose the rows with WHERE id IN (SELECT …)"));
+            }
+        };
+        let alias = match target {
+            [ast::TableWithJoins { relation: TableFactor::Table { alias, .. }, joins }]
+                if joins.is_empty() =>
+            {
+                alias
+            }
+            _ => {
+                return Err(Error::unsupported("a change of a join")
+                    .hint("use UPDATE … FROM or DELETE … USING"));
+            }
+        };
+        let alias = alias.as_ref().map_or_else(|| quoted(table.name()), |alias| alias.name.clone());
+        let (others, selection, assignments, returning) = change;
+        let (others, selection, returning) =
+            (others.unwrap_or_default(), selection.as_ref(), returning.as_deref());
+        Ok(Self { table, alias, others, selection, assignments, returning })
+    }
+
+    pub(super) async fn run(self, ctx: &'a Context<'a>, params: &[ScalarValue]) -> Result<Outcome> {
+        let table = self.table;
+        let (mut constants, mut targets, mut computed) = (Vec::new(), Vec::new(), Vec::new());
+        for (at, expression) in
+            self.assignments.as_ref().map_or(&[][..], |assignments| &assignments.0)
+        {
+            match ctx.given(expression, &table.definition.columns[*at], params)? {
+                Given::Computed(_) => {
+                    targets.push(*at);
+                    computed.push(expression);
+                }
+                value => constants.push((*at, value)),
+            }
+        }
+        let carried = self.carried();
+        let query = with_parameter_types(self.reading(&computed, &carried), params);
+        let (stored, found) = distinct(ctx.collect(&query, params).await?, computed.len())?;
+        let (old, count) = (table.decode(&stored)?, stored.len());
+        let mut columns = old.rows.columns().to_vec();
+        for (at, values) in targets.iter().zip(found.columns()) {
+            columns[*at] = assign(values, &table.definition.columns[*at], &ctx.clock.zone)?;
+        }
+        for (at, value) in &constants {
+            columns[*at] = ctx.filled(value, &table.definition.columns[*at], count).await?;
+        }
+        let new = table.batch(columns, count)?;
+        if count > 0 {
+            let keys = table.row_keys(&old.ids);
+            ctx.lock(&keys).await?;
+            let mut writer = Writer::open(ctx, table.schema.database).await?;
+            writer.enter(table).await?;
+            let values = writer.access.get(&keys).await?;
+            if values.iter().zip(&stored).any(|(now, seen)| now.as_ref() != Some(&seen.value)) {
+                return Err(stale());
+            }
+            writer.replace(table, &old, self.assignments.is_some().then_some(&new)).await?;
+            writer.finish().await?;
+        }
+        let mut outcome = Outcome { count: count as u64, returned: None };
+        if let Some(items) = self.returning {
+            let mut relations = vec![(self.alias.clone(), new)];
+            relations.extend(divided(&found, carried)?);
+            outcome.returned = Some(ctx.returned(table, relations, items, params).await?);
+        }
+        Ok(outcome)
+    }
+
+    /// Returns the query of some new values, each stored row, and all columns of some other tables.
+    pub(super) fn reading(&self, computed: &[&Expr], carried: &[ast::Ident]) -> Statement {
+        let mut items = numbered_items(computed.iter().copied());
+        items.push(SelectItem::UnnamedExpr(Expr::CompoundIdentifier(vec![
+            self.alias.clone(),
+            quoted(STORED),
+        ])));
+        for (at, name) in carried.iter().enumerate() {
+            let expr = Expr::value(ast::Value::Boolean(true));
+            items
+                .push(SelectItem::ExprWithAlias { expr, alias: quoted(&format!("{DIVIDER}{at}")) });
+            let name = ast::SelectItemQualifiedWildcardKind::ObjectName(vec![name.clone()].into());
+            items.push(SelectItem::QualifiedWildcard(name, Default::default()));
+        }
+        let name = vec![quoted(STORED_SCHEMA), quoted(&self.table.schema.id.0.to_string())];
+        let relation = table_as(name.into(), self.alias.clone());
+        let mut from = vec![ast::TableWithJoins { relation, joins: Vec::new() }];
+        from.extend_from_slice(self.others);
+        let mut query = select_from_all(from, self.selection.cloned(), items);
+        if let Statement::Query(query) = &mut query
+            && let datafusion::sql::parser::Statement::Statement(query) = query.as_mut()
+        {
+            let walked = visit_mut(query.as_mut(), &mut WithoutDatabase(fold(&self.alias)));
+            debug_assert!(walked.is_continue(), "nothing stops the walk");
+        }
+        query
+    }
+
+    /// Returns the names of the other tables, if RETURNING may read them.
+    fn carried(&self) -> Vec<ast::Ident> {
+        let mut names = Vec::new();
+        if self
+            .returning
+            .is_some_and(|items| PlainColumns::of(self.table, &self.alias, items, true).is_none())
+        {
+            self.others.iter().for_each(|other| add_names(other, &mut names));
+        }
+        names
+    }
+}
+
+/// Shortens `database.table.column`: the query reads the changed table under an alias.
+struct WithoutDatabase(String);
+
+impl VisitorMut for WithoutDatabase {
+    type Break = ();
+
+    fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<()> {
+        if let Expr::CompoundIdentifier(names) = expression
+            && let [_, .., table, _] = names.as_slice()
+            && fold(table) == self.0
+        {
+            names.drain(..names.len() - 2);
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+fn add_names(tables: &ast::TableWithJoins, names: &mut Vec<ast::Ident>) {
+    for factor in
+        std::iter::once(&tables.relation).chain(tables.joins.iter().map(|join| &join.relation))
+    {
+        match factor {
+            TableFactor::Table { alias: Some(alias), .. }
+            | TableFactor::Derived { alias: Some(alias), .. }
+            | TableFactor::Function { alias: Some(alias), .. }
+            | TableFactor::UNNEST { alias: Some(alias), .. }
+            | TableFactor::NestedJoin { alias: Some(alias), .. } => names.push(alias.name.clone()),
+            TableFactor::Table { name, .. } => {
+                names.extend(name.0.last().and_then(|part| part.as_ident()).cloned())
+            }
+            TableFactor::NestedJoin { table_with_joins, .. } => add_names(table_with_joins, names),
+            _ => {}
+        }
+    }
+}
+
+/// Writes the types of parameters into a query, as preparing it did. A text may stand for any type.
+fn with_parameter_types(query: Statement, params: &[ScalarValue]) -> Statement {
+    let Statement::Query(query) = query else { return query };
+    let types =
+        params.iter().map(|param| Some(param.data_type()).filter(|found| *found != DataType::Utf8));
+    Statement::Query(Box::new(with_types(*query, &types.collect::<Vec<_>>())))
+}
+
+/// Keeps the first match of each row: a join may find one several times.
+fn distinct(found: RecordBatch, stored_at: usize) -> Result<(Vec<StoredRow>, RecordBatch)> {
+    let mut seen = HashSet::with_capacity(found.num_rows());
+    let stored = stored_rows(found.column(stored_at))?.into_iter().enumerate();
+    let (rows, stored): (Vec<usize>, Vec<StoredRow>) =
+        stored.filter(|(_, row)| seen.insert(row.id)).unzip();
+    let found = if rows.len() == found.num_rows() { found } else { take_rows(&found, rows)? };
+    Ok((stored, found))
+}
+
+/// Takes the columns of the other tables out of the query's rows.
+fn divided(found: &RecordBatch, names: Vec<ast::Ident>) -> Result<Vec<Relation>> {
+    let schema = found.schema();
+    let positions: Vec<usize> = (0..found.num_columns()).collect();
+    let parts = positions.split(|at| schema.field(*at).name().starts_with(DIVIDER)).skip(1);
+    names.into_iter().zip(parts).map(|(name, part)| Ok((name, found.project(part)?))).collect()
+}
+
+/// Returns the values of `SET (a, b) = …`.
+fn row_values(row: &Expr, count: usize) -> Result<Vec<Expr>> {
+    let values = match row {
+        Expr::Tuple(values) => values.clone(),
+        Expr::Function(ast::Function {
+            name, args: ast::FunctionArguments::List(list), ..
+        }) if name.to_string().eq_ignore_ascii_case("row") => {
+            list.args.iter().filter_map(sql::desugar::plain).cloned().collect()
+        }
+        Expr::Subquery(query) => (0..count).map(|at| column_of(query, at, count)).collect(),
+        _ => {
+            let message =
+                "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression";
+            return Err(Error::new("0A000", message));
+        }
+    };
+    let width = match row {
+        Expr::Subquery(query) => width_of(query).unwrap_or(count),
+        _ => values.len(),
+    };
+    if width != count {
+        return Err(Error::syntax("number of columns does not match number of values"));
+    }
+    Ok(values)
+}
+
+/// Returns the number of a query's columns, if its text tells.
+fn width_of(query: &ast::Query) -> Option<usize> {
+    let items = &query.body.as_select()?.projection;
+    let is_one = |item: &SelectItem| {
+        matches!(item, SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. })
+    };
+    items.iter().all(is_one).then_some(items.len())
+}
+
+/// Returns one column of a subquery as a subquery of its own.
+fn column_of(query: &ast::Query, at: usize, count: usize) -> Expr {
+    let name = |at: usize| quoted(&format!("?{at}?"));
+    let columns = (0..count).map(|at| ast::TableAliasColumnDef { name: name(at), data_type: None });
+    let alias = ast::TableAlias {
+        explicit: true,
+        name: quoted("?row?"),
+        columns: columns.collect(),
+        at: None,
+    };
+    let relation = TableFactor::Derived {
+        lateral: false,
+        subquery: Box::new(query.clone()),
+        alias: Some(alias),
+        sample: None,
+    };
+    let mut outer = template();
+    if let ast::SetExpr::Select(select) = outer.body.as_mut() {
+        select.projection = vec![SelectItem::UnnamedExpr(Expr::Identifier(name(at)))];
+        select.from = vec![ast::TableWithJoins { relation, joins: Vec::new() }];
+    }
+    Expr::Subquery(Box::new(outer))
+}

@@ -1,0 +1,189 @@
+//! The expressions of a definition (CHECK, DEFAULT, index keys and conditions), ready to be evaluated over rows.
+//!
+//! Planning takes longer than writing a row, so a session keeps those whose meaning does not change between statements.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray};
+use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
+use datafusion::optimizer::simplify_expressions::ExprSimplifier;
+use datafusion::physical_plan::PhysicalExpr;
+use datafusion::sql::sqlparser::ast;
+use parking_lot::Mutex;
+use sql::ast::quoted;
+use sql::parser::parse_one;
+use sql::written::read_expression;
+use values::error::{Error, Result};
+
+use crate::write::{Context, Relation, Table, batch_of};
+
+/// The most expressions that a session keeps.
+const KEPT_MAX: usize = 256;
+/// Volatile functions that depend on neither the statement nor the session.
+const RANDOM: [&str; 3] = ["random", "uuid", "gen_random_uuid"];
+
+/// The expressions that a session keeps.
+#[derive(Debug, Default)]
+pub struct Compiled(Mutex<HashMap<Meaning, Option<Arc<dyn PhysicalExpr>>>>);
+
+/// All that decides what an expression computes.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Meaning {
+    text: String,
+    columns: SchemaRef,
+    zone: String,
+}
+
+/// An expression, and whether later statements can use it.
+pub(super) struct Planned {
+    pub(super) expression: Arc<dyn PhysicalExpr>,
+    is_reusable: bool,
+}
+
+impl Compiled {
+    fn get(&self, meaning: &Meaning) -> Option<Option<Arc<dyn PhysicalExpr>>> {
+        self.0.lock().get(meaning).cloned()
+    }
+
+    fn keep(&self, meaning: Meaning, expression: Option<Arc<dyn PhysicalExpr>>) {
+        let mut kept = self.0.lock();
+        if kept.len() >= KEPT_MAX {
+            kept.clear();
+        }
+        kept.insert(meaning, expression);
+    }
+}
+
+impl Context<'_> {
+    /// Returns an expression of a table's definition, for rows [`Self::in_zone`].
+    pub(super) async fn expression(
+        &self,
+        table: &Table<'_>,
+        text: &str,
+    ) -> Result<Arc<dyn PhysicalExpr>> {
+        let meaning = self.meaning(text, Arc::clone(&table.columns));
+        if let Some(Some(kept)) = self.compiled.get(&meaning) {
+            return Ok(kept);
+        }
+        let planned = self.plan_over(table, read_expression(text)?).await?;
+        if planned.is_reusable {
+            self.compiled.keep(meaning, Some(Arc::clone(&planned.expression)));
+        }
+        Ok(planned.expression)
+    }
+
+    /// Evaluates a condition of a table's definition.
+    pub(super) async fn condition(
+        &self,
+        table: &Table<'_>,
+        text: &str,
+        rows: &RecordBatch,
+    ) -> Result<BooleanArray> {
+        truth_values(&evaluated(&self.expression(table, text).await?, &self.in_zone(rows)?)?)
+    }
+
+    /// Plans an expression over the columns of a table.
+    pub(super) async fn plan_over(
+        &self,
+        table: &Table<'_>,
+        expression: ast::Expr,
+    ) -> Result<Planned> {
+        let relation = (
+            quoted(table.name()),
+            self.in_zone(&RecordBatch::new_empty(Arc::clone(&table.columns)))?,
+        );
+        let planned = self.plan(Some(relation), expression).await?;
+        planned.ok_or_else(|| {
+            Error::unsupported(
+                "a subquery, aggregate or sequence in an expression of a table's definition",
+            )
+        })
+    }
+
+    /// Evaluates an expression without columns for so many rows.
+    pub(super) async fn repeat(&self, text: &str, count: usize) -> Result<ArrayRef> {
+        let nothing = Arc::new(Schema::empty());
+        let meaning = self.meaning(text, Arc::clone(&nothing));
+        let mut kept = self.compiled.get(&meaning);
+        if kept.is_none() {
+            let planned = self.plan(None, read_expression(text)?).await?;
+            let reusable =
+                planned.filter(|planned| planned.is_reusable).map(|planned| planned.expression);
+            self.compiled.keep(meaning, reusable.clone());
+            kept = Some(reusable);
+        }
+        if let Some(Some(expression)) = kept {
+            return evaluated(&expression, &batch_of(nothing, Vec::new(), count)?);
+        }
+        let query = parse_one(&format!("SELECT {text} FROM generate_series(1, {count})"))?;
+        let query = query.ok_or_else(|| Error::internal("a query was expected"))?;
+        Ok(Arc::clone(self.collect(&query, &[]).await?.column(0)))
+    }
+
+    fn meaning(&self, text: &str, columns: SchemaRef) -> Meaning {
+        Meaning { text: text.to_owned(), columns, zone: self.clock.zone.name().to_owned() }
+    }
+
+    /// Returns `None` if only a query can compute the expression.
+    async fn plan(
+        &self,
+        relation: Option<Relation>,
+        expression: ast::Expr,
+    ) -> Result<Option<Planned>> {
+        let (state, plan) = self.host.plan(relation, expression).await?;
+        let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
+        let LogicalPlan::Projection(projection) = plan else { return Ok(None) };
+        let (LogicalPlan::SubqueryAlias(_) | LogicalPlan::EmptyRelation(_), [expression]) =
+            (projection.input.as_ref(), projection.expr.as_slice())
+        else {
+            return Ok(None);
+        };
+        let needs_query = expression.exists(|part| {
+            Ok(match part {
+                Expr::ScalarFunction(call) => call.func.as_async().is_some(),
+                other => {
+                    matches!(other, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_))
+                }
+            })
+        })?;
+        if needs_query {
+            return Ok(None);
+        }
+        let varies = expression.exists(|part| {
+            Ok(matches!(part, Expr::ScalarFunction(call)
+                if call.func.signature().volatility != Volatility::Immutable && !RANDOM.contains(&call.name())))
+        })?;
+        let schema = projection.input.schema();
+        let simplifying = SimplifyContext::builder()
+            .with_schema(Arc::clone(schema))
+            .with_config_options(Arc::clone(state.config_options()))
+            .with_query_execution_start_time(state.execution_props().query_execution_start_time);
+        let simplified =
+            ExprSimplifier::new(simplifying.build()).simplify(expression.clone().unalias())?;
+        let expression = state.create_physical_expr(simplified, schema)?;
+        Ok(Some(Planned { expression, is_reusable: !varies }))
+    }
+}
+
+pub(super) fn evaluated(
+    expression: &Arc<dyn PhysicalExpr>,
+    rows: &RecordBatch,
+) -> Result<ArrayRef> {
+    Ok(expression.evaluate(rows)?.into_array(rows.num_rows())?)
+}
+
+pub(super) fn truth_values(values: &ArrayRef) -> Result<BooleanArray> {
+    match values.data_type() {
+        DataType::Boolean => Ok(values.as_boolean().clone()),
+        DataType::Null => Ok(BooleanArray::new_null(values.len())),
+        other => {
+            let name = values::types::pg_name(other);
+            Err(Error::new("42804", format!("a condition must be type boolean, not type {name}")))
+        }
+    }
+}

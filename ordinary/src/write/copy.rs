@@ -1,0 +1,220 @@
+//! COPY FROM and COPY INTO: rows are converted as they arrive, and inserted together at the end, all or none.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::execution::memory_pool::MemoryReservation;
+use futures::future::BoxFuture;
+use intake::decoder::{BinaryReader, Decoder};
+use intake::report::Report;
+use intake::rows::Rows;
+use model::points::array_bytes;
+use model::{Column, ColumnKind, TableSchema, ValueType};
+use values::error::{Error, Result};
+use values::time_zone::Zone;
+
+use crate::write::assign::{assign, is_text};
+use crate::write::binary::text_of;
+use crate::write::writer::Writer;
+use crate::write::{Context, PART_ROWS, Table};
+
+/// A part ends when its texts take so many bytes.
+const PART_BYTES: usize = 4 << 20;
+
+/// Converted rows that are not stored yet.
+pub struct Load {
+    table: Arc<TableSchema>,
+    zone: Zone,
+    /// For each column its values, if it gets any; and the number of rows.
+    parts: Vec<(Vec<Option<ArrayRef>>, usize)>,
+    count: u64,
+    memory: MemoryReservation,
+}
+
+/// Reads the rows that a client sends.
+pub struct CopiedRows {
+    load: Load,
+    targets: Vec<usize>,
+    decoder: Decoder,
+    /// The rows that are not converted yet, and the line of each.
+    texts: Rows,
+    lines: Vec<u64>,
+}
+
+impl Load {
+    /// Starts without rows.
+    pub fn new(table: Arc<TableSchema>, zone: Zone, memory: MemoryReservation) -> Self {
+        Self { table, zone, parts: Vec::new(), count: 0, memory }
+    }
+
+    /// Returns the table.
+    pub fn table(&self) -> &TableSchema {
+        &self.table
+    }
+
+    /// Adds rows whose columns have the table's names. If some are `listed`, the others are skipped.
+    ///
+    /// # Errors
+    /// Names that the table or the rows do not have, and bad values.
+    pub fn add_by_name(&mut self, rows: &RecordBatch, listed: &[String]) -> Result<()> {
+        let schema = rows.schema();
+        let own: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
+        let names = if listed.is_empty() { &own[..] } else { listed };
+        let values = names.iter().map(|name| {
+            let missing = || Error::new("42703", format!("it has no column \"{name}\""));
+            rows.column_by_name(name).cloned().ok_or_else(missing)
+        });
+        let (targets, values) =
+            (Table::of(&self.table)?.listed(names)?, values.collect::<Result<Vec<_>>>()?);
+        self.add(self.converted(&targets, &values)?, rows.num_rows())
+    }
+
+    /// Inserts all rows, and returns their number.
+    ///
+    /// # Errors
+    /// Violated constraints; 40001 if the table was altered since the load began.
+    pub fn insert<'a>(&'a self, ctx: &'a Context<'a>) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(async move {
+            // A new index or constraint does not matter to rows that are not written yet.
+            let (table, before) =
+                (ctx.table(self.table.id).ok(), Table::of(&self.table)?.definition);
+            let Some(table) = table.filter(|table| table.definition.columns == before.columns)
+            else {
+                let message =
+                    format!("table \"{}\" was altered or dropped during COPY", self.table.name);
+                return Err(Error::new("40001", message).hint("run it again"));
+            };
+            let mut writer = Writer::open(ctx, self.table.database).await?;
+            for (given, count) in &self.parts {
+                writer.insert(&table, &ctx.completed(&table, given.clone(), *count).await?).await?;
+            }
+            writer.finish().await.map(|()| self.count)
+        })
+    }
+
+    fn converted(&self, targets: &[usize], values: &[ArrayRef]) -> Result<Vec<Option<ArrayRef>>> {
+        let columns = &Table::of(&self.table)?.definition.columns;
+        let mut given = vec![None; columns.len()];
+        for (at, values) in targets.iter().zip(values) {
+            given[*at] = Some(assign(values, &columns[*at], &self.zone).map_err(|mut error| {
+                error.message = format!("{}, column {}", error.message, columns[*at].name);
+                error
+            })?);
+        }
+        Ok(given)
+    }
+
+    fn add(&mut self, given: Vec<Option<ArrayRef>>, count: usize) -> Result<()> {
+        self.memory.try_grow(given.iter().flatten().map(array_bytes).sum())?;
+        self.parts.push((given, count));
+        self.count += count as u64;
+        Ok(())
+    }
+}
+
+impl CopiedRows {
+    /// Returns the columns that the decoder of a COPY must have: all are texts to it.
+    ///
+    /// # Errors
+    /// Names that the table does not have.
+    pub fn columns(table: &TableSchema, names: &[String]) -> Result<Vec<Column>> {
+        let table = Table::of(table)?;
+        let column = |at: usize| Column {
+            id: table.definition.columns[at].id,
+            name: table.definition.columns[at].name.clone(),
+            kind: ColumnKind::Field(ValueType::Str),
+            not_null: false,
+            codec: Default::default(),
+            shape: None,
+            default: None,
+        };
+        Ok(table.listed(names)?.into_iter().map(column).collect())
+    }
+
+    /// Begins a COPY whose decoder has [`Self::columns`].
+    ///
+    /// # Errors
+    /// As that.
+    pub fn new(load: Load, mut decoder: Decoder) -> Result<Self> {
+        let names: Vec<String> =
+            decoder.columns().iter().map(|column| column.name.clone()).collect();
+        let table = Table::of(&load.table)?;
+        let targets = table.listed(&names)?;
+        let reader = |at: &usize| {
+            let column_type = table.definition.columns[*at].column_type.clone();
+            (!is_text(&column_type))
+                .then(|| Box::new(move |bytes: &[u8]| text_of(bytes, &column_type)) as BinaryReader)
+        };
+        decoder.read_binary_with(targets.iter().map(reader).collect());
+        let texts = Rows::new(load.table.id, decoder.columns(), &[]);
+        Ok(Self { load, targets, decoder, texts, lines: Vec::new() })
+    }
+
+    /// Returns whether the format is binary, and the number of columns.
+    pub fn shape(&self) -> (bool, usize) {
+        (self.decoder.is_binary(), self.targets.len())
+    }
+
+    /// Returns how many rows were read.
+    pub fn count(&self) -> u64 {
+        self.load.count + self.lines.len() as u64
+    }
+
+    /// Takes the next bytes.
+    ///
+    /// # Errors
+    /// A bad row, with its line and column.
+    pub fn push(&mut self, bytes: &[u8]) -> Result<()> {
+        self.decoder.input().feed(bytes)?;
+        self.drain()
+    }
+
+    /// Ends the bytes. Returns the rows, and how they were read.
+    ///
+    /// # Errors
+    /// As [`Self::push`].
+    pub fn finish(mut self) -> Result<(Load, Report)> {
+        self.decoder.input().end()?;
+        self.drain()?;
+        self.convert()?;
+        Ok((self.load, self.decoder.report()))
+    }
+
+    fn drain(&mut self) -> Result<()> {
+        loop {
+            match self.decoder.next_row(&mut self.texts) {
+                Ok(true) => self.texts.end_row(),
+                Ok(false) => return Ok(()),
+                Err(error) => {
+                    // A bad value on an earlier line comes first.
+                    self.convert()?;
+                    return Err(self.on_line(error.into(), self.decoder.failed_line()));
+                }
+            }
+            self.lines.push(self.decoder.failed_line());
+            if self.lines.len() == PART_ROWS || self.texts.bytes() >= PART_BYTES {
+                self.convert()?;
+            }
+        }
+    }
+
+    fn convert(&mut self) -> Result<()> {
+        let fresh = Rows::new(self.load.table.id, self.decoder.columns(), &[]);
+        let (texts, lines) =
+            (std::mem::replace(&mut self.texts, fresh).finish(), std::mem::take(&mut self.lines));
+        let given = self.load.converted(&self.targets, &texts).map_err(|error| {
+            let first = lines.iter().enumerate().find_map(|(row, line)| {
+                let row: Vec<ArrayRef> = texts.iter().map(|texts| texts.slice(row, 1)).collect();
+                Some(self.on_line(self.load.converted(&self.targets, &row).err()?, *line))
+            });
+            first.unwrap_or(error)
+        })?;
+        self.load.add(given, lines.len())
+    }
+
+    fn on_line(&self, mut error: Error, line: u64) -> Error {
+        error.message = format!("{}, COPY {}, line {line}", error.message, self.load.table.name);
+        error
+    }
+}

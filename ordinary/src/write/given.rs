@@ -1,0 +1,243 @@
+//! What a statement gives a column. Literals, parameters, `now()` and sequences need no planner.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{
+    Array, ArrayRef, Int64Array, StringBuilder, new_empty_array, new_null_array,
+};
+use datafusion::arrow::compute::{interleave, take};
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast::{self, Expr};
+use model::ordinary::{ColumnDefault, ColumnType, OrdinaryColumn};
+use model::schema::TIME_ZONE;
+use sql::desugar::{element_type, literal_text};
+use sql::written::read_expression;
+use values::error::{Error, Result};
+use values::parameter::placeholder;
+use values::types::short_name;
+
+use crate::types::arrow_type;
+use crate::write::assign::{assign, assign_numbers, bare_name, is_text};
+use crate::write::{Context, indices, stale};
+
+/// One value.
+#[derive(Clone, Debug)]
+pub(super) enum Given<'a> {
+    Null,
+    Default,
+    /// Read as the column's type.
+    Text(Cow<'a, str>),
+    /// The digits of a literal.
+    Number(Cow<'a, str>),
+    /// An array of one.
+    Typed(ArrayRef),
+    /// Needs a query.
+    Computed(&'a Expr),
+}
+
+impl Context<'_> {
+    /// Finds out what an expression gives a column.
+    pub(super) fn given<'v>(
+        &self,
+        expression: &'v Expr,
+        column: &OrdinaryColumn,
+        params: &'v [ScalarValue],
+    ) -> Result<Given<'v>> {
+        let typed = |value: &ScalarValue| Ok(Given::Typed(value.to_array()?));
+        if let Some(text) = literal_text(expression) {
+            return Ok(Given::Text(text.into()));
+        }
+        Ok(match expression {
+            Expr::Nested(inner) => self.given(inner, column, params)?,
+            Expr::Value(value) => match &value.value {
+                ast::Value::Null => Given::Null,
+                ast::Value::Boolean(value) => return typed(&ScalarValue::Boolean(Some(*value))),
+                ast::Value::Number(digits, _) => Given::Number(digits.into()),
+                ast::Value::Placeholder(name) => match placeholder(name)
+                    .and_then(|at| params.get(at - 1))
+                {
+                    None => {
+                        return Err(Error::new("42P02", format!("there is no parameter {name}")));
+                    }
+                    Some(value) if value.is_null() => Given::Null,
+                    Some(ScalarValue::Utf8(Some(text))) => Given::Text(text.into()),
+                    Some(value) => return typed(value),
+                },
+                _ => Given::Computed(expression),
+            },
+            Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } => match expr.as_ref() {
+                Expr::Value(ast::ValueWithSpan {
+                    value: ast::Value::Number(digits, _), ..
+                }) => Given::Number(format!("-{digits}").into()),
+                _ => Given::Computed(expression),
+            },
+            Expr::Cast { expr, data_type, .. } if is_own_type(data_type, &column.column_type) => {
+                match self.given(expr, column, params)? {
+                    given @ (Given::Null | Given::Text(_)) => given,
+                    given @ Given::Number(_) if column.column_type != ColumnType::Bool => given,
+                    Given::Typed(value) if is_alike(&value, &column.column_type) => {
+                        Given::Typed(value)
+                    }
+                    _ => Given::Computed(expression),
+                }
+            }
+            _ if is_default(expression) => Given::Default,
+            _ if is_now(expression) => {
+                let now_ns = self.clock.now_ns / 1_000 * 1_000;
+                return typed(&ScalarValue::TimestampNanosecond(
+                    Some(now_ns),
+                    Some(TIME_ZONE.into()),
+                ));
+            }
+            _ => Given::Computed(expression),
+        })
+    }
+
+    /// Makes a column of values, none of which needs a query.
+    pub(super) async fn column_of(
+        &self,
+        values: &[Given<'_>],
+        column: &OrdinaryColumn,
+    ) -> Result<ArrayRef> {
+        let count = values.iter().filter(|value| matches!(value, Given::Default)).count();
+        let defaults = self.defaults(column, count).await?;
+        self.gathered(values, column, defaults)
+    }
+
+    /// Returns the same given value, or the default, for so many rows.
+    pub(super) async fn filled(
+        &self,
+        value: &Given<'_>,
+        column: &OrdinaryColumn,
+        count: usize,
+    ) -> Result<ArrayRef> {
+        match value {
+            Given::Default => self.defaults(column, count).await,
+            constant => self.constant(constant, column, count),
+        }
+    }
+
+    /// Returns the default of a column for so many rows.
+    pub(super) async fn defaults(&self, column: &OrdinaryColumn, count: usize) -> Result<ArrayRef> {
+        let values: ArrayRef = match column.default.as_ref().filter(|_| count > 0) {
+            None => return Ok(new_null_array(&arrow_type(&column.column_type), count)),
+            Some(ColumnDefault::Serial(sequence) | ColumnDefault::Identity { sequence, .. }) => {
+                let sequence = self.catalog.table_by_id(*sequence).ok_or_else(stale)?;
+                Arc::new(Int64Array::from(self.host.numbers(sequence, count).await?))
+            }
+            Some(ColumnDefault::Expression(text)) => {
+                let expression = read_expression(text)?;
+                match self.given(&expression, column, &[])? {
+                    Given::Computed(_) | Given::Default => {
+                        Box::pin(self.repeat(text, count)).await?
+                    }
+                    constant => return self.constant(&constant, column, count),
+                }
+            }
+        };
+        assign(&values, column, &self.clock.zone)
+    }
+
+    fn constant(
+        &self,
+        value: &Given<'_>,
+        column: &OrdinaryColumn,
+        count: usize,
+    ) -> Result<ArrayRef> {
+        let no_defaults = new_empty_array(&arrow_type(&column.column_type));
+        let one = self.gathered(std::slice::from_ref(value), column, no_defaults)?;
+        Ok(take(&one, &indices(std::iter::repeat_n(0, count)), None)?)
+    }
+
+    /// Converts the values of each kind together, and puts them back in order.
+    fn gathered(
+        &self,
+        values: &[Given<'_>],
+        column: &OrdinaryColumn,
+        defaults: ArrayRef,
+    ) -> Result<ArrayRef> {
+        const DEFAULTS: usize = 0;
+        const TEXTS: usize = 1;
+        const NUMBERS: usize = 2;
+        let zone = &self.clock.zone;
+        let builder = || StringBuilder::with_capacity(values.len(), values.len() * 8);
+        let (mut texts, mut numbers) = (builder(), builder());
+        let mut sources = vec![defaults; 3];
+        let (mut places, mut counts) = (Vec::with_capacity(values.len()), [0; 3]);
+        for value in values {
+            let source = match value {
+                Given::Default => DEFAULTS,
+                Given::Null => {
+                    texts.append_null();
+                    TEXTS
+                }
+                Given::Text(text) => {
+                    texts.append_value(text);
+                    TEXTS
+                }
+                Given::Number(digits) => {
+                    numbers.append_value(digits);
+                    NUMBERS
+                }
+                Given::Typed(value) => {
+                    places.push((sources.len(), 0));
+                    sources.push(assign(value, column, zone)?);
+                    continue;
+                }
+                Given::Computed(_) => return Err(Error::internal("a value was not computed")),
+            };
+            places.push((source, counts[source]));
+            counts[source] += 1;
+        }
+        if counts[TEXTS] > 0 {
+            sources[TEXTS] = assign(&(Arc::new(texts.finish()) as ArrayRef), column, zone)?;
+        }
+        if counts[NUMBERS] > 0 {
+            sources[NUMBERS] = assign_numbers(&numbers.finish(), column, zone)?;
+        }
+        if let Some(only) = counts.iter().position(|count| *count == values.len()) {
+            return Ok(sources.swap_remove(only));
+        }
+        let sources: Vec<&dyn Array> = sources.iter().map(AsRef::as_ref).collect();
+        Ok(interleave(&sources, &places)?)
+    }
+}
+
+/// Returns whether an expression is the keyword DEFAULT.
+pub(super) fn is_default(expression: &Expr) -> bool {
+    matches!(expression, Expr::Identifier(name)
+        if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default"))
+}
+
+/// Returns whether a cast does nothing that the assignment to a column would not do.
+pub(super) fn is_own_type(cast: &ast::DataType, column_type: &ColumnType) -> bool {
+    if let (ast::DataType::Array(cast), ColumnType::Array(element)) = (cast, column_type) {
+        return element_type(cast).is_some_and(|cast| is_own_type(cast, element));
+    }
+    let written = cast.to_string().to_lowercase();
+    match short_name(&written) {
+        "text" | "varchar" => is_text(column_type),
+        // Without a length it is character(1).
+        "bpchar" => false,
+        cast => cast == short_name(&bare_name(column_type)),
+    }
+}
+
+/// Returns whether a cast of a value to a column's type is also an assignment cast.
+fn is_alike(value: &ArrayRef, column_type: &ColumnType) -> bool {
+    let (given, wanted) = (value.data_type(), arrow_type(column_type));
+    *given == wanted || (given.is_numeric() && wanted.is_numeric())
+}
+
+fn is_now(expression: &Expr) -> bool {
+    const NAMES: [&str; 4] =
+        ["now", "current_timestamp", "transaction_timestamp", "statement_timestamp"];
+    let Expr::Function(function) = expression else { return false };
+    let has_no_arguments = match &function.args {
+        ast::FunctionArguments::None => true,
+        ast::FunctionArguments::List(list) => list.args.is_empty(),
+        ast::FunctionArguments::Subquery(_) => false,
+    };
+    has_no_arguments && NAMES.contains(&function.name.to_string().to_ascii_lowercase().as_str())
+}

@@ -1,0 +1,313 @@
+//! INSERT: its rows, with the defaults of the columns that it leaves out.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast::{self, Expr};
+use model::ordinary::{ColumnDefault, Index, OrdinaryColumn};
+use sql::ast::{of_query, parts, quoted, template};
+use sql::desugar::{element_type, literal_text};
+use sql::parser::insert::{Overriding, overriding};
+use sql::statement::Statement;
+use values::array::parse_array;
+use values::error::{Error, Result};
+
+use crate::write::assign::assign;
+use crate::write::conflict::OnConflict;
+use crate::write::given::{Given, is_own_type};
+use crate::write::returning::numbered_items;
+use crate::write::violations::generated_always;
+use crate::write::writer::Writer;
+use crate::write::{Context, LOCKED_KEYS_MAX, Outcome, Table};
+
+/// How many expressions of VALUES one query computes.
+const COMPUTED_AT_ONCE: usize = 200;
+
+/// An INSERT whose names are resolved.
+pub(super) struct Insert<'a> {
+    table: &'a Table<'a>,
+    statement: &'a ast::Insert,
+    /// The columns that its values are for.
+    pub(super) targets: Vec<usize>,
+    pub(super) alias: ast::Ident,
+    pub(super) on_conflict: Option<OnConflict<'a>>,
+}
+
+pub(super) async fn insert<'a>(
+    ctx: &'a Context<'a>,
+    table: &'a Table<'a>,
+    statement: &'a ast::Insert,
+    params: &'a [ScalarValue],
+) -> Result<Outcome> {
+    let insert = Insert::of(table, statement)?;
+    let (given, count) = Box::pin(insert.source(ctx, params)).await?;
+    // Two transactions never draw the same number.
+    let is_drawn = |index: &&Index| {
+        let mut positions = index.leading_columns().filter_map(|id| table.definition.position(id));
+        positions.any(|at| given[at].is_none() && has_sequence(&table.definition.columns[at]))
+    };
+    let contended: Vec<&Index> = table.unique_indexes().filter(|index| !is_drawn(index)).collect();
+    let mut rows = ctx.completed(table, given, count).await?;
+    if !ctx.is_alone || insert.on_conflict.is_some() {
+        ctx.lock_keys(table, &contended, &rows).await?;
+    }
+    match &insert.on_conflict {
+        Some(on_conflict) => {
+            rows = Box::pin(on_conflict.run(ctx, &insert.alias, &rows, params)).await?
+        }
+        None => {
+            let mut writer = Writer::open(ctx, table.schema.database).await?;
+            writer.insert(table, &rows).await?;
+            writer.finish().await?;
+        }
+    }
+    let mut outcome = Outcome { count: rows.num_rows() as u64, returned: None };
+    if let Some(items) = &statement.returning {
+        outcome.returned =
+            Some(ctx.returned(table, vec![(insert.alias.clone(), rows)], items, params).await?);
+    }
+    Ok(outcome)
+}
+
+impl Context<'_> {
+    /// Makes rows of the columns that are given, and the defaults of the others.
+    pub(super) async fn completed(
+        &self,
+        table: &Table<'_>,
+        given: Vec<Option<ArrayRef>>,
+        count: usize,
+    ) -> Result<RecordBatch> {
+        let mut columns = Vec::with_capacity(given.len());
+        for (values, column) in given.into_iter().zip(&table.definition.columns) {
+            columns.push(match values {
+                Some(values) => values,
+                None => self.defaults(column, count).await?,
+            });
+        }
+        table.batch(columns, count)
+    }
+
+    /// Waits for the transactions that insert the same keys.
+    async fn lock_keys(
+        &self,
+        table: &Table<'_>,
+        indexes: &[&Index],
+        rows: &RecordBatch,
+    ) -> Result<()> {
+        if rows.num_rows() > LOCKED_KEYS_MAX {
+            return Ok(());
+        }
+        let mut locked: Vec<Bytes> = Vec::new();
+        for index in indexes {
+            let keys = self.keys(table, index, rows).await?;
+            locked.extend((0..rows.num_rows()).filter_map(|row| keys.unique(row).cloned()));
+        }
+        self.lock(&locked).await
+    }
+}
+
+impl<'a> Insert<'a> {
+    pub(super) fn of(table: &'a Table<'a>, statement: &'a ast::Insert) -> Result<Self> {
+        let name = |name: &ast::ObjectName| Ok(parts(name)?.join("."));
+        let targets =
+            table.listed(&statement.columns.iter().map(name).collect::<Result<Vec<_>>>()?)?;
+        let alias = statement.table_alias.as_ref().map(|alias| alias.alias.clone());
+        let alias = alias.unwrap_or_else(|| quoted(table.name()));
+        let is_standard = statement.or.is_none() && !statement.ignore && !statement.overwrite;
+        let on_conflict = match &statement.on {
+            None if is_standard => None,
+            Some(ast::OnInsert::OnConflict(on)) if is_standard => Some(OnConflict::of(table, on)?),
+            _ => return Err(Error::unsupported("this form of INSERT").hint("use ON CONFLICT")),
+        };
+        Ok(Self { table, statement, targets, alias, on_conflict })
+    }
+
+    /// Returns the rows of VALUES, if they are the source as they stand.
+    pub(super) fn values(&self) -> Option<&'a ast::Values> {
+        match self.statement.source.as_deref().filter(|source| is_plain(source))?.body.as_ref() {
+            ast::SetExpr::Values(values) => Some(values),
+            _ => None,
+        }
+    }
+
+    /// Returns the query of some expressions of VALUES.
+    pub(super) fn computing(&self, expressions: &[&Expr]) -> Statement {
+        let with = self.statement.source.as_ref().and_then(|source| source.with.clone());
+        let mut query = ast::Query { with, ..template() };
+        if let ast::SetExpr::Select(select) = query.body.as_mut() {
+            select.projection = numbered_items(expressions.iter().copied());
+        }
+        of_query(Box::new(query))
+    }
+
+    /// Returns the values that each column of the table is given, and the number of rows.
+    async fn source(
+        &self,
+        ctx: &Context<'_>,
+        params: &[ScalarValue],
+    ) -> Result<(Vec<Option<ArrayRef>>, usize)> {
+        let mut given = vec![None; self.table.definition.columns.len()];
+        let Some(source) = &self.statement.source else { return Ok((given, 1)) };
+        let listed = match self.values() {
+            Some(values) => Some(self.listed(ctx, values, params).await?),
+            None => self.unnested(source),
+        };
+        if let Some(listed) = listed {
+            for (values, at) in listed.iter().zip(&self.targets) {
+                let is_default = values.iter().all(|value| matches!(value, Given::Default));
+                if !is_default && self.takes_values(*at)? {
+                    given[*at] =
+                        Some(ctx.column_of(values, &self.table.definition.columns[*at]).await?);
+                }
+            }
+            return Ok((given, listed.first().map_or(0, Vec::len)));
+        }
+        let rows = ctx.collect(&of_query(source.clone()), params).await?;
+        self.check_width(rows.num_columns())?;
+        for (values, at) in rows.columns().iter().zip(&self.targets) {
+            if self.takes_values(*at)? {
+                given[*at] =
+                    Some(assign(values, &self.table.definition.columns[*at], &ctx.clock.zone)?);
+            }
+        }
+        Ok((given, rows.num_rows()))
+    }
+
+    /// Reads VALUES by column. Each expression keeps its own type until it is assigned.
+    async fn listed<'v>(
+        &self,
+        ctx: &Context<'_>,
+        values: &'v ast::Values,
+        params: &'v [ScalarValue],
+    ) -> Result<Vec<Vec<Given<'v>>>> {
+        let width = values.rows.first().map_or(0, |row| row.content.len());
+        if values.rows.iter().any(|row| row.content.len() != width) {
+            return Err(Error::syntax("VALUES lists must all be the same length"));
+        }
+        self.check_width(width)?;
+        let (mut columns, mut computed) = (vec![Vec::new(); width], Vec::new());
+        for (row, expressions) in values.rows.iter().enumerate() {
+            for (place, expression) in expressions.content.iter().enumerate() {
+                let column = &self.table.definition.columns[self.targets[place]];
+                let value = ctx.given(expression, column, params)?;
+                if let Given::Computed(expression) = value {
+                    computed.push((place, row, expression));
+                }
+                columns[place].push(value);
+            }
+        }
+        for part in computed.chunks(COMPUTED_AT_ONCE) {
+            let expressions: Vec<&Expr> = part.iter().map(|(.., expression)| *expression).collect();
+            let results = ctx.collect(&self.computing(&expressions), params).await?;
+            if results.num_rows() != 1 {
+                return Err(Error::unsupported("a set-returning function in VALUES")
+                    .hint("use INSERT … SELECT"));
+            }
+            for ((place, row, _), value) in part.iter().zip(results.columns()) {
+                columns[*place][*row] = Given::Typed(Arc::clone(value));
+            }
+        }
+        Ok(columns)
+    }
+
+    /// Reads `SELECT * FROM UNNEST('{…}'::type[], …)`, Django's bulk insert, which the planner is slow to read.
+    fn unnested(&self, source: &ast::Query) -> Option<Vec<Vec<Given<'static>>>> {
+        let ast::SetExpr::Select(select) = source.body.as_ref() else { return None };
+        let ([ast::SelectItem::Wildcard(_)], [from]) =
+            (select.projection.as_slice(), select.from.as_slice())
+        else {
+            return None;
+        };
+        let ast::TableFactor::UNNEST {
+            array_exprs,
+            with_ordinality: false,
+            with_offset: false,
+            ..
+        } = &from.relation
+        else {
+            return None;
+        };
+        let is_ungrouped =
+            matches!(&select.group_by, ast::GroupByExpr::Expressions(by, _) if by.is_empty());
+        let is_whole =
+            select.selection.is_none() && select.distinct.is_none() && select.having.is_none();
+        if !(is_plain(source)
+            && is_ungrouped
+            && is_whole
+            && from.joins.is_empty()
+            && array_exprs.len() == self.targets.len())
+        {
+            return None;
+        }
+        let arrays = array_exprs.iter().zip(&self.targets);
+        let arrays = arrays.map(|(array, at)| elements(array, &self.table.definition.columns[*at]));
+        let mut columns = arrays.collect::<Option<Vec<_>>>()?;
+        let count = columns.iter().map(Vec::len).max()?;
+        columns.iter_mut().for_each(|column| column.resize(count, Given::Null));
+        Some(columns)
+    }
+
+    fn check_width(&self, width: usize) -> Result<()> {
+        if width > self.targets.len() {
+            return Err(Error::syntax("INSERT has more expressions than target columns"));
+        }
+        if width < self.targets.len() && !self.statement.columns.is_empty() {
+            return Err(Error::syntax("INSERT has more target columns than expressions"));
+        }
+        Ok(())
+    }
+
+    /// Returns whether a column takes the values that it is given, rather than its default.
+    fn takes_values(&self, at: usize) -> Result<bool> {
+        let column = &self.table.definition.columns[at];
+        let Some(ColumnDefault::Identity { is_always, .. }) = column.default else {
+            return Ok(true);
+        };
+        match overriding(self.statement) {
+            Some(Overriding::UserValue) => Ok(false),
+            None if is_always => {
+                let message =
+                    format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
+                Err(generated_always(column, message)
+                    .hint("Use OVERRIDING SYSTEM VALUE to override."))
+            }
+            _ => Ok(true),
+        }
+    }
+}
+
+fn has_sequence(column: &OrdinaryColumn) -> bool {
+    column.default.as_ref().is_some_and(|default| default.sequence().is_some())
+}
+
+fn is_plain(query: &ast::Query) -> bool {
+    query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none()
+}
+
+/// Returns the elements of an array literal that is cast to the type of a column, perhaps by way of integers.
+fn elements(array: &Expr, column: &OrdinaryColumn) -> Option<Vec<Given<'static>>> {
+    let Expr::Cast { expr, data_type: ast::DataType::Array(element), .. } = array else {
+        return None;
+    };
+    if !is_own_type(element_type(element)?, &column.column_type) {
+        return None;
+    }
+    let mut literal = expr.as_ref();
+    loop {
+        literal = match literal {
+            Expr::Nested(inner) => inner,
+            Expr::Cast { expr, data_type: ast::DataType::Array(inner), .. } => {
+                let inner = element_type(inner)?;
+                let is_integer =
+                    values::types::arrow_type(inner).is_some_and(|inner| inner.is_integer());
+                (is_integer || is_own_type(inner, &column.column_type)).then_some(expr)?
+            }
+            _ => break,
+        };
+    }
+    let element = |text: Option<String>| text.map_or(Given::Null, |text| Given::Text(text.into()));
+    Some(parse_array(literal_text(literal)?)?.into_iter().map(element).collect())
+}

@@ -1,0 +1,150 @@
+//! RETURNING, and other expressions over the rows of a statement. Plain columns need no planner.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, AsArray};
+use datafusion::arrow::compute::{sort_to_indices, take};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, UInt32Type};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
+use sql::ast::{parts, quoted};
+use sql::parser::fold;
+use values::error::{Error, Result};
+
+use crate::write::{Context, Relation, Table, batch_of, indices};
+
+/// The column that keeps rows in order through a query.
+const ROW: &str = "?row?";
+
+/// Columns of the changed table, under the names that RETURNING gives them.
+pub(super) struct PlainColumns {
+    positions: Vec<usize>,
+    pub(super) schema: SchemaRef,
+}
+
+impl PlainColumns {
+    /// Returns `None` if an item is anything else. `has_others`: whether `*` means other tables too.
+    pub(super) fn of(
+        table: &Table<'_>,
+        alias: &ast::Ident,
+        items: &[SelectItem],
+        has_others: bool,
+    ) -> Option<Self> {
+        let (mut positions, mut fields) = (Vec::new(), Vec::new());
+        for item in items {
+            let (columns, name) = match item {
+                SelectItem::UnnamedExpr(expr) => {
+                    (vec![plain_column(table, alias, expr, has_others)?], None)
+                }
+                SelectItem::ExprWithAlias { expr, alias: name } => {
+                    (vec![plain_column(table, alias, expr, has_others)?], Some(fold(name)))
+                }
+                SelectItem::Wildcard(_) if !has_others => (table.listed(&[]).ok()?, None),
+                SelectItem::QualifiedWildcard(
+                    ast::SelectItemQualifiedWildcardKind::ObjectName(name),
+                    _,
+                ) if parts(name).ok()? == [fold(alias)] => (table.listed(&[]).ok()?, None),
+                _ => return None,
+            };
+            for at in columns {
+                let field = table.columns.field(at);
+                fields.push(field.clone().with_name(name.as_ref().unwrap_or(field.name())));
+                positions.push(at);
+            }
+        }
+        Some(Self { positions, schema: Arc::new(Schema::new(fields)) })
+    }
+}
+
+/// Returns the position of the column that an expression is. A bare name is ambiguous if there are other tables.
+pub(super) fn plain_column(
+    table: &Table<'_>,
+    alias: &ast::Ident,
+    expression: &Expr,
+    has_others: bool,
+) -> Option<usize> {
+    let name = match expression {
+        Expr::Identifier(name) if !has_others => name,
+        Expr::CompoundIdentifier(names) => match names.as_slice() {
+            [relation, name] if fold(relation) == fold(alias) => name,
+            _ => return None,
+        },
+        _ => return None,
+    };
+    table.definition.column(&fold(name)).map(|(at, _)| at)
+}
+
+/// Returns expressions as the items of a query, under names of their own.
+pub(super) fn numbered_items<'a>(
+    expressions: impl IntoIterator<Item = &'a Expr>,
+) -> Vec<SelectItem> {
+    let item = |(at, expr): (usize, &Expr)| SelectItem::ExprWithAlias {
+        expr: expr.clone(),
+        alias: quoted(&format!("?{at}?")),
+    };
+    expressions.into_iter().enumerate().map(item).collect()
+}
+
+impl Context<'_> {
+    /// Evaluates RETURNING over the changed rows, which come first, and those of other tables beside them.
+    pub(super) async fn returned(
+        &self,
+        table: &Table<'_>,
+        relations: Vec<Relation>,
+        items: &[SelectItem],
+        params: &[ScalarValue],
+    ) -> Result<RecordBatch> {
+        let (alias, rows) = &relations[0];
+        let Some(plain) = PlainColumns::of(table, alias, items, relations.len() > 1) else {
+            return self.evaluate(relations, items, params).await;
+        };
+        let columns = plain.positions.iter().map(|at| Arc::clone(rows.column(*at))).collect();
+        batch_of(plain.schema, columns, rows.num_rows())
+    }
+
+    async fn evaluate(
+        &self,
+        mut relations: Vec<Relation>,
+        items: &[SelectItem],
+        params: &[ScalarValue],
+    ) -> Result<RecordBatch> {
+        for (_, rows) in &mut relations {
+            *rows = self.in_zone(rows)?;
+        }
+        self.host.evaluate(relations, items, params).await
+    }
+
+    /// Evaluates expressions over relations whose rows stand side by side, and keeps the order of the rows.
+    pub(super) async fn evaluate_in_order(
+        &self,
+        mut relations: Vec<Relation>,
+        expressions: &[&Expr],
+        params: &[ScalarValue],
+    ) -> Result<Vec<ArrayRef>> {
+        if expressions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (name, rows) = &mut relations[0];
+        let count = rows.num_rows();
+        let (mut fields, mut columns) = (rows.schema().fields().to_vec(), rows.columns().to_vec());
+        fields.push(Arc::new(Field::new(ROW, DataType::UInt32, false)));
+        columns.push(Arc::new(indices(0..count)));
+        *rows = batch_of(Arc::new(Schema::new(fields)), columns, count)?;
+        let row = Expr::CompoundIdentifier(vec![name.clone(), quoted(ROW)]);
+        let items = numbered_items(expressions.iter().copied().chain([&row]));
+        let result = self.evaluate(relations, &items, params).await?;
+        if result.num_rows() != count {
+            return Err(Error::unsupported("a set-returning function in ON CONFLICT"));
+        }
+        let order = sort_to_indices(
+            result.column(expressions.len()).as_primitive::<UInt32Type>(),
+            None,
+            None,
+        )?;
+        result.columns()[..expressions.len()]
+            .iter()
+            .map(|column| Ok(take(column, &order, None)?))
+            .collect()
+    }
+}

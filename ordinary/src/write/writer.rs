@@ -1,0 +1,287 @@
+//! Writes rows with their index entries, and checks NOT NULL, CHECK and UNIQUE.
+//!
+//! Invariant: all old entries of a change are deleted before its new ones are checked, so rows may swap their keys.
+
+use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
+use datafusion::arrow::record_batch::RecordBatch;
+use model::ordinary::{Index, IndexKey};
+use model::{DatabaseId, TableId};
+use values::error::Result;
+
+use crate::access::Access;
+use crate::key::{IndexPrefix, index_prefixes, row_key};
+use crate::row::{RowId, StoredRow, decode_rows, encode_rows};
+use crate::write::compiled::evaluated;
+use crate::write::references::{Orphans, Reference};
+use crate::write::violations::{self, Shown};
+use crate::write::{Context, PART_ROWS, Table, stale};
+
+/// Writes for one statement, over one snapshot.
+pub(super) struct Writer<'a> {
+    pub(super) ctx: &'a Context<'a>,
+    pub(super) access: Access,
+    /// The definition that is about to replace the catalog's.
+    pub(super) redefined: Option<Table<'a>>,
+    /// Foreign key actions that are still to run, and how many actions led to the running one.
+    pub(super) orphans: VecDeque<Orphans<'a>>,
+    pub(super) depth: usize,
+    /// Keys to check once the actions have run.
+    pub(super) references: Vec<Reference>,
+    entered: HashSet<TableId>,
+}
+
+/// Rows of a table.
+pub(super) struct Found {
+    pub(super) ids: Vec<RowId>,
+    pub(super) rows: RecordBatch,
+}
+
+/// What rows have in an index.
+pub(super) struct Keys {
+    pub(super) values: Vec<ArrayRef>,
+    /// `None` for a row that a partial index leaves out.
+    pub(super) prefixes: Vec<Option<IndexPrefix>>,
+}
+
+impl Keys {
+    /// Returns the key of a row that no other row of a unique index may have.
+    pub(super) fn unique(&self, row: usize) -> Option<&Bytes> {
+        self.prefixes[row].as_ref().filter(|prefix| !prefix.has_null).map(|prefix| &prefix.bytes)
+    }
+
+    pub(super) fn entry(&self, index: &Index, row: usize, id: RowId) -> Option<Bytes> {
+        self.prefixes[row].as_ref().map(|prefix| prefix.entry(index, id))
+    }
+}
+
+impl Context<'_> {
+    pub(super) async fn keys(
+        &self,
+        table: &Table<'_>,
+        index: &Index,
+        rows: &RecordBatch,
+    ) -> Result<Keys> {
+        let mut selected = None;
+        if let Some(predicate) = &index.predicate {
+            let condition = Box::pin(self.condition(table, predicate, rows)).await?;
+            selected = Some(
+                condition.iter().map(|value| Some(value == Some(true))).collect::<BooleanArray>(),
+            );
+        }
+        let mut values = Vec::with_capacity(index.keys.len());
+        for key in &index.keys {
+            values.push(match key {
+                IndexKey::Column(id, _) => Arc::clone(rows.column(table.position(*id)?)),
+                IndexKey::Expression(text) => {
+                    let expression = Box::pin(self.expression(table, text)).await?;
+                    let rows = &self.in_zone(rows)?;
+                    match &selected {
+                        // It may fail for the rows that the index leaves out.
+                        Some(selected) => expression
+                            .evaluate_selection(rows, selected)?
+                            .into_array(rows.num_rows())?,
+                        None => evaluated(&expression, rows)?,
+                    }
+                }
+            });
+        }
+        let prefixes =
+            index_prefixes(table.schema.id, index.space, &values)?.into_iter().enumerate();
+        let is_selected = |row| selected.as_ref().is_none_or(|selected| selected.value(row));
+        let prefixes = prefixes.map(|(row, prefix)| is_selected(row).then_some(prefix)).collect();
+        Ok(Keys { values, prefixes })
+    }
+
+    /// Checks NOT NULL and CHECK. Like PostgreSQL, it reports the first bad row, and tries checks by name.
+    pub(super) async fn check_rows(&self, table: &Table<'_>, rows: &RecordBatch) -> Result<()> {
+        let shown = |row| Shown { columns: rows.columns(), row, zone: &self.clock.zone };
+        let columns = table.definition.columns.iter().zip(rows.columns());
+        let nulls = columns.filter(|(column, _)| column.not_null);
+        let nulls = nulls.filter_map(|(column, values)| Some((first_null(values)?, column)));
+        let first = nulls.min_by_key(|(row, _)| *row);
+        let mut first =
+            first.map(|(row, column)| (row, violations::null(table, column, shown(row))));
+        let mut checks: Vec<_> = table.definition.checks.iter().collect();
+        checks.sort_by_key(|check| &check.name);
+        for check in checks {
+            let condition = Box::pin(self.condition(table, &check.condition, rows)).await?;
+            if let Some(row) = first_false(&condition)
+                && first.as_ref().is_none_or(|(earlier, _)| row < *earlier)
+            {
+                first = Some((row, violations::check(table, check, shown(row))));
+            }
+        }
+        first.map_or(Ok(()), |(_, error)| Err(error))
+    }
+}
+
+pub(super) fn first_null(values: &ArrayRef) -> Option<usize> {
+    values.nulls().filter(|nulls| nulls.null_count() > 0)?.iter().position(|is_valid| !is_valid)
+}
+
+pub(super) fn first_false(condition: &BooleanArray) -> Option<usize> {
+    condition.iter().position(|value| value == Some(false))
+}
+
+impl<'a> Table<'a> {
+    pub(super) fn row_keys(&self, ids: &[RowId]) -> Vec<Bytes> {
+        ids.iter().map(|id| row_key(self.schema.id, self.definition.rows, *id)).collect()
+    }
+
+    pub(super) fn decode(&self, stored: &[StoredRow]) -> Result<Found> {
+        let ids = stored.iter().map(|row| row.id).collect();
+        Ok(Found { ids, rows: decode_rows(self.definition, stored)? })
+    }
+
+    pub(super) fn unique_indexes(&self) -> impl Iterator<Item = &'a Index> + use<'a> {
+        self.definition.indexes.iter().filter(|index| index.is_unique())
+    }
+}
+
+impl<'a> Writer<'a> {
+    /// Takes a snapshot. Locks must be taken before.
+    pub(super) async fn open(ctx: &'a Context<'a>, database: DatabaseId) -> Result<Self> {
+        let access = Access::open(ctx.cluster, database, Arc::clone(&ctx.changes)).await?;
+        let (orphans, references, entered) = Default::default();
+        Ok(Self { ctx, access, redefined: None, orphans, depth: 0, references, entered })
+    }
+
+    /// Makes the commit depend on the definition of a table.
+    pub(super) async fn enter(&mut self, table: &Table<'_>) -> Result<()> {
+        if self.entered.insert(table.schema.id) {
+            self.access.enter(table.schema).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn table(&self, id: TableId) -> Result<Table<'a>> {
+        match self.redefined.as_ref().filter(|table| table.schema.id == id) {
+            Some(table) => Ok(table.clone()),
+            None => self.ctx.table(id),
+        }
+    }
+
+    /// Reads rows that index entries name.
+    pub(super) async fn read(&self, table: &Table<'_>, ids: Vec<RowId>) -> Result<Found> {
+        let values = self.access.get(&table.row_keys(&ids)).await?;
+        // An entry without its row was written by this transaction, which is bound to fail.
+        let stored = ids
+            .into_iter()
+            .zip(values)
+            .map(|(id, value)| Ok(StoredRow { id, value: value.ok_or_else(stale)? }));
+        let stored = stored.collect::<Result<Vec<_>>>()?;
+        table.decode(&stored)
+    }
+
+    pub(super) async fn insert(&mut self, table: &Table<'a>, rows: &RecordBatch) -> Result<()> {
+        for start in (0..rows.num_rows()).step_by(PART_ROWS) {
+            let part = rows.slice(start, PART_ROWS.min(rows.num_rows() - start));
+            let ids: Vec<RowId> =
+                (0..part.num_rows()).map(|_| RowId::fresh(self.ctx.cluster)).collect();
+            Box::pin(self.apply(table, &ids, None, Some(&part))).await?;
+        }
+        Ok(())
+    }
+
+    /// Replaces rows, or deletes them if there are no new ones.
+    pub(super) async fn replace(
+        &mut self,
+        table: &Table<'a>,
+        old: &Found,
+        new: Option<&RecordBatch>,
+    ) -> Result<()> {
+        if old.ids.is_empty() {
+            return Ok(());
+        }
+        Box::pin(self.apply(table, &old.ids, Some(&old.rows), new)).await
+    }
+
+    pub(super) async fn put_rows(
+        &self,
+        table: &Table<'_>,
+        ids: &[RowId],
+        rows: &RecordBatch,
+    ) -> Result<()> {
+        let values = encode_rows(table.definition, rows)?;
+        self.ctx.host.account(ids.len(), values.iter().map(Bytes::len).sum()).await?;
+        let mut entries = table.row_keys(ids).into_iter().zip(values);
+        entries.try_for_each(|(key, value)| self.access.put(key, value))
+    }
+
+    pub(super) fn put_entry(&self, key: Bytes, id: RowId) -> Result<()> {
+        self.access.put(key, Bytes::copy_from_slice(id.bytes()))
+    }
+
+    async fn apply(
+        &mut self,
+        table: &Table<'a>,
+        ids: &[RowId],
+        old: Option<&RecordBatch>,
+        new: Option<&RecordBatch>,
+    ) -> Result<()> {
+        self.enter(table).await?;
+        if let Some(new) = new {
+            self.ctx.check_rows(table, new).await?;
+        }
+        self.change_entries(table, ids, old, new).await?;
+        match new {
+            Some(new) => self.put_rows(table, ids, new).await?,
+            None => {
+                self.ctx.host.account(0, 0).await?;
+                table.row_keys(ids).into_iter().try_for_each(|key| self.access.delete(key))?;
+            }
+        }
+        self.note_references(table, old, new)
+    }
+
+    async fn change_entries(
+        &self,
+        table: &Table<'_>,
+        ids: &[RowId],
+        old: Option<&RecordBatch>,
+        new: Option<&RecordBatch>,
+    ) -> Result<()> {
+        let indexes = &table.definition.indexes;
+        // New entries, and for those that must be unique their row and index.
+        let (mut added, mut unique, mut places) = (Vec::new(), Vec::new(), Vec::new());
+        let mut values = Vec::with_capacity(indexes.len());
+        for (at, index) in indexes.iter().enumerate() {
+            let mut keys = [None, None];
+            for (keys, rows) in keys.iter_mut().zip([old, new]) {
+                if let Some(rows) = rows {
+                    *keys = Some(self.ctx.keys(table, index, rows).await?);
+                }
+            }
+            let [before, after] = keys;
+            for (row, id) in ids.iter().enumerate() {
+                let entry = |keys: &Option<Keys>| keys.as_ref()?.entry(index, row, *id);
+                let (gone, come) = (entry(&before), entry(&after));
+                if gone == come {
+                    continue;
+                }
+                gone.into_iter().try_for_each(|key| self.access.delete(key))?;
+                added.extend(come.map(|key| (key, *id)));
+                if let Some(key) =
+                    after.as_ref().filter(|_| index.is_unique()).and_then(|keys| keys.unique(row))
+                {
+                    unique.push(key.clone());
+                    places.push((row, at));
+                }
+            }
+            values.push(after.map(|keys| keys.values).unwrap_or_default());
+        }
+        let existing = self.access.get(&unique).await?;
+        let mut seen = HashSet::with_capacity(unique.len());
+        let taken = (0..unique.len())
+            .filter(|at| existing[*at].is_some() || !seen.insert(&unique[*at][..]));
+        if let Some((row, at)) = taken.map(|at| places[at]).min() {
+            let key = Shown { columns: &values[at], row, zone: &self.ctx.clock.zone };
+            return Err(violations::duplicate(table, &indexes[at], key));
+        }
+        added.into_iter().try_for_each(|(key, id)| self.put_entry(key, id))
+    }
+}
