@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn a_file_survives_a_round_trip_and_no_flipped_bit_goes_unseen() {
-        let disk = crate::disk::SimDisk::default();
+        let disk = disk::SimDisk::default();
         let folder = Path::new("t");
         disk.make_folders(folder).unwrap();
         let written = unite(

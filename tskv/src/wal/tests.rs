@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::*;
-use crate::disk::SimDisk;
+use disk::SimDisk;
 
 const FOLDER: &str = "wal";
 
@@ -80,7 +80,7 @@ async fn damage_before_the_durable_end_is_refused_and_a_torn_tail_is_cut() {
         append(&log, index, &format!("entry {index}")).await;
     }
     let path = Path::new(FOLDER).join("0000000000000001.wal");
-    let whole = crate::disk::read_file(&disk, &path).unwrap();
+    let whole = disk::read_file(&disk, &path).unwrap();
     let used = whole.iter().rposition(|byte| *byte != 0).unwrap() + 1;
     for at in 0..used {
         let hurt = disk.state().crash(0);
@@ -107,7 +107,7 @@ async fn after_a_clean_stop_no_damage_passes_as_a_torn_write() {
     }
     wal.close().await;
     let path = Path::new(FOLDER).join("0000000000000001.wal");
-    let whole = crate::disk::read_file(&disk, &path).unwrap();
+    let whole = disk::read_file(&disk, &path).unwrap();
     let used = whole.iter().rposition(|byte| *byte != 0).unwrap() + 1;
     let mut told = 0;
     for at in 0..used {
@@ -132,9 +132,9 @@ async fn a_log_that_was_closed_does_not_grow_by_being_opened_and_closed() {
     append(&wal.log(VnodeId(1)), 0, "an entry").await;
     wal.close().await;
     let path = Path::new(FOLDER).join("0000000000000001.wal");
-    let closed = crate::disk::read_file(&disk, &path).unwrap();
+    let closed = disk::read_file(&disk, &path).unwrap();
     open(&disk).unwrap().close().await;
-    assert!(crate::disk::read_file(&disk, &path).unwrap() == closed);
+    assert!(disk::read_file(&disk, &path).unwrap() == closed);
 }
 
 #[tokio::test]
@@ -144,7 +144,7 @@ async fn what_a_failed_sync_left_in_memory_is_durable_before_it_is_read_back() {
     let log = wal.log(VnodeId(1));
     append(&log, 0, "durable").await;
     // The next operations are the write of the batch and its sync.
-    disk.fail_operation(disk.operations() + 2, crate::disk::Fault::Io);
+    disk.fail_operation(disk.operations() + 2, disk::Fault::Io);
     let (sender, receiver) = oneshot::channel();
     let done: Completion = Box::new(move |outcome| sender.send(outcome).unwrap());
     log.append(vec![(1, Bytes::from_static(b"in memory"))], done).await;
@@ -164,12 +164,12 @@ async fn a_full_disk_is_refused_before_the_log_runs_out() {
     let log = wal.log(VnodeId(1));
     let mut index = 0;
     while wal.admit().is_ok() {
-        disk.fail_operation(disk.operations() + 3, crate::disk::Fault::NoSpace);
+        disk.fail_operation(disk.operations() + 3, disk::Fault::NoSpace);
         append(&log, index, &"x".repeat(500)).await;
         index += 1;
         assert!(index < 100, "the reserve is never used");
         if !wal.has_reserve.load(Ordering::Acquire) {
-            disk.fail_operation(disk.operations() + 1, crate::disk::Fault::NoSpace);
+            disk.fail_operation(disk.operations() + 1, disk::Fault::NoSpace);
         }
     }
     assert!(matches!(wal.admit(), Ok(())), "space is back, and so is the log");

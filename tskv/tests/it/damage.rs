@@ -53,7 +53,7 @@ fn every_flipped_byte_is_detected_or_harmless() {
     let (disk, rows) = flushed();
     assert_eq!(files(&disk).len(), 5, "summary, two tsm files, series, tombstones");
     for path in files(&disk) {
-        let len = tskv::disk::read_file(&disk, &path).unwrap().len();
+        let len = disk::read_file(&disk, &path).unwrap().len();
         for at in 0..len {
             let hurt = disk.state().crash(0);
             assert!(hurt.flip(&path, at, 1 << (at % 8)));
