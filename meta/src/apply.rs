@@ -6,6 +6,7 @@ mod buckets;
 mod databases;
 mod nodes;
 mod policies;
+mod relations;
 mod roles;
 mod tables;
 mod tenants;
@@ -126,15 +127,13 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         | Command::HideDatabase { .. }
         | Command::DropHiddenDatabase { .. }
         | Command::RecoverDatabase { .. } => define_database(catalog, command, changes)?,
-        Command::CreateTable { database, name, columns, keyless } => {
-            create_table(catalog, (database, name), (&columns, keyless), changes)?;
-        }
-        Command::AlterTable { table, change } => alter_table(catalog, table, change, changes)?,
-        Command::DropTable { table } => drop_table(catalog, table, changes)?,
-        Command::CreateView { database, name, columns, definition, replace, external } => {
-            let view = NewView { database, name, columns, definition, external };
-            create_view(catalog, view, replace, changes)?;
-        }
+        Command::ReserveIds { count } => return relations::reserve_ids(count, changes),
+        Command::CreateTable { .. }
+        | Command::CreateRelation { .. }
+        | Command::MarkUndecided { .. }
+        | Command::AlterTable { .. }
+        | Command::DropTable { .. }
+        | Command::CreateView { .. } => define_relation(catalog, command, changes)?,
         Command::DropView { view } => changes.delete(Key::View(view)),
         Command::CreateBucket { database, time, nodes, now } => {
             return create_bucket(catalog, database, (time, now), &nodes, changes);
@@ -153,6 +152,44 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::CreatePolicy { .. } | Command::AlterPolicy { .. } | Command::DropPolicy { .. } => {
             define_policy(catalog, command, changes)?;
         }
+        Command::GiveUpVnode { .. }
+        | Command::RegisterNode(_)
+        | Command::AlterNode { .. }
+        | Command::RemoveNode { .. }
+        | Command::AddVnode { .. }
+        | Command::VnodeJoined { .. }
+        | Command::LeaveVnode { .. }
+        | Command::RebuildVnode { .. }
+        | Command::PreferVnode { .. }
+        | Command::RemoveVnode { .. } => return change_nodes(catalog, command, changes),
+    }
+    Ok(Reply::Done)
+}
+
+fn define_relation(catalog: &Catalog, command: Command, changes: &mut Changes) -> Result<()> {
+    match command {
+        Command::CreateTable { database, name, columns, keyless } => {
+            create_table(catalog, (database, name), (&columns, keyless), changes)?;
+        }
+        Command::CreateRelation { id, database, name, relation } => {
+            relations::create_relation(catalog, (id, database, name), relation, changes)?;
+        }
+        Command::MarkUndecided { database, name, table } => {
+            relations::mark_undecided(catalog, (database, &name), *table, changes)?;
+        }
+        Command::AlterTable { table, change } => alter_table(catalog, table, change, changes)?,
+        Command::DropTable { table } => drop_table(catalog, table, changes)?,
+        Command::CreateView { database, name, columns, definition, replace, external } => {
+            let view = NewView { database, name, columns, definition, external };
+            create_view(catalog, view, replace, changes)?;
+        }
+        _ => return Err(nested()),
+    }
+    Ok(())
+}
+
+fn change_nodes(catalog: &Catalog, command: Command, changes: &mut Changes) -> Result<Reply> {
+    match command {
         Command::GiveUpVnode { vnode } => give_up_vnode(catalog, vnode, changes)?,
         Command::RegisterNode(node) => return register_node(catalog, node, changes),
         Command::AlterNode { node, change } => alter_node(catalog, node, change, changes)?,
@@ -165,6 +202,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::RebuildVnode { vnode } => rebuild_vnode(catalog, vnode, changes)?,
         Command::PreferVnode { vnode } => prefer_vnode(catalog, vnode, changes)?,
         Command::RemoveVnode { vnode } => remove_vnode(catalog, vnode, changes)?,
+        _ => return Err(nested()),
     }
     Ok(Reply::Done)
 }
@@ -197,7 +235,7 @@ fn check_limit(limit: &str, most: Option<u32>, wanted: usize) -> Result<()> {
 fn check_name(what: &str, name: &str) -> Result<()> {
     let wrong = if name.trim().is_empty() {
         "must not be blank"
-    } else if name.contains('/') && !["table", "column"].contains(&what) {
+    } else if name.contains('/') && !["table", "column", "index", "constraint"].contains(&what) {
         "must not contain \"/\""
     } else if name.contains('\0') {
         "must not contain a zero byte"

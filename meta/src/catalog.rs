@@ -420,6 +420,8 @@ pub struct Catalog {
     policies: BTreeMap<PolicyId, Arc<PlacementPolicy>>,
     database_names: BTreeMap<(TenantId, String), DatabaseId>,
     table_names: BTreeMap<(DatabaseId, String), TableId>,
+    /// The table of each index.
+    index_names: BTreeMap<(DatabaseId, String), TableId>,
     /// Buckets of a database by their last instant, so that the one of a time is found by a search.
     bucket_ends: BTreeMap<(DatabaseId, i64), BucketId>,
     /// The buckets of table sets, which no search by time finds.
@@ -521,6 +523,11 @@ impl Catalog {
     pub fn relation(&self, database: DatabaseId, name: &str) -> Option<&Arc<Table>> {
         let id = self.table_names.get(&(database, name.to_owned()))?;
         self.tables.get(id)
+    }
+
+    /// Returns the ordinary table that has an index of this name.
+    pub fn table_of_index(&self, database: DatabaseId, index: &str) -> Option<&Arc<Table>> {
+        self.tables.get(self.index_names.get(&(database, index.to_owned()))?)
     }
 
     /// Returns a table of any kind, or a sequence, by id.
@@ -685,6 +692,9 @@ impl Catalog {
             }
             Entity::Table(table) => {
                 self.table_names.insert((table.database, table.name.clone()), table.id);
+                for name in table.index_names() {
+                    self.index_names.insert((table.database, name.to_owned()), table.id);
+                }
                 self.tables.insert(table.id, Arc::new(table));
             }
             Entity::Bucket(bucket) => {
@@ -730,6 +740,9 @@ impl Catalog {
                     let name = (old.database, old.name.clone());
                     if self.table_names.get(&name) == Some(&id) {
                         self.table_names.remove(&name);
+                    }
+                    if old.index_names().next().is_some() {
+                        self.index_names.retain(|_, table| *table != id);
                     }
                 }
             }

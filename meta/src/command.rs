@@ -1,6 +1,7 @@
 //! What may be asked to change, as versioned bytes, and what is answered.
 
 use bytes::Bytes;
+use model::ordinary::{OrdinaryTable, Relation};
 use model::{
     BucketId, Codec, ColumnKind, DatabaseId, NodeId, PolicyId, ReplicaSetId, Shape, TableId,
     TenantId, TransactionId, UserId, VnodeId,
@@ -180,6 +181,31 @@ pub enum Command {
         /// Whether rows have no key, so that each is kept.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keyless: bool,
+    },
+    /// Hands out consecutive ids for relations, indexes and constraints. The reply is the first.
+    ReserveIds {
+        /// How many.
+        count: u32,
+    },
+    /// Creates an ordinary table or a sequence.
+    CreateRelation {
+        /// A reserved id.
+        id: TableId,
+        /// In which database.
+        database: DatabaseId,
+        /// Its name.
+        name: String,
+        /// Its definition.
+        relation: Box<Relation>,
+    },
+    /// Notes which ordinary table a series table may still become. It follows the table's `CreateTable`.
+    MarkUndecided {
+        /// In which database.
+        database: DatabaseId,
+        /// The name of the series table.
+        name: String,
+        /// The ordinary table.
+        table: Box<OrdinaryTable>,
     },
     /// Changes a table.
     AlterTable {
@@ -539,6 +565,8 @@ pub struct NewColumn {
 /// A change of a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AlterTable {
+    /// Another definition of an ordinary table or a sequence. An undecided table becomes ordinary.
+    Define(Box<Relation>),
     /// One column more.
     Add(NewColumn),
     /// One field less.
@@ -607,6 +635,7 @@ impl Command {
                 | Self::Commit(_)
                 | Self::Settle(_)
                 | Self::ReserveTable
+                | Self::ReserveIds { .. }
                 | Self::CreateBucket { .. }
                 | Self::CreateTableSet { .. }
                 | Self::DropBucket { .. }

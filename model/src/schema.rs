@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Codec;
 use crate::ids::{ColumnId, DatabaseId, TableId};
-use crate::ordinary::{OrdinaryTable, Relation, Sequence};
+use crate::ordinary::{IndexKind, OrdinaryTable, Relation, Sequence};
 use crate::shape::Shape;
 
 /// The most columns a table may have, dropped ones not counted.
@@ -144,6 +144,20 @@ impl TableSchema {
             Relation::Table(table) => Some(table),
             _ => None,
         }
+    }
+
+    /// Returns the ordinary table that it may still become, if it is undecided.
+    pub fn undecided(&self) -> Option<&OrdinaryTable> {
+        match self.relation.as_deref()? {
+            Relation::Undecided(table) => Some(table),
+            _ => None,
+        }
+    }
+
+    /// Returns the names of its indexes, which no other relation of the database may have.
+    pub fn index_names(&self) -> impl Iterator<Item = &str> {
+        let indexes = self.ordinary().into_iter().flat_map(|table| &table.indexes);
+        indexes.filter(|index| index.kind != IndexKind::Hidden).map(|index| index.name.as_str())
     }
 
     /// Returns its definition if it is a sequence.

@@ -10,12 +10,16 @@ use crate::command::{AlterTable, NewColumn};
 use crate::error::{Error, Result};
 
 use super::databases::database_of;
+use super::relations::{define, follow_change, other_kind};
 use super::roles::forget_object;
 use super::{Changes, check_name};
 
-/// Refuses a name that a table or a view has.
-fn check_free(catalog: &Catalog, database: DatabaseId, name: &str) -> Result<()> {
-    if catalog.relation(database, name).is_some() || catalog.view(database, name).is_some() {
+/// Refuses a name that a table, a sequence, a view or an index has.
+pub(super) fn check_free(catalog: &Catalog, database: DatabaseId, name: &str) -> Result<()> {
+    if catalog.relation(database, name).is_some()
+        || catalog.view(database, name).is_some()
+        || catalog.table_of_index(database, name).is_some()
+    {
         return Err(Error::exists("table", name));
     }
     Ok(())
@@ -141,7 +145,12 @@ pub(super) fn alter_table(
     changes: &mut Changes,
 ) -> Result<()> {
     let mut table = table_of(catalog, id)?.clone();
+    if !table.is_series() && !matches!(change, AlterTable::Define(_) | AlterTable::Rename(_)) {
+        return Err(other_kind(&table));
+    }
+    follow_change(&mut table, &change);
     match change {
+        AlterTable::Define(relation) => define(catalog, &mut table, relation)?,
         AlterTable::Add(column) => add_column(&mut table, &column)?,
         AlterTable::Drop(name) => drop_column(&mut table, &name)?,
         AlterTable::RenameColumn { from, to } => rename_column(&mut table, &from, to)?,

@@ -31,7 +31,8 @@ pub(super) fn create_view(
     database_of(catalog, database)?;
     let old = catalog.view(database, &name);
     let replaces = old.is_none_or(|old| replace && old.external == external);
-    if catalog.relation(database, &name).is_some() || !replaces {
+    let other = catalog.relation(database, &name).or(catalog.table_of_index(database, &name));
+    if other.is_some() || !replaces {
         return Err(Error::exists("table", &name));
     }
     if catalog.views(database).count() >= VIEWS_MAX {
