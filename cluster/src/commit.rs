@@ -19,7 +19,7 @@ use crate::Cluster;
 use crate::change::ChangeLock;
 use crate::error::{Error, Result};
 use crate::held::{HeldChange, Placed, SetChanges, check_size};
-use crate::replaced::bucket_guards;
+use crate::replaced::{bucket_guards, was_replaced};
 use crate::table_set::encode_rows;
 use crate::write::Consistency;
 pub(crate) use two_phase::Coordinator;
@@ -96,7 +96,7 @@ impl Cluster {
             }
             ddl.extend(bucket_guards(&catalog, &ddl));
         }
-        let keyless = keyless_tables(&changes, &ddl);
+        let replaceable = replaceable_tables(&self, &changes, &ddl);
         let mut tables: BTreeSet<TableId> = changes.iter().map(HeldChange::table).collect();
         tables.extend(rows.first().map(|_| CONTROL_TABLE));
         // No table set is created without the formats of transactions.
@@ -118,15 +118,15 @@ impl Cluster {
                 lock = Some(self.lock_sets(&[], &placed, None).await?);
             }
             // It may have waited for the transaction that replaced one of its tables.
-            if keyless.iter().any(|table| self.meta.catalog().table_was_dropped(*table)) {
+            if replaceable.iter().any(|table| was_replaced(&self.meta.catalog(), *table)) {
                 break;
             }
             match Box::pin(self.attempt(&tables, &placed, &ddl, lock.take())).await {
                 Ok(applied) if consistency == Consistency::All => {
-                    self.check_not_replaced(&keyless).await?;
+                    self.check_not_replaced(&replaceable).await?;
                     return self.wait_for_replicas(&placed, applied).await;
                 }
-                Ok(_) => return self.check_not_replaced(&keyless).await,
+                Ok(_) => return self.check_not_replaced(&replaceable).await,
                 Err(Error::Ended { bucket }) => {
                     if let Some(refused) = placed.values().find(|one| one.bucket.id == bucket) {
                         self.wait_for_end(&refused.bucket).await?;
@@ -224,17 +224,17 @@ impl Cluster {
 }
 
 /// Returns the written tables without a key, except those that the transaction creates: nobody else knows them.
-fn keyless_tables(changes: &[HeldChange], ddl: &[Command]) -> Vec<TableId> {
+fn replaceable_tables(cluster: &Cluster, changes: &[HeldChange], ddl: &[Command]) -> Vec<TableId> {
     let is_new = |table| {
         ddl.iter().any(|command| matches!(command, Command::WithId { id, .. } if *id == table))
     };
-    let keyless = changes.iter().filter_map(|held| match &held.change {
-        crate::RowChange::Write(points) if points.keyless && !is_new(points.table) => {
+    let replaceable = changes.iter().filter_map(|held| match &held.change {
+        crate::RowChange::Write(points) if cluster.is_replaceable(points) && !is_new(points.table) => {
             Some(points.table)
         }
         _ => None,
     });
-    keyless.collect()
+    replaceable.collect()
 }
 
 fn partial(changes: &SetChanges, first: String) -> Error {

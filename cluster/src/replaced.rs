@@ -1,4 +1,5 @@
-//! Keeps rows from being lost while a table without a key is replaced by a copy, as ADD PRIMARY KEY does.
+//! Keeps rows from being lost while a table without a key is replaced by a copy, as ADD PRIMARY KEY does, or
+//! an undecided table becomes an ordinary one.
 //!
 //! The transaction that drops the table has checked its rows under the change locks. Two kinds of writers escape that
 //! check: those that make a new bucket before it commits, and those that reach the old table afterwards.
@@ -6,8 +7,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use meta::{Catalog, Command};
-use model::{ErrorKind, TableId, TimeRange};
+use meta::{AlterTable, Catalog, Command};
+use model::{ErrorKind, Points, TableId, TimeRange};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -19,15 +20,38 @@ const CATALOG_PATIENCE: Duration = Duration::from_secs(1);
 /// Returns commands that refuse a transaction if the database of such a table gets a bucket that `locked` has not.
 pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
     let guard = |command: &Command| {
-        let Command::DropTable { table } = command else { return None };
-        let database = locked.table_by_id(*table).filter(|table| table.keyless)?.database;
+        let replaced = match command {
+            Command::DropTable { table } => locked.table_by_id(*table).filter(|one| one.keyless),
+            Command::AlterTable { table, change: AlterTable::Define(_) } => {
+                locked.table_by_id(*table).filter(|one| one.is_series())
+            }
+            _ => None,
+        };
+        let database = replaced?.database;
         let newest = locked.buckets(database, TimeRange::ALL).iter().map(|bucket| bucket.id).max();
         Some(Command::ExpectBuckets { database, newest })
     };
     ddl.iter().filter_map(guard).collect()
 }
 
+/// Returns whether a table is gone as a series table.
+pub(crate) fn was_replaced(catalog: &Catalog, table: TableId) -> bool {
+    catalog
+        .table_by_id(table)
+        .map_or_else(|| catalog.table_was_dropped(table), |one| !one.is_series())
+}
+
 impl Cluster {
+    /// Returns whether the table of some rows can be replaced while they are written.
+    pub(crate) fn is_replaceable(&self, points: &Points) -> bool {
+        points.keyless
+            || self
+                .meta
+                .catalog()
+                .table_by_id(points.table)
+                .is_some_and(|one| one.relation.is_some())
+    }
+
     /// Returns the answer to a proposal. It tells the writer whether its catalog may be too old.
     pub(crate) fn proposed(&self, outcome: u8, index: u64) -> Response {
         let catalog_version = self.committed_catalog.load(Ordering::Acquire);
@@ -44,9 +68,9 @@ impl Cluster {
         self.committed_catalog.fetch_max(version, Ordering::AcqRel);
     }
 
-    /// Fails a write that is applied if one of its tables without a key is gone: the copy may lack its rows.
-    pub(crate) async fn check_not_replaced(&self, keyless: &[TableId]) -> Result<()> {
-        if keyless.is_empty() {
+    /// Fails a write that is applied if one of its replaceable tables is gone: the copy may lack its rows.
+    pub(crate) async fn check_not_replaced(&self, tables: &[TableId]) -> Result<()> {
+        if tables.is_empty() {
             return Ok(());
         }
         // The replacing transaction left its version in every replica set before this write was applied.
@@ -57,11 +81,12 @@ impl Cluster {
                 .await
                 .unwrap_or(false);
         let catalog = self.meta.catalog();
-        match keyless.iter().find(|table| !is_newest || catalog.table_was_dropped(**table)) {
+        match tables.iter().find(|table| !is_newest || was_replaced(&catalog, **table)) {
             None => Ok(()),
             Some(table) => Err(Error::Partial {
                 parts: format!("table {table}"),
-                first: "it may have been dropped or given a primary key meanwhile".to_owned(),
+                first: "it may have been dropped, given a primary key or made ordinary meanwhile"
+                    .to_owned(),
                 kind: ErrorKind::Conflict,
             }),
         }

@@ -74,13 +74,13 @@ impl Cluster {
         consistency: Consistency,
     ) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let keyless = batches.iter().filter(|points| points.keyless);
-            let keyless: Vec<_> = keyless.map(|points| points.table).collect();
+            let replaceable = batches.iter().filter(|points| self.is_replaceable(points));
+            let replaceable: Vec<_> = replaceable.map(|points| points.table).collect();
             let parts = self.place_all(database, batches).await?;
             let count = parts.len();
             let refused = self.write_parts(parts, consistency).await?;
             let Some(bucket) = refused.first().map(|part| part.bucket.id) else {
-                return self.check_not_replaced(&keyless).await;
+                return self.check_not_replaced(&replaceable).await;
             };
             let some_are_in = refused.len() < count;
             match Box::pin(self.write_again(database, refused, consistency)).await {
@@ -92,7 +92,7 @@ impl Cluster {
                     })
                 }
                 Err(error) => Err(error),
-                Ok(()) => self.check_not_replaced(&keyless).await,
+                Ok(()) => self.check_not_replaced(&replaceable).await,
             }
         })
     }
