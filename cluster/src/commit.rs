@@ -223,13 +223,15 @@ impl Cluster {
     }
 }
 
-/// Returns the written tables without a key, except those that the transaction creates: nobody else knows them.
+/// Returns the written tables that can be replaced, except those that the transaction creates: nobody else knows them.
 fn replaceable_tables(cluster: &Cluster, changes: &[HeldChange], ddl: &[Command]) -> Vec<TableId> {
     let is_new = |table| {
         ddl.iter().any(|command| matches!(command, Command::WithId { id, .. } if *id == table))
     };
     let replaceable = changes.iter().filter_map(|held| match &held.change {
-        crate::RowChange::Write(points) if cluster.is_replaceable(points) && !is_new(points.table) => {
+        crate::RowChange::Write(points)
+            if cluster.is_replaceable(points) && !is_new(points.table) =>
+        {
             Some(points.table)
         }
         _ => None,

@@ -204,11 +204,12 @@ mod tests {
             Definition::CreateTable { .. } | Definition::CreateTableLike { .. } => "create table",
             Definition::AlterTable { .. } | Definition::Owner { .. } => "alter table",
             Definition::DropTable { .. } => "drop table",
+            Definition::Ordinary(ddl) => ddl.tag(),
         }
     }
 
     /// As many as the two functions above name.
-    const KINDS: usize = 53;
+    const KINDS: usize = 60;
 
     #[test]
     fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {

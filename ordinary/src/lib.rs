@@ -8,6 +8,7 @@
 //! | `changes`   | what a transaction has written and read                             |
 //! | `access`    | a snapshot under a transaction's own writes                         |
 //! | `sequences` | the numbers of sequences                                            |
+//! | `define`    | DDL as new definitions and catalog commands                         |
 //! | `read`      | tables and sequences as DataFusion sees them; the choice of an index |
 //! | `write`     | INSERT, UPDATE, DELETE, COPY; constraints; rewrites                 |
 //! | `written`   | definitions as SQL text                                             |
@@ -16,6 +17,7 @@
 
 pub mod access;
 pub mod changes;
+pub mod define;
 pub mod key;
 pub mod read;
 pub mod row;

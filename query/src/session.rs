@@ -312,6 +312,14 @@ impl Session {
         Ok(())
     }
 
+    /// Finds a table of any kind, or a sequence.
+    pub(crate) fn relation_named(&self, name: &[String]) -> Option<Arc<TableSchema>> {
+        let ((database, table), catalog) = (self.split_table(name).ok()?, self.catalog());
+        let database = catalog.database(self.identity().tenant, &database)?.id;
+        let found = catalog.relation(database, table).cloned();
+        found.filter(|_| self.temporary.named(name).is_none())
+    }
+
     /// Finds a user table by its dotted name.
     pub(crate) fn user_table(
         &self,

@@ -1,6 +1,7 @@
 //! What can be asked for, by who answers it.
 
 pub mod definition;
+pub mod ordinary;
 
 use datafusion::common::format::ExplainStatementOptions;
 use datafusion::sql::parser::Statement as DfStatement;
@@ -194,6 +195,8 @@ pub struct TableAs {
     pub if_not_exists: bool,
     /// Which of its columns become tags.
     pub tags: Vec<String>,
+    /// What USING asks for.
+    pub kind: Option<ordinary::TableKind>,
     pub query: Box<ast::Query>,
     /// Whether it gets the rows too.
     pub with_data: bool,

@@ -11,3 +11,9 @@ pub fn name(name: &str) -> String {
 pub fn text(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
+
+/// Quotes the parts of a dotted name.
+#[must_use]
+pub fn dotted(parts: &[String]) -> String {
+    parts.iter().map(|part| name(part)).collect::<Vec<_>>().join(".")
+}

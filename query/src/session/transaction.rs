@@ -10,7 +10,7 @@
 //! Invariant: after an error a transaction goes on only from a savepoint, so a failed statement leaves nothing.
 
 pub(crate) mod checks;
-mod definitions;
+pub(crate) mod definitions;
 pub(crate) mod digest;
 pub(crate) mod held;
 

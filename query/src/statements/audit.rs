@@ -6,7 +6,7 @@ use sql::statement::definition::{
 };
 use sql::statement::{CopyIntoWhat, NodeStatement, Statement};
 use values::error::Result;
-use values::quoting;
+use values::quoting::{self, dotted};
 
 use crate::session::Session;
 use instance::database::audit::TEXT_BYTES_MAX;
@@ -33,10 +33,6 @@ fn told(statement: &Statement) -> Option<String> {
         text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
     }
     Some(text)
-}
-
-fn dotted(name: &[String]) -> String {
-    name.iter().map(|part| quoting::name(part)).collect::<Vec<_>>().join(".")
 }
 
 fn listed(names: &[Vec<String>]) -> String {
@@ -105,10 +101,14 @@ fn of_data(definition: &Definition) -> String {
         }
         Definition::DropView { names, .. } => format!("DROP VIEW {}", listed(names)),
         Definition::DropTable { names, .. } => format!("DROP TABLE {}", listed(names)),
-        Definition::AlterTable { name: table, actions, .. } => {
-            let changes: Vec<String> = actions.iter().map(of_column).collect();
+        Definition::AlterTable { name: table, actions, ordinary, .. } => {
+            let changes: Vec<String> = match actions {
+                Ok(actions) => actions.iter().map(of_column).collect(),
+                Err(_) => ordinary.iter().flatten().map(ToString::to_string).collect(),
+            };
             format!("ALTER TABLE {} {}", dotted(table), changes.join(", "))
         }
+        Definition::Ordinary(ddl) => ddl.to_string(),
         Definition::Owner { object, user } => {
             let object = match object {
                 GrantedOn::Table(table) => format!("TABLE {}", dotted(table)),

@@ -1,9 +1,11 @@
 //! Definitions: checks who asks, names what is meant, and lets the catalog decide.
 
 mod databases;
+mod ordinary;
 mod primary_key;
 mod tables;
 mod tenants;
+mod undecided;
 
 use std::sync::Arc;
 
@@ -50,19 +52,27 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
         | Def::AlterDatabase { .. }
         | Def::DropDatabase { .. }
         | Def::RecoverDatabase { .. } => session.define_database(definition).await,
-        Def::CreateTable { name, if_not_exists, columns, keyless } => {
+        Def::CreateTable { name, if_not_exists, columns, keyless, undecided } => {
             columns.iter().for_each(|column| session.note_widening(column));
             let columns = columns.iter().map(tables::new_column).collect();
-            session.create_table((name, *if_not_exists), columns, *keyless).await
+            session
+                .create_table((name, *if_not_exists), columns, *keyless, undecided.as_ref())
+                .await
         }
+        Def::Ordinary(ddl) => session.define_ordinary(ddl).await,
         Def::CreateTableLike { name, if_not_exists, like } => {
             session.create_table_like((name, *if_not_exists), like).await
         }
-        Def::AlterTable { name, if_exists, actions } => {
-            session.alter_table((name, *if_exists), actions).await
+        Def::AlterTable { name, if_exists, actions, ordinary } => {
+            Box::pin(session.alter_any_table((name, *if_exists), actions, ordinary)).await
         }
         Def::Owner { object, user } => session.set_owner(object, user.as_deref()),
-        Def::DropTable { names, if_exists } => session.drop_tables(names, *if_exists).await,
+        Def::DropTable { names, if_exists, cascade } => {
+            match names.iter().any(|name| session.is_ordinary(name)) {
+                true => session.drop_with_ordinary(names, (*if_exists, *cascade)).await,
+                false => session.drop_tables(names, *if_exists).await,
+            }
+        }
     }
 }
 

@@ -207,6 +207,9 @@ impl Session {
             return Box::pin(temporary::change(self, &table, statement, params)).await;
         }
         transaction::check_read_only(self, statement)?;
+        if let Some((name, _)) = self.undecided_target(statement) {
+            return self.write_undecided(&name, statement, params).await;
+        }
         if write::ordinary::target(self, statement).is_some() {
             let changed = write::ordinary::change(self, statement, params).await?;
             return Ok(output::changed(output::tag_of(statement), changed));
@@ -228,8 +231,8 @@ impl Session {
             Statement::Update(_) => {
                 Ok(output::changed("UPDATE", change::change(self, statement, params).await?))
             }
-            Statement::Truncate(_) => {
-                change::change(self, statement, params).await.and(Ok(Output::Done(TRUNCATE)))
+            Statement::Truncate(truncate) => {
+                Box::pin(self.truncate_tables(truncate)).await.and(Ok(Output::Done(TRUNCATE)))
             }
             Statement::CreateTemporary(new) => Box::pin(temporary::create(self, new)).await,
             Statement::CreateTableAs(table) => Box::pin(views::create_table_as(self, table)).await,

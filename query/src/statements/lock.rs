@@ -23,6 +23,9 @@ impl Session {
         if let Some(view) = self.stored_view(name)? {
             return Ok(Object::table(view.database, view.id));
         }
+        if let Some(relation) = self.relation_named(name) {
+            return Ok(Object::table(relation.database, relation.id));
+        }
         self.user_table(name).map(|(database, table)| Object::table(database.id, table.id))
     }
 }

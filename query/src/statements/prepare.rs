@@ -79,6 +79,7 @@ impl Session {
         statement: Statement,
         declared: &[Option<DataType>],
     ) -> Result<Prepared> {
+        let _preview = self.preview_decision(&statement)?;
         if let Some(table) = temporary::target(self, &statement)? {
             let parameters = match self.temporary_reading(&table, &statement).await? {
                 Some(read) => Box::pin(self.prepare_statement(read, declared)).await?.parameters,

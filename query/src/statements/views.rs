@@ -12,6 +12,7 @@ use model::{Codec, ColumnKind, ValueType};
 use sql::ast::{of_query, quoted};
 use sql::parser::parse_one;
 use sql::relations::each_table;
+use sql::statement::ordinary::{Ddl, NewTable, TableKind};
 use sql::statement::{Statement, TableAs};
 use sql::written::written;
 use values::error::{Error, Result};
@@ -35,7 +36,7 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     let (database, name) = session.split_table(&table.name)?;
     let database = session.user_database(&database)?;
     session.check(Need::Define(Object::database(database.id)))?;
-    if session.catalog().table(database.id, name).is_some() {
+    if session.catalog().relation(database.id, name).is_some() {
         if table.if_not_exists {
             return Ok(session.skip("relation", name, "already exists", "CREATE TABLE AS"));
         }
@@ -43,6 +44,13 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     }
     let schema = session.columns_of(table.query.as_ref().clone()).await?;
     let keyless = table.tags.is_empty();
+    let is_series =
+        table.kind.map_or(!keyless || has_time(&schema), |kind| kind == TableKind::Series);
+    if !is_series {
+        return session
+            .in_transaction(&table.name, || Box::pin(fill(session, table, &schema)))
+            .await;
+    }
     let columns = new_columns(&schema, &table.tags)?;
     if keyless {
         session.check_all_read(|reads| reads.catalog >= meta::Formats::KEYLESS).await?;
@@ -74,6 +82,34 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
             Err(error)
         }
     }
+}
+
+/// Makes an ordinary table of the rows of a query, in the open transaction.
+async fn fill(session: &Arc<Session>, table: &TableAs, schema: &Schema) -> Result<Output> {
+    if !table.tags.is_empty() {
+        return Err(Error::unsupported("TAGS of an ordinary table").hint("leave USING heap out"));
+    }
+    let (name, columns) = (table.name.clone(), ordinary::define::columns_of_query(schema)?);
+    let new = NewTable { name, if_not_exists: false, columns, constraints: Vec::new() };
+    session.apply_ddl(&Ddl::CreateTable(new)).await?;
+    if !table.with_data {
+        return Ok(Output::Done("CREATE TABLE AS"));
+    }
+    let (database, name) = session.split_table(&table.name)?;
+    let into = quoting::dotted(&[database, name.to_owned()]);
+    let Some(Statement::Insert(mut insert)) = parse_one(&format!("INSERT INTO {into} SELECT 1"))?
+    else {
+        return Err(Error::internal("an INSERT was made"));
+    };
+    insert.source = Some(table.query.clone());
+    let inserted = crate::write::ordinary::change(session, &Statement::Insert(insert), &[]).await?;
+    Ok(Output::Affected("SELECT", inserted.count))
+}
+
+fn has_time(schema: &Schema) -> bool {
+    schema
+        .field_with_name("time")
+        .is_ok_and(|time| matches!(time.data_type(), DataType::Timestamp(..)))
 }
 
 impl Session {
@@ -179,10 +215,7 @@ fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
             Err(_) => return Err(Error::new("42703", format!("column \"{tag}\" does not exist"))),
         }
     }
-    if !schema
-        .field_with_name("time")
-        .is_ok_and(|f| matches!(f.data_type(), DataType::Timestamp(..)))
-    {
+    if !has_time(schema) {
         let error = Error::new("42703", "the query has no column \"time\" of instants");
         return Err(error.hint("name it: SELECT … AS time"));
     }

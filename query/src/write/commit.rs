@@ -136,7 +136,7 @@ impl Session {
         let shared = self.database().catalog();
         let changed: HashSet<TableId> = changes.iter().map(HeldChange::table).collect();
         for old in held.tables().iter().filter(|table| changed.contains(&table.id)) {
-            let Some(new) = shared.table_by_id(old.id) else {
+            let Some(new) = shared.table_by_id(old.id).filter(|new| new.is_series()) else {
                 return Err(catalog_conflict(format!("table \"{}\" was dropped", old.name)));
             };
             let is_stricter = |new: &Column| match old.columns.iter().find(|old| old.id == new.id) {
@@ -149,7 +149,9 @@ impl Session {
         }
         if let Some(deferred) = self.deferred() {
             let own = deferred.applied_to(&shared)?;
-            changes.retain(|change| own.table_by_id(change.table()).is_some());
+            changes.retain(|change| {
+                own.table_by_id(change.table()).is_some_and(|one| one.is_series())
+            });
         }
         Ok(changes)
     }

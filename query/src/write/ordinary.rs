@@ -59,10 +59,7 @@ pub(crate) fn target(session: &Session, statement: &Statement) -> Option<Arc<Tab
 
 /// Returns the ordinary table, or the sequence, of a dotted name.
 pub(crate) fn table_named(session: &Session, name: &[String]) -> Option<Arc<TableSchema>> {
-    let ((database, table), catalog) = (session.split_table(name).ok()?, session.catalog());
-    let found =
-        catalog.relation(catalog.database(session.identity().tenant, &database)?.id, table)?;
-    (!found.is_series() && session.temporary.named(name).is_none()).then(|| Arc::clone(found))
+    session.relation_named(name).filter(|relation| !relation.is_series())
 }
 
 /// Runs an INSERT, UPDATE or DELETE of an ordinary table.

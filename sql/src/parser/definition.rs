@@ -7,6 +7,7 @@ use model::size::parse_bytes;
 use model::time::{Span, parse_span};
 use values::error::{Error, nearest};
 
+use crate::parser::ordinary::{indexes, refused, sequences};
 use crate::parser::{
     Failure, Parsed, count, expect, external, name, object_name, skip, tables, take, take_all,
     temporary, tenants, word,
@@ -16,6 +17,7 @@ use crate::statement::definition::{
     AlterDatabaseOption, Definition, GrantedOn, TenantAction, TenantOptions, UserAction,
     UserOptions,
 };
+use crate::statement::ordinary::{Ddl, ObjectKind};
 
 /// Options whose machinery does not exist yet: named, so that nobody believes they work.
 const OPTIONS_LATER: [&str; 1] = ["COOLING_DURATION"];
@@ -30,6 +32,15 @@ pub(super) fn if_exists(p: &mut Parser<'_>) -> bool {
 
 pub(super) fn definition(definition: Definition) -> Parsed<Statement> {
     Ok(Statement::Definition(Box::new(definition)))
+}
+
+pub(super) fn ordinary(ddl: Ddl) -> Parsed<Statement> {
+    definition(Definition::Ordinary(ddl))
+}
+
+/// Takes CASCADE or RESTRICT, if one comes next. Returns whether it was CASCADE.
+pub(super) fn cascade(p: &mut Parser<'_>) -> bool {
+    !take(p, "RESTRICT") && take(p, "CASCADE")
 }
 
 pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
@@ -59,6 +70,13 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
         }
         "TABLE" => tables::create(p),
         "UNLOGGED" if take(p, "TABLE") => tables::create(p),
+        "INDEX" => indexes::create(p, false),
+        "UNIQUE" if take(p, "INDEX") => indexes::create(p, true),
+        "SEQUENCE" => sequences::create(p),
+        "TYPE" | "DOMAIN" => {
+            Err(refused(format!("CREATE {what}"), "use a built-in type with a CHECK constraint"))
+        }
+        "TRIGGER" => Err(refused("CREATE TRIGGER", "use defaults and foreign key actions")),
         "EXTERNAL" => external::create(p),
         "VIEW" => create_view(p, false),
         "OR" if take_all(p, &["REPLACE", "VIEW"]) => create_view(p, true),
@@ -289,6 +307,8 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
             definition(Definition::AlterDatabase { name, option })
         }
         "TABLE" | "VIEW" => tables::alter(p),
+        "INDEX" => indexes::alter(p),
+        "SEQUENCE" => sequences::alter(p),
         other => Err(Error::unsupported(format!("ALTER {other}")).into()),
     }
 }
@@ -358,6 +378,9 @@ pub(super) fn drop_object(p: &mut Parser<'_>) -> Parsed<Statement> {
     p.advance_token();
     let what = word(p, 0);
     p.advance_token();
+    if what == "INDEX" {
+        take(p, "CONCURRENTLY");
+    }
     let if_exists = if_exists(p);
     let dropped = match what.as_str() {
         "TENANT" => Definition::DropTenant { name: name(p)?, if_exists, after: after(p)? },
@@ -366,21 +389,22 @@ pub(super) fn drop_object(p: &mut Parser<'_>) -> Parsed<Statement> {
         "DATABASE" | "SCHEMA" => {
             Definition::DropDatabase { name: name(p)?, if_exists, after: after(p)? }
         }
-        "TABLE" | "VIEW" => {
+        "TABLE" | "VIEW" | "INDEX" | "SEQUENCE" => {
             let mut names = vec![object_name(p)?];
             while p.consume_token(&Token::Comma) {
                 names.push(object_name(p)?);
             }
-            if what == "VIEW" {
-                Definition::DropView { names, if_exists }
-            } else {
-                Definition::DropTable { names, if_exists }
-            }
+            let cascade = cascade(p);
+            let kind = match what.as_str() {
+                "VIEW" => return definition(Definition::DropView { names, if_exists }),
+                "TABLE" => return definition(Definition::DropTable { names, if_exists, cascade }),
+                "INDEX" => ObjectKind::Index,
+                _ => ObjectKind::Sequence,
+            };
+            return ordinary(Ddl::Drop { kind, names, if_exists, cascade });
         }
         other => return Err(Error::unsupported(format!("DROP {other}")).into()),
     };
-    if !take(p, "CASCADE") {
-        take(p, "RESTRICT");
-    }
+    cascade(p);
     definition(dropped)
 }

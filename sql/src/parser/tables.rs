@@ -9,8 +9,9 @@ use values::error::Error;
 use values::types::{ColumnType, column_type};
 
 use crate::ast::{all_rows, parts};
-use crate::parser::definition::{definition, if_exists, if_not_exists, names, owner};
-use crate::parser::{Parsed, expect, name, object_name, take, take_all, word};
+use crate::parser::definition::{cascade, definition, if_exists, if_not_exists, names, owner};
+use crate::parser::table_kind::{self, Reading};
+use crate::parser::{Parsed, expect, name, object_name, ordinary, take, take_all, word};
 use crate::statement::definition::{
     AlterTableAction, ColumnDefinition, Definition, GrantedOn, NewColumnKind, TableLike,
 };
@@ -22,24 +23,36 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
     let if_not_exists = if_not_exists(p);
     let name = object_name(p)?;
     let tags = if take(p, "TAGS") { names(p)? } else { Vec::new() };
+    let kind = table_kind::using(p)?;
     if take(p, "AS") {
         let query = query(p)?;
         let with_data = !take_all(p, &["WITH", "NO", "DATA"]);
         take_all(p, &["WITH", "DATA"]);
-        let table = TableAs { name, if_not_exists, tags, query, with_data };
+        let table = TableAs { name, if_not_exists, tags, kind, query, with_data };
         return Ok(Statement::CreateTableAs(Box::new(table)));
+    }
+    if matches!(word(p, 0).as_str(), "PARTITION" | "OF") {
+        return Err(ordinary::refused("a partition or a typed table", "list the columns"));
+    }
+    if kind.is_some() {
+        return Err(Error::syntax("USING must follow the columns").into());
     }
     p.expect_token(&Token::LParen)?;
     if word(p, 0) == "LIKE" {
         let like = like(p)?;
         return definition(Definition::CreateTableLike { name, if_not_exists, like });
     }
+    table_kind::create(p, name, if_not_exists)
+}
+
+/// Reads the columns of a series table. Also returns whether it has no key.
+pub(super) fn series_columns(p: &mut Parser<'_>) -> Parsed<(Vec<ColumnDefinition>, bool)> {
     let Elements { columns, key, has_tags } = elements(p)?;
     // As PostgreSQL has it: no key is written, so there is none.
     let has_time = columns.iter().any(|column| column.kind == NewColumnKind::Time);
     let keyless = has_time && !has_tags && key.is_none();
     let columns = in_order(apply_key(columns, &key.unwrap_or_default())?, has_tags);
-    definition(Definition::CreateTable { name, if_not_exists, columns, keyless })
+    Ok((columns, keyless))
 }
 
 /// Reads a query, or `TABLE name`.
@@ -70,8 +83,9 @@ pub(super) fn into_table(mut statement: DfStatement) -> Statement {
             contents,
         }));
     }
-    let (tags, with_data) = (Vec::new(), true);
-    Statement::CreateTableAs(Box::new(TableAs { name, if_not_exists, tags, query, with_data }))
+    let (tags, kind, with_data) = (Vec::new(), None, true);
+    let table = TableAs { name, if_not_exists, tags, kind, query, with_data };
+    Statement::CreateTableAs(Box::new(table))
 }
 
 fn take_into(query: &mut ast::Query) -> Option<ast::SelectInto> {
@@ -292,7 +306,7 @@ fn column_constraints(p: &mut Parser<'_>, column: &mut ColumnDefinition) -> Pars
 }
 
 /// Takes NULL or NOT NULL, if it comes next. Returns whether the column may be NULL.
-fn null(p: &mut Parser<'_>) -> Option<bool> {
+pub(super) fn null(p: &mut Parser<'_>) -> Option<bool> {
     if take_all(p, &["NOT", "NULL"]) {
         return Some(false);
     }
@@ -300,7 +314,7 @@ fn null(p: &mut Parser<'_>) -> Option<bool> {
 }
 
 /// Reads `DEFAULT expression`; `None` where it is NULL.
-fn default_value(p: &mut Parser<'_>) -> Parsed<Option<String>> {
+pub(super) fn default_value(p: &mut Parser<'_>) -> Parsed<Option<String>> {
     let found = p.peek_token();
     // The parser's own way: it leaves NOT NULL behind the expression.
     match p.parse_optional_column_option()? {
@@ -359,11 +373,26 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     if !if_exists && take_all(p, &["OWNER", "TO"]) {
         return owner(p, GrantedOn::Table(name));
     }
+    let series = Reading::of(p, |p| to_the_end(actions(p)?, p));
+    let ordinary = Reading::of(p, |p| to_the_end(ordinary::actions(p)?, p));
+    let (actions, ordinary) = table_kind::either(p, series, ordinary)?;
+    definition(Definition::AlterTable { name, if_exists, actions, ordinary })
+}
+
+/// Refuses a reading that stops before the end of the statement.
+fn to_the_end<T>(read: T, p: &Parser<'_>) -> Parsed<T> {
+    match p.peek_token_ref().token {
+        Token::EOF | Token::SemiColon => Ok(read),
+        _ => Err(p.expected::<()>("end of statement", p.peek_token()).into()),
+    }
+}
+
+fn actions(p: &mut Parser<'_>) -> Parsed<Vec<AlterTableAction>> {
     let mut actions = vec![action(p)?];
     while p.consume_token(&Token::Comma) {
         actions.push(action(p)?);
     }
-    definition(Definition::AlterTable { name, if_exists, actions })
+    Ok(actions)
 }
 
 fn action(p: &mut Parser<'_>) -> Parsed<AlterTableAction> {
@@ -389,9 +418,7 @@ fn action(p: &mut Parser<'_>) -> Parsed<AlterTableAction> {
     if take_all(p, &["DROP", "COLUMN"]) || take_all(p, &["DROP", "FIELD"]) || take(p, "DROP") {
         let if_exists = if_exists(p);
         let name = name(p)?;
-        if !take(p, "CASCADE") {
-            take(p, "RESTRICT");
-        }
+        cascade(p);
         return Ok(AlterTableAction::DropColumn { name, if_exists });
     }
     if take_all(p, &["RENAME", "TO"]) {

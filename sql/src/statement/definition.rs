@@ -3,6 +3,9 @@
 use datafusion::sql::sqlparser::ast;
 use model::ValueType;
 use model::time::Span;
+use values::error::Result;
+
+use crate::statement::ordinary::{Ddl, NewTable, TableAction};
 
 /// A statement that changes the catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,7 +89,11 @@ pub enum Definition {
         if_not_exists: bool,
         columns: Vec<ColumnDefinition>,
         keyless: bool,
+        /// The ordinary table that it may still become.
+        undecided: Option<NewTable>,
     },
+    /// DDL that only ordinary tables, indexes and sequences have.
+    Ordinary(Ddl),
     /// CREATE TABLE with the columns of another.
     CreateTableLike {
         name: Vec<String>,
@@ -97,7 +104,10 @@ pub enum Definition {
     AlterTable {
         name: Vec<String>,
         if_exists: bool,
-        actions: Vec<AlterTableAction>,
+        /// What it means for a series table, or why that cannot be changed so.
+        actions: Result<Vec<AlterTableAction>>,
+        /// The same for an ordinary table.
+        ordinary: Result<Vec<TableAction>>,
     },
     /// `ALTER … OWNER TO`; `None` is the user of the session.
     Owner {
@@ -107,6 +117,7 @@ pub enum Definition {
     DropTable {
         names: Vec<Vec<String>>,
         if_exists: bool,
+        cascade: bool,
     },
 }
 

@@ -52,6 +52,7 @@ async fn set_up(server: &Server) -> Client {
         "CREATE TABLE d.a (v DOUBLE, TAGS(k))",
         "CREATE TABLE d.b (v DOUBLE, TAGS(k))",
         "CREATE TABLE d.empty (v DOUBLE)",
+        "CREATE TABLE d.site (id serial PRIMARY KEY, name text)",
         "CREATE VIEW d.the_view AS SELECT v FROM d.b",
         "INSERT INTO d.b (time, k, v) VALUES (1, 'x', 1)",
         "CREATE ROLE definer",
@@ -73,7 +74,10 @@ async fn set_up(server: &Server) -> Client {
     for letter in USERS.iter().map(|user| user.1).chain(['g']) {
         let table = format!(
             "CREATE TABLE d.old_{letter} (v DOUBLE); CREATE DATABASE old_{letter}; \
-             CREATE VIEW d.old_view_{letter} AS SELECT 1 AS one"
+             CREATE VIEW d.old_view_{letter} AS SELECT 1 AS one; \
+             CREATE TABLE d.old_site_{letter} (day date); CREATE SEQUENCE d.numbers_{letter}; \
+             CREATE INDEX index_{letter} ON d.site (name); \
+             CREATE INDEX old_index_{letter} ON d.site (name)"
         );
         run(&owner, &table).await.unwrap();
     }

@@ -23,7 +23,26 @@ pub(super) enum Created {
     User(UserId),
 }
 
+/// Shows the session a catalog with more commands applied, until it is dropped.
+pub(crate) struct Preview<'a> {
+    session: &'a Session,
+    before: Option<Arc<Deferred>>,
+}
+
+impl Drop for Preview<'_> {
+    fn drop(&mut self) {
+        self.session.system.set_deferred(self.before.take());
+    }
+}
+
 impl Session {
+    pub(crate) fn preview(&self, commands: Vec<Command>) -> Result<Preview<'_>> {
+        let before = self.deferred();
+        let shown = Deferred::extended(before.as_deref(), &self.database.catalog(), commands)?;
+        self.system.set_deferred(Some(Arc::new(shown)));
+        Ok(Preview { session: self, before })
+    }
+
     pub(crate) fn deferred(&self) -> Option<Arc<Deferred>> {
         self.system.deferred()
     }

@@ -146,7 +146,7 @@ impl Session {
 }
 
 /// Returns the commands that give the copy the name and the grants of the table.
-fn swap(table: &TableSchema, copy: &TableSchema) -> Vec<Command> {
+pub(super) fn swap(table: &TableSchema, copy: &TableSchema) -> Vec<Command> {
     let mut commands = vec![Command::CopyGrants { from: table.id, to: copy.id }];
     commands.extend(drop_unchanged(table));
     commands.push(Command::ExpectTable { table: copy.id, version: copy.version });

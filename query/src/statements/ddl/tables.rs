@@ -7,8 +7,10 @@ use std::sync::Arc;
 use futures::StreamExt;
 use meta::{AlterTable, Command, Formats, NewColumn, View};
 use model::{Column, ColumnId, ColumnKind, TableSchema, TimeRange, ValueType};
+use ordinary::define::undecided;
 use sql::parser::parse_one;
 use sql::statement::definition::{AlterTableAction, ColumnDefinition, NewColumnKind, TableLike};
+use sql::statement::ordinary::NewTable;
 use values::error::{Error, Result};
 use values::quoting;
 
@@ -31,11 +33,12 @@ impl Session {
         (name, if_not_exists): (&[String], bool),
         columns: Vec<NewColumn>,
         keyless: bool,
+        may_become: Option<&NewTable>,
     ) -> Result<Output> {
         let (database, table) = self.split_table(name)?;
         let database = self.user_database(&database)?;
         self.check(Need::Define(Object::database(database.id)))?;
-        if if_not_exists && self.catalog().table(database.id, table).is_some() {
+        if if_not_exists && self.catalog().relation(database.id, table).is_some() {
             return Ok(self.skip("relation", table, "already exists", "CREATE TABLE"));
         }
         let has_time = columns.iter().any(|column| column.kind == ColumnKind::Time);
@@ -55,7 +58,14 @@ impl Session {
             self.notice(Notice::plain(message));
         }
         let (database, name) = (database.id, table.to_owned());
-        self.submit(Command::CreateTable { database, name, columns, keyless }, "CREATE TABLE").await
+        let mut commands = vec![Command::CreateTable { database, name, columns, keyless }];
+        if let Some(new) = may_become
+            && self.has_ordinary_tables().await?
+        {
+            let (name, table) = (table.to_owned(), Box::new(undecided::definition(new)));
+            commands.push(Command::MarkUndecided { database, name, table });
+        }
+        self.submit_all(commands).await.map(|()| Output::Done("CREATE TABLE"))
     }
 
     /// Makes a table with the columns of another.
@@ -64,6 +74,10 @@ impl Session {
         name: (&[String], bool),
         like: &TableLike,
     ) -> Result<Output> {
+        if self.is_ordinary(&like.table) {
+            let hint = "use CREATE TABLE … USING heap AS TABLE … WITH NO DATA";
+            return Err(Error::unsupported("LIKE of an ordinary table").hint(hint));
+        }
         let (database, table) = self.user_table(&like.table)?;
         self.check(Need::Read(Object::table(database.id, table.id)))?;
         let keyless = table.keyless || !like.key;
@@ -82,7 +96,7 @@ impl Session {
             shape: column.shape,
             default: column.default.clone().filter(|_| like.defaults),
         });
-        self.create_table(name, columns.collect(), keyless).await
+        self.create_table(name, columns.collect(), keyless, None).await
     }
 
     /// Drops tables of a database or of the session, and external ones.
@@ -132,12 +146,15 @@ impl Session {
     pub(super) async fn alter_table(
         self: &Arc<Self>,
         (name, if_exists): (&[String], bool),
-        actions: &[AlterTableAction],
+        actions: &Result<Vec<AlterTableAction>>,
     ) -> Result<Output> {
         if self.temporary.named(name).is_some() {
             return Err(Error::unsupported("ALTER of a temporary table"));
         }
-        if let ([AlterTableAction::Rename(to)], Some(view)) = (actions, self.stored_view(name)?) {
+        let actions = actions.as_deref().map_err(Error::clone);
+        if let (Ok([AlterTableAction::Rename(to)]), Some(view)) =
+            (&actions, self.stored_view(name)?)
+        {
             return self.rename_view(&view, to).await;
         }
         let (database, table) = match self.user_table(name) {
@@ -147,6 +164,7 @@ impl Session {
             found => found?,
         };
         self.check(Need::Define(Object::table(database.id, table.id)))?;
+        let actions = actions?;
         if let [AlterTableAction::PrimaryKey(key)] = actions {
             Box::pin(self.add_primary_key((database, &table), key)).await?;
             return Ok(Output::Done(ALTER));

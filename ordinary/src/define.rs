@@ -1,0 +1,183 @@
+//! Turns DDL into new definitions and the catalog commands that store them. It reads no rows and changes nothing.
+//!
+//! | module        | holds                                                       |
+//! |---------------|-------------------------------------------------------------|
+//! | `draft`       | the catalog with a statement's changes so far               |
+//! | `tables`      | CREATE TABLE, DROP TABLE, TRUNCATE                          |
+//! | `columns`     | columns and their defaults                                  |
+//! | `constraints` | keys, checks, foreign keys and indexes                      |
+//! | `sequences`   | sequences and identities                                    |
+//! | `expressions` | what defaults, checks and indexes may contain               |
+//! | `conversions` | which types can be assigned and compared; types of a query  |
+//! | `names`       | the names that PostgreSQL gives to unnamed objects          |
+//! | `undecided`   | which statements make an undecided table ordinary           |
+//!
+//! Invariant: a statement also redefines what it starts to depend on, so concurrent DDL cannot leave a dangling id.
+
+mod columns;
+mod constraints;
+mod conversions;
+mod draft;
+mod expressions;
+mod names;
+mod sequences;
+mod tables;
+pub mod undecided;
+
+use std::sync::Arc;
+
+use datafusion::execution::SessionState;
+use datafusion::sql::sqlparser::ast;
+use meta::{Catalog, Command};
+use model::{ColumnId, DatabaseId, TableId, TableSchema};
+use sql::statement::ordinary::{Ddl, ObjectKind, TableAction};
+use values::error::Result;
+
+pub use conversions::columns_of_query;
+use draft::Draft;
+pub use expressions::Probe;
+
+/// Where ids begin while they are only counted.
+pub const UNRESERVED: TableId = TableId(0xF000_0000);
+
+/// Returns the database of a dotted name, and its last part.
+pub type Resolve<'a> = dyn Fn(&[String]) -> Result<(DatabaseId, String)> + 'a;
+
+/// What gives names their meaning, and who may change what.
+pub struct Scope<'a> {
+    pub catalog: &'a Catalog,
+    /// Has the functions.
+    pub state: &'a SessionState,
+    pub resolve: &'a Resolve<'a>,
+    /// Refuses a change of a relation, or a new one in a database.
+    pub allow: &'a dyn Fn(DatabaseId, Option<TableId>) -> Result<()>,
+}
+
+/// What a statement does.
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// How many ids it takes.
+    pub ids_count: u32,
+    /// Queries that show whether new expressions are valid. They need the catalog as it is after all steps.
+    pub probes: Vec<Probe>,
+    pub steps: Vec<Step>,
+    /// New sequences that do not begin at their start, each with its first number.
+    pub restarts: Vec<(TableId, i64)>,
+    pub notices: Vec<String>,
+}
+
+/// The change of one relation.
+#[derive(Debug, Default)]
+pub struct Step {
+    pub old: Option<Arc<TableSchema>>,
+    pub new: Option<TableSchema>,
+    /// What becomes of stored data; `None` if the catalog alone changes.
+    pub rows: Option<RowsChange>,
+    pub commands: Vec<Command>,
+}
+
+/// What becomes of the rows of a table.
+#[derive(Clone, Debug)]
+pub enum RowsChange {
+    /// They stay; some columns get the values of expressions over the old row.
+    Keep(Vec<(ColumnId, ast::Expr)>),
+    Truncate,
+}
+
+impl Plan {
+    /// Returns the commands of all steps.
+    pub fn commands(&self) -> Vec<Command> {
+        self.steps.iter().flat_map(|step| step.commands.iter().cloned()).collect()
+    }
+}
+
+/// Plans a statement. New objects get ids from `first_id` on.
+///
+/// # Errors
+/// What PostgreSQL says of the statement without looking at rows.
+pub fn plan(scope: &Scope<'_>, ddl: &Ddl, first_id: TableId) -> Result<Plan> {
+    let mut draft = Draft::new(scope, first_id);
+    match ddl {
+        Ddl::CreateTable(table) => draft.create_table(table)?,
+        Ddl::AlterTable { name, action } => alter_table(&mut draft, name, action)?,
+        Ddl::CreateIndex(index) => draft.create_index(index)?,
+        Ddl::RenameIndex { name, if_exists, to } => draft.rename_index(name, *if_exists, to)?,
+        Ddl::CreateSequence { name, if_not_exists, options } => {
+            draft.create_sequence(name, *if_not_exists, options)?;
+        }
+        Ddl::AlterSequence { name, if_exists, options } => {
+            if let Some(id) = draft.find_allowed(ObjectKind::Sequence, name, *if_exists)? {
+                draft.alter_sequence(id, options)?;
+            }
+        }
+        Ddl::RenameSequence { name, if_exists, to } => {
+            if let Some(id) = draft.find_allowed(ObjectKind::Sequence, name, *if_exists)? {
+                draft.rename(id, to)?;
+            }
+        }
+        Ddl::Drop { kind, names, if_exists, cascade } => {
+            draft.drop_objects(*kind, names, (*if_exists, *cascade))?;
+        }
+        Ddl::Truncate { names, restarts, cascade } => {
+            draft.truncate(names, (*restarts, *cascade))?
+        }
+    }
+    draft.finish()
+}
+
+fn alter_table(draft: &mut Draft<'_>, name: &[String], action: &TableAction) -> Result<()> {
+    if let TableAction::Rename(to) = action
+        && let Some(sequence) = draft.find_allowed(ObjectKind::Sequence, name, false).ok().flatten()
+    {
+        return draft.rename(sequence, to);
+    }
+    let id = draft.allowed_table(name)?;
+    match action {
+        TableAction::AddColumn { column, if_not_exists: true, .. }
+            if draft.table(id)?.definition.column(&column.name).is_some() =>
+        {
+            draft.notice(format!("column \"{}\" already exists, skipping", column.name));
+            Ok(())
+        }
+        TableAction::AddColumn { column, constraints, .. } => {
+            draft.add_column(id, column)?;
+            if column.default.is_some() {
+                draft.rewrite(id, RowsChange::Keep(Vec::new()))?;
+            }
+            draft.add_constraints(id, constraints)
+        }
+        TableAction::DropColumn { name, if_exists, cascade } => {
+            draft.drop_column(id, name, (*if_exists, *cascade))
+        }
+        TableAction::AlterColumn(column, action) => draft.alter_column(id, column, action),
+        TableAction::AddConstraint(constraint) => {
+            draft.add_constraints(id, std::slice::from_ref(constraint))
+        }
+        TableAction::DropConstraint { name, if_exists, cascade } => {
+            draft.drop_constraint(id, name, (*if_exists, *cascade))
+        }
+        TableAction::RenameColumn(from, to) => draft.rename_column(id, from, to),
+        TableAction::RenameConstraint(from, to) => draft.rename_constraint(id, from, to),
+        TableAction::Rename(to) => draft.rename(id, to),
+        TableAction::Owner => Ok(()),
+    }
+}
+
+/// Returns the statements that the actions of an ALTER TABLE stand for, in PostgreSQL's order: drops come first, and
+/// constraints follow the columns that they need.
+pub fn alterations(name: &[String], actions: &[TableAction]) -> Vec<Ddl> {
+    use sql::statement::ordinary::ColumnAction::{Default, DropIdentity, NotNull, Type};
+    let mut actions = actions.to_vec();
+    actions.sort_by_key(|action| match action {
+        TableAction::DropColumn { .. }
+        | TableAction::DropConstraint { .. }
+        | TableAction::AlterColumn(_, Default(None) | NotNull(false) | DropIdentity { .. }) => 0,
+        TableAction::AlterColumn(_, Type(..)) => 1,
+        TableAction::AddColumn { .. } => 2,
+        TableAction::AlterColumn(_, NotNull(true)) => 3,
+        TableAction::AddConstraint(constraint) if constraint.rule.key().is_some() => 4,
+        TableAction::Rename(_) => 6,
+        _ => 5,
+    });
+    actions.into_iter().map(|action| Ddl::AlterTable { name: name.to_vec(), action }).collect()
+}

@@ -1,0 +1,258 @@
+//! Adds, changes, renames and drops columns.
+
+use datafusion::sql::sqlparser::ast;
+use model::ordinary::{ColumnDefault, ColumnType, Index, IndexKey, OrdinaryColumn};
+use model::{ColumnId, TableId};
+use sql::statement::ordinary::{ColumnAction, NewColumn, NewDefault, SequenceOptions};
+use sql::written::read_expression;
+use values::error::{Error, Result};
+
+use super::RowsChange;
+use super::conversions::{is_assignable, keeps_values};
+use super::draft::{Draft, Table};
+use super::expressions::{Place, names_column, renamed, sequence_of};
+
+impl Draft<'_> {
+    pub(super) fn add_column(&mut self, id: TableId, column: &NewColumn) -> Result<()> {
+        self.add_columns(id, std::slice::from_ref(column))
+    }
+
+    pub(super) fn add_columns(&mut self, id: TableId, columns: &[NewColumn]) -> Result<()> {
+        let mut table = self.table(id)?;
+        for new in columns {
+            check_new_name(&table, &new.name)?;
+            let mut column = bare_column(ColumnId(table.definition.next_column), new);
+            column.default = match &new.default {
+                None => None,
+                Some(NewDefault::Expression(text)) => Some(self.default(&table, &column, text)?),
+                Some(NewDefault::Serial) => {
+                    let options = SequenceOptions::default();
+                    Some(ColumnDefault::Serial(self.column_sequence(&table, &column, &options)?))
+                }
+                Some(NewDefault::Identity { is_always, options }) => {
+                    let sequence = self.column_sequence(&table, &column, options)?;
+                    Some(ColumnDefault::Identity { sequence, is_always: *is_always })
+                }
+            };
+            table.definition.next_column += 1;
+            table.definition.columns.push(column);
+        }
+        self.save(table)
+    }
+
+    fn default(
+        &mut self,
+        table: &Table,
+        column: &OrdinaryColumn,
+        text: &str,
+    ) -> Result<ColumnDefault> {
+        let expression = read_expression(text)?;
+        if let Some(name) = sequence_of(&expression) {
+            let sequence = self.sequence_for(table, &name)?;
+            if !is_assignable(&ColumnType::I64, &column.column_type) {
+                return Err(super::expressions::default_mismatch(column, &ColumnType::I64));
+            }
+            return Ok(ColumnDefault::Serial(sequence));
+        }
+        self.expression(table, &expression, Place::Default(column.clone()))
+            .map(ColumnDefault::Expression)
+    }
+
+    pub(super) fn alter_column(
+        &mut self,
+        id: TableId,
+        name: &str,
+        action: &ColumnAction,
+    ) -> Result<()> {
+        let mut table = self.table(id)?;
+        let (at, column) = table.column(name)?;
+        let mut column = column.clone();
+        let identity = match column.default {
+            Some(ColumnDefault::Identity { sequence, is_always }) => Some((sequence, is_always)),
+            _ => None,
+        };
+        let error = |sqlstate, what: &str| {
+            Error::new(sqlstate, format!("column \"{name}\" of relation \"{}\" {what}", table.name))
+        };
+        let is_in_key = |key: &Index| key.leading_columns().any(|id| id == column.id);
+        match (action, identity) {
+            (ColumnAction::Type(to, using), _) => {
+                return self.change_type(table, at, (to, using.as_deref()));
+            }
+            (ColumnAction::Default(_) | ColumnAction::NotNull(false), Some(_)) => {
+                return Err(error("42601", "is an identity column").hint("DROP IDENTITY first"));
+            }
+            (ColumnAction::Default(text), None) => {
+                let default = text.as_ref().map(|text| self.default(&table, &column, text));
+                column.default = default.transpose()?;
+            }
+            (ColumnAction::NotNull(false), _)
+                if table.definition.primary_key().is_some_and(is_in_key) =>
+            {
+                return Err(error("42P16", "is in a primary key"));
+            }
+            (ColumnAction::NotNull(not_null), _) => column.not_null = *not_null,
+            (ColumnAction::AddIdentity { .. }, _) if column.default.is_some() => {
+                return Err(error("55000", "already has a default value or an identity"));
+            }
+            (ColumnAction::AddIdentity { .. }, _) if !column.not_null => {
+                return Err(error(
+                    "55000",
+                    "must be declared NOT NULL before identity can be added",
+                ));
+            }
+            (ColumnAction::AddIdentity { is_always, options }, _) => {
+                let sequence = self.column_sequence(&table, &column, options)?;
+                column.default = Some(ColumnDefault::Identity { sequence, is_always: *is_always });
+            }
+            (ColumnAction::SetIdentity { is_always, options }, Some((sequence, was_always))) => {
+                let sequence = self.alter_sequence(sequence, options)?;
+                let is_always = is_always.unwrap_or(was_always);
+                column.default = Some(ColumnDefault::Identity { sequence, is_always });
+            }
+            (ColumnAction::DropIdentity { .. }, Some((sequence, _))) => {
+                table.definition.columns[at].default = None;
+                self.save(table)?;
+                return self.drop_sequence(sequence, false);
+            }
+            (ColumnAction::DropIdentity { if_exists: true }, None) => {
+                self.notice(format!("column \"{name}\" is not an identity column, skipping"));
+                return Ok(());
+            }
+            (ColumnAction::SetIdentity { .. } | ColumnAction::DropIdentity { .. }, None) => {
+                return Err(error("55000", "is not an identity column"));
+            }
+        }
+        table.definition.columns[at] = column;
+        self.save(table)
+    }
+
+    fn change_type(
+        &mut self,
+        mut table: Table,
+        at: usize,
+        (to, using): (&ColumnType, Option<&ast::Expr>),
+    ) -> Result<()> {
+        let (id, old) = (table.id, table.definition.columns[at].clone());
+        let using = using.map(|using| self.expression(&table, using, Place::Using)).transpose()?;
+        if using.is_none() && !is_assignable(&old.column_type, to) {
+            let (name, to) = (&old.name, to.sql());
+            let message = format!("column \"{name}\" cannot be cast automatically to type {to}");
+            return Err(Error::new("42804", message).hint(format!("add USING {name}::{to}")));
+        }
+        let mut column = OrdinaryColumn { column_type: to.clone(), ..old.clone() };
+        match &old.default {
+            Some(ColumnDefault::Expression(text)) => {
+                column.default = Some(self.default(&table, &column, text)?);
+            }
+            Some(ColumnDefault::Identity { sequence, .. }) => {
+                let column_type = Some(to.clone());
+                let options = SequenceOptions { column_type, ..SequenceOptions::default() };
+                self.alter_sequence(*sequence, &options)?;
+            }
+            Some(ColumnDefault::Serial(_)) if !is_assignable(&ColumnType::I64, to) => {
+                return Err(super::expressions::default_mismatch(&column, &ColumnType::I64));
+            }
+            Some(ColumnDefault::Serial(_)) | None => {}
+        }
+        table.definition.columns[at] = column;
+        self.recheck_expressions(&table, &old.name)?;
+        self.save(table)?;
+        self.check_key_types(id)?;
+        match using {
+            None if keeps_values(&old.column_type, to) => Ok(()),
+            None => self.rewrite(id, RowsChange::Keep(Vec::new())),
+            Some(using) => {
+                self.rewrite(id, RowsChange::Keep(vec![(old.id, read_expression(&using)?)]))
+            }
+        }
+    }
+
+    /// Checks the expressions that name a column whose type has changed.
+    fn recheck_expressions(&mut self, table: &Table, column: &str) -> Result<()> {
+        for (text, place) in expressions_of(&mut table.clone()) {
+            if names_column(text, column) {
+                self.expression(table, &read_expression(text)?, place)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn rename_column(&mut self, id: TableId, from: &str, to: &str) -> Result<()> {
+        let mut table = self.table(id)?;
+        let (at, _) = table.column(from)?;
+        check_new_name(&table, to)?;
+        to.clone_into(&mut table.definition.columns[at].name);
+        for (text, _) in expressions_of(&mut table) {
+            *text = renamed(text, from, to)?;
+        }
+        self.save(table)
+    }
+
+    pub(super) fn drop_column(
+        &mut self,
+        id: TableId,
+        name: &str,
+        (if_exists, cascade): (bool, bool),
+    ) -> Result<()> {
+        let mut table = self.table(id)?;
+        if if_exists && table.definition.column(name).is_none() {
+            self.notice(format!("column \"{name}\" does not exist, skipping"));
+            return Ok(());
+        }
+        let (at, _) = table.column(name)?;
+        if table.definition.columns.len() == 1 {
+            return Err(Error::unsupported("a table without columns").hint("drop the table"));
+        }
+        let column = table.definition.columns.remove(at).id;
+        let uses_column = |index: &mut Index| {
+            index.predicate.as_ref().is_some_and(|text| names_column(text, name))
+                || index.keys.iter().any(|key| match key {
+                    IndexKey::Column(id, _) => *id == column,
+                    IndexKey::Expression(text) => names_column(text, name),
+                })
+        };
+        let indexes = table.definition.indexes.extract_if(.., uses_column);
+        let indexes: Vec<TableId> = indexes.map(|index| index.id).collect();
+        table.definition.checks.retain(|check| !names_column(&check.condition, name));
+        table.definition.foreign_keys.retain(|key| !key.columns.contains(&column));
+        let (database, what) = (table.database, format!("column {name} of table {}", table.name));
+        let sequences = self.owned_sequences(&table, Some(column));
+        self.save(table)?;
+        self.drop_references(
+            database,
+            |key| indexes.contains(&key.parent_index),
+            (&what, cascade),
+        )?;
+        sequences.into_iter().try_for_each(|sequence| self.drop_sequence(sequence, cascade))
+    }
+}
+
+/// Returns a column without its default.
+pub(super) fn bare_column(id: ColumnId, new: &NewColumn) -> OrdinaryColumn {
+    let (name, column_type) = (new.name.clone(), new.column_type.clone());
+    OrdinaryColumn { id, name, column_type, not_null: new.not_null, default: None }
+}
+
+fn check_new_name(table: &Table, name: &str) -> Result<()> {
+    if table.definition.column(name).is_some() || name == crate::row::STORED {
+        let message = format!("column \"{name}\" of relation \"{}\" already exists", table.name);
+        return Err(Error::new("42701", message));
+    }
+    Ok(())
+}
+
+/// Returns the SQL texts of a table that may name its columns.
+fn expressions_of(table: &mut Table) -> Vec<(&mut String, Place)> {
+    let checks = table.definition.checks.iter_mut();
+    let mut all: Vec<_> = checks.map(|check| (&mut check.condition, Place::Check)).collect();
+    for index in &mut table.definition.indexes {
+        all.extend(index.predicate.as_mut().map(|text| (text, Place::Predicate)));
+        for key in &mut index.keys {
+            if let IndexKey::Expression(text) = key {
+                all.push((text, Place::IndexKey));
+            }
+        }
+    }
+    all
+}

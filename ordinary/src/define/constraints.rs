@@ -1,0 +1,428 @@
+//! Keys, checks, foreign keys and indexes.
+
+use datafusion::sql::sqlparser::ast;
+use model::ordinary::{Check, ColumnType, ForeignKey, Index, IndexKey, IndexKind, OrdinaryTable};
+use model::{ColumnId, DatabaseId, TableId};
+use sql::statement::ordinary::{Constraint, NewIndex, ObjectKind, Reference, Rule};
+use values::error::{Error, Result};
+
+use super::conversions::have_same_keys;
+use super::draft::{Draft, Table, has_dependents};
+use super::expressions::{Place, column_named, columns_named, unnested};
+use super::names::{choose_name, key_names};
+
+impl Draft<'_> {
+    /// Adds constraints in PostgreSQL's order, which decides their names: checks, the primary key, other keys, foreign keys.
+    pub(super) fn add_constraints(&mut self, id: TableId, all: &[Constraint]) -> Result<()> {
+        let mut all = all.to_vec();
+        all.sort_by_key(|constraint| match constraint.rule {
+            Rule::Check(_) => 0,
+            Rule::PrimaryKey(_) => 1,
+            Rule::Unique(_) => 2,
+            Rule::ForeignKey(_) => 3,
+        });
+        for Constraint { name, rule } in without_repeated_keys(all) {
+            let table = self.table(id)?;
+            if let Some(name) = &name {
+                if rule.key().is_some() {
+                    self.check_free(table.database, name)?;
+                }
+                check_constraint_free(&table, name)?;
+            }
+            match rule {
+                Rule::Check(condition) => self.add_check(table, name, &condition)?,
+                Rule::PrimaryKey(key) => {
+                    self.add_key(table, name, (IndexKind::PrimaryKey, &key))?
+                }
+                Rule::Unique(key) => {
+                    self.add_key(table, name, (IndexKind::UniqueConstraint, &key))?;
+                }
+                Rule::ForeignKey(reference) => self.add_foreign_key(table, name, &reference)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a name that no constraint of the database has.
+    fn constraint_name(&self, table: &Table, columns: &[String], label: &str) -> String {
+        let is_index = ["pkey", "key"].contains(&label);
+        choose_name(&table.name, columns, label, |name| {
+            let mut tables = self.relations(table.database).filter_map(|one| one.ordinary());
+            tables.any(|one| has_constraint(one, name))
+                || (is_index && self.is_taken(table.database, name))
+        })
+    }
+
+    fn add_check(
+        &mut self,
+        mut table: Table,
+        name: Option<String>,
+        condition: &ast::Expr,
+    ) -> Result<()> {
+        let condition = self.expression(&table, condition, Place::Check)?;
+        let mut columns = columns_named(&condition);
+        if columns.len() > 1 {
+            columns.clear();
+        }
+        let name = name.unwrap_or_else(|| self.constraint_name(&table, &columns, "check"));
+        table.definition.checks.push(Check { id: self.new_id(), name, condition });
+        self.save(table)
+    }
+
+    fn add_key(
+        &mut self,
+        mut table: Table,
+        name: Option<String>,
+        (kind, columns): (IndexKind, &[String]),
+    ) -> Result<()> {
+        let is_primary = kind == IndexKind::PrimaryKey;
+        if is_primary && table.definition.primary_key().is_some() {
+            let message =
+                format!("multiple primary keys for table \"{}\" are not allowed", table.name);
+            return Err(Error::new("42P16", message));
+        }
+        let mut keys = Vec::new();
+        for column in columns {
+            let key = column_key(&table, column, false)?;
+            if keys.contains(&key) {
+                let message = format!("column \"{column}\" appears twice in a key");
+                return Err(Error::new("42701", message));
+            }
+            keys.push(key);
+            let (at, _) = table.column(column)?;
+            table.definition.columns[at].not_null |= is_primary;
+        }
+        let name = name.unwrap_or_else(|| match is_primary {
+            true => self.constraint_name(&table, &[], "pkey"),
+            false => self.constraint_name(&table, columns, "key"),
+        });
+        let (id, space) = (self.new_id(), table.definition.new_space());
+        table.definition.indexes.push(Index { id, name, space, kind, keys, predicate: None });
+        self.save(table)
+    }
+
+    fn add_foreign_key(
+        &mut self,
+        mut table: Table,
+        name: Option<String>,
+        reference: &Reference,
+    ) -> Result<()> {
+        let parent = self.table(self.allowed_table(&reference.parent)?)?;
+        if parent.database != table.database {
+            return Err(Error::unsupported("a foreign key to a table of another database")
+                .hint("create both tables in one database"));
+        }
+        let own = column_ids(&table, &reference.columns)?;
+        let (index, referenced) = referenced_key(&parent, &reference.parent_columns)?;
+        if own.len() != referenced.len() {
+            let message = "number of referencing and referenced columns for foreign key disagree";
+            return Err(Error::new("42830", message));
+        }
+        let own_column = |id| referenced.iter().position(|other| *other == id).map(|at| own[at]);
+        let name = name.unwrap_or_else(|| self.constraint_name(&table, &reference.columns, "fkey"));
+        let key = ForeignKey {
+            id: self.new_id(),
+            name,
+            columns: index.leading_columns().filter_map(own_column).collect(),
+            parent: parent.id,
+            parent_index: index.id,
+            on_delete: reference.on_delete,
+            on_update: reference.on_update,
+            timing: reference.timing,
+        };
+        check_types(&table, &key, &parent)?;
+        table.definition.foreign_keys.push(key);
+        self.save(table)
+    }
+
+    /// Checks the foreign keys from and to a table, after the type of a column has changed.
+    pub(super) fn check_key_types(&self, id: TableId) -> Result<()> {
+        let table = self.table(id)?;
+        for key in &table.definition.foreign_keys {
+            check_types(&table, key, &self.table(key.parent)?)?;
+        }
+        let refers = |one: &OrdinaryTable| one.foreign_keys.iter().any(|key| key.parent == id);
+        for child in self.tables_where(table.database, refers) {
+            let mut keys = child.definition.foreign_keys.iter().filter(|key| key.parent == id);
+            keys.try_for_each(|key| check_types(&child, key, &table))?;
+        }
+        let mut indexed = table.definition.indexes.iter().flat_map(Index::leading_columns);
+        indexed.try_for_each(|id| {
+            let column = table.definition.columns.iter().find(|column| column.id == id);
+            column.map_or(Ok(()), |column| check_comparable(&column.column_type))
+        })
+    }
+
+    /// Gives each foreign key of a table an index, and drops the hidden indexes that none needs.
+    pub(super) fn index_foreign_keys(&mut self, id: TableId) -> Result<()> {
+        let mut table = self.table(id)?;
+        let definition = &mut table.definition;
+        let serves = |index: &Index, key: &ForeignKey| {
+            let leading: Vec<ColumnId> = index.leading_columns().collect();
+            index.predicate.is_none() && leading.starts_with(&key.columns)
+        };
+        let hidden = definition.indexes.extract_if(.., |index| index.kind == IndexKind::Hidden);
+        let mut hidden: Vec<Index> = hidden.collect();
+        for key in definition.foreign_keys.clone() {
+            if definition.indexes.iter().any(|index| serves(index, &key)) {
+                continue;
+            }
+            let index = match hidden.iter().position(|index| serves(index, &key)) {
+                Some(at) => hidden.remove(at),
+                None => Index {
+                    id: self.new_id(),
+                    name: key.name,
+                    space: definition.new_space(),
+                    kind: IndexKind::Hidden,
+                    keys: key.columns.iter().map(|id| IndexKey::Column(*id, false)).collect(),
+                    predicate: None,
+                },
+            };
+            definition.indexes.push(index);
+        }
+        self.save(table)
+    }
+
+    /// Drops the foreign keys that depend on something dropped, or refuses without CASCADE.
+    pub(super) fn drop_references(
+        &mut self,
+        database: DatabaseId,
+        depends: impl Fn(&ForeignKey) -> bool,
+        (dropped, cascade): (&str, bool),
+    ) -> Result<()> {
+        for mut child in self.tables_where(database, |one| one.foreign_keys.iter().any(&depends)) {
+            for key in child.definition.foreign_keys.extract_if(.., |key| depends(key)) {
+                let dependent = format!("constraint {} on table {}", key.name, child.name);
+                if !cascade {
+                    return Err(has_dependents(dropped, &dependent));
+                }
+                self.notice(format!("drop cascades to {dependent}"));
+            }
+            self.save(child)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn drop_constraint(
+        &mut self,
+        id: TableId,
+        name: &str,
+        (if_exists, cascade): (bool, bool),
+    ) -> Result<()> {
+        let mut table = self.table(id)?;
+        if !has_constraint(&table.definition, name) {
+            let missing = no_constraint(&table, name);
+            if !if_exists {
+                return Err(missing);
+            }
+            self.notice(format!("{missing}, skipping"));
+            return Ok(());
+        }
+        table.definition.checks.retain(|check| check.name != name);
+        table.definition.foreign_keys.retain(|key| key.name != name);
+        let what = format!("constraint {name} on table {}", table.name);
+        let is_it = |index: &Index| is_constraint(index) && index.name == name;
+        self.remove_index(table, is_it, (&what, cascade))
+    }
+
+    pub(super) fn drop_index(&mut self, id: TableId, name: &str, cascade: bool) -> Result<()> {
+        let table = self.table(id)?;
+        let is_it = |index: &Index| index.kind != IndexKind::Hidden && index.name == name;
+        if table.definition.indexes.iter().any(|index| is_it(index) && is_constraint(index)) {
+            let message = format!(
+                "cannot drop index {name} because constraint {name} on table {} requires it",
+                table.name
+            );
+            return Err(Error::new("2BP01", message).hint("use ALTER TABLE … DROP CONSTRAINT"));
+        }
+        self.remove_index(table, is_it, (&format!("index {name}"), cascade))
+    }
+
+    fn remove_index(
+        &mut self,
+        mut table: Table,
+        is_it: impl Fn(&Index) -> bool,
+        dropped: (&str, bool),
+    ) -> Result<()> {
+        let removed = table.definition.indexes.extract_if(.., |index| is_it(index)).next();
+        let (database, index) = (table.database, removed.map(|index| index.id));
+        self.save(table)?;
+        self.drop_references(database, |key| Some(key.parent_index) == index, dropped)
+    }
+
+    pub(super) fn rename_constraint(&mut self, id: TableId, from: &str, to: &str) -> Result<()> {
+        let mut table = self.table(id)?;
+        if !has_constraint(&table.definition, from) {
+            return Err(no_constraint(&table, from));
+        }
+        if table.definition.indexes.iter().any(|index| is_constraint(index) && index.name == from) {
+            self.check_free(table.database, to)?;
+        }
+        check_constraint_free(&table, to)?;
+        let OrdinaryTable { indexes, checks, foreign_keys, .. } = &mut table.definition;
+        let names =
+            indexes.iter_mut().filter(|index| is_constraint(index)).map(|one| &mut one.name);
+        let names = names.chain(checks.iter_mut().map(|check| &mut check.name));
+        let names = names.chain(foreign_keys.iter_mut().map(|key| &mut key.name));
+        names.filter(|name| *name == from).for_each(|name| to.clone_into(name));
+        self.save(table)
+    }
+
+    pub(super) fn rename_index(
+        &mut self,
+        name: &[String],
+        if_exists: bool,
+        to: &str,
+    ) -> Result<()> {
+        let found = self.find_allowed(ObjectKind::Index, name, if_exists);
+        // PostgreSQL says "relation" here.
+        let found = found.map_err(|error| match error.sqlstate {
+            "42704" => Error::new("42P01", error.message),
+            _ => error,
+        })?;
+        let (Some(id), Some(from)) = (found, name.last()) else { return Ok(()) };
+        let mut table = self.table(id)?;
+        self.check_free(table.database, to)?;
+        let is_it = |index: &Index| index.kind != IndexKind::Hidden && index.name == *from;
+        if table.definition.indexes.iter().any(|index| is_it(index) && is_constraint(index)) {
+            return self.rename_constraint(id, from, to);
+        }
+        let indexes = table.definition.indexes.iter_mut().filter(|index| is_it(index));
+        indexes.for_each(|index| to.clone_into(&mut index.name));
+        self.save(table)
+    }
+
+    pub(super) fn create_index(&mut self, new: &NewIndex) -> Result<()> {
+        let mut table = self.table(self.allowed_table(&new.table)?)?;
+        let database = table.database;
+        let name = match &new.name {
+            Some(name) if new.if_not_exists && self.skips(database, name) => return Ok(()),
+            Some(name) => self.check_free(database, name).map(|()| name.clone())?,
+            None => choose_name(&table.name, &key_names(&new.keys), "idx", |name| {
+                self.is_taken(database, name)
+            }),
+        };
+        let mut keys = Vec::new();
+        for (key, is_descending) in &new.keys {
+            keys.push(match column_named(unnested(key)) {
+                Some(column) => column_key(&table, &column, *is_descending)?,
+                None => IndexKey::Expression(self.expression(&table, key, Place::IndexKey)?),
+            });
+        }
+        let predicate = new.predicate.as_ref();
+        let predicate =
+            predicate.map(|one| self.expression(&table, one, Place::Predicate)).transpose()?;
+        let kind = if new.is_unique { IndexKind::Unique } else { IndexKind::Plain };
+        let (id, space) = (self.new_id(), table.definition.new_space());
+        table.definition.indexes.push(Index { id, name, space, kind, keys, predicate });
+        self.save(table)
+    }
+}
+
+/// Merges UNIQUE constraints into an earlier key of the same columns, as PostgreSQL does within one definition.
+fn without_repeated_keys(all: Vec<Constraint>) -> Vec<Constraint> {
+    let mut kept: Vec<Constraint> = Vec::new();
+    for constraint in all {
+        let is_same = |earlier: &&mut Constraint| {
+            matches!(constraint.rule, Rule::Unique(_))
+                && earlier.rule.key() == constraint.rule.key()
+        };
+        match kept.iter_mut().find(is_same) {
+            Some(earlier) => earlier.name = earlier.name.take().or(constraint.name),
+            None => kept.push(constraint),
+        }
+    }
+    kept
+}
+
+fn is_constraint(index: &Index) -> bool {
+    matches!(index.kind, IndexKind::PrimaryKey | IndexKind::UniqueConstraint)
+}
+
+fn has_constraint(table: &OrdinaryTable, name: &str) -> bool {
+    table.indexes.iter().any(|index| is_constraint(index) && index.name == name)
+        || table.checks.iter().any(|check| check.name == name)
+        || table.foreign_keys.iter().any(|key| key.name == name)
+}
+
+fn check_constraint_free(table: &Table, name: &str) -> Result<()> {
+    if has_constraint(&table.definition, name) {
+        let message =
+            format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
+        return Err(Error::new("42710", message));
+    }
+    Ok(())
+}
+
+fn no_constraint(table: &Table, name: &str) -> Error {
+    let message = format!("constraint \"{name}\" of relation \"{}\" does not exist", table.name);
+    Error::new("42704", message)
+}
+
+fn column_key(table: &Table, name: &str, is_descending: bool) -> Result<IndexKey> {
+    let (_, column) = table.column(name)?;
+    check_comparable(&column.column_type)?;
+    Ok(IndexKey::Column(column.id, is_descending))
+}
+
+fn check_comparable(column_type: &ColumnType) -> Result<()> {
+    if *column_type == ColumnType::Json {
+        let message = "data type json has no default operator class for access method \"btree\"";
+        return Err(Error::new("42704", message).hint("use jsonb"));
+    }
+    Ok(())
+}
+
+fn column_ids(table: &Table, names: &[String]) -> Result<Vec<ColumnId>> {
+    names.iter().map(|name| Ok(table.column(name)?.1.id)).collect()
+}
+
+/// Returns the unique index that a foreign key refers to, and its columns in the order of `names`.
+fn referenced_key<'a>(parent: &'a Table, names: &[String]) -> Result<(&'a Index, Vec<ColumnId>)> {
+    if names.is_empty() {
+        let message = format!("there is no primary key for referenced table \"{}\"", parent.name);
+        let key = parent.definition.primary_key().ok_or_else(|| Error::new("42704", message))?;
+        return Ok((key, key.leading_columns().collect()));
+    }
+    let columns = column_ids(parent, names)?;
+    let fits = |index: &&Index| {
+        let keys: Vec<ColumnId> = index.leading_columns().collect();
+        (index.is_unique() && index.predicate.is_none())
+            && (index.keys.len() == columns.len() && keys.len() == columns.len())
+            && keys.iter().all(|id| columns.contains(id))
+            && columns.iter().all(|id| keys.contains(id))
+    };
+    let index = parent.definition.indexes.iter().find(fits).ok_or_else(|| {
+        let message = format!(
+            "there is no unique constraint matching given keys for referenced table \"{}\"",
+            parent.name
+        );
+        Error::new("42830", message)
+    })?;
+    Ok((index, columns))
+}
+
+/// Refuses a foreign key whose values would not have the bytes of the keys that they refer to.
+fn check_types(child: &Table, key: &ForeignKey, parent: &Table) -> Result<()> {
+    let index = parent.definition.indexes.iter().filter(|index| index.id == key.parent_index);
+    for (own, other) in key.columns.iter().zip(index.flat_map(Index::leading_columns)) {
+        let own = child.definition.columns.iter().find(|column| column.id == *own);
+        let other = parent.definition.columns.iter().find(|column| column.id == other);
+        if let (Some(own), Some(other)) = (own, other)
+            && !have_same_keys(&own.column_type, &other.column_type)
+        {
+            let message = format!("foreign key constraint \"{}\" cannot be implemented", key.name);
+            let detail = format!(
+                "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
+                own.name,
+                other.name,
+                own.column_type.sql(),
+                other.column_type.sql()
+            );
+            return Err(Error::new("42804", message)
+                .detail(detail)
+                .hint("give both the same type"));
+        }
+    }
+    Ok(())
+}

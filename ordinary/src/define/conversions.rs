@@ -1,0 +1,105 @@
+//! Which types can be assigned to or compared with which, and the column types that hold the result of a query.
+
+use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use model::ordinary::ColumnType;
+use sql::statement::ordinary::NewColumn;
+use values::error::{Error, Result};
+use values::pg_type::{self, type_oid};
+
+use crate::types::arrow_type;
+
+/// Returns the columns of CREATE TABLE AS.
+///
+/// # Errors
+/// 0A000 for a type that no column can have.
+pub fn columns_of_query(schema: &Schema) -> Result<Vec<NewColumn>> {
+    let column = |field: &Field| {
+        let (name, column_type) = (field.name().clone(), type_of(field)?);
+        Ok(NewColumn { name, column_type, not_null: false, default: None })
+    };
+    schema.fields().iter().map(|field| column(field)).collect()
+}
+
+pub(super) fn type_of(field: &Field) -> Result<ColumnType> {
+    let unsupported = || {
+        let what = format!("column \"{}\" of type {}", field.name(), field.data_type());
+        Err(Error::unsupported(what).hint("cast it to text"))
+    };
+    Ok(match (field.data_type(), type_oid(field)) {
+        (DataType::List(item) | DataType::LargeList(item), _) => match type_of(item)? {
+            ColumnType::Array(_) => return unsupported(),
+            element => ColumnType::Array(Box::new(element)),
+        },
+        (other, _) if other.is_nested() => return unsupported(),
+        (digits, _) if *digits == arrow_type(&ColumnType::Numeric(None)) => {
+            ColumnType::Numeric(None)
+        }
+        (DataType::Decimal128(precision, scale), _) => {
+            ColumnType::Numeric(Some((*precision, *scale)))
+        }
+        (DataType::UInt64, _) => ColumnType::Numeric(Some((20, 0))),
+        (_, pg_type::BOOL) => ColumnType::Bool,
+        (_, pg_type::INT2) => ColumnType::I16,
+        (_, pg_type::INT4) => ColumnType::I32,
+        (_, pg_type::INT8) => ColumnType::I64,
+        (_, pg_type::FLOAT4) => ColumnType::F32,
+        (_, pg_type::FLOAT8) => ColumnType::F64,
+        (_, pg_type::BYTEA) => ColumnType::Bytes,
+        (_, pg_type::DATE) => ColumnType::Date,
+        (_, pg_type::TIME) => ColumnType::Time,
+        (_, pg_type::TIMESTAMP) => ColumnType::Timestamp,
+        (_, pg_type::TIMESTAMPTZ) => ColumnType::TimestampTz,
+        (_, pg_type::INTERVAL) => ColumnType::Interval,
+        (_, pg_type::UUID) => ColumnType::Uuid,
+        (_, pg_type::JSON) => ColumnType::Json,
+        (_, pg_type::JSONB) => ColumnType::Jsonb,
+        (_, pg_type::VARCHAR) => ColumnType::Varchar(None),
+        _ => ColumnType::Text,
+    })
+}
+
+fn is_integer(of: &ColumnType) -> bool {
+    matches!(of, ColumnType::I16 | ColumnType::I32 | ColumnType::I64)
+}
+
+fn is_number(of: &ColumnType) -> bool {
+    is_integer(of) || matches!(of, ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_))
+}
+
+fn is_text(of: &ColumnType) -> bool {
+    matches!(of, ColumnType::Text | ColumnType::Varchar(_) | ColumnType::Char(_))
+}
+
+/// Returns whether PostgreSQL has an assignment cast.
+pub(super) fn is_assignable(from: &ColumnType, to: &ColumnType) -> bool {
+    use ColumnType::{Array, Date, Interval, Json, Jsonb, Time, Timestamp, TimestampTz};
+    match (from, to) {
+        (Array(from), Array(to)) => is_assignable(from, to),
+        (Date | Timestamp | TimestampTz, Date | Timestamp | TimestampTz)
+        | (Timestamp | TimestampTz | Interval, Time)
+        | (Time, Interval)
+        | (Json | Jsonb, Json | Jsonb) => true,
+        _ => from == to || is_text(to) || (is_number(from) && is_number(to)),
+    }
+}
+
+/// Returns whether all stored values of one type are values of another as they are.
+pub(super) fn keeps_values(from: &ColumnType, to: &ColumnType) -> bool {
+    match (from, to) {
+        (ColumnType::Varchar(Some(from)), ColumnType::Varchar(Some(to))) => from <= to,
+        (_, ColumnType::Text | ColumnType::Varchar(None)) => is_text(from),
+        _ => from == to,
+    }
+}
+
+/// Returns whether equal values of two types have equal bytes in an index.
+pub(super) fn have_same_keys(one: &ColumnType, other: &ColumnType) -> bool {
+    match (one, other) {
+        (ColumnType::Numeric(_), ColumnType::Numeric(_)) => arrow_type(one) == arrow_type(other),
+        _ => {
+            one == other
+                || (is_integer(one) && is_integer(other))
+                || (is_text(one) && is_text(other))
+        }
+    }
+}

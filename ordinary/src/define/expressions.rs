@@ -1,0 +1,299 @@
+//! The SQL expressions of a definition: what they may contain, the columns that they name, and their types.
+
+use std::ops::ControlFlow;
+
+use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::logical_expr::Volatility;
+use datafusion::sql::sqlparser::ast::{self, Expr, VisitorMut};
+use datafusion::sql::sqlparser::keywords::ALL_KEYWORDS;
+use model::ordinary::{ColumnType, OrdinaryColumn};
+use sql::desugar::literal_text;
+use sql::parser::{fold, parse_one};
+use sql::statement::Statement;
+use sql::visit::{visit_expressions, visit_mut};
+use sql::written::{read_expression, written_expression};
+use values::error::{Error, Result};
+use values::quoting;
+
+use super::conversions::{is_assignable, type_of};
+use super::draft::{Draft, Table};
+
+/// Functions that are not immutable, and that the planner knows by other names.
+const SPELLINGS_OF_STATE: &str = "clock_timestamp current_catalog current_date current_role current_schema current_time \
+    current_timestamp current_user localtime localtimestamp session_user statement_timestamp transaction_timestamp user";
+
+/// Where an expression stands.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    Default(OrdinaryColumn),
+    Check,
+    IndexKey,
+    Predicate,
+    Using,
+}
+
+/// A query of one column that shows whether an expression is valid.
+#[derive(Debug)]
+pub struct Probe {
+    pub query: Statement,
+    /// Whether it is run too, not only planned: it is a constant, which may be invalid.
+    pub is_run: bool,
+    place: Place,
+}
+
+impl Probe {
+    /// Checks the type of the query's column.
+    ///
+    /// # Errors
+    /// 42804.
+    pub fn accept(&self, column: &Field) -> Result<()> {
+        if *column.data_type() == DataType::Null {
+            return Ok(());
+        }
+        let found = type_of(column)?;
+        match &self.place {
+            // A text may be a uuid or a document, which Arrow does not tell.
+            Place::Default(of) if may_be(&found, &of.column_type) => Ok(()),
+            Place::Default(of) => Err(default_mismatch(of, &found)),
+            Place::Check | Place::Predicate if found != ColumnType::Bool => {
+                let (place, found) = (self.place.name(), found.sql());
+                Err(Error::new("42804", format!("{place} must be type boolean, not type {found}")))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn may_be(found: &ColumnType, wanted: &ColumnType) -> bool {
+    match (found, wanted) {
+        (ColumnType::Text, ColumnType::Uuid | ColumnType::Json | ColumnType::Jsonb) => true,
+        (ColumnType::Array(found), ColumnType::Array(wanted)) => may_be(found, wanted),
+        _ => is_assignable(found, wanted),
+    }
+}
+
+pub(super) fn default_mismatch(column: &OrdinaryColumn, found: &ColumnType) -> Error {
+    let (name, wanted, found) = (&column.name, column.column_type.sql(), found.sql());
+    let message =
+        format!("column \"{name}\" is of type {wanted} but default expression is of type {found}");
+    Error::new("42804", message).hint("cast the default, or drop it first")
+}
+
+impl Place {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Default(_) => "DEFAULT expression",
+            Self::Check => "check constraint",
+            Self::IndexKey => "index expression",
+            Self::Predicate => "index predicate",
+            Self::Using => "transform expression",
+        }
+    }
+
+    fn is_of_index(&self) -> bool {
+        matches!(self, Self::IndexKey | Self::Predicate)
+    }
+}
+
+impl Draft<'_> {
+    /// Checks an expression as far as its syntax tells, leaves a probe for the rest, and returns the text to store.
+    pub(super) fn expression(
+        &mut self,
+        table: &Table,
+        expression: &Expr,
+        place: Place,
+    ) -> Result<String> {
+        let mut expression = unnested(expression).clone();
+        change(&mut expression, &mut |part| {
+            if let Expr::CompoundIdentifier(parts) = part
+                && let [.., of, column] = parts.as_slice()
+                && fold(of) == table.name
+            {
+                *part = Expr::Identifier(column.clone());
+            }
+        });
+        let mut has_calls = false;
+        let checked = visit_expressions(&expression, |part| {
+            has_calls |= matches!(part, Expr::Function(_));
+            self.check_part(table, part, &place)
+                .map_or_else(ControlFlow::Break, ControlFlow::Continue)
+        });
+        checked.break_value().map_or(Ok(()), Err)?;
+        if place.is_of_index() && depends_on_zone(table, &expression) {
+            return Err(not_immutable(&place).hint("write column AT TIME ZONE 'UTC'"));
+        }
+        let text = written_expression(&expression)?;
+        let database = self.scope.catalog.database_by_id(table.database);
+        let database = quoting::name(database.map_or("", |database| &database.name));
+        let query = match &place {
+            Place::Using => return Ok(text),
+            Place::Default(column) if literal_text(&expression).is_some() => {
+                format!("SELECT CAST({text} AS {})", column.column_type.sql())
+            }
+            Place::Default(_) => format!("SELECT {text}"),
+            _ => format!("SELECT {text} FROM {database}.{}", quoting::name(&table.name)),
+        };
+        let query = parse_one(&query)?.ok_or_else(|| Error::internal("a query was made"))?;
+        let is_run = matches!(place, Place::Default(_)) && !has_calls;
+        self.plan.probes.push(Probe { query, is_run, place });
+        Ok(text)
+    }
+
+    fn check_part(&self, table: &Table, part: &Expr, place: &Place) -> Result<()> {
+        let refused = |sqlstate, what: &str| {
+            Err(Error::new(sqlstate, format!("cannot use {what} in {}", place.name())))
+        };
+        match part {
+            Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => {
+                refused("0A000", "subquery")
+            }
+            Expr::Identifier(_) | Expr::CompoundIdentifier(_)
+                if matches!(place, Place::Default(_)) =>
+            {
+                refused("0A000", "column reference")
+            }
+            Expr::Identifier(name) => table.column(&fold(name)).map(drop),
+            Expr::CompoundIdentifier(_) => refused("42P01", "a column of another table"),
+            Expr::Function(function) => {
+                let name = function_name(function);
+                let state = self.scope.state;
+                let scalar = state.scalar_functions().get(&name);
+                let varies = scalar
+                    .is_some_and(|one| one.signature().volatility != Volatility::Immutable)
+                    || SPELLINGS_OF_STATE.split_whitespace().any(|other| other == name);
+                if matches!(function.args, ast::FunctionArguments::Subquery(_)) {
+                    refused("0A000", "subquery")
+                } else if function.over.is_some() {
+                    refused("42P20", "window functions")
+                } else if scalar.is_none() && state.aggregate_functions().contains_key(&name) {
+                    refused("42803", "aggregate functions")
+                } else if ["unnest", "generate_series"].contains(&name.as_str()) {
+                    refused("0A000", "set-returning functions")
+                } else if varies && place.is_of_index() {
+                    Err(not_immutable(place))
+                } else {
+                    Ok(())
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn not_immutable(place: &Place) -> Error {
+    Error::new("42P17", format!("functions in {} must be marked IMMUTABLE", place.name()))
+}
+
+/// Returns whether sessions in different time zones might compute different values.
+fn depends_on_zone(table: &Table, expression: &Expr) -> bool {
+    let is_instant = |part: &Expr| {
+        let column = column_named(part).and_then(|name| table.definition.column(&name));
+        column.is_some_and(|(_, column)| column.column_type == ColumnType::TimestampTz)
+    };
+    let mut unsafe_uses = 0;
+    each_part(expression, &mut |part| match part {
+        Expr::IsNull(inner)
+        | Expr::IsNotNull(inner)
+        | Expr::AtTimeZone { timestamp: inner, .. } => {
+            unsafe_uses -= i32::from(is_instant(unnested(inner)));
+        }
+        Expr::Cast { data_type: ast::DataType::Timestamp(_, zone), .. } => {
+            let has_zone = matches!(zone, ast::TimezoneInfo::Tz | ast::TimezoneInfo::WithTimeZone);
+            unsafe_uses += i32::from(has_zone);
+        }
+        _ => unsafe_uses += i32::from(is_instant(part)),
+    });
+    unsafe_uses > 0
+}
+
+pub(super) fn function_name(function: &ast::Function) -> String {
+    function.name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default()
+}
+
+pub(super) fn unnested(mut expression: &Expr) -> &Expr {
+    while let Expr::Nested(inner) = expression {
+        expression = inner;
+    }
+    expression
+}
+
+/// Returns the column that an expression is.
+pub(super) fn column_named(expression: &Expr) -> Option<String> {
+    match expression {
+        Expr::Identifier(name) => Some(fold(name)),
+        _ => None,
+    }
+}
+
+/// Returns the columns that a stored expression names, each once.
+pub(super) fn columns_named(text: &str) -> Vec<String> {
+    let mut names = Vec::new();
+    if let Ok(expression) = read_expression(text) {
+        each_part(&expression, &mut |part| names.extend(column_named(part)));
+    }
+    names.sort();
+    names.dedup();
+    names
+}
+
+pub(super) fn names_column(text: &str, column: &str) -> bool {
+    columns_named(text).iter().any(|name| name == column)
+}
+
+/// Returns a stored expression with another name for a column.
+pub(super) fn renamed(text: &str, from: &str, to: &str) -> Result<String> {
+    let is_plain = to.starts_with(|c: char| c.is_ascii_lowercase())
+        && to.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_'))
+        && !ALL_KEYWORDS.contains(&to.to_ascii_uppercase().as_str());
+    let name = if is_plain { ast::Ident::new(to) } else { sql::ast::quoted(to) };
+    let mut expression = read_expression(text)?;
+    change(&mut expression, &mut |part| {
+        if column_named(part).is_some_and(|column| column == from) {
+            *part = Expr::Identifier(name.clone());
+        }
+    });
+    written_expression(&expression)
+}
+
+/// Returns the dotted name in `nextval('name')` or `nextval('name'::regclass)`.
+pub(super) fn sequence_of(expression: &Expr) -> Option<Vec<String>> {
+    let Expr::Function(function) = unnested(expression) else { return None };
+    let ast::FunctionArguments::List(list) = &function.args else { return None };
+    let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(argument))] = list.args.as_slice()
+    else {
+        return None;
+    };
+    let mut argument = unnested(argument);
+    while let Expr::Cast { expr, .. } = argument {
+        argument = unnested(expr);
+    }
+    let name = literal_text(argument).filter(|_| function_name(function) == "nextval")?;
+    match read_expression(name).ok()? {
+        Expr::Identifier(name) => Some(vec![fold(&name)]),
+        Expr::CompoundIdentifier(parts) => Some(parts.iter().map(fold).collect()),
+        _ => None,
+    }
+}
+
+fn each_part(expression: &Expr, call: &mut dyn FnMut(&Expr)) {
+    let walked = visit_expressions(expression, |part| {
+        call(part);
+        ControlFlow::<()>::Continue(())
+    });
+    debug_assert!(walked.is_continue(), "nothing stops the walk");
+}
+
+fn change(expression: &mut Expr, call: &mut dyn FnMut(&mut Expr)) {
+    struct Parts<'a>(&'a mut dyn FnMut(&mut Expr));
+
+    impl VisitorMut for Parts<'_> {
+        type Break = ();
+
+        fn post_visit_expr(&mut self, part: &mut Expr) -> ControlFlow<()> {
+            (self.0)(part);
+            ControlFlow::Continue(())
+        }
+    }
+    let walked = visit_mut(expression, &mut Parts(call));
+    debug_assert!(walked.is_continue(), "nothing stops the walk");
+}

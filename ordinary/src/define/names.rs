@@ -1,0 +1,80 @@
+//! The names that PostgreSQL gives to unnamed constraints, indexes and sequences. Migrations rely on them.
+
+use datafusion::sql::sqlparser::ast::Expr;
+use sql::parser::fold;
+
+use super::expressions::{function_name, unnested};
+
+/// PostgreSQL's longest name.
+const NAME_BYTES_MAX: usize = 63;
+
+/// Returns `table_columns_label`, with the lowest number behind it that makes it free.
+pub(super) fn choose_name(
+    table: &str,
+    columns: &[String],
+    label: &str,
+    is_taken: impl Fn(&str) -> bool,
+) -> String {
+    let columns = columns.join("_");
+    let (mut name, mut number) = (joined(table, &columns, label), 0);
+    while is_taken(&name) {
+        number += 1;
+        name = joined(table, &columns, &format!("{label}{number}"));
+    }
+    name
+}
+
+/// Joins the parts of a name. While it is too long, the longer of the first two loses a byte.
+fn joined(table: &str, columns: &str, label: &str) -> String {
+    let separators = if columns.is_empty() { 1 } else { 2 };
+    let (mut table_bytes, mut columns_bytes) = (table.len(), columns.len());
+    while table_bytes + columns_bytes + separators + label.len() > NAME_BYTES_MAX {
+        if table_bytes > columns_bytes {
+            table_bytes -= 1;
+        } else {
+            columns_bytes -= 1;
+        }
+    }
+    let table = &table[..table.floor_char_boundary(table_bytes)];
+    match &columns[..columns.floor_char_boundary(columns_bytes)] {
+        "" => format!("{table}_{label}"),
+        columns => format!("{table}_{columns}_{label}"),
+    }
+}
+
+/// Returns what the keys of an index are called in its name.
+pub(super) fn key_names(keys: &[(Expr, bool)]) -> Vec<String> {
+    let mut names: Vec<String> = Vec::new();
+    for (key, _) in keys {
+        let base = key_name(key);
+        let (mut name, mut number) = (base.clone(), 0);
+        while names.contains(&name) {
+            number += 1;
+            name = format!("{base}{number}");
+        }
+        names.push(name);
+    }
+    names
+}
+
+fn key_name(key: &Expr) -> String {
+    match unnested(key) {
+        Expr::Identifier(name) => fold(name),
+        Expr::Function(function) => function_name(function),
+        Expr::Cast { expr, .. } => key_name(expr),
+        _ => "expr".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::choose_name;
+
+    #[test]
+    fn long_names_are_cut_and_taken_ones_are_numbered() {
+        let (table, columns) = ("t".repeat(40), ["c".repeat(40)]);
+        let name = choose_name(&table, &columns, "key", |name| name.ends_with("key"));
+        assert_eq!(name, format!("{}_{}_key1", "t".repeat(29), "c".repeat(28)));
+        assert_eq!(choose_name(&"ä".repeat(40), &[], "pkey", |_| false), "ä".repeat(29) + "_pkey");
+    }
+}

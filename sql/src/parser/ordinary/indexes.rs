@@ -1,0 +1,88 @@
+//! Reads CREATE INDEX and ALTER INDEX.
+
+use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+use values::error::Error;
+
+use super::{collation, is_at_parenthesis, refused};
+use crate::parser::definition::{if_exists, if_not_exists, ordinary};
+use crate::parser::{Parsed, expect, name, object_name, take, take_all, word};
+use crate::statement::Statement;
+use crate::statement::ordinary::{Ddl, NewIndex};
+
+/// Reads what follows CREATE INDEX or CREATE UNIQUE INDEX.
+pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<Statement> {
+    take(p, "CONCURRENTLY");
+    let if_not_exists = if_not_exists(p);
+    let name = if word(p, 0) == "ON" && !if_not_exists { None } else { Some(name(p)?) };
+    expect(p, "ON")?;
+    take(p, "ONLY");
+    let table = object_name(p)?;
+    if take(p, "USING") && !take(p, "BTREE") {
+        let what = format!("index method {}", p.peek_token());
+        return Err(refused(what, "use btree, or leave USING out"));
+    }
+    p.expect_token(&Token::LParen)?;
+    let mut keys = vec![key(p)?];
+    while p.consume_token(&Token::Comma) {
+        keys.push(key(p)?);
+    }
+    p.expect_token(&Token::RParen)?;
+    nulls_distinct(p)?;
+    storage_options(p)?;
+    let predicate = if take(p, "WHERE") { Some(Box::new(p.parse_expr()?)) } else { None };
+    ordinary(Ddl::CreateIndex(NewIndex { name, if_not_exists, table, is_unique, keys, predicate }))
+}
+
+fn key(p: &mut Parser<'_>) -> Parsed<(ast::Expr, bool)> {
+    let key = if is_at_parenthesis(p, 0) || is_at_parenthesis(p, 1) {
+        p.parse_prefix()?
+    } else {
+        ast::Expr::Identifier(p.parse_identifier()?)
+    };
+    collation(p)?;
+    let is_word = matches!(p.peek_token_ref().token, Token::Word(_));
+    if is_word && !["ASC", "DESC", "NULLS"].contains(&word(p, 0).as_str()) {
+        // Operator classes change nothing: texts are ordered by their bytes.
+        let class = object_name(p)?.pop().unwrap_or_default();
+        if !class.ends_with("_ops") {
+            let message =
+                format!("operator class \"{class}\" does not exist for access method \"btree\"");
+            return Err(Error::new("42704", message).into());
+        }
+    }
+    let is_descending = !take(p, "ASC") && take(p, "DESC");
+    if take(p, "NULLS") && !take(p, "FIRST") {
+        expect(p, "LAST")?;
+    }
+    Ok((key, is_descending))
+}
+
+/// Takes NULLS DISTINCT, which always holds.
+pub(super) fn nulls_distinct(p: &mut Parser<'_>) -> Parsed<()> {
+    if take_all(p, &["NULLS", "NOT", "DISTINCT"]) {
+        return Err(refused("NULLS NOT DISTINCT", "make a unique index on coalesce(column, …)"));
+    }
+    take_all(p, &["NULLS", "DISTINCT"]);
+    Ok(())
+}
+
+/// Refuses what may follow the columns of an index in PostgreSQL.
+pub(super) fn storage_options(p: &Parser<'_>) -> Parsed<()> {
+    match word(p, 0).as_str() {
+        what @ ("INCLUDE" | "WITH" | "TABLESPACE") => {
+            Err(refused(format!("{what} of an index"), "leave it out"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Reads what follows ALTER INDEX.
+pub(in crate::parser) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
+    let (if_exists, index) = (if_exists(p), object_name(p)?);
+    if !take_all(p, &["RENAME", "TO"]) {
+        return Err(refused("ALTER INDEX without RENAME TO", "drop the index and create it again"));
+    }
+    ordinary(Ddl::RenameIndex { name: index, if_exists, to: name(p)? })
+}

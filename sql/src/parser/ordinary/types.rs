@@ -1,0 +1,104 @@
+//! Reads the types of columns of ordinary tables.
+
+use datafusion::sql::sqlparser::ast::{
+    ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo,
+};
+use datafusion::sql::sqlparser::parser::Parser;
+use model::ordinary::ColumnType;
+use values::error::{Error, Result};
+
+use crate::parser::{Parsed, take, word};
+
+/// The most digits of a numeric.
+const PRECISION_MAX: u64 = 38;
+/// The greatest declared length of a text, as in PostgreSQL.
+const LENGTH_MAX: u32 = 10_485_760;
+
+/// Reads a type. Also returns whether it is `serial` or one of its kin.
+pub(super) fn type_or_serial(p: &mut Parser<'_>) -> Parsed<(ColumnType, bool)> {
+    let serial = match word(p, 0).as_str() {
+        "SMALLSERIAL" | "SERIAL2" => ColumnType::I16,
+        "SERIAL" | "SERIAL4" => ColumnType::I32,
+        "BIGSERIAL" | "SERIAL8" => ColumnType::I64,
+        _ => return Ok((column_type(p)?, false)),
+    };
+    p.advance_token();
+    Ok((serial, true))
+}
+
+pub(super) fn column_type(p: &mut Parser<'_>) -> Parsed<ColumnType> {
+    let written = p.parse_data_type()?;
+    Ok(if take(p, "ARRAY") { array_of(&written)? } else { converted(&written)? })
+}
+
+fn converted(written: &DataType) -> Result<ColumnType> {
+    use DataType as Sql;
+    Ok(match written {
+        Sql::Bool | Sql::Boolean => ColumnType::Bool,
+        Sql::SmallInt(None) | Sql::Int2(None) => ColumnType::I16,
+        Sql::Int(None) | Sql::Integer(None) | Sql::Int4(None) => ColumnType::I32,
+        Sql::BigInt(None) | Sql::Int8(None) => ColumnType::I64,
+        Sql::Real | Sql::Float4 | Sql::Float(ExactNumberInfo::Precision(1..=24)) => ColumnType::F32,
+        Sql::Double(_) | Sql::DoublePrecision | Sql::Float8 | Sql::Float(_) => ColumnType::F64,
+        Sql::Numeric(digits) | Sql::Decimal(digits) | Sql::Dec(digits) => numeric(digits)?,
+        Sql::Text | Sql::String(None) => ColumnType::Text,
+        Sql::Varchar(most) | Sql::CharacterVarying(most) | Sql::CharVarying(most) => {
+            ColumnType::Varchar(most.as_ref().map(length).transpose()?)
+        }
+        Sql::Char(most) | Sql::Character(most) => {
+            ColumnType::Char(most.as_ref().map_or(Ok(1), length)?)
+        }
+        Sql::Bytea => ColumnType::Bytes,
+        Sql::Date => ColumnType::Date,
+        Sql::Time(_, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => ColumnType::Time,
+        Sql::Timestamp(_, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
+            ColumnType::Timestamp
+        }
+        Sql::Timestamp(..) => ColumnType::TimestampTz,
+        Sql::Interval { fields: None, .. } => ColumnType::Interval,
+        Sql::Uuid => ColumnType::Uuid,
+        Sql::JSON => ColumnType::Json,
+        Sql::JSONB => ColumnType::Jsonb,
+        Sql::Array(ArrayElemTypeDef::SquareBracket(element, _)) => array_of(element)?,
+        other => {
+            let hint = "ordinary tables have boolean, numbers, texts, bytea, date, time, timestamp, interval, uuid, \
+                        json and arrays; for an enum use text with CHECK (column IN (…))";
+            return Err(Error::unsupported(format!("type {other}")).hint(hint));
+        }
+    })
+}
+
+fn array_of(element: &DataType) -> Result<ColumnType> {
+    match converted(element)? {
+        ColumnType::Array(_) => {
+            Err(Error::unsupported("a column of arrays of several dimensions").hint("use jsonb"))
+        }
+        element => Ok(ColumnType::Array(Box::new(element))),
+    }
+}
+
+fn numeric(digits: &ExactNumberInfo) -> Result<ColumnType> {
+    let (precision, scale) = match *digits {
+        ExactNumberInfo::None => return Ok(ColumnType::Numeric(None)),
+        ExactNumberInfo::Precision(precision) => (precision, 0),
+        ExactNumberInfo::PrecisionAndScale(precision, scale) => (precision, scale),
+    };
+    if precision == 0 {
+        return Err(Error::new("22023", "NUMERIC precision 0 must be between 1 and 38"));
+    }
+    if precision > PRECISION_MAX || !u64::try_from(scale).is_ok_and(|scale| scale <= precision) {
+        return Err(Error::unsupported(format!("type numeric({precision},{scale})"))
+            .hint("use a precision of at most 38, and a scale from 0 to the precision"));
+    }
+    Ok(ColumnType::Numeric(Some((precision as u8, scale as i8))))
+}
+
+fn length(written: &CharacterLength) -> Result<u32> {
+    let length = match written {
+        CharacterLength::IntegerLength { length, .. } => u32::try_from(*length).ok(),
+        CharacterLength::Max => None,
+    };
+    let message = || format!("the length of a text type must be between 1 and {LENGTH_MAX}");
+    let length = length.filter(|length| (1..=LENGTH_MAX).contains(length));
+    length.ok_or_else(|| Error::new("22023", message()))
+}

@@ -1,0 +1,231 @@
+//! Decides which kind of table CREATE TABLE makes (docs/data-model.md).
+//!
+//! The statement is read twice, in the grammar of series tables and in that of ordinary ones. So is ALTER TABLE, whose
+//! table is not known yet.
+
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+use model::ordinary::ColumnType;
+use values::error::Error;
+
+use crate::parser::definition::{definition, ordinary};
+use crate::parser::ordinary::{elements, refused};
+use crate::parser::tables::series_columns;
+use crate::parser::{Failure, Parsed, count, name, take, word};
+use crate::statement::ordinary::{Ddl, NewColumn, NewTable, TableKind};
+use crate::statement::{Definition, Statement};
+
+/// What one grammar made of some tokens, and where it stopped.
+pub(super) struct Reading<T> {
+    result: Parsed<T>,
+    end: usize,
+}
+
+impl<T> Reading<T> {
+    /// Reads, and goes back to where it began.
+    pub(super) fn of(p: &mut Parser<'_>, read: impl FnOnce(&mut Parser<'_>) -> Parsed<T>) -> Self {
+        let start = p.index();
+        let (result, end) = (read(p), p.index());
+        seek(p, start);
+        Self { result, end }
+    }
+
+    /// Goes on behind what was read.
+    fn accept(self, p: &mut Parser<'_>) -> Parsed<T> {
+        seek(p, self.end);
+        self.result
+    }
+}
+
+fn seek(p: &mut Parser<'_>, index: usize) {
+    while p.index() > index {
+        p.prev_token();
+    }
+    while p.index() < index {
+        p.next_token_no_skip();
+    }
+}
+
+/// Goes on behind the readings, and keeps the error of one that failed. If both failed, the one that came further tells
+/// what is wrong.
+pub(super) fn either<S, O>(
+    p: &mut Parser<'_>,
+    series: Reading<S>,
+    ordinary: Reading<O>,
+) -> Parsed<(Result<S, Error>, Result<O, Error>)> {
+    let kept = |failure: Failure| {
+        let mut error = failure.into_error("");
+        error.position = None;
+        error
+    };
+    seek(p, if series.result.is_ok() { series.end } else { ordinary.end });
+    match (series.result, ordinary.result) {
+        (Err(failure), Err(_)) if series.end > ordinary.end => Err(failure),
+        (Err(_), Err(failure)) => Err(failure),
+        (series, ordinary) => Ok((series.map_err(kept), ordinary.map_err(kept))),
+    }
+}
+
+/// Reads `[USING heap | series] [WITH (fillfactor = n)]`. The option only says that the table is ordinary: pg_dump
+/// writes no USING.
+pub(super) fn using(p: &mut Parser<'_>) -> Parsed<Option<TableKind>> {
+    let kind = access_method(p)?;
+    if word(p, 2) != "FILLFACTOR" || !take(p, "WITH") {
+        return Ok(kind);
+    }
+    p.expect_token(&Token::LParen)?;
+    p.advance_token();
+    p.expect_token(&Token::Eq)?;
+    count(p, "fillfactor")?;
+    p.expect_token(&Token::RParen)?;
+    Ok(kind.or(Some(TableKind::Ordinary)))
+}
+
+fn access_method(p: &mut Parser<'_>) -> Parsed<Option<TableKind>> {
+    if !take(p, "USING") {
+        return Ok(None);
+    }
+    match name(p)?.as_str() {
+        "heap" => Ok(Some(TableKind::Ordinary)),
+        "series" => Ok(Some(TableKind::Series)),
+        other => {
+            let error = Error::new("42704", format!("access method \"{other}\" does not exist"));
+            Err(error.hint("use heap or series").into())
+        }
+    }
+}
+
+/// Reads what follows the opening parenthesis of CREATE TABLE.
+pub(super) fn create(
+    p: &mut Parser<'_>,
+    name: Vec<String>,
+    if_not_exists: bool,
+) -> Parsed<Statement> {
+    let (has_series_words, asked) = Reading::of(p, skim).result?;
+    let series = Reading::of(p, series_columns);
+    let table = Reading::of(p, |p| {
+        let (columns, constraints) = elements(p)?;
+        Ok(NewTable { name: name.clone(), if_not_exists, columns, constraints })
+    });
+    let kind = match (asked, &table.result) {
+        (Some(kind), _) => Some(kind),
+        _ if has_series_words => Some(TableKind::Series),
+        (None, Ok(table)) => kind_of(table, series.result.is_ok()),
+        (None, Err(_)) if series.result.is_ok() || series.end > table.end => {
+            Some(TableKind::Series)
+        }
+        (None, Err(_)) => Some(TableKind::Ordinary),
+    };
+    let statement = if kind == Some(TableKind::Ordinary) {
+        ordinary(Ddl::CreateTable(table.accept(p)?))
+    } else {
+        let could_be_ordinary = asked.is_none() && table.result.is_ok();
+        let (columns, keyless) = series.accept(p).map_err(|failure| match failure {
+            Failure::Own(error) if could_be_ordinary => Failure::Own(suggest_ordinary(error)),
+            other => other,
+        })?;
+        let undecided = table.result.ok().filter(|_| kind.is_none());
+        definition(Definition::CreateTable { name, if_not_exists, columns, keyless, undecided })
+    };
+    using(p)?;
+    match word(p, 0).as_str() {
+        what @ ("INHERITS" | "PARTITION" | "TABLESPACE" | "WITH") => {
+            Err(refused(format!("CREATE TABLE … {what}"), "leave it out"))
+        }
+        _ => statement,
+    }
+}
+
+/// Returns the kind of a table that is valid as an ordinary one; `None` if it is undecided.
+fn kind_of(table: &NewTable, is_valid_series: bool) -> Option<TableKind> {
+    use ColumnType::{Time, Timestamp, TimestampTz};
+    let mut keys = table.constraints.iter().filter_map(|one| one.rule.key()).peekable();
+    if keys.peek().is_some() {
+        let all_have_time = keys.all(|key| key.iter().any(|column| column == "time"));
+        return Some(if all_have_time { TableKind::Series } else { TableKind::Ordinary });
+    }
+    let has_default = |column: &NewColumn| column.default.is_some();
+    match table.columns.iter().find(|column| column.name == "time").map(|time| &time.column_type) {
+        // A dump adds the key later, and it may lack `time`.
+        Some(Timestamp | TimestampTz) => None,
+        Some(Time) => Some(TableKind::Ordinary),
+        // Refused: it is most likely meant as the time of a series.
+        Some(_) => Some(TableKind::Series),
+        None if is_valid_series && !table.columns.iter().any(has_default) => None,
+        None => Some(TableKind::Ordinary),
+    }
+}
+
+/// Passes over the columns. Returns whether they have `TAGS (…)` or `CODEC (…)`, and the kind that USING asks for.
+fn skim(p: &mut Parser<'_>) -> Parsed<(bool, Option<TableKind>)> {
+    let (mut depth, mut has_series_words, mut before) = (1, false, Token::LParen);
+    while depth > 0 && !matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
+        if depth == 1 && p.peek_nth_token_ref(1).token == Token::LParen {
+            // `REFERENCES tags (id)` names a table.
+            let is_table = match &before {
+                Token::Word(word) => word.value.eq_ignore_ascii_case("references"),
+                other => *other == Token::Period,
+            };
+            has_series_words |= !is_table && ["TAGS", "CODEC"].contains(&word(p, 0).as_str());
+        }
+        before = p.next_token().token;
+        depth += i32::from(before == Token::LParen) - i32::from(before == Token::RParen);
+    }
+    Ok((has_series_words, using(p)?))
+}
+
+fn suggest_ordinary(error: Error) -> Error {
+    const HINT: &str = "add USING heap after the columns for an ordinary table";
+    let hint = error.hint.as_ref().map_or(HINT.to_owned(), |hint| format!("{hint}; or {HINT}"));
+    error.hint(hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::parser::parse;
+    use crate::statement::{Definition, Statement};
+
+    fn kind(rest: &str) -> &'static str {
+        let statements = match parse(&format!("CREATE TABLE t {rest} ; SELECT 1")) {
+            Ok(statements) => statements,
+            Err(error) => return error.sqlstate,
+        };
+        let [Statement::Definition(definition), _] = statements.as_slice() else { panic!() };
+        match definition.as_ref() {
+            Definition::CreateTable { undecided: Some(_), keyless: false, .. } => "undecided",
+            Definition::CreateTable { .. } => "series",
+            _ => "ordinary",
+        }
+    }
+
+    #[test]
+    fn the_first_rule_that_applies_decides_the_kind() {
+        let cases = [
+            ("(a bigint) USING heap", "ordinary"),
+            ("(time timestamptz, a jsonb) USING heap", "ordinary"),
+            ("(a text, v double, PRIMARY KEY (a)) USING series", "series"),
+            ("(time timestamptz, a int) WITH (fillfactor='100')", "ordinary"),
+            ("(a bigint) USING other", "42704"),
+            ("(a text, v double, TAGS(b), PRIMARY KEY (a))", "series"),
+            ("(a bigint DEFAULT 1 CODEC(DELTA))", "series"),
+            ("(a bytea, TAGS(b))", "0A000"),
+            ("(a int REFERENCES tags (id), b int REFERENCES d.codec (id))", "ordinary"),
+            ("(id serial PRIMARY KEY, time timestamptz)", "ordinary"),
+            ("(a text, v double, PRIMARY KEY (time, a))", "series"),
+            ("(time timestamptz, a text UNIQUE, PRIMARY KEY (time, a))", "ordinary"),
+            ("(time timestamptz DEFAULT now(), v double NOT NULL)", "series"),
+            ("(time timestamptz, a jsonb)", "0A000"),
+            ("(time bigint, a bigint)", "42804"),
+            ("(a bigint DEFAULT 1)", "ordinary"),
+            ("(a bigint CHECK (a > 0))", "ordinary"),
+            ("(a bigint, made timestamp)", "ordinary"),
+            ("(a bigint unsigned)", "series"),
+            ("(a bigint NOT NULL, b varchar(9))", "undecided"),
+            ("(a date, b)", "42601"),
+            ("(a date) PARTITION BY RANGE (a)", "0A000"),
+        ];
+        for (rest, expected) in cases {
+            assert_eq!(kind(rest), expected, "{rest}");
+        }
+    }
+}

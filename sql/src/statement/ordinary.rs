@@ -1,0 +1,324 @@
+//! DDL of ordinary tables, indexes and sequences, as parsed.
+
+use std::fmt;
+
+use datafusion::sql::sqlparser::ast;
+use model::ordinary::{Action, ColumnType, Timing};
+use values::quoting::{self, dotted};
+
+/// A statement about ordinary tables, indexes or sequences.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ddl {
+    CreateTable(NewTable),
+    /// One action of an ALTER TABLE.
+    AlterTable {
+        name: Vec<String>,
+        action: TableAction,
+    },
+    CreateIndex(NewIndex),
+    RenameIndex {
+        name: Vec<String>,
+        if_exists: bool,
+        to: String,
+    },
+    CreateSequence {
+        name: Vec<String>,
+        if_not_exists: bool,
+        options: SequenceOptions,
+    },
+    AlterSequence {
+        name: Vec<String>,
+        if_exists: bool,
+        options: SequenceOptions,
+    },
+    RenameSequence {
+        name: Vec<String>,
+        if_exists: bool,
+        to: String,
+    },
+    Drop {
+        kind: ObjectKind,
+        names: Vec<Vec<String>>,
+        if_exists: bool,
+        cascade: bool,
+    },
+    Truncate {
+        names: Vec<Vec<String>>,
+        restarts: bool,
+        cascade: bool,
+    },
+}
+
+/// What DROP removes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ObjectKind {
+    Table,
+    Index,
+    Sequence,
+}
+
+/// What `USING` asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TableKind {
+    Ordinary,
+    Series,
+}
+
+/// CREATE TABLE.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewTable {
+    pub name: Vec<String>,
+    pub if_not_exists: bool,
+    pub columns: Vec<NewColumn>,
+    /// Those of the columns too, in the order in which they are written.
+    pub constraints: Vec<Constraint>,
+}
+
+/// A column of CREATE TABLE or ADD COLUMN.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewColumn {
+    pub name: String,
+    pub column_type: ColumnType,
+    pub not_null: bool,
+    pub default: Option<NewDefault>,
+}
+
+/// What fills a column.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NewDefault {
+    /// An SQL expression.
+    Expression(String),
+    Serial,
+    Identity {
+        is_always: bool,
+        options: SequenceOptions,
+    },
+}
+
+/// A constraint, with its name if one is given.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Constraint {
+    pub name: Option<String>,
+    pub rule: Rule,
+}
+
+/// What a constraint demands.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Rule {
+    PrimaryKey(Vec<String>),
+    Unique(Vec<String>),
+    Check(Box<ast::Expr>),
+    ForeignKey(Reference),
+}
+
+/// A foreign key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reference {
+    pub columns: Vec<String>,
+    pub parent: Vec<String>,
+    /// Empty for the primary key.
+    pub parent_columns: Vec<String>,
+    pub on_delete: Action,
+    pub on_update: Action,
+    pub timing: Timing,
+}
+
+/// CREATE INDEX.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewIndex {
+    pub name: Option<String>,
+    pub if_not_exists: bool,
+    pub table: Vec<String>,
+    pub is_unique: bool,
+    /// Columns or expressions, each with whether DESC follows it.
+    pub keys: Vec<(ast::Expr, bool)>,
+    pub predicate: Option<Box<ast::Expr>>,
+}
+
+/// Options of a sequence. `None`: not given. `Some(None)`: NO MINVALUE, RESTART without a number, OWNED BY NONE.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SequenceOptions {
+    pub column_type: Option<ColumnType>,
+    pub increment: Option<i64>,
+    pub min: Option<Option<i64>>,
+    pub max: Option<Option<i64>>,
+    pub start: Option<i64>,
+    pub restart: Option<Option<i64>>,
+    pub cycles: Option<bool>,
+    /// A table and a column.
+    pub owner: Option<Option<(Vec<String>, String)>>,
+    /// SEQUENCE NAME of an identity.
+    pub name: Option<Vec<String>>,
+}
+
+/// An action of ALTER TABLE.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TableAction {
+    AddColumn {
+        column: NewColumn,
+        constraints: Vec<Constraint>,
+        if_not_exists: bool,
+    },
+    DropColumn {
+        name: String,
+        if_exists: bool,
+        cascade: bool,
+    },
+    AlterColumn(String, ColumnAction),
+    AddConstraint(Constraint),
+    DropConstraint {
+        name: String,
+        if_exists: bool,
+        cascade: bool,
+    },
+    RenameColumn(String, String),
+    RenameConstraint(String, String),
+    Rename(String),
+    /// OWNER TO, which changes nothing.
+    Owner,
+}
+
+/// An action of ALTER COLUMN.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ColumnAction {
+    /// TYPE, with the expression of USING.
+    Type(ColumnType, Option<Box<ast::Expr>>),
+    /// An SQL expression, or none.
+    Default(Option<String>),
+    NotNull(bool),
+    AddIdentity {
+        is_always: bool,
+        options: SequenceOptions,
+    },
+    SetIdentity {
+        is_always: Option<bool>,
+        options: SequenceOptions,
+    },
+    DropIdentity {
+        if_exists: bool,
+    },
+}
+
+impl Ddl {
+    /// Returns the first relation or index that it names.
+    pub fn first_name(&self) -> &[String] {
+        match self {
+            Self::CreateTable(NewTable { name, .. })
+            | Self::AlterTable { name, .. }
+            | Self::CreateIndex(NewIndex { table: name, .. })
+            | Self::RenameIndex { name, .. }
+            | Self::CreateSequence { name, .. }
+            | Self::AlterSequence { name, .. }
+            | Self::RenameSequence { name, .. } => name,
+            Self::Drop { names, .. } | Self::Truncate { names, .. } => {
+                names.first().map_or(&[], Vec::as_slice)
+            }
+        }
+    }
+
+    /// Returns the command tag.
+    pub fn tag(&self) -> &'static str {
+        match self {
+            Self::CreateTable(_) => "CREATE TABLE",
+            Self::AlterTable { .. } => "ALTER TABLE",
+            Self::CreateIndex(_) => "CREATE INDEX",
+            Self::RenameIndex { .. } => "ALTER INDEX",
+            Self::CreateSequence { .. } => "CREATE SEQUENCE",
+            Self::AlterSequence { .. } | Self::RenameSequence { .. } => "ALTER SEQUENCE",
+            Self::Drop { kind: ObjectKind::Table, .. } => "DROP TABLE",
+            Self::Drop { kind: ObjectKind::Index, .. } => "DROP INDEX",
+            Self::Drop { kind: ObjectKind::Sequence, .. } => "DROP SEQUENCE",
+            Self::Truncate { .. } => "TRUNCATE TABLE",
+        }
+    }
+}
+
+impl ObjectKind {
+    /// Returns its word in messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Table => "table",
+            Self::Index => "index",
+            Self::Sequence => "sequence",
+        }
+    }
+}
+
+impl Rule {
+    /// Returns the columns of a primary key or a unique constraint.
+    pub fn key(&self) -> Option<&[String]> {
+        match self {
+            Self::PrimaryKey(columns) | Self::Unique(columns) => Some(columns),
+            Self::Check(_) | Self::ForeignKey(_) => None,
+        }
+    }
+}
+
+/// The summary for the audit log.
+impl fmt::Display for Ddl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ", self.tag())?;
+        match self {
+            Self::CreateTable(NewTable { name, .. })
+            | Self::CreateSequence { name, .. }
+            | Self::AlterSequence { name, .. } => f.write_str(&dotted(name)),
+            Self::AlterTable { name, action } => write!(f, "{} {action}", dotted(name)),
+            Self::CreateIndex(NewIndex { name, table, .. }) => {
+                name.iter().try_for_each(|name| write!(f, "{} ", quoting::name(name)))?;
+                write!(f, "ON {}", dotted(table))
+            }
+            Self::RenameIndex { name, to, .. } | Self::RenameSequence { name, to, .. } => {
+                write!(f, "{} RENAME TO {}", dotted(name), quoting::name(to))
+            }
+            Self::Drop { names, .. } | Self::Truncate { names, .. } => {
+                f.write_str(&names.iter().map(|name| dotted(name)).collect::<Vec<_>>().join(", "))
+            }
+        }
+    }
+}
+
+/// The summary for the audit log.
+impl fmt::Display for TableAction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let quoted = quoting::name;
+        match self {
+            Self::AddColumn { column, .. } => write!(f, "ADD {}", quoted(&column.name)),
+            Self::DropColumn { name, .. } => write!(f, "DROP {}", quoted(name)),
+            Self::AlterColumn(name, action) => write!(f, "ALTER {} {action}", quoted(name)),
+            Self::AddConstraint(Constraint { name, rule }) => {
+                f.write_str("ADD ")?;
+                name.iter().try_for_each(|name| write!(f, "CONSTRAINT {} ", quoted(name)))?;
+                match rule {
+                    Rule::PrimaryKey(key) => write!(f, "PRIMARY KEY ({})", key.join(", ")),
+                    Rule::Unique(key) => write!(f, "UNIQUE ({})", key.join(", ")),
+                    Rule::Check(condition) => write!(f, "CHECK ({condition})"),
+                    Rule::ForeignKey(key) => write!(f, "REFERENCES {}", dotted(&key.parent)),
+                }
+            }
+            Self::DropConstraint { name, .. } => write!(f, "DROP CONSTRAINT {}", quoted(name)),
+            Self::RenameColumn(from, to) => {
+                write!(f, "RENAME COLUMN {} TO {}", quoted(from), quoted(to))
+            }
+            Self::RenameConstraint(from, to) => {
+                write!(f, "RENAME CONSTRAINT {} TO {}", quoted(from), quoted(to))
+            }
+            Self::Rename(to) => write!(f, "RENAME TO {}", quoted(to)),
+            Self::Owner => f.write_str("OWNER"),
+        }
+    }
+}
+
+impl fmt::Display for ColumnAction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Type(column_type, _) => write!(f, "TYPE {}", column_type.sql()),
+            Self::Default(Some(default)) => write!(f, "SET DEFAULT {default}"),
+            Self::Default(None) => f.write_str("DROP DEFAULT"),
+            Self::NotNull(true) => f.write_str("SET NOT NULL"),
+            Self::NotNull(false) => f.write_str("DROP NOT NULL"),
+            Self::AddIdentity { .. } => f.write_str("ADD IDENTITY"),
+            Self::SetIdentity { .. } => f.write_str("SET IDENTITY"),
+            Self::DropIdentity { .. } => f.write_str("DROP IDENTITY"),
+        }
+    }
+}
