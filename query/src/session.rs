@@ -336,8 +336,12 @@ impl Session {
             let message = format!("\"{table}\" is {what}, which is read only");
             return Err(Error::new("42809", message));
         }
+        if let Some(other) = catalog.relation(database.id, table) {
+            let what = if other.sequence().is_some() { "a sequence" } else { "an ordinary table" };
+            return Err(Error::new("42809", format!("\"{table}\" is {what}, not a series table")));
+        }
         let error = Error::new("42P01", format!("relation \"{}\" does not exist", name.join(".")));
-        let names = catalog.tables(database.id).map(|table| table.name.as_str());
+        let names = catalog.relations(database.id).map(|table| table.name.as_str());
         Err(match nearest(table, names) {
             Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),
             None => error,

@@ -97,7 +97,10 @@ impl Session {
             GrantedOn::Database(name) => GrantObject::Database(self.user_database(name)?.id),
             GrantedOn::Table(name) => GrantObject::Table(match self.external(name) {
                 Some((_, table)) => table.id,
-                None => self.user_table(name)?.1.id,
+                None => match self.relation_named(name) {
+                    Some(relation) => relation.id,
+                    None => self.user_table(name)?.1.id,
+                },
             }),
         })
     }
