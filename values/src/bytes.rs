@@ -67,7 +67,7 @@ pub fn numeric_text(bytes: &[u8]) -> Option<String> {
         return None;
     };
     let is_digit = |digit: &i16| (0..10_000).contains(digit);
-    if usize::try_from(*count) != Some(digits.len()) || !digits.iter().all(is_digit) {
+    if usize::try_from(*count) != Ok(digits.len()) || !digits.iter().all(is_digit) {
         return None;
     }
     let sign = match sign.cast_unsigned() {
