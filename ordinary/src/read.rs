@@ -10,6 +10,7 @@ pub mod sequence;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use cluster::{Cluster, KeyRange, ReadView};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::cast;
@@ -31,6 +32,7 @@ use execution::plan_nodes::PlannedPlan;
 use execution::scan_by;
 use execution::storage_error::storage_error;
 use execution::table::context::ScanContext;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use model::ordinary::OrdinaryTable;
 use model::{DatabaseId, TableSchema};
@@ -40,6 +42,7 @@ use crate::access::{Access, Cursor, PAGE_ENTRIES};
 use crate::changes::Changes;
 use crate::key::{row_key, space_prefix};
 use crate::row::{STORED, StoredRow, decode_columns};
+use crate::write::LOCKED_KEYS_MAX;
 
 /// The schema in which each table is found by its id, with the column [`STORED`] behind its own.
 pub const STORED_SCHEMA: &str = "?stored?";
@@ -55,18 +58,35 @@ pub enum Protects {
     Ranges,
 }
 
+/// Waits for the transactions that have locked these keys, and locks them.
+#[derive(Clone)]
+pub struct Locker(pub Arc<dyn Fn(Vec<Bytes>) -> BoxFuture<'static, Result<()>> + Send + Sync>);
+
+impl std::fmt::Debug for Locker {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Locker")
+    }
+}
+
 /// What the scans of one plan share. It is an extension of the session's configuration.
 #[derive(Debug)]
 pub struct RowScans {
     changes: Option<Arc<Changes>>,
     protects: Protects,
+    locker: Option<Locker>,
     snapshots: tokio::sync::Mutex<HashMap<DatabaseId, Access>>,
 }
 
 impl RowScans {
     /// Starts the scans of a query that sees these changes.
     pub fn new(changes: Option<Arc<Changes>>, protects: Protects) -> Self {
-        Self { changes, protects, snapshots: tokio::sync::Mutex::default() }
+        Self { changes, protects, locker: None, snapshots: tokio::sync::Mutex::default() }
+    }
+
+    /// Has each scan lock its rows before it reads them, if they are few.
+    #[must_use]
+    pub fn locking(self, locker: Option<Locker>) -> Self {
+        Self { locker, ..self }
     }
 
     async fn access(
@@ -123,6 +143,10 @@ impl OrdinaryRows {
             let scans = state.config().get_extension::<RowScans>();
             let scans =
                 scans.ok_or_else(|| Error::internal("a query has the scans of its rows"))?;
+            if let (Some(locker), Some(changes)) = (&scans.locker, &scans.changes) {
+                let condition = self.condition(state, filters)?;
+                locker.0(Box::pin(self.keys_to_lock(changes, filters, condition)).await?).await?;
+            }
             let context = state.config().get_extension::<ScanContext>();
             let view = context.as_ref().map(|context| &context.view);
             let checked = scans.access(&self.cluster, self.table.database, view).await?;
@@ -172,6 +196,50 @@ impl OrdinaryRows {
                 }
             })
         })
+    }
+
+    /// Looks at an earlier snapshot than the query's, which must have what the holders of the locks commit.
+    async fn keys_to_lock(
+        &self,
+        changes: &Arc<Changes>,
+        filters: &[Expr],
+        condition: Option<Arc<dyn PhysicalExpr>>,
+    ) -> Result<Vec<Bytes>> {
+        let access = Access::open(&self.cluster, self.table.database, Arc::clone(changes))
+            .await?
+            .unchecked();
+        access.enter(&self.table).await?;
+        let all = KeyRange::prefix(&space_prefix(self.table.id, self.definition().rows));
+        let rows = match lookup::rows(&access, &self.table, filters).await? {
+            Some(rows) => rows,
+            None => next_rows(&mut access.cursor(&all)).await?.unwrap_or_default(),
+        };
+        let passing = self.passing(&rows, condition.as_ref())?;
+        Ok(if passing.len() > LOCKED_KEYS_MAX {
+            Vec::new()
+        } else {
+            passing.into_iter().map(|(key, _)| key).collect()
+        })
+    }
+
+    /// Returns the rows for which a condition is true, with their keys.
+    fn passing<'a>(
+        &self,
+        rows: &'a [StoredRow],
+        condition: Option<&Arc<dyn PhysicalExpr>>,
+    ) -> Result<Vec<(Bytes, &'a StoredRow)>> {
+        let all =
+            self.batch(&(0..self.schema.fields().len()).collect::<Vec<_>>(), &self.schema, rows)?;
+        let passes = condition
+            .map(|condition| condition.evaluate(&all)?.into_array(rows.len()))
+            .transpose()?;
+        let passes = passes.as_ref().and_then(|passes| passes.as_boolean_opt());
+        let rows = rows.iter().enumerate().filter(|(at, _)| {
+            passes.is_none_or(|passes| passes.is_valid(*at) && passes.value(*at))
+        });
+        Ok(rows
+            .map(|(_, row)| (row_key(self.table.id, self.definition().rows, row.id), row))
+            .collect())
     }
 
     /// Returns the filters as one expression over all columns.
@@ -247,21 +315,8 @@ struct Decoder {
 impl Decoder {
     fn batch(&self, rows: &[StoredRow]) -> Result<RecordBatch> {
         if let Some((access, condition)) = &self.locking {
-            let OrdinaryRows { table, schema, .. } = &self.table;
-            let all =
-                self.table.batch(&(0..schema.fields().len()).collect::<Vec<_>>(), schema, rows)?;
-            let passes = condition
-                .as_ref()
-                .map(|condition| condition.evaluate(&all)?.into_array(rows.len()))
-                .transpose()?;
-            let passes = passes.as_ref().and_then(|passes| passes.as_boolean_opt());
-            for (at, row) in rows.iter().enumerate() {
-                if passes.is_none_or(|passes| passes.is_valid(at) && passes.value(at)) {
-                    access.expect(
-                        &row_key(table.id, self.table.definition().rows, row.id),
-                        &row.value,
-                    )?;
-                }
+            for (key, row) in self.table.passing(rows, condition.as_ref())? {
+                access.expect(&key, &row.value)?;
             }
         }
         self.table.batch(&self.positions, &self.schema, rows)

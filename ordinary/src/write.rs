@@ -69,7 +69,7 @@ pub use redefine::{Rows, redefine};
 /// Rows are converted and written in parts of so many, between which a statement can be cancelled.
 const PART_ROWS: usize = 8_192;
 /// The most keys that a statement locks. One that changes more rows relies on the conditions of its commit.
-const LOCKED_KEYS_MAX: usize = 64;
+pub(crate) const LOCKED_KEYS_MAX: usize = 64;
 /// The DETAIL of [`is_stale`].
 const STALE: &str = "A row was changed while the statement ran.";
 

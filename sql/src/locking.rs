@@ -10,6 +10,21 @@ use crate::parser::fold;
 use crate::statement::Statement;
 use crate::visit::visit;
 
+/// Whether a query waits for rows that others have locked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Waiting {
+    /// It does.
+    Allowed,
+    /// NOWAIT.
+    Refused,
+}
+
+/// Returns how a query waits, if it ends with FOR UPDATE.
+pub fn update_lock(query: &Statement) -> Option<Waiting> {
+    let lock = tree(query)?.locks.iter().find(|lock| lock.lock_type == ast::LockType::Update)?;
+    Some(if lock.nonblock.is_some() { Waiting::Refused } else { Waiting::Allowed })
+}
+
 /// Returns whether a query or one of its subqueries has a locking clause.
 pub fn locks_rows(query: &Statement) -> bool {
     tree(query).is_some_and(|query| visit(query, &mut FindLock).is_break())

@@ -14,7 +14,10 @@ sys.dont_write_bytecode = True
 from differential import postgres
 
 TABLES = """CREATE TABLE keyed (time timestamptz, k text, n bigint, s text, PRIMARY KEY (time, k));
-    CREATE TABLE keyless (time timestamptz, k text, n bigint, s text)"""
+    CREATE TABLE keyless (time timestamptz, k text, n bigint, s text);
+    CREATE TABLE plain (who int, k text, n int CHECK (n < 12), PRIMARY KEY (who, k));
+    CREATE TABLE child (who int, k text, n int, UNIQUE (who, n),
+        FOREIGN KEY (who, k) REFERENCES plain ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED)"""
 FAILING = "SELECT 1 / 0"
 
 
@@ -55,6 +58,22 @@ class Script:
             f"DELETE FROM {table} WHERE {own}",
         )
 
+    def ordinary(self):
+        # Locks outlive a failed statement here, so each connection changes its own rows, and reads all.
+        key, number = self.one(*"abc"), self.random.randrange(9)
+        row, own = f"({self.who}, '{key}', {number})", f"who = {self.who} AND {self.one(f'n > {number}', f'k = {key!r}')}"
+        return self.one(
+            f"INSERT INTO plain VALUES {row}",
+            f"INSERT INTO plain VALUES {row} ON CONFLICT (who, k) DO UPDATE SET n = plain.n + excluded.n RETURNING *",
+            f"INSERT INTO child VALUES {row} ON CONFLICT DO NOTHING",
+            f"INSERT INTO child SELECT who, k, {number} FROM plain WHERE {own}",
+            f"UPDATE plain SET n = n + 2 WHERE {own} RETURNING k, n",
+            f"UPDATE {self.one('plain', 'child')} SET k = '{self.one(*'abc')}' WHERE {own}",
+            f"DELETE FROM {self.one('plain', 'child')} WHERE {own} RETURNING *",
+            "SELECT * FROM plain FULL JOIN child USING (who, k)",
+            f"SELECT * FROM child WHERE {own}",
+        )
+
     def read(self):
         table = self.one("keyed", "keyed", "keyless", "scratch", f"own{self.who}")
         return self.one(
@@ -86,6 +105,8 @@ class Script:
             return self.one("BEGIN", "BEGIN; SAVEPOINT p", f"{self.write()}; {self.one(self.write(), FAILING, 'BEGIN')}")
         if draw < 22:
             return self.one("COMMIT", "COMMIT", "COMMIT", "ROLLBACK", "SAVEPOINT p", "SAVEPOINT p", "ROLLBACK TO p", "RELEASE p")
+        if self.random.randrange(3) == 0:
+            return self.ordinary()
         return self.write() if draw < 68 else self.read() if draw < 95 else self.define()
 
 
@@ -124,7 +145,7 @@ def main(url, seed, count):
         for _ in range(count):
             who = turns.randrange(2)
             step(who, scripts[who].next(theirs[who].info.transaction_status.name))
-        for statement in ("COMMIT", "SELECT * FROM keyed", "SELECT * FROM keyless", "SELECT * FROM own0", "SELECT * FROM own1"):
+        for statement in ("COMMIT", "SELECT * FROM keyed", "SELECT * FROM keyless", "SELECT * FROM own0", "SELECT * FROM own1", "SELECT * FROM plain", "SELECT * FROM child"):
             step(0, statement)
             step(1, statement)
     print("ok")

@@ -1,6 +1,7 @@
 //! Queries whose rows COMMIT checks: those with FOR UPDATE, and all of a serializable transaction.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
@@ -8,7 +9,8 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use execution::table::context::ScanObserver;
 use futures::future::BoxFuture;
 use futures::{TryStreamExt, stream};
-use sql::locking::{locks_rows, whole_rows};
+use ordinary::read::Locker;
+use sql::locking::{Waiting, locks_rows, update_lock, whole_rows};
 use sql::statement::Statement;
 use values::error::Result;
 
@@ -18,6 +20,30 @@ use crate::session::transaction::checks::{Expected, Reading};
 
 /// Later queries of a serializable transaction are not kept: any write to their tables is a conflict.
 const REPEATABLE_MAX: usize = 10_000;
+
+/// While it lives, scans of ordinary tables lock their rows.
+struct Locking<'a>(&'a Session);
+
+impl<'a> Locking<'a> {
+    fn begin(session: &'a Session, query: &Statement) -> Option<Self> {
+        let limit = match update_lock(query)? {
+            Waiting::Allowed => session.settings.lock().lock_timeout(),
+            Waiting::Refused => Some(Duration::ZERO),
+        };
+        let owner = Arc::clone(&session.actor.owner);
+        session.transaction.lock().locker = Some(Locker(Arc::new(move |keys| {
+            let owner = Arc::clone(&owner);
+            Box::pin(async move { owner.lock_rows(&keys, limit).await })
+        })));
+        Some(Self(session))
+    }
+}
+
+impl Drop for Locking<'_> {
+    fn drop(&mut self) {
+        self.0.transaction.lock().locker = None;
+    }
+}
 
 /// Runs a query of a transaction, and notes its rows if COMMIT has to check them.
 pub(super) fn query<'a>(
@@ -36,7 +62,10 @@ pub(super) fn query<'a>(
             let _reading = Reading::begin(session).logging_to(log as Arc<dyn ScanObserver>);
             return unchecked_query(session, query, params).await;
         }
-        let rows = noted(session, (query, params), is_strict).await?;
+        let rows = {
+            let _locking = Locking::begin(session, query);
+            noted(session, (query, params), is_strict).await?
+        };
         // A lock protects all columns: the client may read the others with its next query.
         if let Some(whole) = whole_rows(query) {
             let mut whole = noted(session, (&whole, params), is_strict).await?;

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use cluster::ChangeLock;
 use futures::future::BoxFuture;
 use ordinary::changes::Changes;
-use ordinary::read::{Protects, RowScans};
+use ordinary::read::{Locker, Protects, RowScans};
 use ordinary::write::{Postponed, PostponedPosition};
 use values::error::{Error, Result};
 
@@ -64,6 +64,8 @@ pub(crate) struct Transaction {
     pub(crate) postponed: Arc<Postponed>,
     /// Keeps other writers of ordinary tables out until COMMIT.
     pub(crate) tables_lock: Option<ChangeLock>,
+    /// Set while a query with FOR UPDATE is planned.
+    pub(crate) locker: Option<Locker>,
     pub(crate) checks: Checks,
     /// Whether the cluster was asked to commit it, and has not refused.
     pub(crate) may_be_committed: bool,
@@ -172,7 +174,8 @@ impl Session {
         self.start_row_changes();
         let is_serializable = self.settings.lock().is_serializable();
         let protects = if is_serializable { Protects::Ranges } else { Protects::Rows };
-        Arc::new(RowScans::new(self.row_changes(), protects))
+        let locker = self.transaction.lock().locker.clone();
+        Arc::new(RowScans::new(self.row_changes(), protects).locking(locker))
     }
 
     /// Returns whether COMMIT has anything to store.

@@ -23,6 +23,20 @@ fn transactions_through_different_nodes_lose_no_update() {
     python("transactions.py", &[url(1), url(2)]);
 }
 
+#[test]
+fn ordinary_tables_keep_their_constraints_under_concurrent_writers() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    python("ordinary_tables.py", &[server.url()]);
+}
+
+#[test]
+fn ordinary_tables_keep_their_constraints_through_different_nodes() {
+    let nodes = Nodes::start(3);
+    let url = |node| format!("postgresql://root@127.0.0.1:{}/cnosdb", nodes.port(node));
+    python("ordinary_tables.py", &[url(1), url(2)]);
+}
+
 /// `CNOSDB_SCRIPT_STATEMENTS` sets how many statements run, `CNOSDB_SCRIPT_SEED` which.
 #[test]
 fn random_transactions_are_answered_as_by_postgresql() {
