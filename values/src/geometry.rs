@@ -105,9 +105,8 @@ pub fn check(text: &str, shape: Shape, column: &Column) -> Result<()> {
 /// Returns the shape as its two first dimensions are.
 ///
 /// # Errors
-/// 22023 where it is no valid shape: a ring that crosses itself, a line of one place, a place without end.
+/// 22023 for a coordinate that is too large.
 pub fn planar(wkt: Wkt<f64>) -> Result<Geometry<f64>> {
-    let invalid = |why: String| Error::new("22023", format!("invalid geometry: {why}"));
     let geometry = Geometry::try_from(wkt).map_err(|why| invalid(why.to_string()))?;
     let inside = |place: geo::Coord<f64>| {
         [place.x, place.y].iter().all(|one| (-COORDINATE_MAX..=COORDINATE_MAX).contains(one))
@@ -115,23 +114,33 @@ pub fn planar(wkt: Wkt<f64>) -> Result<Geometry<f64>> {
     if !geometry.coords_iter().all(inside) {
         return Err(invalid(format!("a coordinate beyond {COORDINATE_MAX:e}")));
     }
-    if has_empty_part(&geometry) {
-        return Err(invalid("a part of it is empty".to_owned()));
-    }
-    geometry.check_validation().map_err(|why| invalid(why.to_string()))?;
-    Ok(geometry)
+    Ok(without_empty_parts(geometry))
 }
 
-/// Returns whether a shape of several has one that is empty: the library's measures are wrong then.
-fn has_empty_part(geometry: &Geometry<f64>) -> bool {
-    match geometry {
-        Geometry::MultiLineString(lines) => lines.iter().any(HasDimensions::is_empty),
-        Geometry::MultiPolygon(polygons) => polygons.iter().any(HasDimensions::is_empty),
+/// Refuses a shape that has no defined interior: a ring that crosses itself, a line of one point.
+///
+/// # Errors
+/// 22023.
+pub fn check_valid(geometry: &Geometry<f64>) -> Result<()> {
+    geometry.check_validation().map_err(|why| invalid(why.to_string()))
+}
+
+fn invalid(why: String) -> Error {
+    Error::new("22023", format!("invalid geometry: {why}"))
+}
+
+/// Leaves out the empty parts of a shape: the library's measures are wrong with them.
+fn without_empty_parts(mut geometry: Geometry<f64>) -> Geometry<f64> {
+    match &mut geometry {
+        Geometry::MultiLineString(lines) => lines.0.retain(|line| !line.is_empty()),
+        Geometry::MultiPolygon(polygons) => polygons.0.retain(|polygon| !polygon.is_empty()),
         Geometry::GeometryCollection(shapes) => {
-            shapes.iter().any(|shape| shape.is_empty() || has_empty_part(shape))
+            let parts = std::mem::take(&mut shapes.0).into_iter().map(without_empty_parts);
+            shapes.0 = parts.filter(|part| !part.is_empty()).collect();
         }
-        _ => false,
+        _ => {}
     }
+    geometry
 }
 
 #[cfg(test)]
@@ -155,13 +164,13 @@ mod tests {
     }
 
     #[test]
-    fn shapes_that_cross_themselves_are_no_shapes() {
-        let valid = |text| planar(parse(text).unwrap()).is_ok();
+    fn shapes_that_cross_themselves_are_invalid() {
+        let valid = |text| planar(parse(text).unwrap()).and_then(|one| check_valid(&one)).is_ok();
         assert!(valid("POLYGON((0 0,2 0,2 2,0 2,0 0),(0.5 0.5,1 0.5,1 1,0.5 0.5))"));
         assert!(!valid("POLYGON((0 0,2 2,2 0,0 2,0 0))"));
         assert!(!valid("LINESTRING(1 1)"));
-        assert!(!valid("MULTIPOLYGON(EMPTY,((0 0,1 0,1 1,0 0)))"));
-        assert!(!valid("GEOMETRYCOLLECTION(LINESTRING EMPTY,POINT(5 5))"));
+        assert!(valid("MULTIPOLYGON(EMPTY,((0 0,1 0,1 1,0 0)))"));
+        assert!(valid("GEOMETRYCOLLECTION(LINESTRING EMPTY,POINT(5 5))"));
         assert!(!valid("LINESTRING(0 0,1e16 1)"));
         assert!(valid("POINT EMPTY"));
         assert!(valid("GEOMETRYCOLLECTION EMPTY"));

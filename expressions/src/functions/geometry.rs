@@ -1,6 +1,6 @@
 //! Shapes in the plane. What they are to one another is told by their DE-9IM matrix (OGC 06-103r4, 6.1.15),
 //! distances and areas are Euclidean, binary forms are well-known binary (8 there). As in PostGIS, NULL
-//! makes NULL, the distance of an empty shape is NULL, and what is no valid shape is an error.
+//! makes NULL, the distance of an empty shape is NULL, and invalid shapes have measures but no matrix.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use wkb::writer::{WriteOptions, write_geometry};
 
 use crate::functions::{no_such_call, scalar_if};
 use values::error::Error;
-use values::geometry::{parse, planar};
+use values::geometry::{check_valid, parse, planar};
 
 /// What a function is computed by; texts are well-known texts.
 #[derive(Clone, Copy)]
@@ -122,21 +122,25 @@ impl ScalarUDFImpl for OfShapes {
             Compute::Relation(holds) => {
                 let answer =
                     |left: &_, right: &Geometry<f64>| Some(holds(&Relate::relate(left, right)));
-                Arc::new(pairs(&arrays, answer)?.into_iter().collect::<BooleanArray>())
+                Arc::new(pairs(&arrays, valid_shape, answer)?.into_iter().collect::<BooleanArray>())
             }
             Compute::Distance => {
                 let answer = |left: &Geometry<f64>, right: &Geometry<f64>| {
                     let found = !left.is_empty() && !right.is_empty();
                     found.then(|| Euclidean.distance(left, right))
                 };
-                Arc::new(pairs(&arrays, answer)?.into_iter().collect::<Float64Array>())
+                Arc::new(
+                    pairs(&arrays, measurable_shape, answer)?.into_iter().collect::<Float64Array>(),
+                )
             }
             Compute::Measure(measure) => {
                 let found = each(&arrays[0], |text| Ok(measure(&shape(text)?)))?;
                 Arc::new(found.into_iter().map(Option::flatten).collect::<Float64Array>())
             }
             Compute::IsValid => {
-                let found = each(&arrays[0], |text| Ok(planar(parse(text)?).is_ok()))?;
+                let found = each(&arrays[0], |text| {
+                    Ok(planar(parse(text)?).and_then(|shape| check_valid(&shape)).is_ok())
+                })?;
                 Arc::new(found.into_iter().collect::<BooleanArray>())
             }
             Compute::ToBinary => {
@@ -167,6 +171,38 @@ fn shape(text: &str) -> Result<Geometry<f64>> {
     Ok(planar(parse(text)?)?)
 }
 
+fn valid_shape(text: &str) -> Result<Geometry<f64>> {
+    let shape = shape(text)?;
+    check_valid(&shape)?;
+    Ok(shape)
+}
+
+/// Reads a shape for distances, which the library measures between segments.
+fn measurable_shape(text: &str) -> Result<Geometry<f64>> {
+    let shape = shape(text)?;
+    if !has_segments(&shape) {
+        check_valid(&shape)?;
+    }
+    Ok(shape)
+}
+
+/// Returns whether each line and ring of a shape has a segment.
+fn has_segments(shape: &Geometry<f64>) -> bool {
+    let of_line = |line: &geo::LineString<f64>| line.0.len() > 1;
+    let of_polygon =
+        |area: &geo::Polygon<f64>| of_line(area.exterior()) && area.interiors().iter().all(of_line);
+    match shape {
+        Geometry::LineString(line) => of_line(line),
+        Geometry::MultiLineString(lines) => lines.iter().all(of_line),
+        Geometry::Polygon(area) => of_polygon(area),
+        Geometry::MultiPolygon(areas) => areas.iter().all(of_polygon),
+        Geometry::GeometryCollection(shapes) => shapes.iter().all(has_segments),
+        _ => true,
+    }
+}
+
+type ReadShape = fn(&str) -> Result<Geometry<f64>>;
+
 /// Computes of each text; NULL of NULL.
 fn each<T>(texts: &ArrayRef, of: impl Fn(&str) -> Result<T>) -> Result<Vec<Option<T>>> {
     let texts = texts.as_string::<i32>().iter();
@@ -176,6 +212,7 @@ fn each<T>(texts: &ArrayRef, of: impl Fn(&str) -> Result<T>) -> Result<Vec<Optio
 /// Computes of each two shapes. One that is compared with many in turn is read once.
 fn pairs<T>(
     arrays: &[ArrayRef],
+    read: ReadShape,
     of: impl Fn(&Geometry<f64>, &Geometry<f64>) -> Option<T>,
 ) -> Result<Vec<Option<T>>> {
     let (lefts, rights) = (arrays[0].as_string::<i32>(), arrays[1].as_string::<i32>());
@@ -186,7 +223,7 @@ fn pairs<T>(
             all.push(None);
             continue;
         }
-        all.push(of(left.read(lefts.value(row))?, right.read(rights.value(row))?));
+        all.push(of(left.read(lefts.value(row), read)?, right.read(rights.value(row), read)?));
     }
     Ok(all)
 }
@@ -196,7 +233,7 @@ fn pairs<T>(
 struct Last<'a>(Option<(&'a str, Geometry<f64>)>);
 
 impl<'a> Last<'a> {
-    fn read(&mut self, text: &'a str) -> Result<&Geometry<f64>> {
+    fn read(&mut self, text: &'a str, shape: ReadShape) -> Result<&Geometry<f64>> {
         let known = self.0.take().filter(|(known, _)| *known == text);
         let read = match known {
             Some(known) => known,
