@@ -126,8 +126,8 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         | Command::HideDatabase { .. }
         | Command::DropHiddenDatabase { .. }
         | Command::RecoverDatabase { .. } => define_database(catalog, command, changes)?,
-        Command::CreateTable { database, name, columns, keyless } => {
-            create_table(catalog, (database, name), (&columns, keyless), changes)?;
+        Command::CreateTable { database, name, columns, keyless, key_name } => {
+            create_table(catalog, (database, name), (&columns, keyless, key_name), changes)?;
         }
         Command::AlterTable { table, change } => alter_table(catalog, table, change, changes)?,
         Command::DropTable { table } => drop_table(catalog, table, changes)?,
@@ -301,6 +301,7 @@ mod tests {
             name: "t".to_owned(),
             columns: vec![field("a"), field("b")],
             keyless: false,
+            key_name: None,
         };
         catalog.run(create()).unwrap();
         assert!(catalog.run(create()).is_err());
@@ -337,37 +338,24 @@ mod tests {
         };
         let rename = UserChange::Rename("other".to_owned());
         let drop_role = TenantChange::DropRole("no role".to_owned());
+        let create = |database, name: &str, columns| Command::CreateTable {
+            database,
+            name: name.to_owned(),
+            columns,
+            keyless: false,
+            key_name: None,
+        };
         vec![
             Command::CreateDatabase { tenant, name: FIRST_DATABASE.to_owned(), options },
             Command::CreateDatabase { tenant, name: long.clone(), options },
             Command::AlterDatabase { database, change: DatabaseChange::Shards(0) },
             Command::DropDatabase { database },
             Command::DropDatabase { database: nowhere },
-            Command::CreateTable {
-                database,
-                name: "t".to_owned(),
-                columns: vec![field("a")],
-                keyless: false,
-            },
-            Command::CreateTable {
-                database,
-                name: "u".to_owned(),
-                columns: vec![],
-                keyless: false,
-            },
-            Command::CreateTable { database, name: "w".to_owned(), columns: wide, keyless: false },
-            Command::CreateTable {
-                database,
-                name: name(),
-                columns: vec![field("a")],
-                keyless: false,
-            },
-            Command::CreateTable {
-                database: nowhere,
-                name: long,
-                columns: vec![field("a")],
-                keyless: false,
-            },
+            create(database, "t", vec![field("a")]),
+            create(database, "u", vec![]),
+            create(database, "w", wide),
+            create(database, "", vec![field("a")]),
+            create(nowhere, &long, vec![field("a")]),
             Command::AlterTable { table: nothing, change: AlterTable::Drop("a".to_owned()) },
             alter(AlterTable::Add(field("a"))),
             alter(AlterTable::Drop("time".to_owned())),
@@ -391,7 +379,9 @@ mod tests {
         let older = |name: &str| node(name, Formats::default());
         catalog.run(older("before")).unwrap();
         let name = "t".to_owned();
-        catalog.run(Command::CreateTable { database, name, columns, keyless: true }).unwrap();
+        catalog
+            .run(Command::CreateTable { database, name, columns, keyless: true, key_name: None })
+            .unwrap();
         assert!(catalog.run(older("after")).is_err());
         let table = catalog.0.table(database, "t").unwrap().id;
         let tag = NewColumn { kind: ColumnKind::Tag, ..field("host") };
@@ -417,7 +407,8 @@ mod tests {
         let mut catalog = TestCatalog::new();
         let (database, name) = (catalog.public(), "t".to_owned());
         let columns = vec![NewColumn { not_null: true, ..field("a") }, field("b")];
-        let create = Command::CreateTable { database, name, columns, keyless: false };
+        let create =
+            Command::CreateTable { database, name, columns, keyless: false, key_name: None };
         catalog.run(create).unwrap();
         let older = || node("older", Formats { catalog: Formats::KEYLESS });
         assert!(catalog.run(older()).is_err());
@@ -445,13 +436,25 @@ mod tests {
         let database = catalog.public();
         let columns = vec![field("a"), field("b")];
         catalog
-            .run(Command::CreateTable { database, name: "t".to_owned(), columns, keyless: false })
+            .run(Command::CreateTable {
+                database,
+                name: "t".to_owned(),
+                columns,
+                keyless: false,
+                key_name: None,
+            })
             .unwrap();
         let table = catalog.0.table(database, "t").unwrap().id;
         let before = catalog.0.clone();
         let good = |at: usize| {
             let name = format!("new{at}");
-            Command::CreateTable { database, name, columns: vec![field("a")], keyless: false }
+            Command::CreateTable {
+                database,
+                name,
+                columns: vec![field("a")],
+                keyless: false,
+                key_name: None,
+            }
         };
         for bad in refused(database, table) {
             assert!(catalog.run(bad.clone()).is_err(), "{bad:?}");
@@ -552,7 +555,13 @@ mod tests {
         let database = catalog.0.database(tenant, "public").unwrap().id;
         let columns = vec![field("a")];
         catalog
-            .run(Command::CreateTable { database, name: "x".to_owned(), columns, keyless: false })
+            .run(Command::CreateTable {
+                database,
+                name: "x".to_owned(),
+                columns,
+                keyless: false,
+                key_name: None,
+            })
             .unwrap();
         let table = catalog.0.table(database, "x").unwrap().id;
         catalog.run(Command::DropTenant { tenant }).unwrap();

@@ -180,6 +180,9 @@ pub enum Command {
         /// Whether rows have no key, so that each is kept.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keyless: bool,
+        /// The name of the key, if one is given. Older nodes ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        key_name: Option<String>,
     },
     /// Changes a table.
     AlterTable {

@@ -126,12 +126,23 @@ pub struct TableSchema {
     /// Whether rows have no key, so that each is kept. Else `time` and the tags are the key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keyless: bool,
+    /// The name that `CONSTRAINT name PRIMARY KEY` gave the key. Older nodes ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_name: Option<String>,
 }
 
 impl TableSchema {
     /// Returns the column of a name.
     pub fn column(&self, name: &str) -> Option<&Column> {
         self.columns.iter().find(|column| column.name == name)
+    }
+
+    /// Returns whether the table has a key of this name, given or by default.
+    pub fn is_key_named(&self, name: &str) -> bool {
+        match &self.key_name {
+            Some(given) => given == name,
+            None => !self.keyless && name.strip_suffix("_pkey") == Some(self.name.as_str()),
+        }
     }
 
     /// Returns the tags in order.

@@ -21,6 +21,7 @@ mod with_change;
 
 use datafusion::sql::parser::{DFParser, DFParserBuilder, Statement as DfStatement};
 use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Whitespace, Word};
 use values::error::{Error, Result};
@@ -88,6 +89,7 @@ fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
     let tokens = qualified::without_only(signs_apart(tokens));
     let mut tokens = names_alone(qualified::without_schema(tokens));
     plan_format(&mut tokens);
+    stronger_locks(&mut tokens);
     latest_on::rewrite(tokens)
 }
 
@@ -175,6 +177,29 @@ fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         apart.extend(all.map(|sign| TokenWithSpan { token: sign, span: token.span }));
     }
     apart
+}
+
+/// Writes FOR NO KEY UPDATE as FOR UPDATE and FOR KEY SHARE as FOR SHARE, which protect at least as much.
+fn stronger_locks(tokens: &mut [TokenWithSpan]) {
+    const WEAKER: [&[Keyword]; 2] =
+        [&[Keyword::NO, Keyword::KEY, Keyword::UPDATE], &[Keyword::KEY, Keyword::SHARE]];
+    let is = |token: &TokenWithSpan, keyword: Keyword| matches!(&token.token, Token::Word(word) if word.keyword == keyword);
+    for at in 0..tokens.len() {
+        if !is(&tokens[at], Keyword::FOR) {
+            continue;
+        }
+        let next = (at + 1..tokens.len())
+            .filter(|next| !matches!(tokens[*next].token, Token::Whitespace(_)));
+        let next: Vec<usize> = next.take(3).collect();
+        let follows = |words: &&[Keyword]| {
+            words.len() <= next.len()
+                && words.iter().zip(&next).all(|(word, next)| is(&tokens[*next], *word))
+        };
+        let Some(words) = WEAKER.into_iter().find(follows) else { continue };
+        for dropped in &next[..words.len() - 1] {
+            tokens[*dropped].token = Token::Whitespace(Whitespace::Space);
+        }
+    }
 }
 
 /// Gives the format of `EXPLAIN (FORMAT JSON)` the planner's name for it.
@@ -573,7 +598,10 @@ fn setting(set: ast::Set) -> Parsed<Statement> {
         ast::Set::SetTransaction { modes, session: true, .. } => {
             Statement::SetTransactionDefaults(modes_of(&modes))
         }
-        ast::Set::SetTransaction { modes, .. } => Statement::SetTransaction(modes_of(&modes)),
+        ast::Set::SetTransaction { modes, snapshot, .. } => {
+            let imports_snapshot = snapshot.is_some();
+            Statement::SetTransaction(Modes { imports_snapshot, ..modes_of(&modes) })
+        }
         other => return Err(Error::unsupported(other).into()),
     })
 }

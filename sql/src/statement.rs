@@ -183,6 +183,8 @@ pub struct Modes {
     pub access: Option<Access>,
     /// The isolation level, as a value of the setting [`ISOLATION`].
     pub isolation: Option<&'static str>,
+    /// Whether it asks for the snapshot of another transaction.
+    pub imports_snapshot: bool,
 }
 
 /// A table to be made of a query's rows.

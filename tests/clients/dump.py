@@ -5,6 +5,7 @@
 
 import subprocess
 import sys
+import tempfile
 
 from servers import postgres
 
@@ -18,7 +19,7 @@ INSERT INTO plant."Air 1" VALUES
   ('2026-01-01 00:00Z', 'a', 'x', 1e-300, 1, NULL, NULL, ''), ('2026-01-01 00:00Z', 'b', 'x', NULL, 2, 0, false, NULL);
 CREATE TABLE orders (customer TEXT, time TIMESTAMPTZ DEFAULT now());
 INSERT INTO orders VALUES ('a', '2026-01-01 00:00Z'), ('a', '2026-01-01 00:00Z');
-CREATE TABLE nothing (v DOUBLE);
+CREATE TABLE nothing (v DOUBLE, CONSTRAINT own_name PRIMARY KEY (time));
 CREATE VIEW plant.sums (name, total) AS SELECT host, count(*) FROM plant."Air 1" GROUP BY host;
 CREATE VIEW plant.a_first AS SELECT * FROM plant.sums WHERE total > 1;
 GRANT READ ON TABLE orders TO reader;
@@ -34,14 +35,19 @@ SELECT relname, relacl FROM pg_class WHERE oid >= 16384 AND relkind = 'r' ORDER 
 """
 
 
-def run(*command, given=b""):
+def run(*command, given=b"", warns=False):
     done = subprocess.run(command, input=given, capture_output=True)
-    assert done.returncode == 0 and b"WARNING" not in done.stderr, f"{command}: {done.stderr.decode()}"
+    assert done.returncode == 0 and (b"WARNING" in done.stderr) == warns, f"{command}: {done.stderr.decode()}"
     return done.stdout
 
 
 def psql(url, script, *options):
     return run("psql", "-XAq", "-v", "ON_ERROR_STOP=1", *options, "-f", "-", url, given=script.encode()).decode()
+
+
+def refused(url, script, why):
+    done = subprocess.run(["psql", "-Xq", "-v", "ON_ERROR_STOP=1", url], input=script, capture_output=True)
+    assert done.returncode != 0 and why in done.stderr, done.stderr
 
 
 def tenant(name):
@@ -66,6 +72,19 @@ with postgres() as theirs:
     back = tenant("back")
     psql(back, run("pg_dump", "--column-inserts", theirs).decode(), "--single-transaction")
     check(back, wanted)
+    psql(theirs, run("pg_dump", "--clean", source).decode())
+    check(theirs, wanted)
+    psql(back, run("pg_dump", "--clean", theirs).decode())
+    check(back, wanted)
+    # With --create a tenant becomes a database of PostgreSQL, and the other way round.
+    psql(theirs, run("pg_dump", "--create", source).decode())
+    created = theirs.replace("/cnosdb", "/source")
+    check(created, wanted)
+    psql(theirs, "ALTER DATABASE source RENAME TO created")
+    script = run("pg_dump", "--create", "--clean", "--if-exists", "--no-privileges", theirs.replace("/cnosdb", "/created"))
+    psql(sys.argv[1], script.decode())
+    assert psql(sys.argv[1].replace("/cnosdb", "/created"), "TABLE orders") == psql(source, "TABLE orders")
+    refused(sys.argv[1], script, b"DROP TENANT")
 # What PostgreSQL cannot hold: nanoseconds, and NULL in a key.
 psql(source, """INSERT INTO plant."Air 1" (time, n) VALUES (1, 3), (2, 4)""")
 wanted = psql(source, CONTENTS)
@@ -73,4 +92,14 @@ psql(source, "CREATE TABLE left_out (v DOUBLE)")
 copy = tenant("restored")
 run("pg_restore", "--exit-on-error", "-d", copy, given=run("pg_dump", "--format=custom", "--exclude-table=left_*", source))
 check(copy, wanted)
+with tempfile.TemporaryDirectory() as folder:
+    # The workers are warned that they share no snapshot.
+    run("pg_dump", "--format=directory", "--jobs=2", "--exclude-table=left_*", "-f", f"{folder}/dump", source, warns=True)
+    for url in (copy, tenant("empty")):
+        run("pg_restore", "--exit-on-error", "--clean", "--if-exists", "--jobs=2", "-d", url, f"{folder}/dump")
+        check(url, wanted)
+# A restore does not drop what is not in the dump.
+psql(copy, "CREATE TABLE plant.newer (v DOUBLE)")
+refused(copy, run("pg_dump", "--clean", "--if-exists", source), b"newer")
+psql(copy, "TABLE plant.newer")
 print("ok")

@@ -126,6 +126,7 @@ fn table(codec: Codec) -> TableSchema {
         next_column: 3,
         columns,
         keyless: false,
+        key_name: None,
     }
 }
 

@@ -45,6 +45,7 @@ async fn fill(folder: &Path) -> (Vec<String>, Rows) {
             name: name.to_owned(),
             columns: vec![column],
             keyless: false,
+            key_name: None,
         };
         node.client().submit(&create).await.unwrap();
     }

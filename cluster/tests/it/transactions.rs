@@ -45,6 +45,7 @@ fn create(node: &TestNode, name: &str) -> Command {
         name: name.to_owned(),
         columns,
         keyless: false,
+        key_name: None,
     }
 }
 

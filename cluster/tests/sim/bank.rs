@@ -56,7 +56,7 @@ fn create(name: String) -> Command {
     };
     let columns =
         vec![column("tag", ColumnKind::Tag), column("value", ColumnKind::Field(ValueType::I64))];
-    Command::CreateTable { database: DATABASE, name, columns, keyless: false }
+    Command::CreateTable { database: DATABASE, name, columns, keyless: false, key_name: None }
 }
 
 fn write(keys: &[(&str, i64)], value: i64) -> HeldChange {

@@ -24,6 +24,10 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("txid_current", (0, 0), INT8, |call| Ok(Some(version(call).to_string()))),
     Lookup::new("txid_current_if_assigned", (0, 0), INT8, |_| Ok(None)),
     Lookup::new("pg_current_xact_id", (0, 0), XID8, |call| Ok(Some(version(call).to_string()))),
+    // For `pg_dump --jobs`. SET TRANSACTION SNAPSHOT warns that it has no effect.
+    Lookup::new("pg_export_snapshot", (0, 0), TEXT, |call| {
+        Ok(Some(format!("{:08X}-{:08X}-1", call.session.pid, version(call))))
+    }),
     Lookup::new("xid_age", (1, 1), INT4, |call| {
         let since = i64::from(call.number(0).unwrap_or_default());
         Ok(Some((version(call) - since).to_string()))

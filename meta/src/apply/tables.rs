@@ -24,10 +24,13 @@ fn check_free(catalog: &Catalog, database: DatabaseId, name: &str) -> Result<()>
 pub(super) fn create_table(
     catalog: &Catalog,
     (database, name): (DatabaseId, String),
-    (columns, keyless): (&[NewColumn], bool),
+    (columns, keyless, key_name): (&[NewColumn], bool, Option<String>),
     changes: &mut Changes,
 ) -> Result<()> {
     check_name("table", &name)?;
+    if let Some(key_name) = &key_name {
+        check_name("constraint", key_name)?;
+    }
     database_of(catalog, database)?;
     check_free(catalog, database, &name)?;
     changes.counters.table += 1;
@@ -53,6 +56,7 @@ pub(super) fn create_table(
         next_column: 1,
         columns: Vec::new(),
         keyless,
+        key_name,
     };
     for (at, column) in columns.iter().enumerate() {
         if at == time_at {

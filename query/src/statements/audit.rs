@@ -131,7 +131,12 @@ fn of_column(action: &AlterTableAction) -> String {
         AlterTableAction::RenameColumn(from, to) => {
             format!("RENAME COLUMN {} TO {}", name(from), name(to))
         }
-        AlterTableAction::PrimaryKey(key) => format!("ADD PRIMARY KEY ({})", key.join(", ")),
+        AlterTableAction::PrimaryKey { columns, .. } => {
+            format!("ADD PRIMARY KEY ({})", columns.join(", "))
+        }
+        AlterTableAction::DropConstraint { name: key, .. } => {
+            format!("DROP CONSTRAINT {}", name(key))
+        }
         AlterTableAction::Rename(to) => format!("RENAME TO {}", name(to)),
         AlterTableAction::Codec(column, _) => format!("ALTER {} SET CODEC", name(column)),
         AlterTableAction::NotNull(column, true) => format!("ALTER {} SET NOT NULL", name(column)),

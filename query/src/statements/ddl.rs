@@ -2,6 +2,7 @@
 
 mod databases;
 mod primary_key;
+mod restore;
 mod tables;
 mod tenants;
 
@@ -50,10 +51,12 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
         | Def::AlterDatabase { .. }
         | Def::DropDatabase { .. }
         | Def::RecoverDatabase { .. } => session.define_database(definition).await,
-        Def::CreateTable { name, if_not_exists, columns, keyless } => {
+        Def::CreateTable { name, if_not_exists, columns, keyless, key_name } => {
             columns.iter().for_each(|column| session.note_widening(column));
             let columns = columns.iter().map(tables::new_column).collect();
-            session.create_table((name, *if_not_exists), columns, *keyless).await
+            session
+                .create_table((name, *if_not_exists), columns, (*keyless, key_name.clone()))
+                .await
         }
         Def::CreateTableLike { name, if_not_exists, like } => {
             session.create_table_like((name, *if_not_exists), like).await
@@ -87,18 +90,30 @@ impl Session {
     fn set_owner(&self, object: &GrantedOn, user: Option<&str>) -> Result<Output> {
         let (object, tag) = match object {
             GrantedOn::Table(name) => (self.relation_object(name)?, "ALTER TABLE"),
+            // As `pg_dump --create` writes it of the tenant that it has just created.
+            GrantedOn::Database(name)
+                if self.user_database(name).is_err()
+                    && self.check(Need::Administer).is_ok()
+                    && self.catalog().tenant(name).is_some() =>
+            {
+                return Ok(self.ignore_owner(user, "ALTER DATABASE"));
+            }
             GrantedOn::Database(name) => {
                 (Object::database(self.user_database(name)?.id), "ALTER SCHEMA")
             }
         };
         self.check(Need::Define(object))?;
+        Ok(self.ignore_owner(user, tag))
+    }
+
+    fn ignore_owner(&self, user: Option<&str>, tag: &'static str) -> Output {
         let user = user.unwrap_or(self.user_name());
         if user != OWNER {
             let message =
                 format!("OWNER TO \"{user}\" has no effect: use GRANT to give privileges");
             self.notice(Notice::warning("01000", message));
         }
-        Ok(Output::Done(tag))
+        Output::Done(tag)
     }
 
     async fn define_user(&self, definition: &Definition) -> Result<Output> {

@@ -214,12 +214,17 @@ fn table_lines(database: &str, table: &TableSchema, lines: &mut Vec<String>) {
     };
     if table.keyless {
         parts.extend(table.columns.iter().map(field_text));
-    } else if !is_usual || table.columns.iter().any(|column| is_more(&column)) {
+    } else if !is_usual
+        || table.key_name.is_some()
+        || table.columns.iter().any(|column| is_more(&column))
+    {
         let is_written =
             |one: &&Column| !is_usual || one.kind != ColumnKind::Time || one.default.is_some();
         parts.extend(table.columns.iter().filter(is_written).map(field_text));
         let key = std::iter::once("time".to_owned()).chain(named);
-        parts.push(format!("PRIMARY KEY ({})", key.collect::<Vec<_>>().join(", ")));
+        let constraint = table.key_name.as_deref().map(quoting::name);
+        let constraint = constraint.map(|name| format!("CONSTRAINT {name} ")).unwrap_or_default();
+        parts.push(format!("{constraint}PRIMARY KEY ({})", key.collect::<Vec<_>>().join(", ")));
     } else {
         parts.extend(fields);
         if !named.is_empty() {

@@ -116,6 +116,10 @@ pub(crate) fn control<'a>(
                 tag
             }
             Statement::SetTransaction(modes) => {
+                if modes.imports_snapshot {
+                    let message = "snapshots are not shared: each statement reads the newest rows";
+                    session.notice(Notice::warning("01000", message));
+                }
                 settings_of(*modes, [READ_ONLY, ISOLATION])
                     .try_for_each(|(name, value)| session.set_local(name, Some(value)))?;
                 "SET"

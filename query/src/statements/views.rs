@@ -49,7 +49,13 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     }
     let names: Vec<String> = schema.fields().iter().map(|f| quoting::name(f.name())).collect();
     let (database_id, own_name) = (database.id, name.to_owned());
-    let created = Command::CreateTable { database: database_id, name: own_name, columns, keyless };
+    let created = Command::CreateTable {
+        database: database_id,
+        name: own_name,
+        columns,
+        keyless,
+        key_name: None,
+    };
     session.submit_all(vec![created]).await?;
     if !table.with_data {
         return Ok(Output::Done("CREATE TABLE AS"));

@@ -106,7 +106,7 @@ fn check_key(named: Option<&ast::ConflictTarget>, target: &Target) -> Result<()>
         None => Ok(()),
         Some(ast::ConflictTarget::OnConstraint(name)) => {
             let name = parts(name)?.pop().unwrap_or_default();
-            if !table.keyless && name == format!("{}_pkey", table.name) {
+            if table.is_key_named(&name) {
                 return Ok(());
             }
             let message =

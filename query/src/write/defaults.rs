@@ -116,6 +116,7 @@ pub(crate) async fn check_default(
         next_column: 0,
         columns: vec![column.clone()],
         keyless: false,
+        key_name: None,
     };
     let mut target = Target::whole(Arc::clone(database), Arc::new(table));
     target.intake = WriteContext::of(session);

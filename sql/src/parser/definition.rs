@@ -13,8 +13,8 @@ use crate::parser::{
 };
 use crate::statement::Statement;
 use crate::statement::definition::{
-    AlterDatabaseOption, Definition, GrantedOn, TenantAction, TenantOptions, UserAction,
-    UserOptions,
+    AlterDatabaseOption, Definition, DropSpelling, GrantedOn, TenantAction, TenantOptions,
+    UserAction, UserOptions,
 };
 
 /// Options whose machinery does not exist yet: named, so that nobody believes they work.
@@ -54,6 +54,10 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
         "DATABASE" | "SCHEMA" => {
             let if_not_exists = if_not_exists(p);
             let name = name(p)?;
+            if what == "DATABASE" && takes_template(p)? {
+                let options = TenantOptions::default();
+                return definition(Definition::CreateTenant { name, if_not_exists, options });
+            }
             let options = database_options(p)?;
             definition(Definition::CreateDatabase { name, if_not_exists, options })
         }
@@ -124,6 +128,34 @@ fn boolean(p: &mut Parser<'_>) -> Parsed<bool> {
         "true" => Ok(true),
         "false" => Ok(false),
         _ => Err(p.expected::<()>("true or false", found).into()),
+    }
+}
+
+/// Takes `[WITH] TEMPLATE = template0` and the options after it, as `pg_dump --create` writes them. They ask for what
+/// PostgreSQL calls a database, which is a tenant.
+fn takes_template(p: &mut Parser<'_>) -> Parsed<bool> {
+    if !take(p, "TEMPLATE") && !take_all(p, &["WITH", "TEMPLATE"]) {
+        return Ok(false);
+    }
+    let mut option = "TEMPLATE".to_owned();
+    loop {
+        skip(p, &Token::Eq);
+        let value = p.parse_literal_string()?.to_ascii_lowercase();
+        let is_supported = match option.as_str() {
+            "TEMPLATE" => ["template0", "template1"].contains(&value.as_str()),
+            "ENCODING" => ["utf8", "utf-8", "unicode"].contains(&value.as_str()),
+            // Texts are compared by their bytes, whatever the locale.
+            "LOCALE" | "LOCALE_PROVIDER" | "LC_COLLATE" | "LC_CTYPE" | "ICU_LOCALE" => true,
+            _ => false,
+        };
+        if !is_supported {
+            return Err(Error::unsupported(format!("database option {option} {value}")).into());
+        }
+        option = word(p, 0);
+        if option.is_empty() {
+            return Ok(true);
+        }
+        p.advance_token();
     }
 }
 
@@ -364,7 +396,14 @@ pub(super) fn drop_object(p: &mut Parser<'_>) -> Parsed<Statement> {
         "USER" => Definition::DropUser { name: name(p)?, if_exists },
         "ROLE" => Definition::DropRole { name: name(p)?, if_exists },
         "DATABASE" | "SCHEMA" => {
-            Definition::DropDatabase { name: name(p)?, if_exists, after: after(p)? }
+            let (name, after) = (name(p)?, after(p)?);
+            let spelling = match word(p, 0).as_str() {
+                "CASCADE" => DropSpelling::Cascade,
+                "RESTRICT" => DropSpelling::Restrict,
+                _ if what == "SCHEMA" => DropSpelling::Schema,
+                _ => DropSpelling::Database,
+            };
+            Definition::DropDatabase { name, if_exists, spelling, after }
         }
         "TABLE" | "VIEW" => {
             let mut names = vec![object_name(p)?];

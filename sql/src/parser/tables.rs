@@ -34,12 +34,12 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
         let like = like(p)?;
         return definition(Definition::CreateTableLike { name, if_not_exists, like });
     }
-    let Elements { columns, key, has_tags } = elements(p)?;
+    let Elements { columns, key, key_name, has_tags } = elements(p)?;
     // As PostgreSQL has it: no key is written, so there is none.
     let has_time = columns.iter().any(|column| column.kind == NewColumnKind::Time);
     let keyless = has_time && !has_tags && key.is_none();
     let columns = in_order(apply_key(columns, &key.unwrap_or_default())?, has_tags);
-    definition(Definition::CreateTable { name, if_not_exists, columns, keyless })
+    definition(Definition::CreateTable { name, if_not_exists, columns, keyless, key_name })
 }
 
 /// Reads a query, or `TABLE name`.
@@ -123,6 +123,7 @@ fn like(p: &mut Parser<'_>) -> Parsed<TableLike> {
 struct Elements {
     columns: Vec<ColumnDefinition>,
     key: Option<Vec<String>>,
+    key_name: Option<String>,
     has_tags: bool,
 }
 
@@ -134,8 +135,9 @@ fn elements(p: &mut Parser<'_>) -> Parsed<Elements> {
             p.advance_token();
             found.has_tags = true;
             found.columns.extend(names(p)?.into_iter().map(tag_column));
-        } else if takes_key(p)? {
+        } else if let Some(KeyClause { name }) = key_clause(p)? {
             only_key(found.key.replace(names(p)?))?;
+            found.key_name = name;
         } else if matches!(
             first.as_str(),
             "CONSTRAINT" | "UNIQUE" | "CHECK" | "FOREIGN" | "EXCLUDE"
@@ -143,9 +145,10 @@ fn elements(p: &mut Parser<'_>) -> Parsed<Elements> {
         {
             return Err(Error::unsupported(format!("constraint {first}")).into());
         } else {
-            let (column, is_key) = column(p)?;
-            if is_key {
+            let (column, key) = column(p)?;
+            if let Some(KeyClause { name }) = key {
                 only_key(found.key.replace(vec![sole_key(&column)?]))?;
+                found.key_name = name;
             }
             found.columns.push(column);
         }
@@ -175,13 +178,16 @@ fn sole_key(column: &ColumnDefinition) -> Parsed<String> {
     Err(Error::unsupported(format!("column \"{name}\" as PRIMARY KEY")).hint(hint).into())
 }
 
-/// Takes `[CONSTRAINT name] PRIMARY KEY`, if it comes next.
-fn takes_key(p: &mut Parser<'_>) -> Parsed<bool> {
-    if word(p, 0) == "CONSTRAINT" && word(p, 2) == "PRIMARY" {
-        p.advance_token();
-        name(p)?;
-    }
-    Ok(take_all(p, &["PRIMARY", "KEY"]))
+/// `[CONSTRAINT name] PRIMARY KEY`.
+struct KeyClause {
+    name: Option<String>,
+}
+
+/// Takes a [`KeyClause`], if it comes next.
+fn key_clause(p: &mut Parser<'_>) -> Parsed<Option<KeyClause>> {
+    let is_named = word(p, 2) == "PRIMARY" && take(p, "CONSTRAINT");
+    let name = if is_named { Some(name(p)?) } else { None };
+    Ok(take_all(p, &["PRIMARY", "KEY"]).then_some(KeyClause { name }))
 }
 
 /// Refuses a second key.
@@ -193,7 +199,7 @@ fn only_key(other: Option<Vec<String>>) -> Parsed<()> {
 }
 
 /// Reads a column, and whether it alone is to be the key.
-fn column(p: &mut Parser<'_>) -> Parsed<(ColumnDefinition, bool)> {
+fn column(p: &mut Parser<'_>) -> Parsed<(ColumnDefinition, Option<KeyClause>)> {
     let (first, second) = (word(p, 0), &p.peek_nth_token_ref(1).token);
     let is_constraint = match first.as_str() {
         "CONSTRAINT" | "FOREIGN" | "LIKE" => matches!(second, Token::Word(_)),
@@ -226,8 +232,8 @@ fn column(p: &mut Parser<'_>) -> Parsed<(ColumnDefinition, bool)> {
     };
     let (not_null, codec, default) = (kind == NewColumnKind::Time, Codec::Default, None);
     let mut column = ColumnDefinition { name, kind, not_null, codec, shape, default };
-    let is_key = column_constraints(p, &mut column)?;
-    Ok((column, is_key))
+    let key = column_constraints(p, &mut column)?;
+    Ok((column, key))
 }
 
 fn tag_column(name: String) -> ColumnDefinition {
@@ -255,14 +261,19 @@ fn codec(p: &mut Parser<'_>) -> Parsed<Codec> {
     Codec::named(&name, argument).map_err(|message| Error::new("22023", message).into())
 }
 
-/// Reads what stands behind a column's type. Returns whether it says PRIMARY KEY.
-fn column_constraints(p: &mut Parser<'_>, column: &mut ColumnDefinition) -> Parsed<bool> {
-    let (mut is_key, mut nullable, mut default) = (false, None, None);
+/// Reads what stands behind a column's type. Returns its PRIMARY KEY, if it has one.
+fn column_constraints(
+    p: &mut Parser<'_>,
+    column: &mut ColumnDefinition,
+) -> Parsed<Option<KeyClause>> {
+    let (mut key, mut nullable, mut default) = (None, None, None);
     let name_of_column = column.name.clone();
     let twice = |what| Error::syntax(format!("{what} for column \"{name_of_column}\""));
     loop {
-        if word(p, 0) == "CONSTRAINT" {
-            // A column's constraints are known by the column.
+        if let Some(clause) = key_clause(p)? {
+            key = Some(clause);
+        } else if word(p, 0) == "CONSTRAINT" {
+            // A column's other constraints are known by the column.
             p.advance_token();
             name(p)?;
         } else if take(p, "CODEC") {
@@ -275,8 +286,6 @@ fn column_constraints(p: &mut Parser<'_>, column: &mut ColumnDefinition) -> Pars
             if default.replace(default_value(p)?).is_some() {
                 return Err(twice("multiple default values specified").into());
             }
-        } else if take_all(p, &["PRIMARY", "KEY"]) {
-            is_key = true;
         } else {
             break;
         }
@@ -288,7 +297,7 @@ fn column_constraints(p: &mut Parser<'_>, column: &mut ColumnDefinition) -> Pars
     }
     column.not_null |= nullable == Some(false);
     column.default = default.flatten();
-    Ok(is_key)
+    Ok(key)
 }
 
 /// Takes NULL or NOT NULL, if it comes next. Returns whether the column may be NULL.
@@ -372,19 +381,23 @@ fn action(p: &mut Parser<'_>) -> Parsed<AlterTableAction> {
         return Ok(AlterTableAction::Add { column: tag_column(name(p)?), if_not_exists });
     }
     if take_all(p, &["ADD", "FIELD"]) || take_all(p, &["ADD", "COLUMN"]) || take(p, "ADD") {
-        if takes_key(p)? {
-            return Ok(AlterTableAction::PrimaryKey(names(p)?));
+        if let Some(KeyClause { name }) = key_clause(p)? {
+            return Ok(AlterTableAction::PrimaryKey { name, columns: names(p)? });
         }
         let if_not_exists = if_not_exists(p);
-        let (column, is_key) = column(p)?;
-        if is_key {
+        let (column, key) = column(p)?;
+        if key.is_some() {
             return Err(Error::unsupported("PRIMARY KEY of a column that is added").into());
         }
         return Ok(AlterTableAction::Add { column, if_not_exists });
     }
     if take_all(p, &["DROP", "CONSTRAINT"]) {
-        let hint = "a table keeps its key: CREATE TABLE … AS makes a copy without one";
-        return Err(Error::unsupported("DROP CONSTRAINT").hint(hint).into());
+        let if_exists = if_exists(p);
+        let name = name(p)?;
+        if !take(p, "CASCADE") {
+            take(p, "RESTRICT");
+        }
+        return Ok(AlterTableAction::DropConstraint { name, if_exists });
     }
     if take_all(p, &["DROP", "COLUMN"]) || take_all(p, &["DROP", "FIELD"]) || take(p, "DROP") {
         let if_exists = if_exists(p);

@@ -74,6 +74,7 @@ pub enum Definition {
     DropDatabase {
         name: String,
         if_exists: bool,
+        spelling: DropSpelling,
         /// How long it can be brought back, nanoseconds.
         after: Option<i64>,
     },
@@ -86,6 +87,7 @@ pub enum Definition {
         if_not_exists: bool,
         columns: Vec<ColumnDefinition>,
         keyless: bool,
+        key_name: Option<String>,
     },
     /// CREATE TABLE with the columns of another.
     CreateTableLike {
@@ -108,6 +110,19 @@ pub enum Definition {
         names: Vec<Vec<String>>,
         if_exists: bool,
     },
+}
+
+/// How the drop of a database is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DropSpelling {
+    /// `DROP DATABASE`.
+    Database,
+    /// `DROP SCHEMA`.
+    Schema,
+    /// Either, with `CASCADE`.
+    Cascade,
+    /// Either, with `RESTRICT`.
+    Restrict,
 }
 
 /// Files that are to be read as a table.
@@ -266,8 +281,15 @@ pub enum AlterTableAction {
         name: String,
         if_exists: bool,
     },
-    /// ADD PRIMARY KEY, with its columns.
-    PrimaryKey(Vec<String>),
+    /// ADD PRIMARY KEY.
+    PrimaryKey {
+        name: Option<String>,
+        columns: Vec<String>,
+    },
+    DropConstraint {
+        name: String,
+        if_exists: bool,
+    },
     RenameColumn(String, String),
     Rename(String),
     Codec(String, model::Codec),

@@ -220,9 +220,10 @@ fn place(at: usize) -> i16 {
 }
 
 /// Names the key of a table. A number follows if the name is taken.
-fn key_name(table: &str, taken: &mut HashSet<String>) -> String {
+fn key_name(table: &str, given: Option<&str>, taken: &mut HashSet<String>) -> String {
     let numbers = std::iter::once(String::new()).chain((1..).map(|number| number.to_string()));
-    let mut names = numbers.map(|number| format!("{table}_pkey{number}"));
+    let name = given.map_or_else(|| format!("{table}_pkey"), str::to_owned);
+    let mut names = numbers.map(|number| format!("{name}{number}"));
     names.find(|name| taken.insert(name.clone())).unwrap_or_default()
 }
 
@@ -246,7 +247,7 @@ fn of_temporary(table: &TemporaryTable, taken: &mut HashSet<String>) -> Relation
         object: None,
         columns,
         key: table.constraints.key.iter().copied().map(place).collect(),
-        key_name: key_name(table.name(), taken),
+        key_name: key_name(table.name(), None, taken),
         definition: None,
         reads: Vec::new(),
     }
@@ -286,7 +287,10 @@ fn of_table(
         object: Some(Object::table(database.id, table.id)),
         columns: columns.collect(),
         key,
-        key_name: key_name(&table.name, taken),
+        key_name: match table.keyless {
+            true => String::new(),
+            false => key_name(&table.name, table.key_name.as_deref(), taken),
+        },
         definition: None,
         reads: Vec::new(),
     }

@@ -3,7 +3,7 @@
 use meta::{Catalog, Command, DatabaseChange, DatabaseOptions, Precision};
 use model::PolicyId;
 use model::time::Span;
-use sql::statement::definition::{AlterDatabaseOption, Definition};
+use sql::statement::definition::{AlterDatabaseOption, Definition, DropSpelling};
 use values::error::{Error, Result};
 use values::interval::DAY_NS;
 
@@ -46,24 +46,30 @@ impl Session {
                     None => Err(not_dropped("database", "3F000", name)),
                 }
             }
-            Definition::DropDatabase { name, if_exists, after } => match self.user_database(name) {
-                Ok(database) => {
-                    let database = database.id;
-                    self.check(Need::Define(Object::database(database)))?;
-                    let command = match after {
-                        None => Command::DropDatabase { database },
-                        Some(after) => {
-                            let drop_at = self.database().old_by_ns().saturating_add(*after);
-                            Command::HideDatabase { database, drop_at }
-                        }
-                    };
-                    self.submit(command, "DROP DATABASE").await
+            Definition::DropDatabase {
+                name, spelling: DropSpelling::Database, if_exists, ..
+            } if self.is_restoring() => self.drop_dumped_database(name, *if_exists),
+            Definition::DropDatabase { name, if_exists, spelling, after } => {
+                match self.user_database(name) {
+                    Ok(database) => {
+                        self.check(Need::Define(Object::database(database.id)))?;
+                        self.check_restricted_drop(&database, *spelling)?;
+                        let database = database.id;
+                        let command = match after {
+                            None => Command::DropDatabase { database },
+                            Some(after) => {
+                                let drop_at = self.database().old_by_ns().saturating_add(*after);
+                                Command::HideDatabase { database, drop_at }
+                            }
+                        };
+                        self.submit(command, "DROP DATABASE").await
+                    }
+                    Err(_) if *if_exists => {
+                        Ok(self.skip("database", name, "does not exist", "DROP DATABASE"))
+                    }
+                    Err(error) => Err(error),
                 }
-                Err(_) if *if_exists => {
-                    Ok(self.skip("database", name, "does not exist", "DROP DATABASE"))
-                }
-                Err(error) => Err(error),
-            },
+            }
             _ => Err(Error::internal("a database was expected")),
         }
     }

@@ -36,6 +36,7 @@ impl Session {
     pub(super) async fn add_primary_key(
         self: &Arc<Self>,
         (database, table): (Arc<meta::Database>, &TableSchema),
+        key_name: Option<String>,
         key: &[String],
     ) -> Result<()> {
         self.check(Need::Define(Object::database(database.id)))?;
@@ -47,6 +48,7 @@ impl Session {
             .hint("upgrade all nodes"));
         }
         let name = format!("__add_primary_key_{}", table.id);
+        let key_name = self.checked_key_name((&database, &table.name), key_name, Some(&name))?;
         // A crash may have left one.
         let mut commands = self
             .catalog()
@@ -58,6 +60,7 @@ impl Session {
             name: name.clone(),
             columns,
             keyless: false,
+            key_name,
         });
         self.submit_all(commands).await?;
         let (_, copy) = self.user_table(&[database.name.clone(), name])?;
@@ -89,6 +92,27 @@ impl Session {
         }
         unfinished.copy = None;
         Ok(())
+    }
+
+    /// Returns the name to store for the key of a table: none if it is the default, which follows the table's name.
+    /// Refuses a name that another key was given, except that of the table `replaced`.
+    pub(super) fn checked_key_name(
+        &self,
+        (database, table): (&meta::Database, &str),
+        given: Option<String>,
+        replaced: Option<&str>,
+    ) -> Result<Option<String>> {
+        let Some(name) = given.filter(|name| name.strip_suffix("_pkey") != Some(table)) else {
+            return Ok(None);
+        };
+        let has_name = |other: &Arc<TableSchema>| {
+            other.key_name.as_ref() == Some(&name) && replaced != Some(other.name.as_str())
+        };
+        if self.catalog().tables(database.id).any(has_name) {
+            let error = Error::new("42P07", format!("relation \"{name}\" already exists"));
+            return Err(error.hint("give the key another name"));
+        }
+        Ok(Some(name))
     }
 
     /// Returns how many rows were read.
@@ -135,8 +159,8 @@ impl Session {
         while let Some(batch) = rows.try_next().await? {
             if batch.num_rows() > 0 {
                 let message = format!(
-                    "could not create unique index \"{}_pkey\": a key is duplicated",
-                    table.name
+                    "could not create unique index \"{}\": a key is duplicated",
+                    copy.table.key_name.clone().unwrap_or_else(|| format!("{}_pkey", table.name))
                 );
                 return Err(Error::new("23505", message).hint(format!("{grouped} finds it")));
             }

@@ -30,7 +30,7 @@ impl Session {
         self: &Arc<Self>,
         (name, if_not_exists): (&[String], bool),
         columns: Vec<NewColumn>,
-        keyless: bool,
+        (keyless, key_name): (bool, Option<String>),
     ) -> Result<Output> {
         let (database, table) = self.split_table(name)?;
         let database = self.user_database(&database)?;
@@ -38,6 +38,7 @@ impl Session {
         if if_not_exists && self.catalog().table(database.id, table).is_some() {
             return Ok(self.skip("relation", table, "already exists", "CREATE TABLE"));
         }
+        let key_name = self.checked_key_name((&database, table), key_name, None)?;
         let has_time = columns.iter().any(|column| column.kind == ColumnKind::Time);
         let wanted = match keyless {
             _ if columns.iter().any(has_constraint) => Formats::CONSTRAINTS,
@@ -55,7 +56,8 @@ impl Session {
             self.notice(Notice::plain(message));
         }
         let (database, name) = (database.id, table.to_owned());
-        self.submit(Command::CreateTable { database, name, columns, keyless }, "CREATE TABLE").await
+        let create = Command::CreateTable { database, name, columns, keyless, key_name };
+        self.submit(create, "CREATE TABLE").await
     }
 
     /// Makes a table with the columns of another.
@@ -82,7 +84,7 @@ impl Session {
             shape: column.shape,
             default: column.default.clone().filter(|_| like.defaults),
         });
-        self.create_table(name, columns.collect(), keyless).await
+        self.create_table(name, columns.collect(), (keyless, None)).await
     }
 
     /// Drops tables of a database or of the session, and external ones.
@@ -147,8 +149,8 @@ impl Session {
             found => found?,
         };
         self.check(Need::Define(Object::table(database.id, table.id)))?;
-        if let [AlterTableAction::PrimaryKey(key)] = actions {
-            Box::pin(self.add_primary_key((database, &table), key)).await?;
+        if let [AlterTableAction::PrimaryKey { name, columns }] = actions {
+            Box::pin(self.add_primary_key((database, &table), name.clone(), columns)).await?;
             return Ok(Output::Done(ALTER));
         }
         let mut changes = Vec::new();
@@ -246,7 +248,10 @@ impl Session {
             AlterTableAction::RenameColumn(from, to) => {
                 AlterTable::RenameColumn { from: from.clone(), to: to.clone() }
             }
-            AlterTableAction::PrimaryKey(_) => {
+            AlterTableAction::DropConstraint { name, if_exists } => {
+                return self.drop_constraint(table, name, *if_exists).map(|()| None);
+            }
+            AlterTableAction::PrimaryKey { .. } => {
                 return Err(Error::unsupported("ADD PRIMARY KEY beside other actions")
                     .hint("give it a statement of its own"));
             }

@@ -79,7 +79,13 @@ fn changes(
             })),
             None => {
                 let (database, name) = (database.id, name.to_owned());
-                commands.push(Command::CreateTable { database, name, columns, keyless: false });
+                commands.push(Command::CreateTable {
+                    database,
+                    name,
+                    columns,
+                    keyless: false,
+                    key_name: None,
+                });
             }
         }
     }
