@@ -66,6 +66,7 @@ pub mod extremes;
 mod format;
 mod geometry;
 mod guarded;
+mod hashes;
 mod histogram;
 mod interval_sums;
 pub mod intervals;
@@ -126,6 +127,7 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(regex::scalar());
     all.extend(objects::scalar());
     all.extend(texts::scalar());
+    all.extend(hashes::scalar());
     all.extend(degrees::scalar());
     all.extend(made_times::scalar());
     all.extend(percentiles::scalar());

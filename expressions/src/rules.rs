@@ -12,6 +12,7 @@ pub mod nullable_subqueries;
 pub mod numeric_sums;
 pub mod object_values;
 pub mod opaque_casts;
+pub mod ordered_inputs;
 pub mod random_once;
 pub mod sort_keys;
 pub mod text_casts;

@@ -277,6 +277,7 @@ impl Database {
 fn until_coercion() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
     vec![
         Arc::new(expressions::rules::whole_rows::WholeRows),
+        Arc::new(expressions::rules::ordered_inputs::OrderedInputs),
         Arc::new(ResolveGroupingFunction::new()),
         Arc::new(expressions::rules::computed_groups::ComputedGroups),
         Arc::new(expressions::rules::numeric_sums::NumericSums),

@@ -27,7 +27,7 @@ use crate::settings::texts::{checked, shown, switch};
 pub const STAGE_ROWS: &str = "min_remote_stage_rows";
 /// What a write waits for.
 const CONSISTENCY: &str = "consistency";
-/// The order of day and month in files.
+/// The order of day and month in dates that are read.
 const DATE_STYLE: &str = "DateStyle";
 /// Which replicas are read.
 const READ_FROM: &str = "read_from";
@@ -253,7 +253,13 @@ impl Settings {
 
     /// Returns the zone that instants are read and written in.
     pub fn zone(&self) -> Zone {
-        self.changed.get(TIME_ZONE).and_then(|name| Zone::named(name)).unwrap_or_default()
+        let zone = self.changed.get(TIME_ZONE).and_then(|name| Zone::named(name));
+        zone.unwrap_or_default().with_date_order(self.date_order())
+    }
+
+    /// Returns the order of day, month and year, if the session has set one.
+    pub fn date_order(&self) -> Option<DateOrder> {
+        self.changed.get(DATE_STYLE)?.rsplit(' ').next().and_then(DateOrder::named)
     }
 
     /// Returns the value of a setting in its own unit.
@@ -312,8 +318,7 @@ impl Settings {
 
     /// Fills in the options of reading that a statement leaves to the settings.
     pub fn complete_options(&self, options: &mut Options) {
-        let order = self.changed.get(DATE_STYLE).and_then(|style| style.rsplit(' ').next());
-        options.date_order = options.date_order.or(order.and_then(DateOrder::named));
+        options.date_order = options.date_order.or(self.date_order());
         let detects = self.changed.get("auto_detect").map(|value| value == "on");
         options.auto_detect = options.auto_detect.or(detects);
     }

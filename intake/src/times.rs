@@ -79,7 +79,8 @@ impl DateOrder {
         all.into_iter().find(|order| order.name().eq_ignore_ascii_case(name))
     }
 
-    pub(crate) fn name(self) -> &'static str {
+    /// Returns `DMY`, `MDY` or `YMD`.
+    pub fn name(self) -> &'static str {
         match self {
             Self::DayFirst => "DMY",
             Self::MonthFirst => "MDY",

@@ -4,7 +4,7 @@ use arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use pgwire::api::Type;
 use query::{
     ELEMENTS_MAX, Encoding, Error, NUMERIC, Result, ScalarValue, Zone, parse_array, parse_date,
-    parse_instant, parse_wall, spell_interval, uuid,
+    parse_instant, parse_wall, spell_interval, time_bound, uuid,
 };
 
 const EPOCH_2000_US: i64 = 946_684_800_000_000;
@@ -20,9 +20,28 @@ pub(crate) fn parameter(
     let Some(bytes) = bytes else {
         return ScalarValue::try_from(wanted).map_err(Error::from);
     };
-    if is_binary {
-        return binary(bytes, wanted, sent, clock.encoding);
-    }
+    let value = match is_binary {
+        true => binary(bytes, wanted, sent, clock.encoding),
+        false => text_parameter(bytes, (wanted, sent), clock),
+    };
+    let DataType::Timestamp(TimeUnit::Nanosecond, zone) = wanted else { return value };
+    // A time beyond the range of timestamps is a bound. The session checks that it is only compared with.
+    value.or_else(|error| {
+        let bound = match is_binary {
+            true => array(bytes)
+                .ok()
+                .map(|us| if i64::from_be_bytes(us) < 0 { i64::MIN } else { i64::MAX }),
+            false => std::str::from_utf8(bytes).ok().and_then(time_bound),
+        };
+        Ok(ScalarValue::TimestampNanosecond(Some(bound.ok_or(error)?), zone.clone()))
+    })
+}
+
+fn text_parameter(
+    bytes: &[u8],
+    (wanted, sent): (&DataType, &Type),
+    clock: &Clock,
+) -> Result<ScalarValue> {
     let text = clock.encoding.decode(bytes)?;
     match *sent {
         Type::UUID => Ok(ScalarValue::Utf8(Some(uuid(&text)?))),

@@ -48,6 +48,7 @@ pub use sql::statement::{FetchCount, Statement};
 pub use statements::output::Output;
 pub use values::array::{ELEMENTS_MAX, parse_array};
 pub use values::error::{Error, Result};
+pub use values::infinity::bound as time_bound;
 pub use values::interval::in_words as spell_interval;
 pub use values::pg_type::{origin, type_oid};
 pub use values::quoting;

@@ -39,6 +39,8 @@ use datafusion::physical_plan::stream::{
 };
 use datafusion::physical_plan::{EmptyRecordBatchStream, ExecutionPlan, execute_stream};
 use datafusion::sql::parser::Statement as DfStatement;
+use datafusion::sql::planner::object_name_to_table_reference;
+use datafusion::sql::sqlparser::ast::ObjectName;
 use execution::cancellation::interruptible;
 use execution::stages;
 use execution::storage_error::storage_error;
@@ -91,6 +93,14 @@ impl PlannedQuery {
         };
         self.parameters.iter().enumerate().map(name).collect()
     }
+}
+
+/// Returns the names of a table's columns. The planner reports a table that is missing or may not be read.
+fn column_names(state: &SessionState, table: &ObjectName) -> Option<Vec<String>> {
+    let reference = object_name_to_table_reference(table.clone(), true).ok()?;
+    let database = state.schema_for_ref(reference.clone()).ok()?;
+    let table = database.table(reference.table()).now_or_never()?.ok()??;
+    Some(table.schema().fields().iter().map(|field| field.name().clone()).collect())
 }
 
 fn is_out_of_memory(error: &DataFusionError) -> bool {
@@ -382,7 +392,7 @@ impl Session {
         self.temporary.qualify(&mut query)?;
         self.expand_all(&mut query)?;
         let arrays = any_all::expand(&mut query, params)?;
-        let query = rewrite_query(query)?;
+        let query = rewrite_query(query, &|table| column_names(state, table))?;
         self.check_names(state, &query)?;
         Ok((query, arrays))
     }

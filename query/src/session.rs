@@ -24,6 +24,7 @@ use model::TableSchema;
 use model::schema::TIME_ZONE;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
+use values::date_style::DateStyle;
 use values::error::{Error, Result, nearest};
 use values::named::{ObjectNames, SessionObjects};
 use values::time_zone::Zone;
@@ -380,6 +381,9 @@ impl Session {
         let names = self.names();
         let options = config.options_mut();
         options.execution.time_zone = Some(self.zone().arrow().to_owned());
+        if let Some(order) = self.settings.lock().date_order() {
+            options.extensions.insert(DateStyle(order));
+        }
         options.extensions.insert(SessionObjects(Arc::clone(&names) as Arc<dyn ObjectNames>));
         options.extensions.insert(SessionContext { names, pid: self.pid() });
         config

@@ -12,6 +12,7 @@ use values::types::short_name;
 
 use crate::parser::catalog_queries::aggregates_names;
 use crate::parser::fold;
+use crate::scope::{Column, Scope};
 use crate::visit::{visit_expressions, visit_mut};
 
 /// Returns the names PostgreSQL gives the columns of a query; empty where the plan's own names stay.
@@ -24,9 +25,14 @@ pub fn names(query: &DfStatement) -> Names {
         body = left;
     }
     let ast::SetExpr::Select(select) = body else { return none };
-    let named = |name: String, expression: &ast::Expr| {
+    let mut scope = Scope::without_tables();
+    scope.enter_query(query);
+    scope.enter_select(select);
+    let documents: Vec<Column> = scope.json_columns().cloned().collect();
+    let mut named = |name: String, expression: &ast::Expr| {
         let of_names = aggregates_names(select, expression).then_some(pg_type::NAME_ARRAY);
-        Some(Some(Named { name, pg_type: text_type(expression).or(of_names) }))
+        let pg_type = text_type(expression).or(of_names).or_else(|| scope.json_type(expression));
+        Some(Some(Named { name, pg_type }))
     };
     let name = |item: &ast::SelectItem| match item {
         ast::SelectItem::UnnamedExpr(expression) => named(column_name(expression), expression),
@@ -38,11 +44,14 @@ pub fn names(query: &DfStatement) -> Names {
     let at = names.iter().position(Option::is_none);
     let named = |names: &[Option<Option<Named>>]| names.iter().flatten().cloned().collect();
     match (at, wildcards) {
-        (None, _) => Names { first: named(&names), last: Vec::new(), between: false },
-        (Some(at), 1) => {
-            Names { first: named(&names[..at]), last: named(&names[at + 1..]), between: true }
-        }
-        _ => none,
+        (None, _) => Names { first: named(&names), last: Vec::new(), between: false, documents },
+        (Some(at), 1) => Names {
+            first: named(&names[..at]),
+            last: named(&names[at + 1..]),
+            between: true,
+            documents,
+        },
+        _ => Names { between: true, documents, ..none },
     }
 }
 
@@ -52,6 +61,8 @@ pub struct Names {
     first: Vec<Option<Named>>,
     last: Vec<Option<Named>>,
     between: bool,
+    /// The JSON columns that a wildcard may stand for.
+    documents: Vec<Column>,
 }
 
 /// A column as PostgreSQL tells clients of it.
@@ -67,8 +78,6 @@ fn text_type(expression: &ast::Expr) -> Option<i32> {
     match expression {
         ast::Expr::Nested(inner) => text_type(inner),
         ast::Expr::Cast { data_type: ast::DataType::Uuid, .. } => Some(pg_type::UUID),
-        ast::Expr::Cast { data_type: ast::DataType::JSON, .. } => Some(pg_type::JSON),
-        ast::Expr::Cast { data_type: ast::DataType::JSONB, .. } => Some(pg_type::JSONB),
         _ => None,
     }
 }
@@ -137,9 +146,16 @@ pub fn renamed(schema: &SchemaRef, names: &Names) -> SchemaRef {
         return Arc::clone(schema);
     }
     let between = std::iter::repeat_n(&None, count - known);
-    let names = names.first.iter().chain(between).chain(&names.last);
+    let all = names.first.iter().chain(between).chain(&names.last);
+    let document = |field: &FieldRef| {
+        let column = names.documents.iter().find(|column| column.name == *field.name())?;
+        let same = schema.fields().iter().filter(|other| other.name() == field.name());
+        (same.count() == 1).then(|| Named { name: column.name.clone(), pg_type: column.json })
+    };
     let field = |(field, named): (&FieldRef, &Option<Named>)| {
-        let Some(Named { name, pg_type }) = named else { return Arc::clone(field) };
+        let Some(Named { name, pg_type }) = named.clone().or_else(|| document(field)) else {
+            return Arc::clone(field);
+        };
         let mut renamed = field.as_ref().clone().with_name(name);
         if let Some(oid) = pg_type {
             let mut metadata = renamed.metadata().clone();
@@ -148,7 +164,7 @@ pub fn renamed(schema: &SchemaRef, names: &Names) -> SchemaRef {
         }
         Arc::new(renamed)
     };
-    let fields: Vec<FieldRef> = schema.fields().iter().zip(names).map(field).collect();
+    let fields: Vec<FieldRef> = schema.fields().iter().zip(all).map(field).collect();
     Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()))
 }
 

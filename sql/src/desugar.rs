@@ -27,6 +27,7 @@
 //! | `FROM json_each(j)`, `json_to_record(j) AS r (a int)`                            | what `records` says                                          |
 //! | `0.1 + 0.2`                                                                      | `0.3`                                                        |
 //! | `VALUES ((SELECT …))`                                                            | `SELECT (SELECT …)`                                          |
+//! | `FROM (SELECT … ORDER BY x) t`                                                   | what `ordered_subqueries` says                               |
 //! | `FETCH FIRST n ROWS ONLY`                                                        | `LIMIT n`                                                    |
 //! | `(a, b) = (c, d)`, `ROW(a) IS NULL`                                              | its fields compared                                          |
 //! | `a IS DISTINCT FROM b AND c`                                                     | `(a IS DISTINCT FROM b) AND c`                               |
@@ -41,10 +42,11 @@ pub mod casts;
 mod decimals;
 mod distinct_arrays;
 mod distinct_from;
-mod documents;
+pub(crate) mod documents;
 pub mod integers;
 mod lateral;
 mod operators;
+mod ordered_subqueries;
 mod projected_subqueries;
 mod records;
 mod row_values;
@@ -52,7 +54,7 @@ mod same_names;
 mod set_operations;
 mod set_returning;
 mod table_functions;
-mod using;
+pub(crate) mod using;
 
 use std::ops::ControlFlow;
 
@@ -123,6 +125,11 @@ impl VisitorMut for Sugar {
             Ok(()) => ControlFlow::Continue(()),
             Err(error) => ControlFlow::Break(error),
         }
+    }
+
+    fn post_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<Error> {
+        ordered_subqueries::keep_orders(query);
+        ControlFlow::Continue(())
     }
 
     fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<Error> {

@@ -9,6 +9,8 @@
 //! | `refused`      | what the planner would take for something else                            |
 //! | `locking`      | the rows that FOR UPDATE and FOR SHARE protect                            |
 //! | `rewriting`    | the passes over a query, in their order                                   |
+//! | `scope`, `resolve` | the columns that a query can see, and the rewrites that need them     |
+//! | `time_bounds`  | where a parameter may be `infinity`                                       |
 //! | `desugar`      | spellings that stand for other SQL                                        |
 //! | `column_names` | the names that PostgreSQL gives to columns of a result                    |
 //! | `integer_columns` | the columns of a result that clients get in 32 bits                    |
@@ -36,7 +38,10 @@ pub mod pg_types;
 pub mod position;
 pub mod refused;
 pub mod relations;
+mod resolve;
 pub mod rewriting;
+pub mod scope;
 pub mod statement;
+pub mod time_bounds;
 pub mod visit;
 pub mod written;

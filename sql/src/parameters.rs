@@ -20,6 +20,10 @@ use crate::visit::{visit, visit_mut};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place(Option<&'static str>);
 
+/// A parameter in arithmetic with an integer, outside of a select list. Clients are told `int4`, as by PostgreSQL, but it
+/// is read in 64 bits: existing programs send times as in `$1 / 1000`.
+const WIDE_INT4: &str = "int4 in 64 bits";
+
 /// The types that parameters may be cast to.
 const TYPES: [&str; 19] = [
     "bool",
@@ -97,7 +101,7 @@ const ARGUMENTS: [(&str, usize, usize, &str); 30] = [
 impl Place {
     /// Returns PostgreSQL's name of the type.
     pub fn type_name(self) -> Option<&'static str> {
-        self.0
+        self.0.map(|name| if name == WIDE_INT4 { "int4" } else { name })
     }
 
     /// Returns what a parameter of the type is read as.
@@ -114,7 +118,7 @@ fn scalar(name: &str) -> Option<DataType> {
         "bool" => DataType::Boolean,
         "int2" => DataType::Int16,
         "int4" => DataType::Int32,
-        "int8" | "oid" => DataType::Int64,
+        "int8" | "oid" | WIDE_INT4 => DataType::Int64,
         "bytea" => DataType::Binary,
         "float4" => DataType::Float32,
         "float8" => DataType::Float64,
@@ -153,6 +157,25 @@ impl Places {
         if let Some(number) = number {
             let known = self.0.entry(number).or_default();
             *known = known.or(type_name);
+        }
+    }
+
+    /// Notes a parameter in arithmetic with an integer, unless an earlier place may have given it a type.
+    fn arithmetic(&mut self, expr: &ast::Expr, type_name: &'static str) {
+        use ast::BinaryOperator::{Divide, Minus, Modulo, Multiply, Plus};
+        let ast::Expr::BinaryOp { left, op: Plus | Minus | Multiply | Divide | Modulo, right } =
+            expr
+        else {
+            return;
+        };
+        for (operand, other) in [(left, right), (right, left)] {
+            if let ast::Expr::Value(value) = operand.as_ref()
+                && let ast::Value::Placeholder(name) = &value.value
+                && let Some(number) = placeholder(name)
+                && is_int4(other)
+            {
+                self.0.entry(number).or_insert(Some(type_name));
+            }
         }
     }
 
@@ -201,6 +224,17 @@ impl ast::Visitor for Places {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_select(&mut self, select: &ast::Select) -> ControlFlow<()> {
+        for item in &select.projection {
+            if let ast::SelectItem::UnnamedExpr(expr)
+            | ast::SelectItem::ExprWithAlias { expr, .. } = item
+            {
+                self.arithmetic(expr, "int4");
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_table_factor(&mut self, factor: &ast::TableFactor) -> ControlFlow<()> {
         if let ast::TableFactor::Table { name, args: Some(args), .. } = factor {
             self.call(name, &args.args);
@@ -219,6 +253,7 @@ impl ast::Visitor for Places {
                 self.note(Some(left), Some("text"));
                 self.note(Some(right), Some("text"));
             }
+            ast::Expr::BinaryOp { .. } => self.arithmetic(expr, WIDE_INT4),
             other => self.note(Some(other), None),
         }
         ControlFlow::Continue(())

@@ -122,11 +122,15 @@ def parameters(dsn):
         ("SELECT * FROM json_to_recordset($1) AS r (a int, b text)", [], ['[{"a": 1, "b": "x"}]']),
         ("SELECT $1::timestamptz, $2::interval, $3::numeric(5, 2)", [], ["2024-01-05 01:02:03.456789Z", "1 day 02:00", "1.5"]),
         ("SELECT $1::date, $2::date", [], ["January 8, 1999", "2024-01-05 +02"]),
+        ("SELECT $1 + 1, json_build_array(1), jsonb_build_array(1)", [], ["2"]),
+        ("SELECT count(*) FROM m WHERE time BETWEEN $1 AND $2 AND time < $3", [], ["-infinity", "infinity", "9999-12-31"]),
         ("SELECT '{{1,2},{3,4}}'::int[]", [], []),
     ]
     for sql, oids, values in cases:
         for is_binary in (False, True):
             yield (sql, values), connection.extended(parse(sql, oids=oids), bind("", values, is_binary), execute())
+    connection.query("SET datestyle = 'ISO, DMY'")
+    yield "DateStyle", connection.extended(parse("SELECT $1::date, $2::timestamptz"), bind("", ["1/2/2024"] * 2), execute())
 
 
 def named_statements(dsn):

@@ -13,6 +13,7 @@ DELETE FROM m WHERE time < $1
 SELECT coalesce($1, 5), coalesce($2, v), greatest(time, $3), CASE WHEN ok THEN $4 ELSE n END FROM m
 SELECT pg_try_advisory_xact_lock($1), pg_try_advisory_lock($2, $3), pg_terminate_backend($4)
 SELECT g FROM generate_series(1, $1) g
+SELECT $1 + 1, 2 * $2 FROM m WHERE n > $3 - 1 AND v = $4 AND v < $4 * 2
 
 -- Results
 SELECT 1, -1, 2147483648, 'a', true, NULL, 1 + 2, ARRAY[1, 2], coalesce(NULL, 1), CASE WHEN true THEN 1 END
@@ -98,6 +99,62 @@ SELECT avg(time - '2024-01-01Z'::timestamptz) FROM m
 SELECT percentile_cont(ARRAY[0.5, 0.9]) WITHIN GROUP (ORDER BY v) FROM m
 SELECT host::bytea, s::text[] FROM m ORDER BY n
 SELECT n, '1/8/1999 12:05 AM'::timestamp FROM m WHERE time = 'Jan 2, 2024 1:00 PM'
+SELECT hashtext(''), hashtext('a'), hashtext('migrations'), hashtext('twelve bytes'), hashtext('a name of more than 24 bytes: é'), hashtext(NULL)
+SELECT hashtextextended(host, 0), hashtextextended('eleven byte', -7), pg_try_advisory_xact_lock(hashtext(host)) FROM m WHERE n = 1
+SELECT date(time) FROM m ORDER BY n
+SELECT n FROM m WHERE n = 1 FOR NO KEY UPDATE
+SELECT n FROM m WHERE n = 1 FOR KEY SHARE OF m NOWAIT
+
+-- Infinity
+SELECT count(*) FROM m WHERE time BETWEEN '-infinity' AND 'infinity' AND time <> 'Infinity'::timestamptz
+SELECT time < 'infinity', time <= '-infinity'::timestamp, time::date < 'infinity', time < 'infinity'::date FROM m
+SELECT a.n, b.n FROM m a LEFT JOIN m b ON b.time < coalesce(nullif(a.time, '2024-01-01Z'), 'infinity') ORDER BY 1, 2
+SELECT count(*) FILTER (WHERE (time, time) OVERLAPS ('2024-01-02Z'::timestamptz, 'infinity'::timestamptz)) FROM m
+
+-- JSON
+SELECT json_agg(n ORDER BY n), jsonb_agg(n ORDER BY n), coalesce(json_agg(n) FILTER (WHERE n > 9), '[]'), to_jsonb(max(n)) FROM m
+SELECT j -> 'a', j ->> 'a', j - 'a', j || '{"b": 2}', jsonb_typeof(j), t.* FROM (SELECT '{"a": [1]}'::jsonb AS j) t
+WITH kids AS (SELECT host, json_agg(n ORDER BY n) AS ns FROM m GROUP BY host) SELECT * FROM kids ORDER BY host
+WITH kids AS (SELECT host, json_agg(n ORDER BY n) AS ns FROM m GROUP BY host) SELECT row_to_json(kids), json_build_object('ns', ns), 'ns: ' || ns FROM kids ORDER BY host
+SELECT json_build_object('ns', (SELECT json_agg(n ORDER BY n) FROM m), 'none', coalesce((SELECT json_agg(n) FROM m WHERE n > 9), '[]'))
+SELECT jsonb_agg(e), jsonb_object_agg(e ->> 'a', value) FROM jsonb_array_elements('[{"a": 1}, {"a": 2}]') e
+SELECT '{"a": 1}'::jsonb @? '$.a ? (@ > $x)', '{"a": null}'::jsonb @@ '$.a == $x'
+SELECT jsonb_path_exists('{"a": 1}', '$.a ? (@ > $x)')
+
+-- USING and NATURAL
+CREATE VIEW z AS SELECT * FROM (VALUES ('p', 1::int8, 'a'), ('q', 9, 'b')) AS z (label, n, host)
+SELECT * FROM z NATURAL JOIN m
+SELECT * FROM m NATURAL JOIN z
+SELECT * FROM z LEFT JOIN m USING (host, n) ORDER BY n
+SELECT * FROM z NATURAL LEFT JOIN m WHERE m.n IS NULL
+SELECT * FROM z NATURAL RIGHT JOIN m ORDER BY n
+SELECT *, z.n FROM z FULL JOIN m USING (n) ORDER BY 1
+SELECT * FROM z JOIN (SELECT v, n FROM m) a USING (n) JOIN (SELECT ok, v FROM m) b USING (v)
+SELECT * FROM (SELECT * FROM z LEFT JOIN m USING (n, host)) AS j (first, second) ORDER BY first
+SELECT n FROM z RIGHT JOIN m USING (n) UNION ALL SELECT 0 ORDER BY 1
+SELECT count(*), count(m.*), count(DISTINCT z.*) FROM z LEFT JOIN m ON m.host = z.host AND m.n < 3
+
+-- The order of a subquery
+CREATE VIEW falling AS SELECT host, n FROM m ORDER BY time DESC
+SELECT * FROM falling
+SELECT n FROM falling WHERE n > 0 LIMIT 2
+SELECT n, row_number() OVER () FROM falling
+SELECT json_agg(t.*), array_agg(n), string_agg(host, ','), count(*) FROM falling t
+SELECT host, array_agg(n) FROM falling GROUP BY host ORDER BY host
+WITH t AS (SELECT n FROM m ORDER BY v DESC NULLS LAST) SELECT * FROM t
+SELECT host, (SELECT array_agg(n) FROM (SELECT n FROM m WHERE m.host = z.host ORDER BY -n) t) FROM z ORDER BY host
+
+-- The name of a key
+SELECT conname FROM pg_constraint WHERE conrelid = 'm'::regclass
+INSERT INTO m (time, host) VALUES ('2024-01-01Z', 'a') ON CONFLICT ON CONSTRAINT k DO NOTHING
+INSERT INTO m (time, host) VALUES ('2024-01-01Z', 'a') ON CONFLICT ON CONSTRAINT m_pkey DO NOTHING
+CREATE TABLE other (time timestamptz CONSTRAINT k PRIMARY KEY, v float8)
+CREATE TABLE other (time timestamptz, v float8)
+ALTER TABLE other ADD CONSTRAINT "Other key" PRIMARY KEY (time)
+SELECT indexname FROM pg_indexes WHERE tablename = 'other'
+ALTER TABLE other DROP CONSTRAINT nope
+ALTER TABLE other DROP CONSTRAINT IF EXISTS nope
+DROP SCHEMA public RESTRICT
 
 -- Writes
 INSERT INTO m (time, host, v) VALUES ('2024-01-03Z', 'c', 1) RETURNING *
@@ -117,3 +174,12 @@ SET TIME ZONE INTERVAL '+00:00' HOUR TO MINUTE; SELECT min(time) FROM m
 SET synchronize_seqscans = off; SHOW synchronize_seqscans
 SET myapp."user" = 'ann'; SELECT current_setting('myapp.user'), current_setting('myapp.other', true)
 SET nope = 1
+SET datestyle = 'ISO, DMY'
+SELECT '01/02/2024'::date, '01/02/24 10:00'::timestamp, TIMESTAMPTZ '13.02.2024 10:00', ('0' || n || '/02/2024')::date FROM m ORDER BY n
+SELECT '02/13/2024'::date
+INSERT INTO m (time, host) VALUES ('03/02/2024', 'd') RETURNING time
+SELECT count(*), '01/02/2024'::date FROM m WHERE time > '01/02/2024'
+SELECT count(*), '01/02/2024'::date FROM m WHERE time > '01/02/2024'
+SET datestyle = 'ISO, MDY'
+SELECT count(*), '01/02/2024'::date FROM m WHERE time > '01/02/2024'
+SET datestyle = 'ISO, YMD'; SELECT '01/02/03'::date, '99-Jan-08'::date, 'Jan 8 1999'::date

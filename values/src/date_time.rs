@@ -1,7 +1,9 @@
 //! Dates and times in all the ways PostgreSQL reads them: `January 8, 1999`, `8-Jan-99`, `1/8/1999`, `1999.008`,
-//! `J2451187`, `04:05 PM`, `99 BC`. Where both are numbers the month comes before the day.
+//! `J2451187`, `04:05 PM`, `99 BC`. `DateStyle` decides the order of day, month and a short year.
 //!
 //! Texts in the form of ISO 8601 are read faster by `time_zone`, which asks here about all others.
+
+use intake::times::DateOrder;
 
 use crate::error::Error;
 use crate::interval::DAY_NS;
@@ -46,13 +48,13 @@ impl Fault {
 ///
 /// # Errors
 /// Why it is none.
-pub fn read(text: &str, wanted: Wanted) -> Result<Written<'_>, Fault> {
+pub fn read(text: &str, wanted: Wanted, order: DateOrder) -> Result<Written<'_>, Fault> {
     let mut parts = Parts { wanted: Some(wanted), ..Parts::default() };
     let words = text.split(|c: char| c.is_whitespace() || c == ',').filter(|word| !word.is_empty());
     for word in words {
         parts.add(word)?;
     }
-    parts.finish()
+    parts.finish(order)
 }
 
 /// What a text is to have.
@@ -242,12 +244,12 @@ impl<'a> Parts<'a> {
         Ok(())
     }
 
-    fn finish(mut self) -> Result<Written<'a>, Fault> {
+    fn finish(mut self, order: DateOrder) -> Result<Written<'a>, Fault> {
         if !self.pieces.is_empty() {
             if self.days.is_some() {
                 return Err(Fault::Syntax);
             }
-            let (year, month, day) = self.in_order()?;
+            let (year, month, day) = self.in_order(order)?;
             self.set_date(year, month, day)?;
         }
         let of_day = match (self.of_day, self.afternoon) {
@@ -268,19 +270,25 @@ impl<'a> Parts<'a> {
     }
 
     /// Returns year, month and day.
-    fn in_order(&self) -> Result<(i64, i64, i64), Fault> {
+    fn in_order(&self, order: DateOrder) -> Result<(i64, i64, i64), Fault> {
         let [first, second, third] = self.pieces.as_slice() else { return Err(Fault::Syntax) };
         let (year, month, day) = match (*first, *second, *third) {
             (Piece::Month(month), one @ Piece::Number { .. }, other @ Piece::Number { .. })
             | (one @ Piece::Number { .. }, Piece::Month(month), other @ Piece::Number { .. })
             | (one @ Piece::Number { .. }, other @ Piece::Number { .. }, Piece::Month(month)) => {
-                let (year, day) = if is_year(one) { (one, other) } else { (other, one) };
+                let is_first = is_year(one) || (order == DateOrder::YearFirst && !is_year(other));
+                let (year, day) = if is_first { (one, other) } else { (other, one) };
                 (year, month, number(day))
             }
             (Piece::Month(_), ..) | (_, Piece::Month(_), _) => {
                 return Err(Fault::Syntax);
             }
-            (year, month, day) if is_year(year) => (year, number(month), number(day)),
+            (year, month, day) if is_year(year) || order == DateOrder::YearFirst => {
+                (year, number(month), number(day))
+            }
+            (day, month, year) if order == DateOrder::DayFirst => {
+                (year, number(month), number(day))
+            }
             (month, day, year) => (year, number(month), number(day)),
         };
         let Piece::Number { value: written, len } = year else { return Err(Fault::Syntax) };
@@ -416,7 +424,8 @@ mod tests {
     use super::*;
 
     fn date(text: &str) -> Result<i64, Fault> {
-        read(text, Wanted::Date).and_then(|written| written.days.ok_or(Fault::Syntax))
+        read(text, Wanted::Date, DateOrder::MonthFirst)
+            .and_then(|written| written.days.ok_or(Fault::Syntax))
     }
 
     #[test]
@@ -441,7 +450,7 @@ mod tests {
     #[test]
     fn a_time_of_day_may_be_before_or_after_noon() {
         let minutes = |text| {
-            let written = read(text, Wanted::TimeOfDay)?;
+            let written = read(text, Wanted::TimeOfDay, DateOrder::MonthFirst)?;
             written.of_day.map(|ns| ns / (60 * SECOND_NS)).ok_or(Fault::Syntax)
         };
         let cases = [
@@ -463,7 +472,7 @@ mod tests {
         for text in ["25:00", "04:60", "13:00 PM", "24:00:01"] {
             assert_eq!(minutes(text), Err(Fault::Range), "{text}");
         }
-        let zone = |text| read(text, Wanted::Date).unwrap().zone;
+        let zone = |text| read(text, Wanted::Date, DateOrder::MonthFirst).unwrap().zone;
         assert_eq!(zone("2024-01-01 04:05:06.7-08"), Some("-08"));
         assert_eq!(zone("2024-01-01 04:05PM Asia/Tokyo"), Some("Asia/Tokyo"));
     }

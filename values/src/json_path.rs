@@ -95,7 +95,7 @@ pub type Matches = fn(&str, &str, &str) -> Result<bool>;
 pub struct Walk<'a> {
     /// The document, in the form of `jsonb`.
     pub root: &'a Json<'a>,
-    /// An object of variables.
+    /// An object of variables. `null` makes every variable `null`, as the operators `@?` and `@@` do.
     pub variables: &'a Json<'a>,
     /// How `like_regex` matches.
     pub matches: Matches,

@@ -6,15 +6,18 @@
 //! | `types`, `pg_type`, `named`, `parameter`           | Arrow's types under PostgreSQL's names and OIDs  |
 //! | `text`, `array`, `bytes`, `quoting`                | values as text                                   |
 //! | `date_time`, `interval`, `time_zone`, `zone_rules` | times                                            |
+//! | `date_style`, `infinity`                           | the order of dates; times beyond the range       |
 //! | `json`, `json_path`, `regex`, `geometry`           | documents, patterns and shapes                   |
 //!
 //! Nothing here knows functions, plans, tables or sessions.
 
 pub mod array;
 pub mod bytes;
+pub mod date_style;
 pub mod date_time;
 pub mod error;
 pub mod geometry;
+pub mod infinity;
 pub mod interval;
 pub mod json;
 pub mod json_path;

@@ -10,9 +10,11 @@ use std::sync::Arc;
 use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, Utc};
 use datafusion::arrow::array::timezone::Tz;
 use datafusion::arrow::compute::kernels::cast_utils::string_to_timestamp_nanos;
-use intake::times::Calendar;
+use datafusion::common::config::ConfigOptions;
+use intake::times::{Calendar, DateOrder};
 use model::schema::TIME_ZONE;
 
+use crate::date_style::DateStyle;
 use crate::date_time::{self, Fault, Wanted};
 use crate::interval::DAY_NS;
 use crate::zone_rules::Rules;
@@ -72,7 +74,7 @@ const ABBREVIATIONS: [(&str, &str); 47] = [
     ("WET", "+00:00"),
 ];
 
-/// A time zone.
+/// A time zone, with the order in which dates are read in it.
 #[derive(Clone, Debug)]
 pub struct Zone {
     /// As SHOW gives it.
@@ -81,11 +83,17 @@ pub struct Zone {
     arrow: Arc<str>,
     /// `None`: UTC.
     rules: Option<Rules>,
+    order: DateOrder,
 }
 
 impl Default for Zone {
     fn default() -> Self {
-        Self { name: "UTC".into(), arrow: TIME_ZONE.into(), rules: None }
+        Self {
+            name: "UTC".into(),
+            arrow: TIME_ZONE.into(),
+            rules: None,
+            order: DateOrder::MonthFirst,
+        }
     }
 }
 
@@ -117,6 +125,24 @@ impl Zone {
         Self::in_database(name).or_else(|| Self::posix(name))
     }
 
+    /// Returns the zone and the order of dates that a query is planned with.
+    pub fn of_query(options: &ConfigOptions) -> Self {
+        let zone = options.execution.time_zone.as_deref().and_then(Self::named);
+        let style = options.extensions.get::<DateStyle>();
+        zone.unwrap_or_default().with_date_order(style.map(|style| style.0))
+    }
+
+    /// Returns the zone with another order of dates; `None` keeps it.
+    #[must_use]
+    pub fn with_date_order(self, order: Option<DateOrder>) -> Self {
+        Self { order: order.unwrap_or(self.order), ..self }
+    }
+
+    /// Returns the order in which dates such as `1/2/2024` are read.
+    pub fn date_order(&self) -> DateOrder {
+        self.order
+    }
+
     /// Reads a zone as POSIX writes it, whose offsets are west of UTC: `GMT-03:00` is three hours ahead of it.
     fn posix(name: &str) -> Option<Self> {
         let (letters, hours) = name.split_at_checked(name.find(['+', '-'])?)?;
@@ -135,7 +161,12 @@ impl Zone {
         let spellings = [name.to_owned(), in_title_case(name), name.to_ascii_uppercase()];
         let found = |name: String| {
             let rules = Rules::named(&name, &Tz::from_str(&name).ok()?)?;
-            Some(Self { name: name.as_str().into(), arrow: name.into(), rules: Some(rules) })
+            Some(Self {
+                name: name.as_str().into(),
+                arrow: name.into(),
+                rules: Some(rules),
+                order: DateOrder::MonthFirst,
+            })
         };
         spellings.into_iter().find_map(found)
     }
@@ -211,12 +242,12 @@ pub fn parse_instant(text: &str, zone: &Zone, now_ns: i64) -> Option<i64> {
         (_, Some(offset)) => at_offset(&wall, offset),
         (name, None) => named_after(name)?.instant(&wall),
     };
-    wall_time(text).and_then(at).or_else(|| written_otherwise(text).and_then(at))
+    wall_time(text).and_then(at).or_else(|| written_otherwise(text, zone.order).and_then(at))
 }
 
 /// Reads a wall time that is not in the form of ISO 8601, and returns the zone that is given with it.
-fn written_otherwise(text: &str) -> Option<(NaiveDateTime, &str)> {
-    let written = date_time::read(text, Wanted::Date).ok()?;
+fn written_otherwise(text: &str, order: DateOrder) -> Option<(NaiveDateTime, &str)> {
+    let written = date_time::read(text, Wanted::Date, order).ok()?;
     let of_day = written.of_day.unwrap_or(0);
     let seconds = written.days?.checked_mul(86_400)?.checked_add(of_day / 1_000_000_000)?;
     let wall = DateTime::from_timestamp(seconds, (of_day % 1_000_000_000) as u32)?;
@@ -230,7 +261,7 @@ fn written_otherwise(text: &str) -> Option<(NaiveDateTime, &str)> {
 pub fn parse_date(text: &str, zone: &Zone, now_ns: i64) -> Result<i32, Fault> {
     let days = match special(text.trim(), zone, now_ns).and_then(|ns| zone.wall(ns)) {
         Some(wall) => wall.and_utc().timestamp().div_euclid(86_400),
-        None => read_without_zone(text, Wanted::Date)?.days.ok_or(Fault::Syntax)?,
+        None => read_without_zone(text, Wanted::Date, zone.order)?.days.ok_or(Fault::Syntax)?,
     };
     i32::try_from(days).map_err(|_| Fault::Range)
 }
@@ -244,14 +275,19 @@ pub fn parse_time_of_day(text: &str, zone: &Zone, now_ns: i64) -> Result<i64, Fa
         let offset = i64::from(zone.offset_at(now_ns)) * 1_000_000_000;
         return Ok(now_ns.saturating_add(offset).rem_euclid(DAY_NS));
     }
-    let of_day = read_without_zone(text, Wanted::TimeOfDay)?.of_day.ok_or(Fault::Syntax)?;
+    let of_day =
+        read_without_zone(text, Wanted::TimeOfDay, zone.order)?.of_day.ok_or(Fault::Syntax)?;
     // Times of day have no 24:00 here.
     if of_day < DAY_NS { Ok(of_day) } else { Err(Fault::Range) }
 }
 
 /// Reads a date or a time of day. A zone has no effect on it, but must exist.
-fn read_without_zone(text: &str, wanted: Wanted) -> Result<date_time::Written<'_>, Fault> {
-    let written = date_time::read(text, wanted)?;
+fn read_without_zone(
+    text: &str,
+    wanted: Wanted,
+    order: DateOrder,
+) -> Result<date_time::Written<'_>, Fault> {
+    let written = date_time::read(text, wanted, order)?;
     if written.zone.is_none_or(is_place) { Ok(written) } else { Err(Fault::Syntax) }
 }
 
@@ -292,7 +328,7 @@ pub fn parse_wall(text: &str, zone: &Zone, now_ns: i64) -> Option<i64> {
     }
     let known = |(_, place): &(NaiveDateTime, &str)| is_place(place);
     let usual = wall_time(text).filter(known);
-    let (wall, _) = usual.or_else(|| written_otherwise(text).filter(known))?;
+    let (wall, _) = usual.or_else(|| written_otherwise(text, zone.order).filter(known))?;
     wall.and_utc().timestamp_nanos_opt()
 }
 
@@ -350,6 +386,8 @@ fn wall_time(text: &str) -> Option<(NaiveDateTime, &str)> {
         8 if plain.bytes().all(|byte| byte.is_ascii_digit()) => {
             NaiveDate::parse_from_str(&plain, "%Y%m%d").ok()?
         }
+        // One or two digits may as well be a day or a month.
+        _ if plain.find('-')? <= 2 => return None,
         _ => NaiveDate::parse_from_str(&plain, "%Y-%m-%d").ok()?,
     };
     let midnight = date.and_time(NaiveTime::MIN);

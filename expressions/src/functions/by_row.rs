@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Date32Array, Float64Array, Int32Array,
-    ListArray, ListBuilder, StringArray, StringBuilder, StructArray, Time64NanosecondArray,
-    TimestampNanosecondArray,
+    Int64Array, ListArray, ListBuilder, StringArray, StringBuilder, StructArray,
+    Time64NanosecondArray, TimestampNanosecondArray,
 };
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Float64Type, Int64Type, TimeUnit};
@@ -57,6 +57,7 @@ pub(super) enum Make {
     Text(fn(&Row<'_>) -> error::Result<Option<String>>),
     Bool(fn(&Row<'_>) -> error::Result<Option<bool>>),
     Integer(fn(&Row<'_>) -> error::Result<Option<i32>>),
+    BigInt(fn(&Row<'_>) -> error::Result<Option<i64>>),
     Double(fn(&Row<'_>) -> error::Result<Option<f64>>),
     Bytes(fn(&Row<'_>) -> error::Result<Option<Vec<u8>>>),
     /// Days since 1970.
@@ -231,6 +232,7 @@ impl ScalarUDFImpl for ByRow {
             Make::Document(_) | Make::Text(_) => DataType::Utf8,
             Make::Bool(_) => DataType::Boolean,
             Make::Integer(_) => DataType::Int32,
+            Make::BigInt(_) => DataType::Int64,
             Make::Double(_) => DataType::Float64,
             Make::Bytes(_) => DataType::Binary,
             Make::Date(_) => DataType::Date32,
@@ -286,6 +288,7 @@ impl ByRow {
             }
             Make::Bool(make) => Arc::new(each::<_, BooleanArray>(rows, make)?),
             Make::Integer(make) => Arc::new(each::<_, Int32Array>(rows, make)?),
+            Make::BigInt(make) => Arc::new(each::<_, Int64Array>(rows, make)?),
             Make::Double(make) => Arc::new(each::<_, Float64Array>(rows, make)?),
             Make::Bytes(make) => Arc::new(each::<_, BinaryArray>(rows, make)?),
             Make::Date(make) => Arc::new(each::<_, Date32Array>(rows, make)?),

@@ -19,7 +19,7 @@ mod records;
 
 use std::sync::Arc;
 
-use datafusion::logical_expr::ScalarUDF;
+use datafusion::logical_expr::{Expr, ScalarUDF};
 
 use crate::functions::by_row::{Definition, Make, Row, function};
 use values::error::Result;
@@ -71,6 +71,12 @@ const CONTAINS: &str = "__json_contains";
 pub(super) fn containment() -> Arc<ScalarUDF> {
     let found = all().find(|definition| definition.name == CONTAINS);
     function(found.expect("a function of this module"))
+}
+
+/// Marks a text as JSON: see [`AS_VALUE`].
+pub(crate) fn as_value(document: Expr) -> Expr {
+    let found = all().find(|definition| definition.name == AS_VALUE);
+    function(found.expect("a function of this module")).call(vec![document])
 }
 
 /// Returns whether a function of this name gives JSON.

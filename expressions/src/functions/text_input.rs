@@ -18,8 +18,10 @@ use datafusion::logical_expr::{
 
 use crate::functions::scalar_if;
 use values::bytes::parse_bytes;
+use values::date_style::DateOrder;
 use values::date_time::{self, Fault, Wanted};
 use values::error::{self, Error};
+use values::infinity::{infinity, misplaced_bound};
 use values::interval;
 use values::time_zone::{Zone, parse_date, parse_instant, parse_time_of_day, parse_wall};
 
@@ -51,16 +53,17 @@ pub(crate) fn as_type(text: &Expr, wanted: &DataType, zone: &Zone) -> Result<Opt
     let args = vec![
         Expr::Literal(null, None),
         Expr::Literal(ScalarValue::from(zone.name()), None),
+        Expr::Literal(ScalarValue::from(zone.date_order().name()), None),
         text.clone(),
     ];
     Ok(Some(Expr::ScalarFunction(ScalarFunction { func: Arc::new(function()), args })))
 }
 
 fn function() -> ScalarUDF {
-    ScalarUDF::from(ValueOf { signature: Signature::any(3, Volatility::Immutable) })
+    ScalarUDF::from(ValueOf { signature: Signature::any(4, Volatility::Immutable) })
 }
 
-/// `value_of_text(NULL::type, zone, x)`: x as that type, times without an offset as the zone's clocks show them.
+/// `value_of_text(NULL::type, zone, order of dates, x)`: x as that type, times without an offset as the zone's clocks show them.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct ValueOf {
     signature: Signature,
@@ -80,10 +83,13 @@ impl ScalarUDFImpl for ValueOf {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let [_, ColumnarValue::Scalar(zone), value] = args.args.as_slice() else {
-            return Err(Error::internal("a type, a zone and a text").into());
+        let [_, ColumnarValue::Scalar(zone), ColumnarValue::Scalar(order), value] =
+            args.args.as_slice()
+        else {
+            return Err(Error::internal("a type, a zone, an order and a text").into());
         };
         let zone = zone.try_as_str().flatten().and_then(Zone::named).unwrap_or_default();
+        let zone = zone.with_date_order(order.try_as_str().flatten().and_then(DateOrder::named));
         let array = value.to_array(1)?;
         let Some(texts) = array.as_string_opt::<i32>() else {
             return Err(Error::internal("value_of_text of what is no text").into());
@@ -105,7 +111,10 @@ fn read(texts: &StringArray, wanted: &DataType, zone: &Zone) -> Result<ArrayRef>
             checked(text, number.ok(), "double precision")
         })?),
         DataType::Date32 => Arc::new(each::<Date32Type>(texts, |text| {
-            parse_date(text, zone, now_ns()).map_err(|fault| fault.error(text, "date"))
+            parse_date(text, zone, now_ns()).map_err(|fault| match infinity(text) {
+                Some(_) => misplaced_bound(),
+                None => fault.error(text, "date"),
+            })
         })?),
         DataType::Time64(_) => Arc::new(each::<Time64NanosecondType>(texts, |text| {
             parse_time_of_day(text, zone, now_ns()).map_err(|fault| fault.error(text, "time"))
@@ -113,12 +122,12 @@ fn read(texts: &StringArray, wanted: &DataType, zone: &Zone) -> Result<ArrayRef>
         DataType::Timestamp(_, Some(of)) => {
             let times = each::<TimestampNanosecondType>(texts, |text| {
                 let found = parse_instant(text, zone, now_ns());
-                found.ok_or_else(|| no_time(text, "timestamp with time zone"))
+                found.ok_or_else(|| no_time(text, zone, "timestamp with time zone"))
             })?;
             Arc::new(times.with_timezone(Arc::clone(of)))
         }
         DataType::Timestamp(_, None) => Arc::new(each::<TimestampNanosecondType>(texts, |text| {
-            parse_wall(text, zone, now_ns()).ok_or_else(|| no_time(text, "timestamp"))
+            parse_wall(text, zone, now_ns()).ok_or_else(|| no_time(text, zone, "timestamp"))
         })?),
         DataType::Binary => {
             let bytes = texts.iter().map(|text| text.map(parse_bytes).transpose());
@@ -154,8 +163,11 @@ fn checked<T>(text: &str, number: Option<(T, f64)>, of: &str) -> error::Result<T
 }
 
 /// Returns the error of a text that is no time, or one that 64 bits do not hold.
-fn no_time(text: &str, of: &str) -> Error {
-    match date_time::read(text, Wanted::Date) {
+fn no_time(text: &str, zone: &Zone, of: &str) -> Error {
+    if infinity(text).is_some() {
+        return misplaced_bound();
+    }
+    match date_time::read(text, Wanted::Date, zone.date_order()) {
         Ok(date_time::Written { days: Some(_), zone: None, .. }) => {
             let hint = "times lie between the years 1677 and 2262";
             Error::new("22008", format!("timestamp out of range: \"{text}\"")).hint(hint)

@@ -29,8 +29,7 @@ pub struct TextCasts;
 
 impl AnalyzerRule for TextCasts {
     fn analyze(&self, plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
-        let zone = options.execution.time_zone.as_deref().and_then(Zone::named);
-        let zone = zone.unwrap_or_default();
+        let zone = Zone::of_query(options);
         let rewritten = plan.transform_up_with_subqueries(|plan| {
             let schema = columns_read(&plan)?;
             rewrite_expressions(plan, |expr| {

@@ -17,18 +17,20 @@ use datafusion::arrow::datatypes::{
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{DFSchema, Result, ScalarValue};
-use datafusion::logical_expr::expr::{Cast, ScalarFunction, TryCast};
+use datafusion::logical_expr::expr::{Between, Cast, ScalarFunction, TryCast};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, LogicalPlan, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, Volatility,
+    BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ScalarFunctionArgs,
+    ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use datafusion::optimizer::AnalyzerRule;
 use model::schema::TIME_ZONE;
 
-use crate::functions::{no_such_call, scalar_if, time_type};
+use crate::functions::{OVERLAPS, no_such_call, scalar_if, time_type};
 use crate::rules::newer_zones;
+use crate::rules::untyped_literals::CHOOSING;
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use values::error::Error;
+use values::infinity::{bound, infinity};
 use values::time_zone::{Zone, parse_date, parse_instant, parse_wall};
 
 /// What `to_timestamp` of one argument is: seconds since the epoch, or a text.
@@ -47,22 +49,28 @@ pub struct TimestampLiterals;
 
 impl AnalyzerRule for TimestampLiterals {
     fn analyze(&self, plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
-        let zone = options.execution.time_zone.as_deref().and_then(Zone::named);
-        let zone = zone.unwrap_or_default();
+        let zone = Zone::of_query(options);
         let now_ns = chrono::Utc::now().timestamp_nanos_opt().unwrap_or_default();
         let rewritten = plan.transform_up_with_subqueries(|plan| {
             newer_zones::check_scan(&plan, &zone)?;
             let schema = columns_read(&plan)?;
             let is_filter = matches!(plan, LogicalPlan::Filter(_));
-            rewrite_expressions(plan, |expr| {
-                if let Some(cast) = of_seconds(&expr, &schema) {
-                    return Ok(Transformed::yes(cast));
-                }
-                let read = read(expr, &zone, now_ns, is_filter)?;
-                if read.transformed || zone.is_utc() {
-                    return Ok(read);
-                }
-                by_the_clock(read.data, &zone, &schema)
+            // First of all: the rewrites below hide the casts.
+            let plan = rewrite_expressions(plan, |mut expr| {
+                let is_read = compared_with_infinity(&mut expr);
+                Ok(Transformed::new_transformed(expr, is_read))
+            })?;
+            plan.transform_data(|plan| {
+                rewrite_expressions(plan, |expr| {
+                    if let Some(cast) = of_seconds(&expr, &schema) {
+                        return Ok(Transformed::yes(cast));
+                    }
+                    let read = read(expr, &zone, now_ns, is_filter)?;
+                    if read.transformed || zone.is_utc() {
+                        return Ok(read);
+                    }
+                    by_the_clock(read.data, &zone, &schema)
+                })
             })
         });
         rewritten.data()
@@ -86,24 +94,59 @@ fn of_seconds(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
     Some(Expr::Cast(Cast { expr: Box::new(instant), field: Arc::clone(field) }))
 }
 
-/// Returns the first or the last instant there is, for one that is before or after all: a filter may well ask
-/// for all times up to the year 9999.
-fn outermost(text: &str) -> Option<i64> {
-    let text = text.trim();
-    match text.to_ascii_lowercase().as_str() {
-        "infinity" | "+infinity" => return Some(i64::MAX),
-        "-infinity" => return Some(i64::MIN),
-        _ => {}
+/// Reads the infinities among the operands of a comparison. Returns whether there were any.
+fn compared_with_infinity(expr: &mut Expr) -> bool {
+    use Operator::{Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq};
+    match expr {
+        Expr::BinaryExpr(BinaryExpr {
+            left,
+            op: Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom,
+            right,
+        }) => read_infinities([left.as_mut(), right.as_mut()]),
+        Expr::Between(Between { expr, low, high, .. }) => {
+            read_infinities([expr.as_mut(), low.as_mut(), high.as_mut()])
+        }
+        Expr::ScalarFunction(called) if called.name() == OVERLAPS => {
+            read_infinities(&mut called.args)
+        }
+        _ => false,
     }
-    let (year, month_and_day) = text.split_once('-')?;
-    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-    let mut parts = month_and_day.split(['-', ' ', 'T']);
-    let is_date = is_number(year)
-        && parts.next().is_some_and(is_number)
-        && parts.next().is_some_and(is_number);
-    match year.parse::<i64>().ok().filter(|_| is_date)? {
-        1..=1677 => Some(i64::MIN),
-        2262..=294_276 => Some(i64::MAX),
+}
+
+fn read_infinities<'a>(operands: impl IntoIterator<Item = &'a mut Expr>) -> bool {
+    let mut any = false;
+    for operand in operands {
+        any |= read_infinity(operand);
+    }
+    any
+}
+
+/// Reads an infinity that is an operand, or that `coalesce` and the like choose as one.
+fn read_infinity(operand: &mut Expr) -> bool {
+    let value = match operand {
+        Expr::ScalarFunction(called) if CHOOSING.contains(&called.name()) => {
+            return read_infinities(&mut called.args);
+        }
+        Expr::Cast(Cast { expr, field }) => match (field.data_type(), infinity_in(expr)) {
+            (DataType::Timestamp(TimeUnit::Nanosecond, zone), Some(ns)) => {
+                ScalarValue::TimestampNanosecond(Some(ns), zone.clone())
+            }
+            (DataType::Date32, Some(ns)) => {
+                ScalarValue::Date32(Some(if ns > 0 { i32::MAX } else { i32::MIN }))
+            }
+            _ => return false,
+        },
+        _ => return false,
+    };
+    *operand = Expr::Literal(value, None);
+    true
+}
+
+/// Returns the bound for a text that is an infinity, also if it is cast to a date or a timestamp.
+fn infinity_in(expr: &Expr) -> Option<i64> {
+    match expr {
+        Expr::Literal(literal, _) => infinity(literal.try_as_str().flatten()?),
+        Expr::Cast(Cast { expr, field }) if field.data_type().is_temporal() => infinity_in(expr),
         _ => None,
     }
 }
@@ -134,7 +177,7 @@ fn read(expr: Expr, zone: &Zone, now_ns: i64, is_filter: bool) -> Result<Transfo
         Some(_) => parse_instant(text, zone, now_ns),
         None => parse_wall(text, zone, now_ns),
     };
-    let ns = ns.or_else(|| outermost(text).filter(|_| is_filter));
+    let ns = ns.or_else(|| bound(text).filter(|_| is_filter));
     Ok(match ns {
         Some(ns) => {
             let value = ScalarValue::TimestampNanosecond(Some(ns), of.clone());

@@ -14,10 +14,11 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
+use crate::functions::json::as_value;
 use crate::rules::walk::{columns_read, for_each_expression, rewrite_expressions};
 use values::error::Error;
 
-/// A row of the table that its argument names, or the column of that name.
+/// A row of the table that its argument names, or the column of that name. Further arguments name its JSON columns.
 pub const ROW_OF: &str = "__row_of";
 
 /// Makes rows of the names of tables.
@@ -34,7 +35,7 @@ impl AnalyzerRule for WholeRows {
         plan.transform_up_with_subqueries(|plan| {
             let schema = columns_read(&plan)?;
             rewrite_expressions(plan, |expr| match named(&expr) {
-                Some(name) => row_of(name, &schema).map(Transformed::yes),
+                Some((name, documents)) => row_of(name, documents, &schema).map(Transformed::yes),
                 None => Ok(Transformed::no(expr)),
             })
         })
@@ -46,25 +47,29 @@ impl AnalyzerRule for WholeRows {
     }
 }
 
-fn named(expr: &Expr) -> Option<&str> {
+fn named(expr: &Expr) -> Option<(&str, &[Expr])> {
     match expr {
         Expr::ScalarFunction(called) if called.name() == ROW_OF => match called.args.as_slice() {
-            [Expr::Literal(ScalarValue::Utf8(Some(name)), _)] => Some(name),
+            [Expr::Literal(ScalarValue::Utf8(Some(name)), _), documents @ ..] => {
+                Some((name.as_str(), documents))
+            }
             _ => None,
         },
         _ => None,
     }
 }
 
-fn row_of(name: &str, schema: &DFSchema) -> Result<Expr> {
+fn row_of(name: &str, documents: &[Expr], schema: &DFSchema) -> Result<Expr> {
     if let Some((table, field)) = schema.iter().find(|(_, field)| field.name() == name) {
         return Ok(Expr::Column(Column::new(table.cloned(), field.name())));
     }
     let columns = schema.iter().filter(|(table, _)| table.is_some_and(|it| it.table() == name));
     let args: Vec<Expr> = columns
         .flat_map(|(table, field)| {
+            let key = Expr::Literal(ScalarValue::from(field.name().as_str()), None);
             let column = Expr::Column(Column::new(table.cloned(), field.name()));
-            [Expr::Literal(ScalarValue::from(field.name().as_str()), None), column]
+            let value = if documents.contains(&key) { as_value(column) } else { column };
+            [key, value]
         })
         .collect();
     if args.is_empty() {
@@ -74,7 +79,7 @@ fn row_of(name: &str, schema: &DFSchema) -> Result<Expr> {
 }
 
 pub(crate) fn function() -> ScalarUDF {
-    let signature = Signature::exact(vec![DataType::Utf8], Volatility::Immutable);
+    let signature = Signature::variadic(vec![DataType::Utf8], Volatility::Immutable);
     ScalarUDF::from(RowOf { signature })
 }
 

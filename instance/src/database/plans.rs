@@ -71,6 +71,8 @@ pub struct QueryKind {
     pub tenant: String,
     pub database: String,
     pub zone: String,
+    /// `MDY` or the like: constants that stay in the plan were read in this order.
+    pub date_order: &'static str,
     /// The query without its constants.
     pub text: String,
     /// How many of those it then has are its own parameters.

@@ -178,12 +178,14 @@ impl Session {
             return None;
         }
         let text = taken.query.to_string();
+        let zone = self.zone();
         let kind = QueryKind {
             identity: self.identity(),
             user: self.user_name().to_owned(),
             tenant: self.tenant_name(),
             database: self.database_name(),
-            zone: self.zone().name().to_owned(),
+            zone: zone.name().to_owned(),
+            date_order: zone.date_order().name(),
             text,
             parameters: taken.parameters,
         };

@@ -94,6 +94,7 @@ impl Session {
         let token = CancellationToken::new();
         *self.running.lock() = token.clone();
         self.check_not_terminated()?;
+        sql::time_bounds::check(statement, params)?;
         let running = self.note_running(statement, &token);
         *self.running_now.lock() = Arc::downgrade(&running);
         let timeout = self.settings.lock().statement_timeout();

@@ -85,6 +85,7 @@ pub(super) fn respelt(written: &ast::Function) -> Option<Expr> {
             let instant = DataType::Timestamp(None, ast::TimezoneInfo::Tz);
             Some(cast_to(of("make_timestamp")?, instant))
         }
+        ("date", [time]) => Some(cast_to(time.clone(), DataType::Date)),
         ("encode", [bytes, form]) => Some(encoded(bytes, form)),
         ("decode", [bytes, form]) if literal_text(form) == Some("escape") => {
             Some(cast_to(bytes.clone(), DataType::Bytea))

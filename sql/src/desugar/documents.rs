@@ -38,6 +38,13 @@ pub(super) fn mark(written: &mut ast::Function) {
     }
 }
 
+/// Returns whether a function or an aggregate makes JSON of any values.
+pub(crate) fn takes_values(called: &ast::Function) -> bool {
+    const AGGREGATES: [&str; 4] = ["json_agg", "jsonb_agg", "json_object_agg", "jsonb_object_agg"];
+    let name = called.name.0.last().and_then(|part| part.as_ident()).map(fold);
+    name.is_some_and(|name| MAKERS.contains(&name.as_str()) || AGGREGATES.contains(&name.as_str()))
+}
+
 fn mark_arguments(args: &mut ast::FunctionArguments) {
     let ast::FunctionArguments::List(list) = args else { return };
     for arg in &mut list.args {
@@ -50,7 +57,7 @@ fn mark_arguments(args: &mut ast::FunctionArguments) {
 }
 
 /// Returns whether an expression is a call that gives JSON.
-pub(super) fn is_json(expr: &Expr) -> bool {
+pub(crate) fn is_json(expr: &Expr) -> bool {
     match expr {
         Expr::Nested(inner) => is_json(inner),
         Expr::Function(called) => {
@@ -132,11 +139,7 @@ impl VisitorMut for Rows {
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         let Expr::Function(called) = expr else { return ControlFlow::Continue(()) };
-        let name = called.name.0.last().and_then(|part| part.as_ident()).map(fold);
-        let makes_json = name.is_some_and(|name| {
-            MAKERS.contains(&name.as_str()) || ["json_agg", "jsonb_agg"].contains(&name.as_str())
-        });
-        if self.within > 0 || !makes_json {
+        if self.within > 0 || !takes_values(called) {
             return ControlFlow::Continue(());
         }
         let ast::FunctionArguments::List(list) = &mut called.args else {

@@ -15,6 +15,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use values::error::{Error, Result};
 
+use crate::column_names::each_select;
 use crate::desugar::operators::binary;
 use crate::parser::fold;
 use crate::visit::visit_mut;
@@ -22,16 +23,33 @@ use crate::visit::visit_mut;
 /// What stands for each column that joins share.
 type Merged = Vec<(String, Expr)>;
 
-/// Rewrites the joins of a query's SELECT.
+/// Rewrites the joins of a query.
 ///
 /// # Errors
 /// Joins whose shared columns cannot be told.
 pub(super) fn using(query: &mut ast::Query) -> Result<()> {
-    let ast::SetExpr::Select(select) = query.body.as_mut() else { return Ok(()) };
-    let Some(kinds) = needed(select)? else { return Ok(()) };
-    let has_wildcard = select.projection.iter().any(|item| {
-        !matches!(item, ast::SelectItem::UnnamedExpr(_) | ast::SelectItem::ExprWithAlias { .. })
+    if let ast::SetExpr::Select(select) = query.body.as_mut() {
+        return of_select(select, &mut query.order_by);
+    }
+    let mut done = Ok(());
+    each_select(&mut query.body, &mut |select| {
+        if done.is_ok() {
+            done = of_select(select, &mut None);
+        }
     });
+    done
+}
+
+fn of_select(select: &mut ast::Select, order_by: &mut Option<ast::OrderBy>) -> Result<()> {
+    let Some(kinds) = needed(select)? else { return Ok(()) };
+    // `resolve` has left it: the columns of a relation are not known.
+    let has_wildcard =
+        select.projection.iter().any(|item| matches!(item, ast::SelectItem::Wildcard(_)));
+    if has_wildcard && select.from.iter().any(shows_nullable_side) {
+        return Err(
+            Error::unsupported("SELECT * of this LEFT JOIN ... USING").hint("name the columns")
+        );
+    }
     if has_wildcard && kinds.outer {
         return Err(refused("SELECT * of"));
     }
@@ -82,10 +100,23 @@ pub(super) fn using(query: &mut ast::Query) -> Result<()> {
         visit_mut(&mut select.group_by, &mut naming),
         visit_mut(&mut select.having, &mut naming),
         visit_mut(&mut select.named_window, &mut naming),
-        visit_mut(&mut query.order_by, &mut of_order),
+        visit_mut(order_by, &mut of_order),
     ];
     debug_assert!(walked.iter().all(ControlFlow::is_continue));
     Ok(())
+}
+
+/// Returns whether the planner's wildcard would take a shared column from the right of a LEFT JOIN: it takes it from the
+/// relation whose name sorts first.
+fn shows_nullable_side(from: &ast::TableWithJoins) -> bool {
+    let name = |relation| name_of(relation).as_ref().map(fold);
+    from.joins.iter().any(|join| {
+        matches!(
+            &join.join_operator,
+            JoinOperator::Left(JoinConstraint::Using(_))
+                | JoinOperator::LeftOuter(JoinConstraint::Using(_))
+        ) && name(&join.relation) < name(&from.relation)
+    })
 }
 
 fn refused(what: &str) -> Error {
@@ -120,13 +151,13 @@ fn needed(select: &ast::Select) -> Result<Option<Kinds>> {
 
 /// Whose value of a shared column is never missing.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kept {
+pub(crate) enum Kept {
     Left,
     Right,
     Either,
 }
 
-fn parts(operator: &JoinOperator) -> Option<(&JoinConstraint, Kept)> {
+pub(crate) fn parts(operator: &JoinOperator) -> Option<(&JoinConstraint, Kept)> {
     match operator {
         JoinOperator::Join(constraint)
         | JoinOperator::Inner(constraint)
@@ -140,7 +171,7 @@ fn parts(operator: &JoinOperator) -> Option<(&JoinConstraint, Kept)> {
     }
 }
 
-fn constraint(operator: &mut JoinOperator) -> Option<&mut JoinConstraint> {
+pub(crate) fn constraint(operator: &mut JoinOperator) -> Option<&mut JoinConstraint> {
     match operator {
         JoinOperator::Join(constraint)
         | JoinOperator::Inner(constraint)
@@ -198,7 +229,7 @@ fn merge(tables: &mut ast::TableWithJoins, merged: &mut Merged) -> Result<bool> 
 }
 
 /// Returns the first of what is not NULL; what is such a choice already gets one more.
-fn either(left: Expr, right: Expr) -> Expr {
+pub(crate) fn either(left: Expr, right: Expr) -> Expr {
     if let Expr::Function(function) = &left
         && let Some((name, choices)) = crate::desugar::call(function)
         && name == "coalesce"
@@ -210,9 +241,10 @@ fn either(left: Expr, right: Expr) -> Expr {
 }
 
 /// Returns the name by which a relation's columns are told from others.
-fn name_of(relation: &ast::TableFactor) -> Option<Ident> {
+pub(crate) fn name_of(relation: &ast::TableFactor) -> Option<Ident> {
     match relation {
         ast::TableFactor::Table { alias: Some(alias), .. }
+        | ast::TableFactor::Function { alias: Some(alias), .. }
         | ast::TableFactor::Derived { alias: Some(alias), .. } => Some(alias.name.clone()),
         ast::TableFactor::Table { name, .. } => name.0.last()?.as_ident().cloned(),
         _ => None,

@@ -75,6 +75,9 @@ impl<'a> Scope<'_, 'a> {
             Node::Current => self.current.clone(),
             Node::Last => Cow::Owned(numbers::written(&self.last.into())),
             Node::Literal(value) => Cow::Borrowed(value),
+            Node::Variable(_) if matches!(self.walk.variables, Json::Null) => {
+                Cow::Borrowed(self.walk.variables)
+            }
             Node::Variable(name) => {
                 let missing =
                     || Error::new("42704", format!("could not find jsonpath variable \"{name}\""));
