@@ -92,7 +92,10 @@ impl Cluster {
             let cold = idle(&hosted) >= cold_after;
             let wish = if cold { CompactionWish::Cold } else { CompactionWish::Due };
             let vnode = &hosted.beside.vnode;
-            if !self.compactions.may_try(vnode.id()) || !vnode.compaction_is_due(wish) {
+            if !self.compactions.may_try(vnode.id())
+                || !vnode.compaction_is_due(wish)
+                || !self.has_room_to_compact(vnode.bytes_to_rewrite(wish))
+            {
                 continue;
             }
             if let Err(error) = self.compact_once(&hosted, wish).await {

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use model::VnodeId;
 use tskv::disk::Disk;
@@ -32,8 +32,22 @@ pub(crate) struct DiskSpace {
     /// Whether rows were refused last, so that each change is said once.
     is_full: AtomicBool,
     has_reserve: AtomicBool,
+    /// Bytes of the rows that were admitted and are not in a memcache yet.
+    arriving_bytes: AtomicUsize,
     /// Held during a flush, whose rows count twice meanwhile: as rows in memory and as used space.
     pub(crate) flushing: tokio::sync::Mutex<()>,
+}
+
+/// Counts rows as arriving until it is dropped.
+pub(crate) struct Arriving<'a> {
+    space: &'a DiskSpace,
+    bytes: usize,
+}
+
+impl Drop for Arriving<'_> {
+    fn drop(&mut self) {
+        self.space.arriving_bytes.fetch_sub(self.bytes, Ordering::AcqRel);
+    }
 }
 
 /// Returns the free bytes of a folder's disk, and all; nothing where it does not say.
@@ -51,8 +65,13 @@ pub(crate) fn segment_bytes(folder: &Path, wanted: u64) -> u64 {
 impl DiskSpace {
     pub(crate) fn new(folder: PathBuf, disk: Arc<dyn Disk>, reserve_max: u64) -> Self {
         let has_reserve = AtomicBool::new(disk.open(&folder.join(RESERVE)).is_ok());
-        let (is_full, flushing) = Default::default();
-        Self { folder, disk, reserve_max, is_full, has_reserve, flushing }
+        let (is_full, arriving_bytes, flushing) = Default::default();
+        Self { folder, disk, reserve_max, is_full, has_reserve, arriving_bytes, flushing }
+    }
+
+    /// Returns whether the disk is full and a flush of so many bytes can help: it frees segments of the log.
+    pub(crate) fn gains_by_flush(&self, bytes: usize) -> bool {
+        self.is_full.load(Ordering::Acquire) && bytes as u64 >= SEGMENT_BYTES_MIN
     }
 
     fn reserve(&self, size: u64) -> u64 {
@@ -98,18 +117,21 @@ impl DiskSpace {
 }
 
 impl Cluster {
-    /// Refuses rows if the disk has no room for them, for the rows in memory, and for the next segment of the log:
-    /// the log may begin it with these rows, and what frees space would lack it.
+    /// Refuses rows if the disk has no room for them, for the rows in memory or on their way there, and for the next
+    /// segment of the log: the log may begin it with these rows, and what frees space would lack it.
     ///
     /// # Errors
     /// `DiskFull`.
-    pub(crate) fn admit_rows(&self, bytes: usize) -> Result<()> {
+    pub(crate) fn admit_rows(&self, bytes: usize) -> Result<Arriving<'_>> {
+        let arriving = Arriving { space: &self.space, bytes };
+        let bytes = self.space.arriving_bytes.fetch_add(bytes, Ordering::AcqRel) + bytes;
         // Twice: rows that are longer than a segment make it larger, and then they are in memory.
         let wanted = (self.gauge.bytes() + 2 * bytes) as u64 + self.config.wal.segment_bytes;
         let lacks = self.space.lacks(wanted);
         if self.space.is_full.swap(lacks.is_some(), Ordering::AcqRel) != lacks.is_some() {
             match lacks {
                 Some(free) => {
+                    self.signals.flush_wanted();
                     let free_mib = free >> 20;
                     tracing::error!(
                         free_mib,
@@ -119,7 +141,16 @@ impl Cluster {
                 None => tracing::info!("the disk has space again: rows are taken"),
             }
         }
-        lacks.map_or(Ok(()), |free| Err(self.space.full(free)))
+        lacks.map_or(Ok(arriving), |free| Err(self.space.full(free)))
+    }
+
+    /// Returns whether a compaction can write so many bytes and leave the room that rows in memory and the log need.
+    pub(crate) fn has_room_to_compact(&self, bytes: u64) -> bool {
+        bytes == 0
+            || self
+                .space
+                .lacks(bytes + self.gauge.bytes() as u64 + self.config.wal.segment_bytes)
+                .is_none()
     }
 
     /// Gives the reserve to what frees space, if there is no other.

@@ -194,11 +194,12 @@ impl Cluster {
         (bucket, lock, only_durable): (BucketId, Option<LockId>, bool),
         command: Bytes,
     ) -> Result<(u8, u64)> {
-        if tskv::adds_rows(&command) {
-            self.admit_rows(command.len())?;
+        let _arriving = if tskv::adds_rows(&command) {
+            Some(self.admit_rows(command.len())?)
         } else {
             self.make_room();
-        }
+            None
+        };
         self.wal.admit()?;
         let step = commit_step(&command);
         // Readers and writers wait for a `resolve`, so it waits for nothing. Its rows are in memory already.

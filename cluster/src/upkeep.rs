@@ -165,7 +165,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, mut stop: oneshot::Receiver<()>) 
 }
 
 impl Cluster {
-    /// Flushes vnodes that are large, the largest where memory is short, and those that keep old
+    /// Flushes vnodes that are large, the largest where memory or disk is short, and those that keep old
     /// segments of the log.
     async fn flush_some(&self) {
         let holders = self.wal.holders_of_oldest(self.config.wal_segments_max);
@@ -179,6 +179,7 @@ impl Cluster {
         let short = self.gauge.bytes() >= self.config.memcache_bytes_max / 2;
         let size = |hosted: &HostedVnode| hosted.beside.vnode.memcache_bytes();
         let largest = due.iter().map(|(_, hosted)| size(hosted)).max().unwrap_or(0);
+        let short = short || self.space.gains_by_flush(largest);
         due.retain(|(member, hosted)| {
             let bytes = size(hosted);
             self.is_full(VnodeId(*member), bytes)

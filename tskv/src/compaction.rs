@@ -97,6 +97,14 @@ impl Vnode {
         self.pick(&version, wish).is_some() || self.pick_segments(wish).is_some()
     }
 
+    /// Returns about how many bytes a compaction would write; 0 if it removes rows, and so may make room.
+    pub fn bytes_to_rewrite(&self, wish: CompactionWish) -> u64 {
+        let version = Arc::clone(&self.state.lock().version);
+        let keeps_all = version.tombstones.is_empty() && !self.holds_dropped(&version);
+        let range = self.pick(&version, wish).filter(|_| keeps_all).unwrap_or_default();
+        version.files[range].iter().map(|one| one.file.bytes()).sum()
+    }
+
     /// Returns whether files hold rows of tables that the catalog takes for dropped.
     pub fn holds_dropped_tables(&self) -> bool {
         let version = Arc::clone(&self.state.lock().version);

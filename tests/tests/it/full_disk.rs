@@ -81,15 +81,7 @@ async fn a_full_disk_refuses_rows_alone() {
     assert!(there >= written && written > 0, "{there} of {written}");
     // Deletes make room.
     assert_eq!(state_of(&client, "DELETE FROM m WHERE h <> 'h1'").await, None);
-    if let Err(error) = client.batch_execute("COMPACT DATABASE public").await {
-        // A known fault (docs/troubleshooting.md): the room that is kept does not always suffice.
-        println!("COMPACT needed more room: {error:?}");
-        assert_eq!(error.code().unwrap().code(), "53100");
-        let mut grow = Command::new("mount");
-        grow.args(["-o", "remount,size=512m"]).arg(disk.0.path());
-        assert!(grow.status().unwrap().success());
-        assert_eq!(state_of(&client, "COMPACT DATABASE public").await, None);
-    }
+    assert_eq!(state_of(&client, "COMPACT DATABASE public").await, None);
     let left = count(&client).await;
     assert!(left > 0 && left < there / 2, "{left} of {there}");
     let insert = "INSERT INTO m (time, h, v) VALUES (1, 'x', 1)";
