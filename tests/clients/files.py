@@ -115,10 +115,9 @@ class Files(unittest.TestCase):
 
     def test_a_row_of_empty_fields_is_kept_only_by_copy_or_on_request(self):
         content = "n,note\n1,a\n,\n,b\n"
-        self.assertEqual(query(f"SELECT count(*) FROM {external(content)}"), [(2,)])
-        self.assertEqual(query(f"SELECT count(*) FROM {external(content, 'auto_detect false')}"), [(3,)])
         db.execute("CREATE TABLE timeless (time TIMESTAMPTZ DEFAULT now(), n BIGINT, note TEXT)")
-        for options, count in [("", 2), ("auto_detect false", 3)]:
+        for options, count in [("", 2), ("auto_detect 'false'", 3)]:
+            self.assertEqual(query(f"SELECT count(*) FROM {external(content, options)}"), [(count,)])
             self.assertEqual(db.execute(f"COPY INTO timeless (n, note) FROM '{save(content)}' WITH ({options})").rowcount, count)
         with db.cursor().copy("COPY timeless (n, note) FROM STDIN (FORMAT csv, HEADER)") as sink:
             sink.write(content)

@@ -15,8 +15,7 @@ import tempfile
 import time
 import urllib.request
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "bench"))
-from nodes import free_port  # noqa: E402
+from remote_write import free_port
 
 # collectd puts the names with a blank or a backslash in quotes, and sends -nan, which is refused.
 NAMES, REFUSED = ["plain", "Core 0", "a\\b"], "odd,-nan\n"

@@ -10,6 +10,7 @@ before it is killed. CnosDB is killed at any moment.
 import http.server
 import json
 import pathlib
+import socket
 import subprocess
 import sys
 import tempfile
@@ -17,9 +18,6 @@ import threading
 import time
 import urllib.parse
 import urllib.request
-
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "bench"))
-from nodes import free_port  # noqa: E402
 
 METRICS, TARGETS, SCRAPE_SECONDS = 2_000, 5, 30
 paused = threading.Event()
@@ -34,6 +32,12 @@ class Target(http.server.BaseHTTPRequestHandler):
 
     def log_message(self, *_):
         pass
+
+
+def free_port():
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return probe.getsockname()[1]
 
 
 def post(url, body):
