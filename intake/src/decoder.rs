@@ -66,6 +66,8 @@ pub struct Decoder {
     date: Option<usize>,
     /// The columns of the tags, if their fields stand together.
     tags: Option<Range<usize>>,
+    /// Says that COPY's header has another order than its columns: the likely cause of an invalid value.
+    misplaced: Option<String>,
     reader: CellReader,
     report: Report,
 }
@@ -101,6 +103,7 @@ impl Decoder {
             columns,
             sources,
             date: None,
+            misplaced: None,
             reader: CellReader::new(calendar, source, &options),
             report: Report::new(options),
         }
@@ -146,6 +149,7 @@ impl Decoder {
             columns,
             sources,
             date,
+            misplaced: None,
             reader: CellReader::new(to.calendar.clone(), Source::File, &report.options),
             report: report.clone(),
         })
@@ -208,6 +212,7 @@ impl Decoder {
             let Err(error) = self.push_fields(rows) else { return Ok(true) };
             rows.drop_partial_row();
             if !self.is_filler() {
+                let error = Error { hint: self.misplaced.clone().or(error.hint), ..error };
                 self.report.reject(error, self.records.line)?;
             }
         }
@@ -276,9 +281,21 @@ impl Decoder {
         if let Some(at) = (0..places.len().min(fields.len()))
             .find(|at| places[*at].is_some_and(|place| place != *at))
         {
-            self.report.warnings.push(format!(
+            self.misplaced = Some(format!(
                 "COPY reads by position: \"{}\" of the header goes to column \"{}\"; list the columns in the file's order",
                 found[at], self.names[at],
+            ));
+            self.report.warnings.extend(self.misplaced.clone());
+        }
+        let is_padded = |(found, column): &(&&str, &Column)| {
+            binary::is_text(column) && found.trim() != **found && **found != column.name
+        };
+        if self.format == Format::Csv
+            && self.report.options.trim.is_none()
+            && let Some((found, _)) = found.iter().zip(&self.columns).find(is_padded)
+        {
+            self.report.warnings.push(format!(
+                "the header has blanks around \"{found:.64}\": COPY keeps them around texts, unless the option trim is given"
             ));
         }
         Ok(())

@@ -15,8 +15,8 @@ pub(crate) struct NumberStyle {
 pub(crate) const STYLES: [NumberStyle; 7] = [
     NumberStyle::PLAIN,
     NumberStyle { decimal: ',', thousands: None },
-    NumberStyle { decimal: '.', thousands: Some(',') },
-    NumberStyle { decimal: ',', thousands: Some('.') },
+    NumberStyle::GROUPED_BY_COMMAS,
+    NumberStyle::GROUPED_BY_POINTS,
     NumberStyle { decimal: '.', thousands: Some(' ') },
     NumberStyle { decimal: ',', thousands: Some(' ') },
     NumberStyle { decimal: '.', thousands: Some('\'') },
@@ -24,6 +24,8 @@ pub(crate) const STYLES: [NumberStyle; 7] = [
 
 impl NumberStyle {
     pub(crate) const PLAIN: Self = Self { decimal: '.', thousands: None };
+    pub(crate) const GROUPED_BY_COMMAS: Self = Self { decimal: '.', thousands: Some(',') };
+    pub(crate) const GROUPED_BY_POINTS: Self = Self { decimal: ',', thousands: Some('.') };
 
     pub(crate) fn of(options: &Options) -> Self {
         let implied = if options.thousands == Some('.') { ',' } else { '.' };

@@ -24,6 +24,8 @@ use crate::times::{Calendar, TimeReader};
 const ROWS_MAX: usize = 20_480;
 /// How much of their text is kept. Beyond that only a column without values gets one.
 const BYTES_MAX: usize = 16 << 20;
+const SEPARATORS_REMEDY: &str =
+    "the options decimal_separator and thousands say how to read its numbers";
 
 /// Gathers the columns of files by name.
 pub struct Inference {
@@ -136,9 +138,17 @@ impl Inference {
                 options.date_order = dated.find_map(Sampled::date_order);
             }
         }
+        let points_may_group =
+            options.decimal.is_none() && self.columns.iter().any(has_decimal_commas);
         let mut fields = Vec::new();
         for column in std::mem::take(&mut self.columns) {
-            let data_type = column.data_type.clone().unwrap_or_else(|| self.type_of(&column, zone));
+            let data_type = match column.data_type.clone() {
+                Some(data_type) => data_type,
+                None if points_may_group && has_grouping_points(&column) => {
+                    self.keep_text(&column, SEPARATORS_REMEDY)
+                }
+                None => self.type_of(&column, zone),
+            };
             let is_named_time =
                 ["time", "date", "timestamp"].contains(&folded(&column.name).as_str());
             if is_named_time && data_type.is_numeric() {
@@ -185,24 +195,48 @@ impl Inference {
         let remedy = if has_dates(column, &self.calendar) {
             "the option dateformat says how to read its dates"
         } else if column.all(is_number) && !column.all(|value| style.read(value).is_some()) {
-            "the options decimal_separator and thousands say how to read its numbers"
+            SEPARATORS_REMEDY
         } else if !options.has_header()
             && matches!(&column.values[..], [first, rest @ ..] if !is_number(first) && !rest.is_empty() && rest.iter().all(|value| is_number(value)))
         {
             "add WITH HEADER ROW if the first line names the columns"
         } else {
-            let odd: Vec<_> = column.values.iter().filter(|value| !is_number(value)).collect();
-            if let Some(first) = odd.first().filter(|_| odd.len() * 2 < column.values.len()) {
+            let odd = odd_value(column, is_number).map(|value| (value, "number")).or_else(|| {
+                Some((odd_value(column, |value| is_date(value, &self.calendar))?, "time"))
+            });
+            if let Some((value, kind)) = odd {
                 let name = &column.name;
                 self.report.notices.push(format!(
-                    "column \"{name}\" is read as text, because \"{first:.40}\" is not a number"
+                    "column \"{name}\" is read as text, because \"{value:.40}\" is not a {kind}"
                 ));
             }
             return DataType::Utf8;
         };
+        self.keep_text(column, remedy)
+    }
+
+    fn keep_text(&mut self, column: &Sampled, remedy: &str) -> DataType {
         self.report.notices.push(format!("column \"{}\" is read as text: {remedy}", column.name));
         DataType::Utf8
     }
+}
+
+/// Returns the first value that fails a test which most values pass.
+fn odd_value(column: &Sampled, test: impl Fn(&str) -> bool) -> Option<&String> {
+    let odd: Vec<_> = column.values.iter().filter(|value| !test(value.trim())).collect();
+    odd.first().copied().filter(|_| odd.len() * 2 < column.values.len())
+}
+
+/// Returns whether a column has numbers such as `21,5`, whose comma cannot separate thousands.
+fn has_decimal_commas(column: &Sampled) -> bool {
+    column.all(|value| NumberStyle::GROUPED_BY_POINTS.read(value).is_some())
+        && !column.all(|value| NumberStyle::GROUPED_BY_COMMAS.read(value).is_some())
+}
+
+/// Returns whether a column has numbers such as `1.200`, and none whose point must be decimal.
+fn has_grouping_points(column: &Sampled) -> bool {
+    column.all(|value| NumberStyle::GROUPED_BY_POINTS.read(value).is_some())
+        && column.values.iter().any(|value| value.contains('.'))
 }
 
 /// Reads `2024-01-31`, also for years that no instant has.
@@ -211,13 +245,14 @@ pub(crate) fn iso_date(text: &str) -> Option<i32> {
         .then(|| Date32Type::parse(text))?
 }
 
-/// Returns whether all values are times with a full year or a time of day, so not versions such as `1.2.10`.
 fn has_dates(column: &Sampled, calendar: &Calendar) -> bool {
-    let has_year =
-        |value: &str| value.as_bytes().windows(4).any(|four| four.iter().all(u8::is_ascii_digit));
-    column.all(|value| {
-        (has_year(value) || value.contains([':', '/'])) && is_time(value, &calendar.parse)
-    })
+    column.all(|value| is_date(value, calendar))
+}
+
+/// Returns whether a value is a time with a full year or a time of day, so not a version such as `1.2.10`.
+fn is_date(value: &str, calendar: &Calendar) -> bool {
+    let has_year = value.as_bytes().windows(4).any(|four| four.iter().all(u8::is_ascii_digit));
+    (has_year || value.contains([':', '/'])) && is_time(value, &calendar.parse)
 }
 
 fn number_type(text: &str) -> Option<DataType> {

@@ -180,6 +180,13 @@ class Files(unittest.TestCase):
         self.refused("names =", load, "from,to,n\n2024-01-31,2024-02-01,2\n")
         copy("time,note,temperature,n,room\n" + BODY)
         self.noticed("by position")
+        self.refused("by position", copy, "time,temperature,room,n,note\n2024-01-31,21.5,hall,1,x\n")
+
+    def test_copy_warns_of_blanks_that_it_keeps(self):
+        padded = CLEAN.replace(",", ", ")
+        self.assertEqual(copy(padded)[0][1], " hall")
+        self.noticed('blanks around " room".*option trim')
+        self.assertEqual((copy(padded, "trim"), notices), (ROWS, []))
 
     def test_names_may_have_the_signs_of_units(self):
         columns = '"wind m/s", "rain %", "°C", "µg/m³"'
@@ -288,6 +295,15 @@ class Files(unittest.TestCase):
     def test_doubtful_types_get_a_notice(self):
         external("date,v\n45322,1\n45323,n/a\n45324,2\n")
         self.noticed('"date" is read as numbers.*\n.*"v" is read as text, because "n/a"')
+        external(CLEAN + "Total,,18.25,2500,\n")
+        self.noticed('"time" is read as text, because "Total" is not a time')
+
+    def test_a_point_beside_decimal_commas_is_not_taken_for_a_decimal_point(self):
+        content = "a;b;c\n21,5;1.200;7\n"
+        self.assertEqual(query(f"SELECT * FROM {external(content)}"), [("21,5", "1.200", 7)])
+        self.noticed('"b" is read as text.*thousands')
+        table = external(content, "decimal_separator ','")
+        self.assertEqual(query(f"SELECT * FROM {table}"), [(21.5, 1200, 7)])
 
     def test_an_external_table_reads_each_file_by_name(self):
         table = external(["Low,High\n1,9\n", "High,Low\n8,2\n", "Low,mean\n3,5\n", ""])
