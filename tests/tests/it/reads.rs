@@ -52,10 +52,10 @@ async fn an_integer_field_compared_with_a_decimal_literal_is_tested_in_the_scan(
     let server = Server::start(folder.path());
     let client = with_rows(&server).await;
     for (filter, test) in [
-        ("n > 200000.5", "n > 200000"),
-        ("200000.5 <= n", "n >= 200001"),
-        ("n < 0.5", "n < 1"),
-        ("n > 200000.5::numeric(7, 1)", "n > 200000"),
+        ("n > 200001.5", "n > 200001"),
+        ("200001.5 <= n", "n >= 200002"),
+        ("n < -0.5", "n < 0"),
+        ("n > 200001.5::numeric(7, 1)", "n > 200001"),
     ] {
         let scan = scan_of(&client, &format!("SELECT * FROM m WHERE {filter}")).await;
         assert!(scan.contains(&format!("values=[{test}]")), "{scan}");
