@@ -2,6 +2,9 @@
 //!
 //! Programs rely on it in PostgreSQL: `SELECT json_agg(t) FROM (SELECT … ORDER BY …) t`. DataFusion would drop the sort, or
 //! aggregate its partitions in any order. The sort keys are carried up to the aggregate and become its ORDER BY.
+//!
+//! The sorts of subqueries are still there because `sql::desugar` gives them `OFFSET 0`. Those that no longer decide the order of
+//! any rows are removed here.
 
 use std::sync::Arc;
 
@@ -11,9 +14,12 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
-    Aggregate, Expr, Filter, Limit, LogicalPlan, Projection, SortExpr, SubqueryAlias, ident,
+    Aggregate, Expr, Filter, Limit, LogicalPlan, Projection, SkipType, SortExpr, SubqueryAlias,
+    ident,
 };
 use datafusion::optimizer::AnalyzerRule;
+
+const STRING_AGG: &str = "string_agg";
 
 /// Gives aggregates the order of their input.
 #[derive(Debug)]
@@ -21,7 +27,8 @@ pub struct OrderedInputs;
 
 impl AnalyzerRule for OrderedInputs {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.transform_up_with_subqueries(rewrite).data()
+        let both = |plan: LogicalPlan| order_aggregates(plan)?.transform_data(unsort_inputs);
+        plan.transform_up_with_subqueries(both).data()
     }
 
     fn name(&self) -> &'static str {
@@ -29,8 +36,57 @@ impl AnalyzerRule for OrderedInputs {
     }
 }
 
-fn rewrite(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+/// Removes the sorts of subqueries below a node that does not keep the order of its input.
+fn unsort_inputs(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let sorts = |expr: &Expr| {
+        matches!(expr, Expr::WindowFunction(call)
+            if !call.params.order_by.is_empty() || !call.params.partition_by.is_empty())
+    };
+    let loses_order = match &plan {
+        LogicalPlan::Window(window) => window
+            .window_expr
+            .iter()
+            .any(|expr| expr.exists(|expr| Ok(sorts(expr))).unwrap_or(true)),
+        LogicalPlan::Aggregate(_)
+        | LogicalPlan::Distinct(_)
+        | LogicalPlan::Join(_)
+        | LogicalPlan::Sort(_) => true,
+        _ => false,
+    };
+    if loses_order { plan.map_children(unsorted) } else { Ok(Transformed::no(plan)) }
+}
+
+fn unsorted(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    match plan {
+        LogicalPlan::Limit(limit)
+            if limit.fetch.is_none()
+                && matches!(limit.get_skip_type(), Ok(SkipType::Literal(0))) =>
+        {
+            Ok(Transformed::yes(unsorted(Arc::unwrap_or_clone(limit.input))?.data))
+        }
+        LogicalPlan::Sort(sort) if sort.fetch.is_none() => {
+            Ok(Transformed::yes(unsorted(Arc::unwrap_or_clone(sort.input))?.data))
+        }
+        LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Filter(_) => {
+            plan.map_children(unsorted)
+        }
+        other => Ok(Transformed::no(other)),
+    }
+}
+
+fn order_aggregates(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
+    // DataFusion refuses calls of `string_agg` with different orders.
+    let has_own_order = |expr: &Expr| {
+        matches!(expr, Expr::AggregateFunction(call)
+            if call.func.name() == STRING_AGG && !call.params.order_by.is_empty())
+    };
+    let orders_texts = !aggregate.aggr_expr.iter().any(has_own_order);
+    let lacks_order = |call: &AggregateFunction| {
+        (call.func.name() == "array_agg" || (orders_texts && call.func.name() == STRING_AGG))
+            && call.params.order_by.is_empty()
+            && !call.params.distinct
+    };
     let collects = |expr: &Expr| {
         let is_call =
             |expr: &Expr| Ok(matches!(expr, Expr::AggregateFunction(call) if lacks_order(call)));
@@ -57,12 +113,6 @@ fn rewrite(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let ordered = ordered.collect::<Result<Vec<_>>>()?;
     let aggregate = Aggregate::try_new(Arc::new(input), aggregate.group_expr.clone(), ordered)?;
     Ok(Transformed::yes(LogicalPlan::Aggregate(aggregate)))
-}
-
-fn lacks_order(call: &AggregateFunction) -> bool {
-    ["array_agg", "string_agg"].contains(&call.func.name())
-        && call.params.order_by.is_empty()
-        && !call.params.distinct
 }
 
 /// Returns a plan whose rows are sorted with its sort keys as further columns, and the order by those.

@@ -1,7 +1,7 @@
 //! A query that reads one sorted subquery, view or WITH query gets its rows in that order, as in PostgreSQL.
 //!
 //! The planner drops the ORDER BY of a relation unless it has a limit. `OFFSET 0` is one, and the optimizer removes it later.
-//! A sort that the query above has no use for is still removed from the physical plan.
+//! `expressions::rules::ordered_inputs` removes the sorts that the query above has no use for.
 
 use datafusion::sql::sqlparser::ast;
 
