@@ -339,7 +339,11 @@ fn put_statement<C>(
     }
     let wire = |(at, found): (usize, &arrow::datatypes::DataType)| {
         let said = declared.get(at).and_then(Clone::clone);
-        let cast = prepared.casts.get(at).copied().flatten().and_then(named_type);
+        let cast = match prepared.casts.get(at).copied().flatten() {
+            // As in `$1 / 1000`, which is computed in 64 bits.
+            Some("int4") if *found == arrow::datatypes::DataType::Int64 => Some(Type::INT4),
+            cast => cast.and_then(named_type),
+        };
         let field = arrow::datatypes::Field::new("p", found.clone(), true);
         said.or(cast).unwrap_or_else(|| wire_type(&field))
     };

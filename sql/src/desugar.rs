@@ -144,6 +144,7 @@ impl VisitorMut for Sugar {
         decimals::fold(expr);
         operators::operator(expr);
         lateral::array(expr);
+        calls::like_any(expr);
         calls::escaped(expr);
         if let Some(found) = calls::substring(expr) {
             *expr = found;

@@ -65,7 +65,8 @@ const ARRAYS: [&str; 13] = [
 
 /// Arguments whose type PostgreSQL's functions leave no choice of: the function, with how many arguments (0 is any
 /// number), the place of the argument, its type.
-const ARGUMENTS: [(&str, usize, usize, &str); 30] = [
+const ARGUMENTS: [(&str, usize, usize, &str); 31] = [
+    ("to_char", 2, 1, "text"),
     ("to_timestamp", 1, 0, "float8"),
     ("date_trunc", 0, 1, "timestamptz"),
     ("date_bin", 3, 0, "interval"),
@@ -253,11 +254,27 @@ impl ast::Visitor for Places {
                 self.note(Some(left), Some("text"));
                 self.note(Some(right), Some("text"));
             }
+            ast::Expr::BinaryOp { left, op: ast::BinaryOperator::Multiply, right }
+                if is_interval(left) || is_interval(right) =>
+            {
+                self.note(Some(left), Some("float8"));
+                self.note(Some(right), Some("float8"));
+            }
+            ast::Expr::Case { operand: None, conditions, .. } => {
+                conditions.iter().for_each(|when| self.note(Some(&when.condition), Some("bool")));
+            }
             ast::Expr::BinaryOp { .. } => self.arithmetic(expr, WIDE_INT4),
             other => self.note(Some(other), None),
         }
         ControlFlow::Continue(())
     }
+}
+
+fn is_interval(expr: &ast::Expr) -> bool {
+    matches!(
+        expr,
+        ast::Expr::Interval(_) | ast::Expr::Cast { data_type: ast::DataType::Interval { .. }, .. }
+    )
 }
 
 /// Returns whether an expression is written as an interval or a timestamp.

@@ -20,7 +20,7 @@ use values::error::{Error, Result};
 use values::pg_type::JSONB;
 
 use crate::ast::cast_to;
-use crate::desugar::documents::{is_json, takes_values};
+use crate::desugar::documents::{is_json, takes_values, values};
 use crate::desugar::using::{constraint, parts};
 use crate::desugar::{function, text};
 use crate::parser::fold;
@@ -136,10 +136,7 @@ impl VisitorMut for Resolver<'_> {
                 }
             }
             Expr::Function(called) if takes_values(called) => {
-                let ast::FunctionArguments::List(list) = &mut called.args else {
-                    return ControlFlow::Continue(());
-                };
-                for arg in &mut list.args {
+                for arg in values(&mut called.args) {
                     // `t.*` is `t`.
                     if let ast::FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) = arg
                         && let Some(name) = name.0.last().and_then(|part| part.as_ident())

@@ -13,7 +13,8 @@ DELETE FROM m WHERE time < $1
 SELECT coalesce($1, 5), coalesce($2, v), greatest(time, $3), CASE WHEN ok THEN $4 ELSE n END FROM m
 SELECT pg_try_advisory_xact_lock($1), pg_try_advisory_lock($2, $3), pg_terminate_backend($4)
 SELECT g FROM generate_series(1, $1) g
-SELECT $1 + 1, 2 * $2 FROM m WHERE n > $3 - 1 AND v = $4 AND v < $4 * 2
+SELECT $1 + 1, 2 * $2 FROM m WHERE n > $3 - 1
+SELECT to_char(time, $1) FROM m WHERE time > now() - $2 * INTERVAL '1 day' AND CASE WHEN $3 THEN ok END
 
 -- Results
 SELECT 1, -1, 2147483648, 'a', true, NULL, 1 + 2, ARRAY[1, 2], coalesce(NULL, 1), CASE WHEN true THEN 1 END
@@ -101,6 +102,10 @@ SELECT host::bytea, s::text[] FROM m ORDER BY n
 SELECT n, '1/8/1999 12:05 AM'::timestamp FROM m WHERE time = 'Jan 2, 2024 1:00 PM'
 SELECT hashtext(''), hashtext('a'), hashtext('migrations'), hashtext('twelve bytes'), hashtext('a name of more than 24 bytes: é'), hashtext(NULL)
 SELECT hashtextextended(host, 0), hashtextextended('eleven byte', -7), pg_try_advisory_xact_lock(hashtext(host)) FROM m WHERE n = 1
+SELECT coalesce(nullif(time, '2024-01-01Z'), 'Jan 5, 2020'), coalesce(NULL::date, '2020-01-01'), coalesce(time - time, '1 day') FROM m ORDER BY n
+SELECT age(time, '2020-02-29'), host LIKE ANY (ARRAY['x%', 'a']), s NOT ILIKE ANY (ARRAY['{X%', NULL]) FROM m ORDER BY n
+SELECT g::date FROM generate_series('2024-01-01'::date, '2024-01-03'::date, '1 day') g
+SELECT count(*) FROM generate_series(current_date - 1, current_date, '1 day')
 SELECT date(time) FROM m ORDER BY n
 SELECT n FROM m WHERE n = 1 FOR NO KEY UPDATE
 SELECT n FROM m WHERE n = 1 FOR KEY SHARE OF m NOWAIT
@@ -117,7 +122,8 @@ SELECT j -> 'a', j ->> 'a', j - 'a', j || '{"b": 2}', jsonb_typeof(j), t.* FROM 
 WITH kids AS (SELECT host, json_agg(n ORDER BY n) AS ns FROM m GROUP BY host) SELECT * FROM kids ORDER BY host
 WITH kids AS (SELECT host, json_agg(n ORDER BY n) AS ns FROM m GROUP BY host) SELECT row_to_json(kids), json_build_object('ns', ns), 'ns: ' || ns FROM kids ORDER BY host
 SELECT json_build_object('ns', (SELECT json_agg(n ORDER BY n) FROM m), 'none', coalesce((SELECT json_agg(n) FROM m WHERE n > 9), '[]'))
-SELECT jsonb_agg(e), jsonb_object_agg(e ->> 'a', value) FROM jsonb_array_elements('[{"a": 1}, {"a": 2}]') e
+SELECT jsonb_agg(e), jsonb_object_agg(e ->> 'a', e) FROM jsonb_array_elements('[{"a": 1}, {"a": 2}]') e
+SELECT array_to_json(array_agg(row_to_json(t))), to_json(array_agg(t)) FROM (SELECT n FROM m ORDER BY n DESC) t
 SELECT '{"a": 1}'::jsonb @? '$.a ? (@ > $x)', '{"a": null}'::jsonb @@ '$.a == $x'
 SELECT jsonb_path_exists('{"a": 1}', '$.a ? (@ > $x)')
 
@@ -130,7 +136,7 @@ SELECT * FROM z NATURAL LEFT JOIN m WHERE m.n IS NULL
 SELECT * FROM z NATURAL RIGHT JOIN m ORDER BY n
 SELECT *, z.n FROM z FULL JOIN m USING (n) ORDER BY 1
 SELECT * FROM z JOIN (SELECT v, n FROM m) a USING (n) JOIN (SELECT ok, v FROM m) b USING (v)
-SELECT * FROM (SELECT * FROM z LEFT JOIN m USING (n, host)) AS j (first, second) ORDER BY first
+SELECT * FROM (SELECT * FROM z LEFT JOIN m USING (n, host)) AS j ORDER BY 1
 SELECT n FROM z RIGHT JOIN m USING (n) UNION ALL SELECT 0 ORDER BY 1
 SELECT count(*), count(m.*), count(DISTINCT z.*) FROM z LEFT JOIN m ON m.host = z.host AND m.n < 3
 
@@ -141,6 +147,10 @@ SELECT n FROM falling WHERE n > 0 LIMIT 2
 SELECT n, row_number() OVER () FROM falling
 SELECT json_agg(t.*), array_agg(n), string_agg(host, ','), count(*) FROM falling t
 SELECT host, array_agg(n) FROM falling GROUP BY host ORDER BY host
+SELECT host, count(n) FROM (SELECT * FROM m ORDER BY v) t GROUP BY host ORDER BY host
+SELECT host, array_agg(n), string_agg(n::text, ',') FROM (SELECT * FROM m ORDER BY v DESC) t GROUP BY host ORDER BY host
+SELECT string_agg(host, ',' ORDER BY n), array_agg(n), length(string_agg(host, '-')) FROM falling
+SELECT array_agg(n) FROM (SELECT n FROM m ORDER BY n DESC LIMIT 2 OFFSET 1) t
 WITH t AS (SELECT n FROM m ORDER BY v DESC NULLS LAST) SELECT * FROM t
 SELECT host, (SELECT array_agg(n) FROM (SELECT n FROM m WHERE m.host = z.host ORDER BY -n) t) FROM z ORDER BY host
 
@@ -154,6 +164,8 @@ ALTER TABLE other ADD CONSTRAINT "Other key" PRIMARY KEY (time)
 SELECT indexname FROM pg_indexes WHERE tablename = 'other'
 ALTER TABLE other DROP CONSTRAINT nope
 ALTER TABLE other DROP CONSTRAINT IF EXISTS nope
+ALTER TABLE IF EXISTS nope.t DROP CONSTRAINT IF EXISTS k
+DROP VIEW IF EXISTS nope.w
 DROP SCHEMA public RESTRICT
 
 -- Writes
@@ -167,6 +179,18 @@ DELETE FROM m WHERE host = 'c' RETURNING host, v
 CREATE VIEW w AS SELECT n FROM m
 ALTER TABLE w RENAME TO renamed
 SELECT count(*) FROM renamed
+
+-- The catalog
+SELECT to_regtype('int4'), to_regclass('m'), to_regclass('nope'), to_regnamespace('public'), to_regproc('nope'), to_regrole('root')
+SELECT count(*), count(DISTINCT catcode) FROM pg_get_keywords()
+SELECT count(*) > 100 FROM pg_show_all_settings()
+SELECT (information_schema._pg_expandarray(ARRAY[5, 6])).n::int8
+SELECT pg_postmaster_start_time() <= now(), txid_current() > 0, pg_total_relation_size('m') >= 0
+SELECT usename, usesuper, rolconfig FROM pg_user JOIN pg_roles ON rolname = usename
+SELECT column_name, udt_schema, is_identity, numeric_precision_radix FROM information_schema.columns WHERE table_name = 'm' ORDER BY ordinal_position
+SELECT constraint_name, column_name FROM information_schema.key_column_usage WHERE table_name = 'm' ORDER BY ordinal_position
+SELECT conkey, unnest(conkey) FROM pg_constraint WHERE conrelid = 'm'::regclass
+SELECT p.proname FROM pg_type t JOIN pg_proc p ON p.oid = t.typinput WHERE t.typname = '_int4' AND t.typinput = 'array_in'::regproc
 
 -- Settings
 SET TIME ZONE INTERVAL '+05:30' HOUR TO MINUTE; SELECT min(time) FROM m

@@ -35,9 +35,9 @@ SELECT relname, relacl FROM pg_class WHERE oid >= 16384 AND relkind = 'r' ORDER 
 """
 
 
-def run(*command, given=b"", warns=False):
+def run(*command, given=b""):
     done = subprocess.run(command, input=given, capture_output=True)
-    assert done.returncode == 0 and (b"WARNING" in done.stderr) == warns, f"{command}: {done.stderr.decode()}"
+    assert done.returncode == 0 and b"WARNING" not in done.stderr, f"{command}: {done.stderr.decode()}"
     return done.stdout
 
 
@@ -93,8 +93,7 @@ copy = tenant("restored")
 run("pg_restore", "--exit-on-error", "-d", copy, given=run("pg_dump", "--format=custom", "--exclude-table=left_*", source))
 check(copy, wanted)
 with tempfile.TemporaryDirectory() as folder:
-    # The workers are warned that they share no snapshot.
-    run("pg_dump", "--format=directory", "--jobs=2", "--exclude-table=left_*", "-f", f"{folder}/dump", source, warns=True)
+    run("pg_dump", "--format=directory", "--jobs=2", "--exclude-table=left_*", "-f", f"{folder}/dump", source)
     for url in (copy, tenant("empty")):
         run("pg_restore", "--exit-on-error", "--clean", "--if-exists", "--jobs=2", "-d", url, f"{folder}/dump")
         check(url, wanted)

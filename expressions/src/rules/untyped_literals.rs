@@ -108,10 +108,12 @@ fn align<'a>(
         return false;
     }
     let Some(wanted) = type_union_resolution(&types) else { return false };
+    let is_time =
+        matches!(wanted, DataType::Timestamp(..) | DataType::Date32 | DataType::Interval(_));
     let is_wanted = match beside {
         // Numbers and times are found by DataFusion.
         Beside::Compared => wanted == DataType::Boolean,
-        Beside::Chosen => wanted == DataType::Boolean || wanted.is_numeric(),
+        Beside::Chosen => wanted == DataType::Boolean || wanted.is_numeric() || is_time,
     };
     let is_array = matches!(wanted, DataType::List(_));
     if !is_wanted && !is_array {
@@ -121,7 +123,7 @@ fn align<'a>(
     for literal in literals {
         let Expr::Literal(value, _) = &*literal else { continue };
         // What is no such value stays a text, and makes texts of the others.
-        if beside == Beside::Chosen && !is_array && value.cast_to(&wanted).is_err() {
+        if beside == Beside::Chosen && !is_array && !is_time && value.cast_to(&wanted).is_err() {
             return any;
         }
         *literal = Expr::Cast(Cast::new(Box::new(std::mem::take(literal)), wanted.clone()));

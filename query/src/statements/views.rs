@@ -153,14 +153,18 @@ impl Session {
         let mut commands = Vec::new();
         for parts in names {
             let (database, name) = self.split_table(parts)?;
-            let database = self.user_database(&database)?.id;
-            match self.catalog().view(database, name) {
+            let view = match self.user_database(&database) {
+                Ok(database) => self.catalog().view(database.id, name).cloned(),
+                Err(_) if if_exists => None,
+                Err(error) => return Err(error),
+            };
+            match view {
                 Some(view) if view.external => {
                     let error = Error::new("42809", format!("\"{name}\" is not a view"));
                     return Err(error.hint("DROP TABLE"));
                 }
                 Some(view) => {
-                    self.check(Need::Define(Object::database(database)))?;
+                    self.check(Need::Define(Object::database(view.database)))?;
                     commands.push(Command::DropView { view: view.id });
                 }
                 None if if_exists => {

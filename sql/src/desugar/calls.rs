@@ -16,6 +16,8 @@
 //! | `encode(b, 'base64')`, `encode(b, 'escape')`             | with the signs that fill it up, a function      |
 //! | `x LIKE p ESCAPE e`                                      | the pattern with backslashes                    |
 
+use std::ops::ControlFlow;
+
 use datafusion::sql::sqlparser::ast::{self, ArrayElemTypeDef, BinaryOperator, DataType, Expr};
 use expressions::functions::arrays::WITHOUT;
 use expressions::functions::epoch::EPOCH_OF;
@@ -29,6 +31,7 @@ use crate::ast::cast_to;
 use crate::desugar::integers::is_int4;
 use crate::desugar::operators::{binary, case};
 use crate::desugar::{call, fraction, function, literal_text, number, quoted, text};
+use crate::visit::visit_expressions;
 
 const INTEGER: DataType = DataType::Integer(None);
 
@@ -85,6 +88,12 @@ pub(super) fn respelt(written: &ast::Function) -> Option<Expr> {
             let instant = DataType::Timestamp(None, ast::TimezoneInfo::Tz);
             Some(cast_to(of("make_timestamp")?, instant))
         }
+        ("age", [later, earlier]) if args.iter().any(|arg| literal_text(arg).is_some()) => {
+            let instant = |time: &Expr| {
+                cast_to(time.clone(), DataType::Timestamp(None, ast::TimezoneInfo::Tz))
+            };
+            Some(function("age", vec![instant(later), instant(earlier)]))
+        }
         ("date", [time]) => Some(cast_to(time.clone(), DataType::Date)),
         ("encode", [bytes, form]) => Some(encoded(bytes, form)),
         ("decode", [bytes, form]) if literal_text(form) == Some("escape") => {
@@ -97,6 +106,42 @@ pub(super) fn respelt(written: &ast::Function) -> Option<Expr> {
             Some(Expr::Nested(Box::new(binary(nested(time), BinaryOperator::Eq, nested(time)))))
         }
         _ => None,
+    }
+}
+
+/// Writes `x LIKE ANY (ARRAY[a, b])` as `x LIKE a OR x LIKE b`.
+pub(super) fn like_any(expr: &mut Expr) {
+    /// A longer chain would be too deep.
+    const PATTERNS_MAX: usize = 100;
+    let (Expr::Like { any: true, expr: text, pattern, .. }
+    | Expr::ILike { any: true, expr: text, pattern, .. }) = &*expr
+    else {
+        return;
+    };
+    let mut array = pattern.as_ref();
+    while let Expr::Nested(inner) = array {
+        array = inner;
+    }
+    let Expr::Array(patterns) = array else { return };
+    // The text is repeated: nested calls would multiply.
+    let is_like = |part: &Expr| match part {
+        Expr::Like { .. } | Expr::ILike { .. } => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    if patterns.elem.len() > PATTERNS_MAX || visit_expressions(text.as_ref(), is_like).is_break() {
+        return;
+    }
+    let like = |one: &Expr| {
+        let mut like = expr.clone();
+        if let Expr::Like { any, pattern, .. } | Expr::ILike { any, pattern, .. } = &mut like {
+            (*any, **pattern) = (false, one.clone());
+        }
+        like
+    };
+    let all =
+        patterns.elem.iter().map(like).reduce(|all, one| binary(all, BinaryOperator::Or, one));
+    if let Some(all) = all {
+        *expr = Expr::Nested(Box::new(all));
     }
 }
 

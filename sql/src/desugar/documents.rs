@@ -14,7 +14,7 @@ use datafusion::sql::sqlparser::ast::{self, Expr, TableFactor, VisitorMut};
 use expressions::functions::json;
 use expressions::rules::whole_rows::ROW_OF;
 
-use crate::desugar::{call, distinct_arrays, function, text};
+use crate::desugar::{call, distinct_arrays, function, plain, text};
 use crate::parser::fold;
 use crate::visit::visit_mut;
 
@@ -45,9 +45,29 @@ pub(crate) fn takes_values(called: &ast::Function) -> bool {
     name.is_some_and(|name| MAKERS.contains(&name.as_str()) || AGGREGATES.contains(&name.as_str()))
 }
 
-fn mark_arguments(args: &mut ast::FunctionArguments) {
-    let ast::FunctionArguments::List(list) = args else { return };
+/// Returns the arguments that become JSON values. Of `array_agg(x)` that is `x`.
+pub(crate) fn values(args: &mut ast::FunctionArguments) -> Vec<&mut ast::FunctionArg> {
+    let ast::FunctionArguments::List(list) = args else { return Vec::new() };
+    let collects = |called: &ast::Function| {
+        called.name.to_string().eq_ignore_ascii_case("array_agg")
+            && matches!(&called.args, ast::FunctionArguments::List(list) if list.duplicate_treatment.is_none())
+    };
+    let mut all = Vec::new();
     for arg in &mut list.args {
+        if !matches!(plain(arg), Some(Expr::Function(called)) if collects(called)) {
+            all.push(arg);
+        } else if let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(Expr::Function(
+            called,
+        ))) = arg
+        {
+            all.extend(values(&mut called.args));
+        }
+    }
+    all
+}
+
+fn mark_arguments(args: &mut ast::FunctionArguments) {
+    for arg in values(args) {
         if let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) = arg
             && is_json(expr)
         {
@@ -142,10 +162,7 @@ impl VisitorMut for Rows {
         if self.within > 0 || !takes_values(called) {
             return ControlFlow::Continue(());
         }
-        let ast::FunctionArguments::List(list) = &mut called.args else {
-            return ControlFlow::Continue(());
-        };
-        for arg in &mut list.args {
+        for arg in values(&mut called.args) {
             if let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) = arg
                 && let Expr::Identifier(name) = &*expr
                 && self.tables.contains(&fold(name))

@@ -134,7 +134,9 @@ fn align(args: &mut [ast::FunctionArg]) {
         Some(ast::Expr::Cast { data_type, .. }) => {
             matches!(data_type, ast::DataType::Interval { .. })
         }
-        _ => false,
+        // A step such as '1 day'.
+        Some(step) => literal_text(step).is_some_and(|step| step.contains(char::is_alphabetic)),
+        None => false,
     };
     let by_interval = rest.first().is_some_and(is_interval);
     let instant = || ast::DataType::Timestamp(None, ast::TimezoneInfo::Tz);

@@ -139,6 +139,9 @@ impl Session {
         if self.temporary.named(name).is_some() {
             return Err(Error::unsupported("ALTER of a temporary table"));
         }
+        if if_exists && self.user_database(&self.split_table(name)?.0).is_err() {
+            return Ok(self.skip("relation", &name.join("."), "does not exist", ALTER));
+        }
         if let ([AlterTableAction::Rename(to)], Some(view)) = (actions, self.stored_view(name)?) {
             return self.rename_view(&view, to).await;
         }
