@@ -130,6 +130,9 @@ pub struct TableSchema {
     /// What it is besides or instead of a series table. An ordinary table and a sequence have no `columns`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relation: Option<Box<Relation>>,
+    /// The name that `CONSTRAINT name PRIMARY KEY` gave the key. Older nodes ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_name: Option<String>,
 }
 
 impl TableSchema {
@@ -171,6 +174,14 @@ impl TableSchema {
     /// Returns the column of a name.
     pub fn column(&self, name: &str) -> Option<&Column> {
         self.columns.iter().find(|column| column.name == name)
+    }
+
+    /// Returns whether the table has a key of this name, given or by default.
+    pub fn is_key_named(&self, name: &str) -> bool {
+        match &self.key_name {
+            Some(given) => given == name,
+            None => !self.keyless && name.strip_suffix("_pkey") == Some(self.name.as_str()),
+        }
     }
 
     /// Returns the tags in order.

@@ -27,6 +27,7 @@
 //! | `FROM json_each(j)`, `json_to_record(j) AS r (a int)`                            | what `records` says                                          |
 //! | `0.1 + 0.2`                                                                      | `0.3`                                                        |
 //! | `VALUES ((SELECT …))`                                                            | `SELECT (SELECT …)`                                          |
+//! | `FROM (SELECT … ORDER BY x) t`                                                   | what `ordered_subqueries` says                               |
 //! | `FETCH FIRST n ROWS ONLY`                                                        | `LIMIT n`                                                    |
 //! | `(a, b) = (c, d)`, `ROW(a) IS NULL`                                              | its fields compared                                          |
 //! | `a IS DISTINCT FROM b AND c`                                                     | `(a IS DISTINCT FROM b) AND c`                               |
@@ -41,10 +42,11 @@ pub mod casts;
 mod decimals;
 mod distinct_arrays;
 mod distinct_from;
-mod documents;
+pub(crate) mod documents;
 pub mod integers;
 mod lateral;
 mod operators;
+mod ordered_subqueries;
 mod projected_subqueries;
 mod records;
 mod row_values;
@@ -52,7 +54,7 @@ mod same_names;
 mod set_operations;
 mod set_returning;
 mod table_functions;
-mod using;
+pub(crate) mod using;
 
 use std::ops::ControlFlow;
 
@@ -125,6 +127,11 @@ impl VisitorMut for Sugar {
         }
     }
 
+    fn post_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<Error> {
+        ordered_subqueries::keep_orders(query);
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<Error> {
         match lateral::factor(factor).and_then(|()| table_functions::factor(factor)) {
             Ok(()) => ControlFlow::Continue(()),
@@ -137,6 +144,7 @@ impl VisitorMut for Sugar {
         decimals::fold(expr);
         operators::operator(expr);
         lateral::array(expr);
+        calls::like_any(expr);
         calls::escaped(expr);
         if let Some(found) = calls::substring(expr) {
             *expr = found;

@@ -20,6 +20,10 @@ use crate::visit::{visit, visit_mut};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place(Option<&'static str>);
 
+/// A parameter in arithmetic with an integer, outside of a select list. Clients are told `int4`, as by PostgreSQL, but it
+/// is read in 64 bits: existing programs send times as in `$1 / 1000`.
+const WIDE_INT4: &str = "int4 in 64 bits";
+
 /// The types that parameters may be cast to.
 const TYPES: [&str; 19] = [
     "bool",
@@ -61,7 +65,8 @@ const ARRAYS: [&str; 13] = [
 
 /// Arguments whose type PostgreSQL's functions leave no choice of: the function, with how many arguments (0 is any
 /// number), the place of the argument, its type.
-const ARGUMENTS: [(&str, usize, usize, &str); 30] = [
+const ARGUMENTS: [(&str, usize, usize, &str); 31] = [
+    ("to_char", 2, 1, "text"),
     ("to_timestamp", 1, 0, "float8"),
     ("date_trunc", 0, 1, "timestamptz"),
     ("date_bin", 3, 0, "interval"),
@@ -97,7 +102,7 @@ const ARGUMENTS: [(&str, usize, usize, &str); 30] = [
 impl Place {
     /// Returns PostgreSQL's name of the type.
     pub fn type_name(self) -> Option<&'static str> {
-        self.0
+        self.0.map(|name| if name == WIDE_INT4 { "int4" } else { name })
     }
 
     /// Returns what a parameter of the type is read as.
@@ -114,7 +119,7 @@ fn scalar(name: &str) -> Option<DataType> {
         "bool" => DataType::Boolean,
         "int2" => DataType::Int16,
         "int4" => DataType::Int32,
-        "int8" | "oid" => DataType::Int64,
+        "int8" | "oid" | WIDE_INT4 => DataType::Int64,
         "bytea" => DataType::Binary,
         "float4" => DataType::Float32,
         "float8" => DataType::Float64,
@@ -153,6 +158,25 @@ impl Places {
         if let Some(number) = number {
             let known = self.0.entry(number).or_default();
             *known = known.or(type_name);
+        }
+    }
+
+    /// Notes a parameter in arithmetic with an integer, unless an earlier place may have given it a type.
+    fn arithmetic(&mut self, expr: &ast::Expr, type_name: &'static str) {
+        use ast::BinaryOperator::{Divide, Minus, Modulo, Multiply, Plus};
+        let ast::Expr::BinaryOp { left, op: Plus | Minus | Multiply | Divide | Modulo, right } =
+            expr
+        else {
+            return;
+        };
+        for (operand, other) in [(left, right), (right, left)] {
+            if let ast::Expr::Value(value) = operand.as_ref()
+                && let ast::Value::Placeholder(name) = &value.value
+                && let Some(number) = placeholder(name)
+                && is_int4(other)
+            {
+                self.0.entry(number).or_insert(Some(type_name));
+            }
         }
     }
 
@@ -201,6 +225,17 @@ impl ast::Visitor for Places {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_select(&mut self, select: &ast::Select) -> ControlFlow<()> {
+        for item in &select.projection {
+            if let ast::SelectItem::UnnamedExpr(expr)
+            | ast::SelectItem::ExprWithAlias { expr, .. } = item
+            {
+                self.arithmetic(expr, "int4");
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_table_factor(&mut self, factor: &ast::TableFactor) -> ControlFlow<()> {
         if let ast::TableFactor::Table { name, args: Some(args), .. } = factor {
             self.call(name, &args.args);
@@ -219,10 +254,27 @@ impl ast::Visitor for Places {
                 self.note(Some(left), Some("text"));
                 self.note(Some(right), Some("text"));
             }
+            ast::Expr::BinaryOp { left, op: ast::BinaryOperator::Multiply, right }
+                if is_interval(left) || is_interval(right) =>
+            {
+                self.note(Some(left), Some("float8"));
+                self.note(Some(right), Some("float8"));
+            }
+            ast::Expr::Case { operand: None, conditions, .. } => {
+                conditions.iter().for_each(|when| self.note(Some(&when.condition), Some("bool")));
+            }
+            ast::Expr::BinaryOp { .. } => self.arithmetic(expr, WIDE_INT4),
             other => self.note(Some(other), None),
         }
         ControlFlow::Continue(())
     }
+}
+
+fn is_interval(expr: &ast::Expr) -> bool {
+    matches!(
+        expr,
+        ast::Expr::Interval(_) | ast::Expr::Cast { data_type: ast::DataType::Interval { .. }, .. }
+    )
 }
 
 /// Returns whether an expression is written as an interval or a timestamp.

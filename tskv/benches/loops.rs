@@ -127,6 +127,7 @@ fn table(codec: Codec) -> TableSchema {
         relation: None,
         columns,
         keyless: false,
+        key_name: None,
     }
 }
 

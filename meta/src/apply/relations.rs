@@ -52,6 +52,7 @@ pub(super) fn create_relation(
         columns: Vec::new(),
         keyless: false,
         relation: Some(relation),
+        key_name: None,
     };
     if table.is_series() {
         return Err(other_kind(&table));
@@ -217,7 +218,13 @@ mod tests {
 
     fn series(name: &str) -> Command {
         let columns = vec![field("v", ColumnKind::Field(ValueType::F64))];
-        Command::CreateTable { database: DATABASE, name: name.to_owned(), columns, keyless: false }
+        Command::CreateTable {
+            database: DATABASE,
+            name: name.to_owned(),
+            columns,
+            keyless: false,
+            key_name: None,
+        }
     }
 
     fn alter(id: u32, change: AlterTable) -> Command {

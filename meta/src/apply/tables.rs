@@ -28,10 +28,13 @@ pub(super) fn check_free(catalog: &Catalog, database: DatabaseId, name: &str) ->
 pub(super) fn create_table(
     catalog: &Catalog,
     (database, name): (DatabaseId, String),
-    (columns, keyless): (&[NewColumn], bool),
+    (columns, keyless, key_name): (&[NewColumn], bool, Option<String>),
     changes: &mut Changes,
 ) -> Result<()> {
     check_name("table", &name)?;
+    if let Some(key_name) = &key_name {
+        check_name("constraint", key_name)?;
+    }
     database_of(catalog, database)?;
     check_free(catalog, database, &name)?;
     changes.counters.table += 1;
@@ -58,6 +61,7 @@ pub(super) fn create_table(
         relation: None,
         columns: Vec::new(),
         keyless,
+        key_name,
     };
     for (at, column) in columns.iter().enumerate() {
         if at == time_at {

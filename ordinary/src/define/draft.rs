@@ -183,6 +183,7 @@ impl<'a> Draft<'a> {
             columns: Vec::new(),
             keyless: false,
             relation: Some(Box::new(relation)),
+            key_name: None,
         };
         self.changed.insert(id, Some(schema));
         Ok(id)

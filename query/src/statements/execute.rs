@@ -96,6 +96,7 @@ impl Session {
         let token = CancellationToken::new();
         *self.running.lock() = token.clone();
         self.check_not_terminated()?;
+        sql::time_bounds::check(statement, params)?;
         let running = self.note_running(statement, &token);
         *self.running_now.lock() = Arc::downgrade(&running);
         let timeout = self.settings.lock().statement_timeout();
@@ -214,6 +215,14 @@ impl Session {
             let changed = write::ordinary::change(self, statement, params).await?;
             return Ok(output::changed(output::tag_of(statement), changed));
         }
+        self.run_by_kind(statement, params).await
+    }
+
+    async fn run_by_kind(
+        self: &Arc<Self>,
+        statement: &Statement,
+        params: &[ScalarValue],
+    ) -> Result<Output> {
         match statement {
             Statement::Query(_) => {
                 self.check(Need::See)?;

@@ -57,7 +57,13 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     }
     let names: Vec<String> = schema.fields().iter().map(|f| quoting::name(f.name())).collect();
     let (database_id, own_name) = (database.id, name.to_owned());
-    let created = Command::CreateTable { database: database_id, name: own_name, columns, keyless };
+    let created = Command::CreateTable {
+        database: database_id,
+        name: own_name,
+        columns,
+        keyless,
+        key_name: None,
+    };
     session.submit_all(vec![created]).await?;
     if !table.with_data {
         return Ok(Output::Done("CREATE TABLE AS"));
@@ -183,14 +189,18 @@ impl Session {
         let mut commands = Vec::new();
         for parts in names {
             let (database, name) = self.split_table(parts)?;
-            let database = self.user_database(&database)?.id;
-            match self.catalog().view(database, name) {
+            let view = match self.user_database(&database) {
+                Ok(database) => self.catalog().view(database.id, name).cloned(),
+                Err(_) if if_exists => None,
+                Err(error) => return Err(error),
+            };
+            match view {
                 Some(view) if view.external => {
                     let error = Error::new("42809", format!("\"{name}\" is not a view"));
                     return Err(error.hint("DROP TABLE"));
                 }
                 Some(view) => {
-                    self.check(Need::Define(Object::database(database)))?;
+                    self.check(Need::Define(Object::database(view.database)))?;
                     commands.push(Command::DropView { view: view.id });
                 }
                 None if if_exists => {

@@ -117,6 +117,7 @@ pub(crate) async fn check_default(
         relation: None,
         columns: vec![column.clone()],
         keyless: false,
+        key_name: None,
     };
     let mut target = Target::whole(Arc::clone(database), Arc::new(table));
     target.intake = WriteContext::of(session);

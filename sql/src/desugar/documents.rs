@@ -14,7 +14,7 @@ use datafusion::sql::sqlparser::ast::{self, Expr, TableFactor, VisitorMut};
 use expressions::functions::json;
 use expressions::rules::whole_rows::ROW_OF;
 
-use crate::desugar::{call, distinct_arrays, function, text};
+use crate::desugar::{call, distinct_arrays, function, plain, text};
 use crate::parser::fold;
 use crate::visit::visit_mut;
 
@@ -38,9 +38,36 @@ pub(super) fn mark(written: &mut ast::Function) {
     }
 }
 
-fn mark_arguments(args: &mut ast::FunctionArguments) {
-    let ast::FunctionArguments::List(list) = args else { return };
+/// Returns whether a function or an aggregate makes JSON of any values.
+pub(crate) fn takes_values(called: &ast::Function) -> bool {
+    const AGGREGATES: [&str; 4] = ["json_agg", "jsonb_agg", "json_object_agg", "jsonb_object_agg"];
+    let name = called.name.0.last().and_then(|part| part.as_ident()).map(fold);
+    name.is_some_and(|name| MAKERS.contains(&name.as_str()) || AGGREGATES.contains(&name.as_str()))
+}
+
+/// Returns the arguments that become JSON values. Of `array_agg(x)` that is `x`.
+pub(crate) fn values(args: &mut ast::FunctionArguments) -> Vec<&mut ast::FunctionArg> {
+    let ast::FunctionArguments::List(list) = args else { return Vec::new() };
+    let collects = |called: &ast::Function| {
+        called.name.to_string().eq_ignore_ascii_case("array_agg")
+            && matches!(&called.args, ast::FunctionArguments::List(list) if list.duplicate_treatment.is_none())
+    };
+    let mut all = Vec::new();
     for arg in &mut list.args {
+        if !matches!(plain(arg), Some(Expr::Function(called)) if collects(called)) {
+            all.push(arg);
+        } else if let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(Expr::Function(
+            called,
+        ))) = arg
+        {
+            all.extend(values(&mut called.args));
+        }
+    }
+    all
+}
+
+fn mark_arguments(args: &mut ast::FunctionArguments) {
+    for arg in values(args) {
         if let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) = arg
             && is_json(expr)
         {
@@ -50,7 +77,7 @@ fn mark_arguments(args: &mut ast::FunctionArguments) {
 }
 
 /// Returns whether an expression is a call that gives JSON.
-pub(super) fn is_json(expr: &Expr) -> bool {
+pub(crate) fn is_json(expr: &Expr) -> bool {
     match expr {
         Expr::Nested(inner) => is_json(inner),
         Expr::Function(called) => {
@@ -132,17 +159,10 @@ impl VisitorMut for Rows {
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         let Expr::Function(called) = expr else { return ControlFlow::Continue(()) };
-        let name = called.name.0.last().and_then(|part| part.as_ident()).map(fold);
-        let makes_json = name.is_some_and(|name| {
-            MAKERS.contains(&name.as_str()) || ["json_agg", "jsonb_agg"].contains(&name.as_str())
-        });
-        if self.within > 0 || !makes_json {
+        if self.within > 0 || !takes_values(called) {
             return ControlFlow::Continue(());
         }
-        let ast::FunctionArguments::List(list) = &mut called.args else {
-            return ControlFlow::Continue(());
-        };
-        for arg in &mut list.args {
+        for arg in values(&mut called.args) {
             if let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) = arg
                 && let Expr::Identifier(name) = &*expr
                 && self.tables.contains(&fold(name))

@@ -120,12 +120,19 @@ pub(super) fn create(
         ordinary(Ddl::CreateTable(table.accept(p)?))
     } else {
         let could_be_ordinary = asked.is_none() && table.result.is_ok();
-        let (columns, keyless) = series.accept(p).map_err(|failure| match failure {
+        let (columns, keyless, key_name) = series.accept(p).map_err(|failure| match failure {
             Failure::Own(error) if could_be_ordinary => Failure::Own(suggest_ordinary(error)),
             other => other,
         })?;
         let undecided = table.result.ok().filter(|_| kind.is_none());
-        definition(Definition::CreateTable { name, if_not_exists, columns, keyless, undecided })
+        definition(Definition::CreateTable {
+            name,
+            if_not_exists,
+            columns,
+            keyless,
+            undecided,
+            key_name,
+        })
     };
     using(p)?;
     match word(p, 0).as_str() {

@@ -77,6 +77,7 @@ pub enum Definition {
     DropDatabase {
         name: String,
         if_exists: bool,
+        spelling: DropSpelling,
         /// How long it can be brought back, nanoseconds.
         after: Option<i64>,
     },
@@ -91,6 +92,7 @@ pub enum Definition {
         keyless: bool,
         /// The ordinary table that it may still become.
         undecided: Option<NewTable>,
+        key_name: Option<String>,
     },
     /// DDL that only ordinary tables, indexes and sequences have.
     Ordinary(Ddl),
@@ -119,6 +121,19 @@ pub enum Definition {
         if_exists: bool,
         cascade: bool,
     },
+}
+
+/// How the drop of a database is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DropSpelling {
+    /// `DROP DATABASE`.
+    Database,
+    /// `DROP SCHEMA`.
+    Schema,
+    /// Either, with `CASCADE`.
+    Cascade,
+    /// Either, with `RESTRICT`.
+    Restrict,
 }
 
 /// Files that are to be read as a table.
@@ -277,8 +292,15 @@ pub enum AlterTableAction {
         name: String,
         if_exists: bool,
     },
-    /// ADD PRIMARY KEY, with its columns.
-    PrimaryKey(Vec<String>),
+    /// ADD PRIMARY KEY.
+    PrimaryKey {
+        name: Option<String>,
+        columns: Vec<String>,
+    },
+    DropConstraint {
+        name: String,
+        if_exists: bool,
+    },
     RenameColumn(String, String),
     Rename(String),
     Codec(String, model::Codec),

@@ -286,6 +286,7 @@ fn defined(epoch: u32) -> TableFate {
         columns: Vec::new(),
         keyless: false,
         relation: Some(Box::new(Relation::Table(table))),
+        key_name: None,
     }))
 }
 

@@ -32,7 +32,7 @@ impl Session {
         self: &Arc<Self>,
         (name, if_not_exists): (&[String], bool),
         columns: Vec<NewColumn>,
-        keyless: bool,
+        (keyless, key_name): (bool, Option<String>),
         may_become: Option<&NewTable>,
     ) -> Result<Output> {
         let (database, table) = self.split_table(name)?;
@@ -41,6 +41,7 @@ impl Session {
         if if_not_exists && self.catalog().relation(database.id, table).is_some() {
             return Ok(self.skip("relation", table, "already exists", "CREATE TABLE"));
         }
+        let key_name = self.checked_key_name((&database, table), key_name, None)?;
         let has_time = columns.iter().any(|column| column.kind == ColumnKind::Time);
         let wanted = match keyless {
             _ if columns.iter().any(has_constraint) => Formats::CONSTRAINTS,
@@ -58,7 +59,8 @@ impl Session {
             self.notice(Notice::plain(message));
         }
         let (database, name) = (database.id, table.to_owned());
-        let mut commands = vec![Command::CreateTable { database, name, columns, keyless }];
+        let mut commands =
+            vec![Command::CreateTable { database, name, columns, keyless, key_name }];
         if let Some(new) = may_become
             && self.has_ordinary_tables().await?
         {
@@ -96,7 +98,7 @@ impl Session {
             shape: column.shape,
             default: column.default.clone().filter(|_| like.defaults),
         });
-        self.create_table(name, columns.collect(), keyless, None).await
+        self.create_table(name, columns.collect(), (keyless, None), None).await
     }
 
     /// Drops tables of a database or of the session, and external ones.
@@ -151,6 +153,9 @@ impl Session {
         if self.temporary.named(name).is_some() {
             return Err(Error::unsupported("ALTER of a temporary table"));
         }
+        if if_exists && self.user_database(&self.split_table(name)?.0).is_err() {
+            return Ok(self.skip("relation", &name.join("."), "does not exist", ALTER));
+        }
         let actions = actions.as_deref().map_err(Error::clone);
         if let (Ok([AlterTableAction::Rename(to)]), Some(view)) =
             (&actions, self.stored_view(name)?)
@@ -165,8 +170,8 @@ impl Session {
         };
         self.check(Need::Define(Object::table(database.id, table.id)))?;
         let actions = actions?;
-        if let [AlterTableAction::PrimaryKey(key)] = actions {
-            Box::pin(self.add_primary_key((database, &table), key)).await?;
+        if let [AlterTableAction::PrimaryKey { name, columns }] = actions {
+            Box::pin(self.add_primary_key((database, &table), name.clone(), columns)).await?;
             return Ok(Output::Done(ALTER));
         }
         let mut changes = Vec::new();
@@ -264,7 +269,10 @@ impl Session {
             AlterTableAction::RenameColumn(from, to) => {
                 AlterTable::RenameColumn { from: from.clone(), to: to.clone() }
             }
-            AlterTableAction::PrimaryKey(_) => {
+            AlterTableAction::DropConstraint { name, if_exists } => {
+                return self.drop_constraint(table, name, *if_exists).map(|()| None);
+            }
+            AlterTableAction::PrimaryKey { .. } => {
                 return Err(Error::unsupported("ADD PRIMARY KEY beside other actions")
                     .hint("give it a statement of its own"));
             }

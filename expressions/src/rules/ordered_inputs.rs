@@ -1,0 +1,148 @@
+//! An analyzer rule: `array_agg` and `string_agg` without ORDER BY collect in the order of a sorted subquery.
+//!
+//! Programs rely on it in PostgreSQL: `SELECT json_agg(t) FROM (SELECT … ORDER BY …) t`. DataFusion would drop the sort, or
+//! aggregate its partitions in any order. The sort keys are carried up to the aggregate and become its ORDER BY.
+//!
+//! The sorts of subqueries are still there because `sql::desugar` gives them `OFFSET 0`. Those that no longer decide the order of
+//! any rows are removed here.
+
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::logical_expr::expr::AggregateFunction;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{
+    Aggregate, Expr, Filter, Limit, LogicalPlan, Projection, SkipType, SortExpr, SubqueryAlias,
+    ident,
+};
+use datafusion::optimizer::AnalyzerRule;
+
+const STRING_AGG: &str = "string_agg";
+
+/// Gives aggregates the order of their input.
+#[derive(Debug)]
+pub struct OrderedInputs;
+
+impl AnalyzerRule for OrderedInputs {
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        let both = |plan: LogicalPlan| order_aggregates(plan)?.transform_data(unsort_inputs);
+        plan.transform_up_with_subqueries(both).data()
+    }
+
+    fn name(&self) -> &'static str {
+        "ordered_inputs"
+    }
+}
+
+/// Removes the sorts of subqueries below a node that does not keep the order of its input.
+fn unsort_inputs(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let sorts = |expr: &Expr| {
+        matches!(expr, Expr::WindowFunction(call)
+            if !call.params.order_by.is_empty() || !call.params.partition_by.is_empty())
+    };
+    let loses_order = match &plan {
+        LogicalPlan::Window(window) => window
+            .window_expr
+            .iter()
+            .any(|expr| expr.exists(|expr| Ok(sorts(expr))).unwrap_or(true)),
+        LogicalPlan::Aggregate(_)
+        | LogicalPlan::Distinct(_)
+        | LogicalPlan::Join(_)
+        | LogicalPlan::Sort(_) => true,
+        _ => false,
+    };
+    if loses_order { plan.map_children(unsorted) } else { Ok(Transformed::no(plan)) }
+}
+
+fn unsorted(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    match plan {
+        LogicalPlan::Limit(limit)
+            if limit.fetch.is_none()
+                && matches!(limit.get_skip_type(), Ok(SkipType::Literal(0))) =>
+        {
+            Ok(Transformed::yes(unsorted(Arc::unwrap_or_clone(limit.input))?.data))
+        }
+        LogicalPlan::Sort(sort) if sort.fetch.is_none() => {
+            Ok(Transformed::yes(unsorted(Arc::unwrap_or_clone(sort.input))?.data))
+        }
+        LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Filter(_) => {
+            plan.map_children(unsorted)
+        }
+        other => Ok(Transformed::no(other)),
+    }
+}
+
+fn order_aggregates(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
+    // DataFusion refuses calls of `string_agg` with different orders.
+    let has_own_order = |expr: &Expr| {
+        matches!(expr, Expr::AggregateFunction(call)
+            if call.func.name() == STRING_AGG && !call.params.order_by.is_empty())
+    };
+    let orders_texts = !aggregate.aggr_expr.iter().any(has_own_order);
+    let lacks_order = |call: &AggregateFunction| {
+        (call.func.name() == "array_agg" || (orders_texts && call.func.name() == STRING_AGG))
+            && call.params.order_by.is_empty()
+            && !call.params.distinct
+    };
+    let collects = |expr: &Expr| {
+        let is_call =
+            |expr: &Expr| Ok(matches!(expr, Expr::AggregateFunction(call) if lacks_order(call)));
+        expr.exists(is_call).unwrap_or(false)
+    };
+    if !aggregate.aggr_expr.iter().any(collects) {
+        return Ok(Transformed::no(plan));
+    }
+    let Some((input, keys)) = with_keys(&aggregate.input)? else {
+        return Ok(Transformed::no(plan));
+    };
+    let names = NamePreserver::new(&plan);
+    let ordered = aggregate.aggr_expr.iter().map(|expr| {
+        let name = names.save(expr);
+        let expr = expr.clone().transform_up(|expr| match expr {
+            Expr::AggregateFunction(mut call) if lacks_order(&call) => {
+                call.params.order_by.clone_from(&keys);
+                Ok(Transformed::yes(Expr::AggregateFunction(call)))
+            }
+            other => Ok(Transformed::no(other)),
+        })?;
+        Ok(name.restore(expr.data))
+    });
+    let ordered = ordered.collect::<Result<Vec<_>>>()?;
+    let aggregate = Aggregate::try_new(Arc::new(input), aggregate.group_expr.clone(), ordered)?;
+    Ok(Transformed::yes(LogicalPlan::Aggregate(aggregate)))
+}
+
+/// Returns a plan whose rows are sorted with its sort keys as further columns, and the order by those.
+fn with_keys(plan: &LogicalPlan) -> Result<Option<(LogicalPlan, Vec<SortExpr>)>> {
+    let input = match plan {
+        LogicalPlan::Sort(sort) => {
+            let name = |at: usize| format!("__order_{at}");
+            let keys = sort.expr.iter().enumerate();
+            let columns = plan.schema().columns().into_iter().map(Expr::Column);
+            let columns =
+                columns.chain(keys.clone().map(|(at, key)| key.expr.clone().alias(name(at))));
+            let keyed = Projection::try_new(columns.collect(), Arc::new(plan.clone()))?;
+            let order = keys.map(|(at, key)| key.with_expr(ident(name(at))));
+            return Ok(Some((LogicalPlan::Projection(keyed), order.collect())));
+        }
+        LogicalPlan::Projection(Projection { input, .. })
+        | LogicalPlan::SubqueryAlias(SubqueryAlias { input, .. })
+        | LogicalPlan::Filter(Filter { input, .. })
+        | LogicalPlan::Limit(Limit { input, .. }) => input,
+        _ => return Ok(None),
+    };
+    let Some((input, mut order)) = with_keys(input)? else { return Ok(None) };
+    let mut expressions = plan.expressions();
+    if matches!(plan, LogicalPlan::Projection(_)) {
+        expressions.extend(order.iter().map(|key| key.expr.clone()));
+    }
+    let plan = plan.with_new_exprs(expressions, vec![input])?;
+    // The keys are the last columns, under the alias that they have now.
+    for (key, column) in order.iter_mut().rev().zip(plan.schema().columns().into_iter().rev()) {
+        key.expr = Expr::Column(column);
+    }
+    Ok(Some((plan, order)))
+}
