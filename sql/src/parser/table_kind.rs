@@ -151,14 +151,14 @@ fn kind_of(table: &NewTable, is_valid_series: bool) -> Option<TableKind> {
         let all_have_time = keys.all(|key| key.iter().any(|column| column == "time"));
         return Some(if all_have_time { TableKind::Series } else { TableKind::Ordinary });
     }
-    let has_default = |column: &NewColumn| column.default.is_some();
+    let is_bare = |column: &NewColumn| column.default.is_none() && !column.not_null;
     match table.columns.iter().find(|column| column.name == "time").map(|time| &time.column_type) {
         // A dump adds the key later, and it may lack `time`.
         Some(Timestamp | TimestampTz) => None,
         Some(Time) => Some(TableKind::Ordinary),
         // Refused: it is most likely meant as the time of a series.
         Some(_) => Some(TableKind::Series),
-        None if is_valid_series && !table.columns.iter().any(has_default) => None,
+        None if is_valid_series && table.columns.iter().all(is_bare) => None,
         None => Some(TableKind::Ordinary),
     }
 }
@@ -227,7 +227,8 @@ mod tests {
             ("(a bigint CHECK (a > 0))", "ordinary"),
             ("(a bigint, made timestamp)", "ordinary"),
             ("(a bigint unsigned)", "series"),
-            ("(a bigint NOT NULL, b varchar(9))", "undecided"),
+            ("(a bigint NOT NULL)", "ordinary"),
+            ("(a bigint NULL, b varchar(9))", "undecided"),
             ("(a date, b)", "42601"),
             ("(a date) PARTITION BY RANGE (a)", "0A000"),
         ];
