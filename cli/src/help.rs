@@ -42,14 +42,16 @@ pub(crate) const STATEMENTS: [(&str, &str); 49] = [
         "CREATE EXTERNAL TABLE",
         "CREATE EXTERNAL TABLE [IF NOT EXISTS] t [(c type, …)] STORED AS PARQUET | CSV | NDJSON | AVRO LOCATION 'path' [PARTITIONED BY (c, …)]",
     ),
+    ("CREATE INDEX", "CREATE [UNIQUE] INDEX [name] ON t (c | (expression), …) [WHERE condition]"),
     (
         "CREATE PLACEMENT POLICY",
         "CREATE PLACEMENT POLICY [IF NOT EXISTS] name WITH rule simple | rack_aware | dc_aware [dc 'name,…'] [rack 'name,…']",
     ),
     ("CREATE ROLE", "CREATE ROLE [IF NOT EXISTS] r [INHERIT owner | member]"),
+    ("CREATE SEQUENCE", "CREATE SEQUENCE [IF NOT EXISTS] s [START n] [INCREMENT n] [OWNED BY t.c]"),
     (
         "CREATE TABLE",
-        "CREATE TABLE [IF NOT EXISTS] t (c type [CODEC(x)], …, TAGS(tag, …)) | CREATE TABLE t [TAGS (c, …)] AS query",
+        "CREATE TABLE [IF NOT EXISTS] t (c type [CODEC(x)], …, TAGS(tag, …)) | CREATE TABLE t (c type [PRIMARY KEY], …) [USING heap] | CREATE TABLE t [TAGS (c, …)] AS query",
     ),
     ("CREATE TEMP TABLE", "CREATE TEMP TABLE t (c type [NOT NULL] [PRIMARY KEY], …) | AS query"),
     (
@@ -65,7 +67,10 @@ pub(crate) const STATEMENTS: [(&str, &str); 49] = [
     ("DELETE", "DELETE FROM t [WHERE condition]"),
     ("DESCRIBE", "DESCRIBE TABLE t | DATABASE d"),
     ("DISCARD", "DISCARD ALL | PLANS | SEQUENCES | TEMP"),
-    ("DROP", "DROP TABLE | VIEW | DATABASE | TENANT | USER | ROLE [IF EXISTS] name [AFTER '7d']"),
+    (
+        "DROP",
+        "DROP TABLE | VIEW | INDEX | SEQUENCE | DATABASE | TENANT | USER | ROLE [IF EXISTS] name [AFTER '7d']",
+    ),
     ("DROP PLACEMENT POLICY", "DROP PLACEMENT POLICY [IF EXISTS] name"),
     ("DROP VNODE", "DROP VNODE v"),
     ("EXPLAIN", "EXPLAIN [ANALYZE] [VERBOSE] query | EXPLAIN (FORMAT JSON) query"),

@@ -92,17 +92,11 @@ impl Draft<'_> {
                 return Err(error("42P16", "is in a primary key"));
             }
             (ColumnAction::NotNull(not_null), _) => column.not_null = *not_null,
-            (ColumnAction::AddIdentity { .. }, _) if column.default.is_some() => {
-                return Err(error("55000", "already has a default value or an identity"));
-            }
-            (ColumnAction::AddIdentity { .. }, _) if !column.not_null => {
-                return Err(error(
-                    "55000",
-                    "must be declared NOT NULL before identity can be added",
-                ));
-            }
             (ColumnAction::AddIdentity { is_always, options }, _) => {
                 let sequence = self.column_sequence(&table, &column, options)?;
+                if column.default.is_some() || !column.not_null {
+                    return Err(error("55000", "must be NOT NULL and have no default"));
+                }
                 column.default = Some(ColumnDefault::Identity { sequence, is_always: *is_always });
             }
             (ColumnAction::SetIdentity { is_always, options }, Some((sequence, was_always))) => {

@@ -19,6 +19,7 @@ mod cluster;
 mod coordination;
 mod damaged_catalog;
 mod damaged_log;
+mod definitions;
 mod files;
 mod flips;
 mod full_disk;

@@ -3,18 +3,18 @@
 use tests::Server;
 use tokio_postgres::{Client, NoTls};
 
-async fn connect(server: &Server) -> Client {
+pub(crate) async fn connect(server: &Server) -> Client {
     let (client, connection) = tokio_postgres::connect(&server.url(), NoTls).await.unwrap();
     tokio::spawn(connection);
     client
 }
 
 /// Returns the SQLSTATE of a failure.
-async fn run(client: &Client, sql: &str) -> Result<(), String> {
+pub(crate) async fn run(client: &Client, sql: &str) -> Result<(), String> {
     client.batch_execute(sql).await.map_err(|error| error.code().unwrap().code().to_owned())
 }
 
-async fn count(client: &Client) -> i64 {
+pub(crate) async fn count(client: &Client) -> i64 {
     client.query_one("SELECT count(*) FROM t", &[]).await.unwrap().get(0)
 }
 

@@ -1,0 +1,74 @@
+//! DDL of ordinary and undecided tables beside other sessions.
+
+use tests::Server;
+
+use crate::primary_key::{connect, count, run};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn making_a_table_ordinary_loses_no_series_row() {
+    const DECIDE: &str = "BEGIN; INSERT INTO t (v) VALUES (1)";
+    const ANEW: &str = "DROP TABLE IF EXISTS t; CREATE TABLE t (v float8)";
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    let (owner, writer) = (connect(&server).await, connect(&server).await);
+    // The first row makes a bucket, the second finds it.
+    for _ in 0..2 {
+        run(&owner, ANEW).await.unwrap();
+        run(&owner, DECIDE).await.unwrap();
+        run(&writer, "INSERT INTO t (time, v) VALUES (1, 2)").await.unwrap();
+        assert_eq!(run(&owner, "COMMIT").await.unwrap_err(), "40001");
+        assert_eq!(count(&owner).await, 1);
+    }
+    run(&owner, ANEW).await.unwrap();
+    run(&writer, "BEGIN; INSERT INTO t (time, v) VALUES (1, 2)").await.unwrap();
+    run(&owner, &format!("{DECIDE}; COMMIT")).await.unwrap();
+    assert_eq!(run(&writer, "COMMIT").await.unwrap_err(), "40001");
+
+    for round in 0..20 {
+        run(&owner, ANEW).await.unwrap();
+        run(&owner, DECIDE).await.unwrap();
+        let insert = format!("INSERT INTO t (time, v) VALUES ('{}-06-01', 2)", 2000 + round / 2);
+        let (decided, written) = tokio::join!(run(&owner, "COMMIT"), run(&writer, &insert));
+        assert!(decided.is_ok() != written.is_ok(), "round {round}: {decided:?} {written:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_first_inserts_into_an_undecided_table_all_succeed() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    let (one, other) = (connect(&server).await, connect(&server).await);
+    for _ in 0..10 {
+        run(&one, "DROP TABLE IF EXISTS t; CREATE TABLE t (n int)").await.unwrap();
+        // As an i32: the parameter has the type that was written, not that of the series.
+        let insert = one.prepare("INSERT INTO t (n) VALUES ($1)").await.unwrap();
+        let (first, second) = tokio::join!(
+            one.execute(&insert, &[&1_i32]),
+            run(&other, "INSERT INTO t (n) VALUES (2)")
+        );
+        assert_eq!((first.unwrap(), second), (1, Ok(())));
+        assert_eq!(count(&one).await, 2);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_ddl_leaves_no_reference_to_a_dropped_object() {
+    const CASES: [(&str, &str); 3] = [
+        ("CREATE TABLE child (id int REFERENCES t)", "DROP TABLE t"),
+        ("CREATE TABLE child (id int DEFAULT nextval('s'))", "DROP SEQUENCE s"),
+        ("ALTER SEQUENCE s OWNED BY t.id", "DROP TABLE t"),
+    ];
+    const ANEW: &str = "DROP TABLE IF EXISTS child, t; DROP SEQUENCE IF EXISTS s; \
+                        CREATE TABLE t (id int PRIMARY KEY); CREATE SEQUENCE s";
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    let (one, other) = (connect(&server).await, connect(&server).await);
+    for (refer, drop) in CASES {
+        for (slow, fast) in [(refer, drop), (drop, refer)] {
+            run(&one, ANEW).await.unwrap();
+            run(&one, &format!("BEGIN; {slow}")).await.unwrap();
+            run(&other, fast).await.unwrap();
+            assert_eq!(run(&one, "COMMIT").await, Err("40001".to_owned()), "{slow}");
+        }
+    }
+}
