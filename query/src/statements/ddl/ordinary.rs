@@ -40,12 +40,13 @@ impl Session {
         name: &[String],
         work: impl Fn() -> BoxFuture<'a, Result<T>> + Send + Sync + 'a,
     ) -> Result<T> {
-        let database = self.user_database(&self.split_table(name)?.0)?.id;
+        // If it is missing, `work` says so, or skips it after IF EXISTS.
+        let database = self.user_database(&self.split_table(name)?.0).map(|one| one.id);
         if !self.has_ordinary_tables().await? {
             let what = "an ordinary table, index or sequence while some nodes run an older version";
             return Err(Error::unsupported(what).hint("upgrade all nodes"));
         }
-        atomically(self, database, work).await
+        atomically(self, database.unwrap_or_default(), work).await
     }
 
     pub(super) async fn define_ordinary(self: &Arc<Self>, ddl: &Ddl) -> Result<Output> {

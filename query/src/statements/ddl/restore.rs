@@ -62,7 +62,7 @@ impl Session {
         let is_restricted = spelling == DropSpelling::Restrict
             || (spelling == DropSpelling::Schema && self.is_restoring());
         let catalog = self.catalog();
-        let tables = catalog.tables(database.id).map(|table| &table.name);
+        let tables = catalog.relations(database.id).map(|table| &table.name);
         let first = tables.chain(catalog.views(database.id).map(|view| &view.name)).next();
         let Some(first) = first.filter(|_| is_restricted) else { return Ok(()) };
         let message =
