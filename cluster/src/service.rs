@@ -18,7 +18,7 @@ use replication::{Bounds, HoldsGroup, Members, told};
 use tokio::sync::{OwnedRwLockWriteGuard, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-use tskv::{CommitStep, Outcome, ScanRequest, VnodeScan, commit_step};
+use tskv::{CommitStep, Outcome, RowCommit, ScanRequest, VnodeScan, commit_step};
 
 use crate::Cluster;
 use crate::end::last_time;
@@ -227,7 +227,8 @@ impl Cluster {
                 proposed => proposed,
             };
         }
-        if tskv::writes_only_control_keys(&command) {
+        let row_commit = tskv::row_commit(&command);
+        if row_commit == Some(RowCommit::ControlKeys) {
             return Box::pin(self.propose_past_lock(hosted, bucket, command)).await;
         }
         // Kept until the command is applied, even where the writer waits no longer: who changes rows must see it.
@@ -248,6 +249,10 @@ impl Cluster {
         // Without the lock, so that a transaction that is stuck does not stop other writers.
         let prepared = hosted.beside.vnode.prepared(Duration::ZERO);
         Box::pin(wait_for_resolved(hosted, &prepared)).await?;
+        if row_commit.is_some() {
+            // Its coordinator repeats it under a new id: other commits may have pushed this one out of the session's window.
+            return Ok(proposed);
+        }
         let series = Box::pin(self.reserve_series(hosted, &command)).await?;
         // Alone this time, so that a stream of transactions cannot starve it.
         let (guard, term) = Box::pin(exclude_writers(hosted)).await?;

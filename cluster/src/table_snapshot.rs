@@ -66,6 +66,10 @@ impl Cluster {
             if let Some(shared) = view.and_then(|view| view.table_snapshot(database)) {
                 return Ok(shared);
             }
+            if self.meta.catalog().table_bucket(database).is_none() {
+                // Another node may have just created it.
+                self.meta.refresh().await;
+            }
             let (source, commits) = match self.table_set(database) {
                 Some((bucket, set)) => self.pin_tables(&bucket, &set).await?,
                 None => (Source::Here(Arc::default()), SeenCommits::default()),

@@ -13,7 +13,7 @@ use rowstore::Batch;
 
 use crate::index::SeriesFilter;
 use crate::sessions::WriteId;
-pub use rows::{encode_rows, writes_only_control_keys};
+pub use rows::{RowCommit, encode_rows, row_commit};
 pub use transaction::{Prepare, Resolve, encode_prepare, encode_resolve, encode_transaction};
 
 const VERSION: u8 = 1;

@@ -394,6 +394,7 @@ impl Vnode {
         (version, series): (Version, SeriesIndex),
         prepared: Prepared,
     ) {
+        let _between_entries = self.applying.lock();
         let held = self.memcache_bytes();
         let mut state = self.state.lock();
         self.series.replace(series);

@@ -75,10 +75,10 @@ pub mod wal;
 
 pub use checksum::VnodeChecksum;
 pub use command::{
-    CommitStep, Move, Outcome, Prepare, Resolve, adds_rows, commit_step, encode_checksum,
-    encode_delete_matching, encode_delete_rows, encode_end, encode_move, encode_prepare,
-    encode_resolve, encode_rows, encode_transaction, encode_write, renumber, rows_written,
-    writes_only_control_keys,
+    CommitStep, Move, Outcome, Prepare, Resolve, RowCommit, adds_rows, commit_step,
+    encode_checksum, encode_delete_matching, encode_delete_rows, encode_end, encode_move,
+    encode_prepare, encode_resolve, encode_rows, encode_transaction, encode_write, renumber,
+    row_commit, rows_written,
 };
 pub use commit_times::SeenCommits;
 pub use compaction::{CompactionReport, CompactionTotals, CompactionWish};

@@ -14,6 +14,15 @@ use crate::sessions::WriteId;
 const ADDS_ROWS: u8 = 1;
 const CHANGES_TABLES: u8 = 2;
 
+/// What a whole transaction of a table set writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowCommit {
+    /// Nothing but keys of the control table.
+    ControlKeys,
+    /// Rows or entries of indexes.
+    Tables,
+}
+
 /// Encodes sorted changes, to be put into a `transaction` or a `prepare`.
 pub fn encode_rows(changes: &RowChanges) -> Bytes {
     let mut out = begin(ROWS, WriteId { session: 0, sequence: 0 }, 0);
@@ -23,12 +32,14 @@ pub fn encode_rows(changes: &RowChanges) -> Bytes {
     out.into()
 }
 
-/// Returns whether a command is a whole transaction that writes nothing but keys of the control table.
-pub fn writes_only_control_keys(command: &[u8]) -> bool {
-    let is_control = |change: &[u8]| flags(change).is_some_and(|flags| flags & CHANGES_TABLES == 0);
-    command.get(1) == Some(&TRANSACTION)
-        && transaction::changes_of(command)
-            .is_ok_and(|changes| !changes.is_empty() && changes.into_iter().all(is_control))
+/// Returns what a command writes, if it is a whole transaction of a table set.
+pub fn row_commit(command: &[u8]) -> Option<RowCommit> {
+    if command.get(1) != Some(&TRANSACTION) {
+        return None;
+    }
+    let changes = transaction::changes_of(command).ok()?;
+    let flags = changes.into_iter().filter_map(flags).reduce(|all, one| all | one)?;
+    Some(if flags & CHANGES_TABLES == 0 { RowCommit::ControlKeys } else { RowCommit::Tables })
 }
 
 pub(super) fn adds_rows(change: &[u8]) -> bool {

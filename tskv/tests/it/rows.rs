@@ -14,9 +14,9 @@ use rowstore::{Condition, Digest, KeyRange, RowChanges, fence_key, fence_value};
 use tskv::disk::{Disk, SimDisk, SimEvent, SimState, write_new_file};
 use tskv::repair::{Action, repair};
 use tskv::{
-    CompactionWish, Outcome, Prepare, Resolve, Schemas, TableFate, WriteId, adds_rows,
+    CompactionWish, Outcome, Prepare, Resolve, RowCommit, Schemas, TableFate, WriteId, adds_rows,
     encode_checksum, encode_prepare, encode_resolve, encode_rows, encode_transaction, inspect,
-    writes_only_control_keys,
+    row_commit,
 };
 
 use crate::store::TestVnode;
@@ -255,11 +255,11 @@ fn readers_wait_only_for_prepared_writes() {
 fn a_leader_tells_deletes_and_sequences_from_rows_without_decoding() {
     let kinds = |writes| {
         let command = commit(1, Vec::new(), writes);
-        (adds_rows(&command), writes_only_control_keys(&command))
+        (adds_rows(&command), row_commit(&command).unwrap())
     };
-    assert_eq!(kinds(vec![fence(1), put(key(0, 1), "x")]), (true, false));
-    assert_eq!(kinds(vec![(key(0, 1), None)]), (false, false));
-    assert_eq!(kinds(vec![fence(1)]), (false, true));
+    assert_eq!(kinds(vec![fence(1), put(key(0, 1), "x")]), (true, RowCommit::Tables));
+    assert_eq!(kinds(vec![(key(0, 1), None)]), (false, RowCommit::Tables));
+    assert_eq!(kinds(vec![fence(1)]), (false, RowCommit::ControlKeys));
 }
 
 #[test]
