@@ -187,7 +187,17 @@ async fn the_table_set_is_no_bucket_of_time_and_goes_with_its_database() {
     assert!(client.submit(&Command::BeginEnd { bucket: bucket.id, until: 0 }).await.is_err());
     assert_eq!(client.catalog().table_bucket(database), Some(&bucket));
     assert_eq!(get(&snapshot(&node).await, 1).await, value(1));
-    let late = changing(&node, [(2, None, value(2))]);
+    let public = client.catalog().database_by_id(database).cloned().unwrap();
+    let (tenant, name, options) = (public.tenant, "other".to_owned(), public.options);
+    client.submit(&Command::CreateDatabase { tenant, name, options }).await.unwrap();
+    let database = client.catalog().database(tenant, "other").unwrap().id;
+    let [first, late] = [1, 2].map(|number| {
+        let mut transaction = changing(&node, [(number, None, value(number))]);
+        transaction.rows[0].0 = database;
+        transaction
+    });
+    node.cluster().commit(first).await.unwrap();
+    let bucket = client.catalog().table_bucket(database).cloned().unwrap();
     client.submit(&Command::DropDatabase { database }).await.unwrap();
     assert!(client.catalog().bucket(bucket.id).is_none());
     assert!(node.cluster().commit(late).await.is_err());
