@@ -70,7 +70,10 @@ fn is_correlated(plan: &LogicalPlan) -> bool {
 pub(super) fn is_joined(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Filter(filter) => is_joined(&filter.input),
-        LogicalPlan::SubqueryAlias(alias) => is_joined(&alias.input),
+        // DataFusion loses a compared column that it must add to the select list below an alias.
+        LogicalPlan::SubqueryAlias(alias) => {
+            is_joined(&alias.input) && (selects_all(&alias.input) || !is_correlated(&alias.input))
+        }
         LogicalPlan::Projection(projection) => {
             !projection.expr.iter().any(Expr::contains_outer) && is_joined(&projection.input)
         }
@@ -82,6 +85,11 @@ pub(super) fn is_joined(plan: &LogicalPlan) -> bool {
         }
         other => !is_correlated(other),
     }
+}
+
+/// Returns whether a plan is `SELECT *`.
+fn selects_all(plan: &LogicalPlan) -> bool {
+    matches!(plan, LogicalPlan::Projection(list) if list.schema.columns() == list.input.schema().columns())
 }
 
 /// Returns whether a plan aggregates all rows that have the outer values in some of their columns.
