@@ -151,6 +151,10 @@ SELECT host, count(n) FROM (SELECT * FROM m ORDER BY v) t GROUP BY host ORDER BY
 SELECT host, array_agg(n), string_agg(n::text, ',') FROM (SELECT * FROM m ORDER BY v DESC) t GROUP BY host ORDER BY host
 SELECT string_agg(host, ',' ORDER BY n), array_agg(n), length(string_agg(host, '-')) FROM falling
 SELECT array_agg(n) FROM (SELECT n FROM m ORDER BY n DESC LIMIT 2 OFFSET 1) t
+SELECT DISTINCT ON (host) host, n FROM (SELECT * FROM m ORDER BY host, n DESC) t
+SELECT host, (SELECT count(n) FROM (SELECT n FROM m WHERE m.host = z.host) t) FROM z ORDER BY host
+SELECT host FROM z WHERE EXISTS (SELECT 1 FROM (SELECT n FROM m WHERE m.host = z.host) t WHERE n > 2)
+SELECT host FROM z WHERE n IN (SELECT n FROM (SELECT n FROM m WHERE m.host = z.host) t)
 WITH t AS (SELECT n FROM m ORDER BY v DESC NULLS LAST) SELECT * FROM t
 SELECT host, (SELECT array_agg(n) FROM (SELECT n FROM m WHERE m.host = z.host ORDER BY -n) t) FROM z ORDER BY host
 

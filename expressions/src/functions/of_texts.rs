@@ -1,7 +1,7 @@
 //! Functions of texts that take numbers as well, as their digits: `starts_with(1234, 12)`.
 //!
 //! PostgreSQL refuses such calls; the programs that come from the original CnosDB have them. Likewise `coalesce` takes
-//! the text of an array beside an array: `coalesce(names, '{}')`.
+//! the text of an array beside an array, and of a time beside a time: `coalesce(names, '{}')`.
 
 use std::sync::Arc;
 
@@ -79,9 +79,13 @@ impl ScalarUDFImpl for OfTexts {
 
     fn coerce_types(&self, found: &[DataType]) -> Result<Vec<DataType>> {
         if OF_ARRAYS.contains(&self.name()) {
-            let array = found.iter().find(|found| matches!(found, DataType::List(_)));
+            let is_time = |found: &DataType| {
+                matches!(found, DataType::Timestamp(..) | DataType::Date32 | DataType::Interval(_))
+            };
+            let typed =
+                found.iter().find(|found| matches!(found, DataType::List(_)) || is_time(found));
             let read =
-                |one: &DataType| array.filter(|_| *one == DataType::Utf8).unwrap_or(one).clone();
+                |one: &DataType| typed.filter(|_| *one == DataType::Utf8).unwrap_or(one).clone();
             return self.inner.coerce_types(&found.iter().map(read).collect::<Vec<_>>());
         }
         let refused = match self.coerced(found) {

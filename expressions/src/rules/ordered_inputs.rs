@@ -1,4 +1,5 @@
-//! An analyzer rule: `array_agg` and `string_agg` without ORDER BY collect in the order of a sorted subquery.
+//! An analyzer rule: `array_agg` and `string_agg` without ORDER BY collect in the order of a sorted subquery, and
+//! DISTINCT ON without ORDER BY takes its first rows.
 //!
 //! Programs rely on it in PostgreSQL: `SELECT json_agg(t) FROM (SELECT … ORDER BY …) t`. DataFusion would drop the sort, or
 //! aggregate its partitions in any order. The sort keys are carried up to the aggregate and become its ORDER BY.
@@ -14,8 +15,8 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
-    Aggregate, Expr, Filter, Limit, LogicalPlan, Projection, SkipType, SortExpr, SubqueryAlias,
-    ident,
+    Aggregate, Distinct, DistinctOn, Expr, Filter, Limit, LogicalPlan, Projection, SkipType,
+    SortExpr, SubqueryAlias, ident,
 };
 use datafusion::optimizer::AnalyzerRule;
 
@@ -27,8 +28,10 @@ pub struct OrderedInputs;
 
 impl AnalyzerRule for OrderedInputs {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let both = |plan: LogicalPlan| order_aggregates(plan)?.transform_data(unsort_inputs);
-        plan.transform_up_with_subqueries(both).data()
+        let rewrite = |plan: LogicalPlan| {
+            order_aggregates(plan)?.transform_data(order_distinct)?.transform_data(unsort_inputs)
+        };
+        plan.transform_up_with_subqueries(rewrite).data()
     }
 
     fn name(&self) -> &'static str {
@@ -113,6 +116,24 @@ fn order_aggregates(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let ordered = ordered.collect::<Result<Vec<_>>>()?;
     let aggregate = Aggregate::try_new(Arc::new(input), aggregate.group_expr.clone(), ordered)?;
     Ok(Transformed::yes(LogicalPlan::Aggregate(aggregate)))
+}
+
+fn order_distinct(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Distinct(Distinct::On(DistinctOn {
+        on_expr,
+        select_expr,
+        sort_expr: None,
+        input,
+        ..
+    })) = &plan
+    else {
+        return Ok(Transformed::no(plan));
+    };
+    let Some((input, keys)) = with_keys(input)? else { return Ok(Transformed::no(plan)) };
+    let order = on_expr.iter().map(|key| key.clone().sort(true, false)).chain(keys).collect();
+    let distinct =
+        DistinctOn::try_new(on_expr.clone(), select_expr.clone(), Some(order), Arc::new(input))?;
+    Ok(Transformed::yes(LogicalPlan::Distinct(Distinct::On(distinct))))
 }
 
 /// Returns a plan whose rows are sorted with its sort keys as further columns, and the order by those.
