@@ -1,7 +1,7 @@
 //! `\h`: statements and how they are written.
 
 /// Statements by their first words, sorted, and their syntax.
-pub(crate) const STATEMENTS: [(&str, &str); 49] = [
+pub(crate) const STATEMENTS: [(&str, &str); 51] = [
     (
         "ALTER DATABASE",
         "ALTER DATABASE name SET TTL | SHARD | VNODE_DURATION | REPLICA | STRICT_WRITE | MAX_MEMCACHE_SIZE | WAL_MAX_FILE_SIZE | PLACEMENT_POLICY value",
