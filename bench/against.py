@@ -4,7 +4,7 @@
     bench/against.py BEFORE AFTER [--runs 9] [--hosts 100] [--hours 12]
 
 BEFORE and AFTER are binaries of cnosdb. The rows and queries are those of tsbs.py; each run loads all rows anew, compacts them, and asks all
-queries three times. Prints the server's CPU-seconds of each run and the median of AFTER / BEFORE, for loading and for queries.
+queries three times; then it inserts single rows. Prints the server's CPU-seconds of each run and the median of AFTER / BEFORE for each part.
 """
 
 import argparse
@@ -12,12 +12,15 @@ import random
 import statistics
 import tempfile
 
+import psycopg
+
 from nodes import start
 from peers import connect
 from side_by_side import cpu_seconds
 from tsbs import CPU, batches, questions
 
 ASKED = 3
+SINGLE_ROWS = 2_000
 
 
 def spent(pid, work):
@@ -47,24 +50,32 @@ def main():
             for query in questions(wanted.hosts, wanted.hours, random.Random(run * ASKED + number)):
                 system.ask(system.text(query))
 
+    def insert(url):
+        with psycopg.connect(url, autocommit=True) as connection:
+            connection.execute("DROP TABLE IF EXISTS single")
+            connection.execute("CREATE TABLE single (value DOUBLE, TAGS(host))")
+            for number in range(SINGLE_ROWS):
+                connection.execute("INSERT INTO single (time, host, value) VALUES (%s, %s, %s)", (number, f"h{number % 10}", number / 8))
+
     with tempfile.TemporaryDirectory() as before, tempfile.TemporaryDirectory() as after:
         servers, systems = [], []
         try:
             for name, binary, folder in (("before", wanted.before, before), ("after", wanted.after, after)):
                 [(process, port)] = start(binary, folder, 1)
                 servers.append(process)
-                address = f"cnosdb=postgresql://root@127.0.0.1:{port}/cnosdb@{process.pid}"
-                systems.append((name, connect(address, [CPU])))
-            ratios = {"loading": [], "queries": []}
+                url = f"postgresql://root@127.0.0.1:{port}/cnosdb"
+                systems.append((name, connect(f"cnosdb={url}@{process.pid}", [CPU]), url))
+            ratios = {"loading": [], "queries": [], "single rows": []}
             for run in range(wanted.runs):
                 took = {}
                 # Who begins changes: what one leaves in the CPU's caches meets each of the two.
-                for name, system in systems[:: -1 if run % 2 else 1]:
+                for name, system, url in systems[:: -1 if run % 2 else 1]:
                     system.create()
-                    took[name] = spent(system.pid, lambda: load(system)), spent(system.pid, lambda: ask(system, run))
+                    parts = (lambda: load(system), lambda: ask(system, run), lambda: insert(url))
+                    took[name] = [spent(system.pid, part) for part in parts]
                 for at, what in enumerate(ratios):
                     ratios[what].append(took["after"][at] / took["before"][at])
-                cells = [f"{name} {load:.2f} and {queries:.2f} CPU-s" for name, (load, queries) in sorted(took.items(), reverse=True)]
+                cells = [f"{name} {' '.join(f'{one:.2f}' for one in seconds)} CPU-s" for name, seconds in sorted(took.items(), reverse=True)]
                 print(f"run {run + 1}: " + ", ".join(cells), flush=True)
             for what, found in ratios.items():
                 print(f"{what}: {statistics.median(found):.3f} ({min(found):.3f} to {max(found):.3f}) of before")

@@ -15,7 +15,7 @@ def url_of(port):
 
 
 @contextlib.contextmanager
-def postgres():
+def postgres(fsync="off"):
     """Starts PostgreSQL and yields its URL."""
     binaries = max(map(os.path.dirname, glob.glob("/usr/lib/postgresql/*/bin/initdb")))
     with tempfile.TemporaryDirectory() as folder:
@@ -36,7 +36,7 @@ def postgres():
             reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             reserved.bind(("127.0.0.1", 0))
             port = reserved.getsockname()[1]
-            options = f"-h 127.0.0.1 -p {port} -k {folder} -c fsync=off -c timezone=UTC -c jit=off"
+            options = f"-h 127.0.0.1 -p {port} -k {folder} -c fsync={fsync} -c timezone=UTC -c jit=off"
             run("pg_ctl", "-D", "data", "-w", "-l", "log", "-o", options, "start")
         try:
             run("createdb", "-h", folder, "-p", str(port), "-U", "root", "cnosdb")
