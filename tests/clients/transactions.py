@@ -159,6 +159,18 @@ def a_reader_is_warned_if_its_reads_were_not_repeatable(one, other):
 
 
 @scenario
+def a_repeatable_read_keeps_its_snapshot_of_ordinary_tables(one, other):
+    other.execute("CREATE TABLE kept (id int PRIMARY KEY)")
+    one.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+    assert value(one, "SELECT count(*) FROM kept") == 0
+    other.execute("INSERT INTO kept VALUES (1)")
+    assert value(one, "SELECT count(*) FROM kept") == 0
+    one.execute("INSERT INTO kept VALUES (2)")
+    conflicts(one)
+    assert value(one, "SELECT max(id) FROM kept") == 1
+
+
+@scenario
 def a_conflict_at_the_end_of_a_pipeline_is_reported(one, other):
     # By libpq: psycopg loses its place after an error at Sync, with PostgreSQL too.
     wire, Status = one.pgconn, psycopg.pq.ExecStatus

@@ -61,6 +61,8 @@ pub(crate) struct Transaction {
     pub(crate) held: Option<Arc<Held>>,
     /// The same for ordinary tables, or until a query whose rows COMMIT checks.
     rows: Option<Arc<Changes>>,
+    /// The snapshots of ordinary tables that a serializable transaction reads until it writes.
+    first_row_scans: Option<Arc<RowScans>>,
     pub(crate) postponed: Arc<Postponed>,
     /// Keeps other writers of ordinary tables out until COMMIT.
     pub(crate) tables_lock: Option<ChangeLock>,
@@ -174,8 +176,13 @@ impl Session {
         self.start_row_changes();
         let is_serializable = self.settings.lock().is_serializable();
         let protects = if is_serializable { Protects::Ranges } else { Protects::Rows };
-        let locker = self.transaction.lock().locker.clone();
-        Arc::new(RowScans::new(self.row_changes(), protects).locking(locker))
+        let mut transaction = self.transaction.lock();
+        let scans = RowScans::new(transaction.rows.clone(), protects);
+        let scans = Arc::new(scans.locking(transaction.locker.clone()));
+        if is_serializable && transaction.held.is_none() {
+            return Arc::clone(transaction.first_row_scans.get_or_insert(scans));
+        }
+        scans
     }
 
     /// Returns whether COMMIT has anything to store.
