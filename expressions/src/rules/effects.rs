@@ -18,6 +18,8 @@ use datafusion::logical_expr::{
     when,
 };
 
+use crate::rules::walk::rewrite_expressions;
+
 /// What the columns are called, with a number behind it.
 const COLUMN: &str = "__effect_";
 
@@ -33,6 +35,24 @@ pub(super) fn are_nested_in(plan: &LogicalPlan) -> bool {
         LogicalPlan::Aggregate(node) => node.aggr_expr.iter().any(has_effect),
         _ => false,
     }
+}
+
+/// Gives each call of `nextval` in a projection a second argument of its own: DataFusion lets equal asynchronous calls
+/// share one result.
+pub(super) fn numbered(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Projection(node) = &plan else { return Ok(Transformed::no(plan)) };
+    if !node.expr.iter().any(has_effect) {
+        return Ok(Transformed::no(plan));
+    }
+    let mut count = 0_i64;
+    rewrite_expressions(plan, |expr| match expr {
+        Expr::ScalarFunction(mut call) if call.name() == "nextval" && call.args.len() == 1 => {
+            count += 1;
+            call.args.push(lit(count));
+            Ok(Transformed::yes(Expr::ScalarFunction(call)))
+        }
+        other => Ok(Transformed::no(other)),
+    })
 }
 
 /// Computes the calls of a node in projections below it.

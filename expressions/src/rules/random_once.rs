@@ -38,7 +38,8 @@ impl AnalyzerRule for RandomOnce {
             }
             other => Ok(Transformed::no(other)),
         };
-        plan.transform_up_with_subqueries(rewrite).data()
+        plan.transform_up_with_subqueries(|plan| effects::numbered(plan)?.transform_data(rewrite))
+            .data()
     }
 
     fn name(&self) -> &'static str {

@@ -81,7 +81,8 @@ impl SessionSequences {
     pub fn register(self: &Arc<Self>, state: &mut SessionState) -> PlanResult<()> {
         use TypeSignature::{Any, Nullary};
         let all = [
-            ("nextval", Action::Next, vec![Any(1)]),
+            // The second argument is the planner's, and tells equal calls apart.
+            ("nextval", Action::Next, vec![Any(1), Any(2)]),
             ("setval", Action::Set, vec![Any(2), Any(3)]),
             ("currval", Action::Current, vec![Any(1)]),
             ("lastval", Action::Last, vec![Nullary]),
