@@ -187,6 +187,20 @@ def a_locked_row_makes_others_wait(one, other):
 
 
 @scenario
+def undone_statements_release_their_rows(one, other):
+    other.execute("SET lock_timeout = '5s'")
+    one.execute("BEGIN; DELETE FROM counter WHERE id = 1; SAVEPOINT p; DELETE FROM counter WHERE id = 2; ROLLBACK TO p")
+    other.execute("UPDATE counter SET n = 1 WHERE id = 2")
+    one.execute("RELEASE p")
+    with fails("55P03"):
+        other.execute("SELECT * FROM counter FOR UPDATE NOWAIT; SELECT 1")
+    with fails("22012"):
+        one.execute("SELECT 1 / 0")
+    other.execute("UPDATE counter SET n = 1 WHERE id = 1")
+    one.execute("ROLLBACK")
+
+
+@scenario
 def one_of_two_deadlocked_transactions_goes_on(one, other):
     both = threading.Barrier(2)
 

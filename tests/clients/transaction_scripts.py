@@ -59,7 +59,7 @@ class Script:
         )
 
     def ordinary(self):
-        # Locks outlive a failed statement here, so each connection changes its own rows, and reads all.
+        # Foreign keys conflict at COMMIT where PostgreSQL waits, so each connection changes its own rows, and reads all.
         key, number = self.one(*"abc"), self.random.randrange(9)
         row, own = f"({self.who}, '{key}', {number})", f"who = {self.who} AND {self.one(f'n > {number}', f'k = {key!r}')}"
         return self.one(

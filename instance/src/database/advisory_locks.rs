@@ -16,7 +16,7 @@ use values::error::{Error, Result};
 
 use crate::database::backends::Backend;
 
-/// A session that holds so many locks takes no more for rows.
+/// The most rows that a transaction locks.
 const ROW_LOCKS_MAX: usize = 1_000;
 /// How long a statement waits for the keeper of locks before it goes on without those of rows.
 const KEEPER_PATIENCE: Duration = Duration::from_secs(1);
@@ -44,6 +44,8 @@ pub struct Owner {
     id: OnceLock<LockOwner>,
     /// Indexed by [`Until`].
     counts: Mutex<HashMap<Claim, [u64; 2]>>,
+    /// The keys of rows among them, in the order they were locked.
+    rows: Mutex<Vec<u64>>,
     /// The partitions of a query take locks one after another.
     turn: tokio::sync::Mutex<()>,
     has_released: AtomicBool,
@@ -51,8 +53,8 @@ pub struct Owner {
 
 impl Owner {
     pub fn new(locks: Arc<AdvisoryLocks>, backend: Arc<Backend>) -> Self {
-        let (id, counts, turn, has_released) = Default::default();
-        Self { locks, backend, id, counts, turn, has_released }
+        let (id, counts, rows, turn, has_released) = Default::default();
+        Self { locks, backend, id, counts, rows, turn, has_released }
     }
 
     fn claim(&self, key: LockKey, mode: LockMode) -> Claim {
@@ -98,6 +100,9 @@ impl Owner {
         match outcome.map_err(storage_error)? {
             LockOutcome::Granted => {
                 self.counts.lock().entry(claim).or_default()[until as usize] += 1;
+                if let LockKey::Row(hash) = key {
+                    self.rows.lock().push(hash);
+                }
                 Ok(true)
             }
             LockOutcome::Busy => Ok(false),
@@ -122,7 +127,7 @@ impl Owner {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
         let mut hashes: Vec<u64> = keys.iter().map(|key| hasher.hash_one(key.as_ref())).collect();
         hashes.sort_unstable();
-        hashes.truncate(ROW_LOCKS_MAX.saturating_sub(self.counts.lock().len()));
+        hashes.truncate(ROW_LOCKS_MAX.saturating_sub(self.rows_count()));
         for hash in hashes {
             let lock = |if_busy| {
                 self.lock(LockKey::Row(hash), LockMode::Exclusive, Until::BlockEnds, if_busy)
@@ -144,6 +149,25 @@ impl Owner {
         Ok(())
     }
 
+    /// Returns how many rows are locked.
+    pub fn rows_count(&self) -> usize {
+        self.rows.lock().len()
+    }
+
+    /// Releases the rows that were locked after the first so many.
+    pub fn unlock_rows_after(&self, count: usize) {
+        let later: Vec<u64> = {
+            let mut rows = self.rows.lock();
+            let kept = count.min(rows.len());
+            rows.split_off(kept)
+        };
+        for hash in later {
+            let claim = self.claim(LockKey::Row(hash), LockMode::Exclusive);
+            self.counts.lock().remove(&claim);
+            self.release(claim);
+        }
+    }
+
     /// Releases a lock once. Returns whether the session held it.
     pub fn unlock(&self, key: LockKey, mode: LockMode) -> bool {
         let (claim, mut all) = (self.claim(key, mode), self.counts.lock());
@@ -161,6 +185,9 @@ impl Owner {
 
     /// Releases all locks that are held until then.
     pub fn unlock_all(&self, until: Until) {
+        if until == Until::BlockEnds {
+            self.unlock_rows_after(0);
+        }
         let mut all = self.counts.lock();
         let unused = all.extract_if(|_, counts| {
             counts[until as usize] = 0;

@@ -95,6 +95,7 @@ pub(crate) struct Savepoint {
     held: Position,
     rows: usize,
     postponed: PostponedPosition,
+    locked_rows_count: usize,
     checks_count: usize,
     created_count: usize,
     notifications_count: usize,
@@ -123,7 +124,12 @@ impl Session {
             match self.transaction_state() {
                 TransactionState::Implicit => self.roll_back().await,
                 TransactionState::Explicit => {
-                    self.transaction.lock().state = TransactionState::Failed
+                    let mut transaction = self.transaction.lock();
+                    transaction.state = TransactionState::Failed;
+                    let last = transaction.savepoints.last();
+                    self.actor
+                        .owner
+                        .unlock_rows_after(last.map_or(0, |(_, last)| last.locked_rows_count));
                 }
                 TransactionState::Idle | TransactionState::Failed => {}
             }
@@ -270,6 +276,7 @@ impl Session {
             transaction.state = TransactionState::Explicit;
             transaction.savepoints[index].1.clone()
         };
+        self.actor.owner.unlock_rows_after(savepoint.locked_rows_count);
         self.drop_created(self.restore(&savepoint)).await;
         Ok(())
     }
@@ -320,6 +327,7 @@ impl Session {
             held: transaction.held.as_ref().map(|held| held.position()).unwrap_or_default(),
             rows: transaction.rows.as_ref().map_or(0, |rows| rows.position()),
             postponed: transaction.postponed.position(),
+            locked_rows_count: self.actor.owner.rows_count(),
             checks_count: transaction.checks.all.len(),
             created_count: transaction.created.len(),
             notifications_count: self.actor.mailbox.unsent_count(),
