@@ -150,10 +150,11 @@ async fn until_current<'a, T>(
             Err(error) => error,
         };
         let is_outdated = ordinary::is_outdated(&error);
+        // Also after other errors: the statement runs again if it names what another node has just created.
+        session.start_again(&savepoint).await;
         if starts == STARTS_MAX || !(is_outdated || (is_stale(&error) && !is_strict)) {
             return Err(error);
         }
-        session.start_again(&savepoint).await;
         session.truncate_notices(notices);
         if is_outdated {
             session.database().meta().refresh().await;
