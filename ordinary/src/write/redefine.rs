@@ -70,7 +70,8 @@ pub fn redefine<'a>(
         }
         let (old, new) =
             (old.and_then(|old| Table::of(old).ok()), new.and_then(|new| Table::of(new).ok()));
-        if let Some(old) = &old {
+        // DROP takes any fence: a catalog that was restored from a dump can be older than it.
+        if let (Some(old), Some(_)) = (&old, &new) {
             writer.enter(old).await?;
         }
         writer.access.set_fence(either.id, new.as_ref().map(|new| new.definition.epoch))?;
