@@ -109,7 +109,8 @@ impl Vnode {
         let version = Arc::clone(&self.state.lock().version);
         let keeps_all = version.tombstones.is_empty() && !self.holds_dropped(&version);
         let range = self.pick(&version, wish).filter(|_| keeps_all).unwrap_or_default();
-        version.files[range].iter().map(|one| one.file.bytes()).sum()
+        let of_rows = self.pick_row_files(&version, wish).map_or(0, |merge| merge.kept_bytes());
+        version.files[range].iter().map(|one| one.file.bytes()).sum::<u64>() + of_rows
     }
 
     /// Returns whether files hold rows of tables that the catalog takes for dropped.

@@ -36,6 +36,17 @@ pub(crate) struct RowMerge {
     dropped: HashSet<KeySpace>,
 }
 
+impl RowMerge {
+    /// Returns about how many bytes it writes; 0 if it removes spaces, and so may make room.
+    pub(crate) fn kept_bytes(&self) -> u64 {
+        if self.dropped.is_empty() {
+            self.inputs.iter().map(|(_, file)| file.bytes()).sum()
+        } else {
+            0
+        }
+    }
+}
+
 impl Vnode {
     /// Writes the frozen runs to a file, if anything is left of them.
     pub(crate) fn flush_rows(
