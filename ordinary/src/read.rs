@@ -128,6 +128,13 @@ impl OrdinaryRows {
         Self { schema: Arc::new(Schema::new(fields)), ..self }
     }
 
+    /// Returns the names of the primary key's columns.
+    pub fn primary_key(&self) -> Vec<String> {
+        let table = self.definition();
+        let ids = table.primary_key().into_iter().flat_map(|key| key.leading_columns());
+        ids.filter_map(|id| table.position(id)).map(|at| table.columns[at].name.clone()).collect()
+    }
+
     fn definition(&self) -> &OrdinaryTable {
         self.table.ordinary().expect("only ordinary tables are given to `new`")
     }

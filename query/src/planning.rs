@@ -95,12 +95,13 @@ impl PlannedQuery {
     }
 }
 
-/// Returns the names of a table's columns. The planner reports a table that is missing or may not be read.
-fn column_names(state: &SessionState, table: &ObjectName) -> Option<Vec<String>> {
+/// Returns a table's columns, and the primary key of an ordinary one. The planner reports a table that is missing or may not be read.
+fn columns_and_key(state: &SessionState, table: &ObjectName) -> Option<(SchemaRef, Vec<String>)> {
     let reference = object_name_to_table_reference(table.clone(), true).ok()?;
     let database = state.schema_for_ref(reference.clone()).ok()?;
     let table = database.table(reference.table()).now_or_never()?.ok()??;
-    Some(table.schema().fields().iter().map(|field| field.name().clone()).collect())
+    let key = table.downcast_ref::<ordinary::read::OrdinaryRows>().map(|rows| rows.primary_key());
+    Some((table.schema(), key.unwrap_or_default()))
 }
 
 fn is_out_of_memory(error: &DataFusionError) -> bool {
@@ -393,7 +394,7 @@ impl Session {
         self.temporary.qualify(&mut query)?;
         self.expand_all(&mut query)?;
         let arrays = any_all::expand(&mut query, params)?;
-        let query = rewrite_query(query, &|table| column_names(state, table))?;
+        let query = rewrite_query(query, &|table| columns_and_key(state, table))?;
         self.check_names(state, &query)?;
         Ok((query, arrays))
     }

@@ -10,6 +10,7 @@
 //! | `locking`      | the rows that FOR UPDATE and FOR SHARE protect                            |
 //! | `rewriting`    | the passes over a query, in their order                                   |
 //! | `scope`, `resolve` | the columns that a query can see, and the rewrites that need them     |
+//! | `grouped_keys` | the columns that GROUP BY of a primary key makes selectable               |
 //! | `time_bounds`  | where a parameter may be `infinity`                                       |
 //! | `desugar`      | spellings that stand for other SQL                                        |
 //! | `column_names` | the names that PostgreSQL gives to columns of a result                    |
@@ -28,6 +29,7 @@ pub mod ast;
 pub mod column_names;
 pub mod desugar;
 pub mod dialect;
+mod grouped_keys;
 pub mod integer_columns;
 pub mod locking;
 pub mod nesting;

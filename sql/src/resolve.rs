@@ -23,6 +23,7 @@ use crate::ast::cast_to;
 use crate::desugar::documents::{is_json, takes_values, values};
 use crate::desugar::using::{constraint, parts};
 use crate::desugar::{function, text};
+use crate::grouped_keys::{add_dependent_columns, has_groups};
 use crate::parser::fold;
 use crate::scope::{Scope, TableColumns, is_plain};
 use crate::visit::{visit, visit_mut};
@@ -47,12 +48,17 @@ impl Visitor for NeedsTables {
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
         match expr {
             Expr::Function(called) if counted_relation(called).is_some() => ControlFlow::Break(()),
+            // Columns of ordinary tables may hold JSON.
+            Expr::Function(called) if takes_values(called) => ControlFlow::Break(()),
+            Expr::BinaryOp { op: BinaryOperator::Minus | BinaryOperator::StringConcat, .. } => {
+                ControlFlow::Break(())
+            }
             _ => ControlFlow::Continue(()),
         }
     }
 
     fn pre_visit_select(&mut self, select: &ast::Select) -> ControlFlow<()> {
-        if select.from.iter().any(shares_columns) {
+        if has_groups(select) || select.from.iter().any(shares_columns) {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())
@@ -104,6 +110,7 @@ impl VisitorMut for Resolver<'_> {
 
     fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<Error> {
         self.scope.enter_query(query);
+        add_dependent_columns(query, &mut self.scope);
         ControlFlow::Continue(())
     }
 

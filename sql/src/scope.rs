@@ -3,19 +3,20 @@
 //! The planner cannot answer two questions: which columns hold JSON, a text to it, and which columns `*` stands for after
 //! `USING` and `NATURAL`.
 
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, Expr, Ident, JoinConstraint, SelectItem, TableFactor,
 };
 use expressions::functions::json::gives_json;
-use values::pg_type::{JSON, JSONB};
+use values::pg_type::{JSON, JSONB, type_oid};
 
 use crate::column_names::column_name;
 use crate::desugar::using::{Kept, either, name_of, parts};
 use crate::desugar::{call, literal_text};
 use crate::parser::fold;
 
-/// Returns the names of a table's columns, if they are known.
-pub type TableColumns<'a> = &'a dyn Fn(&ast::ObjectName) -> Option<Vec<String>>;
+/// Returns a table's columns, if they are known, and the names of its primary key if it is an ordinary table.
+pub type TableColumns<'a> = &'a dyn Fn(&ast::ObjectName) -> Option<(SchemaRef, Vec<String>)>;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Column {
@@ -30,6 +31,8 @@ struct Columns {
     known: Vec<Column>,
     /// Whether these are all, in their order.
     is_complete: bool,
+    /// The primary key of an ordinary table.
+    key: Vec<String>,
 }
 
 /// A column of joined relations, and the expression that reads it.
@@ -49,7 +52,7 @@ impl<'a> Scope<'a> {
         Self { tables, queries: Vec::new(), selects: Vec::new() }
     }
 
-    /// Makes a scope in which stored tables have no known columns. None of them holds JSON.
+    /// Makes a scope in which stored tables have no known columns.
     pub(crate) fn without_tables() -> Self {
         Self::new(&|_| None)
     }
@@ -117,8 +120,12 @@ impl<'a> Scope<'a> {
         {
             return columns.clone();
         }
-        let Some(names) = (self.tables)(name) else { return Columns::default() };
-        Columns::complete(names.into_iter().map(|name| Column { name, json: None }))
+        let Some((schema, key)) = (self.tables)(name) else { return Columns::default() };
+        let columns = schema.fields().iter().map(|field| Column {
+            name: field.name().clone(),
+            json: Some(type_oid(field)).filter(|oid| [JSON, JSONB].contains(oid)),
+        });
+        Columns { key, ..Columns::complete(columns) }
     }
 
     fn of_query(&mut self, query: &ast::Query) -> Columns {
@@ -163,7 +170,7 @@ impl<'a> Scope<'a> {
                     Some(all) => Columns::complete(all.into_iter().map(|(column, _)| column)),
                     None => Columns {
                         known: self.json_columns().cloned().collect(),
-                        is_complete: false,
+                        ..Columns::default()
                     },
                 };
             }
@@ -251,6 +258,15 @@ impl<'a> Scope<'a> {
         Some(columns.known.iter().map(read).collect())
     }
 
+    /// Returns the name, the primary key and the columns of each table with a key in the SELECT that was entered last.
+    pub(crate) fn keyed_tables(&self) -> impl Iterator<Item = (&str, &[String], &[Column])> {
+        let relations = self.selects.last().into_iter().flatten();
+        let keyed = relations.filter(|(_, columns)| !columns.key.is_empty());
+        keyed.map(|(name, columns)| {
+            (name.as_str(), columns.key.as_slice(), columns.known.as_slice())
+        })
+    }
+
     /// Returns the JSON columns of the SELECT that was entered last.
     pub(crate) fn json_columns(&self) -> impl Iterator<Item = &Column> {
         let relations = self.selects.last().into_iter().flatten();
@@ -315,7 +331,7 @@ impl<'a> Scope<'a> {
 
 impl Columns {
     fn complete(known: impl IntoIterator<Item = Column>) -> Self {
-        Self { known: known.into_iter().collect(), is_complete: true }
+        Self { known: known.into_iter().collect(), is_complete: true, key: Vec::new() }
     }
 
     /// Applies the list of names in `t (a, b)`.
@@ -323,6 +339,9 @@ impl Columns {
         let names = alias.map(|alias| alias.columns.as_slice()).unwrap_or_default();
         if !names.is_empty() && !self.is_complete {
             return Self::default();
+        }
+        if !names.is_empty() {
+            self.key.clear();
         }
         for (column, new) in self.known.iter_mut().zip(names) {
             column.name = fold(&new.name);
@@ -374,7 +393,7 @@ fn of_function(name: &ast::ObjectName, alias: Option<&ast::TableAlias>) -> Colum
             Columns::complete([document("value")])
         }
         // The alias is another name of the one column.
-        _ => Columns { known: vec![document("value"), document(&own)], is_complete: false },
+        _ => Columns { known: vec![document("value"), document(&own)], ..Columns::default() },
     };
     columns.renamed(alias)
 }

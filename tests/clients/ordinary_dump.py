@@ -33,8 +33,9 @@ DESCRIBE = ["d", "di", "ds", "dt", "d site", 'd "Device"', "d by_price", "d site
 
 
 def dump(url):
-    """Returns pg_dump's statements."""
-    return re.sub(r"(?m)^(--.*|\\(un)?restrict .*)?\n", "", run("pg_dump", url))
+    """Returns pg_dump's lines. Ours keeps `public` in the search path, and rows come in another order."""
+    text = re.sub(r"(?m)^(--.*|\\(un)?restrict .*|.*search_path.*|ALTER SCHEMA .*)?\n", "", run("pg_dump", url))
+    return re.sub(r"(?m)(^\d.*\n)+", lambda rows: "".join(sorted(rows[0].splitlines(True))), text.replace("public.", ""))
 
 
 ours = tenant(sys.argv[1], "ordinary")
