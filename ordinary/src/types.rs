@@ -58,3 +58,19 @@ pub fn arrow_type(column_type: &ColumnType) -> DataType {
         ColumnType::Array(element) => return DataType::new_list(arrow_type(element), true),
     })
 }
+
+/// Returns the length or the digits of a type as PostgreSQL's type modifier, if it has them.
+pub fn modifier(column_type: &ColumnType) -> Option<i32> {
+    /// What modifiers are counted from.
+    const HEADER: i32 = 4;
+    match column_type {
+        ColumnType::Varchar(Some(length)) | ColumnType::Char(length) => {
+            i32::try_from(*length).ok()?.checked_add(HEADER)
+        }
+        ColumnType::Numeric(Some((precision, scale))) => {
+            Some((i32::from(*precision) << 16) + (i32::from(*scale) & 0x7ff) + HEADER)
+        }
+        ColumnType::Array(element) => modifier(element),
+        _ => None,
+    }
+}

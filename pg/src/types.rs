@@ -3,7 +3,7 @@
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 use pgwire::api::Type;
 use pgwire::api::results::{FieldFormat, FieldInfo};
-use query::{origin, type_oid};
+use query::{modifier, origin, type_oid};
 
 /// Returns the type a column has on the wire; what has none there goes as text.
 pub(crate) fn wire_type(field: &Field) -> Type {
@@ -82,5 +82,7 @@ pub(crate) fn field_info(field: &Field, format: FieldFormat) -> FieldInfo {
     // A zero byte would end the name early on the wire.
     let name = field.name().replace('\0', "");
     let (table, column) = origin(field).unzip();
-    FieldInfo::new(name, table, column, wire, format).with_type_size(length).with_type_modifier(-1)
+    FieldInfo::new(name, table, column, wire, format)
+        .with_type_size(length)
+        .with_type_modifier(modifier(field).unwrap_or(-1))
 }

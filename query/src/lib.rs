@@ -51,7 +51,7 @@ pub use values::bytes::numeric_text;
 pub use values::error::{Error, Result};
 pub use values::infinity::bound as time_bound;
 pub use values::interval::in_words as spell_interval;
-pub use values::pg_type::{origin, type_oid};
+pub use values::pg_type::{modifier, origin, type_oid};
 pub use values::quoting;
 pub use values::text::{NULL_LENGTH, TypedColumn, time_of_day, typed_column, typed_columns};
 pub use values::time_zone::{Zone, parse_date, parse_instant, parse_wall};

@@ -196,7 +196,7 @@ pub(crate) async fn physical_plan(
     let Statement::Query(query) = query else {
         return Err(Error::internal("a query was expected"));
     };
-    session.physical_plan_in(&session.state()?, query, params).await
+    session.physical_plan_in(&session.state()?, query, params, &mut Vec::new()).await
 }
 
 /// Plans a query whose parameters are not known yet. Returns their types too.
@@ -224,8 +224,9 @@ impl Session {
         params: Vec<ScalarValue>,
         interrupt: &CancellationToken,
     ) -> Result<SendableRecordBatchStream> {
-        let rows = self.rows(query, params, interrupt).await?;
-        let schema = renamed(&rows.schema(), &names(query));
+        let mut modifiers = Vec::new();
+        let rows = self.rows(query, params, interrupt, &mut modifiers).await?;
+        let schema = origins::with_modifiers(renamed(&rows.schema(), &names(query)), &modifiers);
         let named = NamedColumns::of(&schema);
         let schema = named.schema(&schema);
         let objects = self.names();
@@ -247,6 +248,7 @@ impl Session {
         query: &DfStatement,
         params: Vec<ScalarValue>,
         interrupt: &CancellationToken,
+        modifiers: &mut Vec<Option<i32>>,
     ) -> Result<SendableRecordBatchStream> {
         let transaction = self.transaction_scans();
         let scans = self.scan_context(transaction.clone());
@@ -260,7 +262,7 @@ impl Session {
             return Ok(execute_stream(interruptible(plan, interrupt)?, context)?);
         }
         let mut state = self.state_to_run(&BoundValues::default())?;
-        let plan = self.consistent_plan(&mut state, (query, &params), scans).await?;
+        let plan = self.consistent_plan(&mut state, (query, &params), scans, modifiers).await?;
         if !stages::has_stages(&plan)? {
             return Ok(execute_stream(interruptible(plan, interrupt)?, state.task_ctx())?);
         }
@@ -278,7 +280,7 @@ impl Session {
             None => return Ok(Box::pin(EmptyRecordBatchStream::new(schema))),
         }
         let (mut state, scans) = (self.state()?, self.scan_context(transaction));
-        let plan = self.consistent_plan(&mut state, (query, &params), scans).await?;
+        let plan = self.consistent_plan(&mut state, (query, &params), scans, modifiers).await?;
         Ok(execute_stream(interruptible(plan, interrupt)?, state.task_ctx())?)
     }
 
@@ -292,11 +294,12 @@ impl Session {
         state: &mut SessionState,
         (query, params): (&DfStatement, &[ScalarValue]),
         scans: Arc<ScanContext>,
+        modifiers: &mut Vec<Option<i32>>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         state.config_mut().set_extension(Arc::clone(&scans));
         // The view limits the attempts.
         loop {
-            let plan = self.physical_plan_in(state, query, params.to_vec()).await?;
+            let plan = self.physical_plan_in(state, query, params.to_vec(), modifiers).await?;
             if scans.view.confirm().await.map_err(storage_error)? {
                 return Ok(plan);
             }
@@ -344,16 +347,19 @@ impl Session {
         Ok(origins::noted(self, &planned.plan, &schema))
     }
 
+    /// Plans a query to be run. `modifiers` gets the type modifiers of its columns.
     async fn physical_plan_in(
         &self,
         state: &SessionState,
         query: &DfStatement,
         params: Vec<ScalarValue>,
+        modifiers: &mut Vec<Option<i32>>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let (mut plan, _) = self.plan_in(state, query, Some(&params)).await?;
         if !params.is_empty() || !plan.get_parameter_names()?.is_empty() {
             plan = plan.replace_params_with_values(&ParamValues::from(params))?;
         }
+        *modifiers = origins::modifiers(self, &plan);
         Ok(ordinary::read::join_keys::physical_plan(state, &plan).await?)
     }
 

@@ -16,6 +16,9 @@ pub const PG_TYPE: &str = "pg.type";
 /// The key that holds the OID of the table that a column comes from, and its number there.
 const ORIGIN: &str = "pg.origin";
 
+/// The key that holds the length or the digits of a result's column, as `atttypmod` has them.
+const MODIFIER: &str = "pg.modifier";
+
 macro_rules! oids {
     ($($name:ident = $oid:literal),+ $(,)?) => {
         $(#[allow(missing_docs, reason = "PostgreSQL's name says it")] pub const $name: i32 = $oid;)+
@@ -66,6 +69,18 @@ pub fn with_origin(field: &Field, (table, column): (i32, i16)) -> Field {
 pub fn origin(field: &Field) -> Option<(i32, i16)> {
     let (table, column) = field.metadata().get(ORIGIN)?.split_once(' ')?;
     Some((table.parse().ok()?, column.parse().ok()?))
+}
+
+/// Notes the type modifier of a column of a result.
+pub fn with_modifier(field: &Field, modifier: i32) -> Field {
+    let mut field = field.clone();
+    field.metadata_mut().insert(MODIFIER.to_owned(), modifier.to_string());
+    field
+}
+
+/// Returns what [`with_modifier`] has noted.
+pub fn modifier(field: &Field) -> Option<i32> {
+    field.metadata().get(MODIFIER)?.parse().ok()
 }
 
 fn oid_of(data_type: &DataType) -> i32 {
