@@ -85,6 +85,9 @@ pub trait Host: Send + Sync {
         params: &'a [ScalarValue],
     ) -> BoxFuture<'a, Result<SendableRecordBatchStream>>;
 
+    /// Refuses aggregate and window functions outside of subqueries.
+    fn refuse_aggregates(&self, expressions: &[&ast::Expr], clause: &str) -> Result<()>;
+
     /// Evaluates expressions over relations whose rows stand side by side. The rows may come in any order.
     fn evaluate<'a>(
         &'a self,

@@ -8,7 +8,7 @@ use futures::{Sink, SinkExt, StreamExt};
 use pgwire::api::ClientInfo;
 use pgwire::api::copy::{CopyHandler, send_copy_in_response};
 use pgwire::api::query::send_execution_response;
-use pgwire::api::results::{CopyResponse, Tag};
+use pgwire::api::results::{CopyResponse, FieldFormat, Tag};
 use pgwire::error::{PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::copy::{CopyData, CopyDone, CopyFail, CopyOutResponse};
@@ -17,6 +17,7 @@ use query::{CopyFormat, CopyIn, CopyOut, Encoding, Error, TypedColumn, Zone, typ
 use crate::connection::{Connection, wire_error};
 use crate::encode::{Form, encode_from, put_field};
 use crate::simple::copying;
+use crate::types::field_info;
 
 /// Tells the client to send rows.
 pub(crate) async fn begin<C>(client: &mut C, rows: &CopyIn, extended: bool) -> PgWireResult<()>
@@ -93,12 +94,15 @@ where
         let data = CopyData::new(buffer.split().freeze());
         client.feed(PgWireBackendMessage::CopyData(data)).await?;
     }
+    let schema = out.schema();
+    let fields = schema.fields().iter().map(|field| field_info(field, FieldFormat::Binary));
+    let forms: Vec<Form> = fields.map(|field| Form::of(&field)).collect();
     let mut sent = 0;
     while let Some(batch) = out.rows.next().await {
         let batch = batch.map_err(wire_error)?;
         let columns = typed_columns(&batch, zone).map_err(wire_error)?;
         for row in 0..batch.num_rows() {
-            put_row(&out, &columns, row, &mut buffer).map_err(wire_error)?;
+            put_row(&out, (&columns, &forms), row, &mut buffer).map_err(wire_error)?;
             // A message a row, as PostgreSQL sends: psycopg and others count on it.
             let data = CopyData::new(buffer.split().freeze());
             client.feed(PgWireBackendMessage::CopyData(data)).await?;
@@ -149,7 +153,7 @@ fn put_separator(at: usize, delimiter: u8, out: &mut BytesMut) {
 
 fn put_row(
     out_of: &CopyOut,
-    columns: &[TypedColumn],
+    (columns, binary_forms): (&[TypedColumn], &[Form]),
     row: usize,
     out: &mut BytesMut,
 ) -> Result<(), Error> {
@@ -159,8 +163,8 @@ fn put_row(
     match format {
         CopyFormat::Binary => {
             out.put_i16(columns.len() as i16);
-            for column in columns {
-                put_field(column, row, (Form::Binary, *encoding), out)?;
+            for (column, form) in columns.iter().zip(binary_forms) {
+                put_field(column, row, (*form, *encoding), out)?;
             }
             return Ok(());
         }

@@ -460,6 +460,9 @@ impl Session {
         advisory::register(&mut state, &self.actor)?;
         self.sequences.register(&mut state)?;
         state.config_mut().set_extension(self.row_scans());
+        if self.transaction.lock().keeps_order {
+            state.config_mut().options_mut().optimizer.enable_round_robin_repartition = false;
+        }
         state.mark_start_execution();
         // As PostgreSQL's clock: its drivers read no finer.
         let now = &mut state.execution_props_mut().query_execution_start_time;

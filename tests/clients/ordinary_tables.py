@@ -284,6 +284,14 @@ def values_of_all_types_arrive_by_parameters_and_copy(one, other):
 
 
 @scenario
+def a_numeric_without_a_precision_refuses_digits_that_it_cannot_keep(one, other):
+    one.execute("CREATE TABLE everything (exact numeric(30, 15), loose numeric) USING heap; INSERT INTO everything VALUES (1e-15, 0)")
+    for statement in ("UPDATE everything SET loose = 1e-15", "ALTER TABLE everything ALTER exact TYPE numeric"):
+        with fails("22003"):
+            one.execute(statement)
+
+
+@scenario
 def copy_stores_all_rows_or_none(one, other):
     good = "".join(f"{key}\t0\n" for key in range(10, 20_010))
     for last, sqlstate, message in (

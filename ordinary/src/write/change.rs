@@ -147,6 +147,7 @@ impl<'a> Change<'a> {
                 value => constants.push((*at, value)),
             }
         }
+        ctx.host.refuse_aggregates(&computed, "UPDATE")?;
         let carried = self.carried();
         let query = with_parameter_types(self.reading(&computed, &carried), params);
         let (stored, found) = distinct(ctx.collect(&query, params).await?, computed.len())?;

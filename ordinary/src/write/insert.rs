@@ -201,6 +201,7 @@ impl<'a> Insert<'a> {
         }
         for part in computed.chunks(COMPUTED_AT_ONCE) {
             let expressions: Vec<&Expr> = part.iter().map(|(.., expression)| *expression).collect();
+            ctx.host.refuse_aggregates(&expressions, "VALUES")?;
             let results = ctx.collect(&self.computing(&expressions), params).await?;
             if results.num_rows() != 1 {
                 return Err(Error::unsupported("a set-returning function in VALUES")

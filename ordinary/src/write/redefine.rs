@@ -8,18 +8,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster::KeyRange;
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
-use model::ordinary::{Check, ForeignKey, Index, OrdinaryColumn};
+use model::ordinary::{Check, ColumnType, ForeignKey, Index, OrdinaryColumn};
 use model::{ColumnId, TableSchema};
 use values::error::{Error, Result};
 
 use crate::access::Cursor;
 use crate::key::{sequence_key, space_prefix};
 use crate::row::{RowId, StoredRow};
-use crate::write::assign::assign;
+use crate::write::assign::{assign, texts};
 use crate::write::compiled::evaluated;
 use crate::write::violations::{self, Shown};
 use crate::write::writer::{Found, Writer, first_false, first_null};
@@ -186,6 +188,14 @@ impl<'a> Work<'a> {
                     if self.old.definition.columns[at].column_type == column.column_type =>
                 {
                     Ok(Arc::clone(rows.column(at)))
+                }
+                // As texts they are refused if they would lose digits.
+                (None, Some(at))
+                    if column.column_type == ColumnType::Numeric(None)
+                        && matches!(rows.column(at).data_type(), DataType::Decimal128(..)) =>
+                {
+                    let digits: ArrayRef = Arc::new(texts(rows.column(at), &ctx.clock.zone)?);
+                    assign(&digits, column, &ctx.clock.zone)
                 }
                 (None, Some(at)) => assign(rows.column(at), column, &ctx.clock.zone),
             };

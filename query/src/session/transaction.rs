@@ -68,6 +68,8 @@ pub(crate) struct Transaction {
     pub(crate) tables_lock: Option<ChangeLock>,
     /// Set while a query with FOR UPDATE is planned.
     pub(crate) locker: Option<Locker>,
+    /// Set while a change of an ordinary table plans its query: a sequence numbers rows in the order of their source.
+    pub(crate) keeps_order: bool,
     pub(crate) checks: Checks,
     /// Whether the cluster was asked to commit it, and has not refused.
     pub(crate) may_be_committed: bool,

@@ -244,7 +244,18 @@ impl Host for Writing<'_> {
         query: &'a Statement,
         params: &'a [ScalarValue],
     ) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
-        planning::query(self.session, query, params)
+        Box::pin(async move {
+            self.session.transaction.lock().keeps_order = true;
+            let rows = planning::query(self.session, query, params).await;
+            self.session.transaction.lock().keeps_order = false;
+            rows
+        })
+    }
+
+    fn refuse_aggregates(&self, expressions: &[&ast::Expr], clause: &str) -> Result<()> {
+        expressions
+            .iter()
+            .try_for_each(|expression| self.session.refuse_aggregates(*expression, clause))
     }
 
     fn evaluate<'a>(

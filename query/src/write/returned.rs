@@ -66,15 +66,17 @@ impl Session {
         items: &[ast::SelectItem],
         params: &[ScalarValue],
     ) -> Result<RecordBatch> {
+        items.iter().try_for_each(|item| self.refuse_aggregates(item, "RETURNING"))?;
+        self.ask(rows, &Asked { items, selection: None, params }).await
+    }
+
+    /// Refuses aggregate and window functions outside of subqueries.
+    pub(crate) fn refuse_aggregates(&self, node: &impl ast::Visit, clause: &str) -> Result<()> {
         let aggregates = self.database().template().aggregate_functions();
         let is_aggregate = |name: &str| aggregates.contains_key(name);
-        for item in items {
-            if let ControlFlow::Break(error) = visit(item, &mut OfRows { is_aggregate, queries: 0 })
-            {
-                return Err(error);
-            }
-        }
-        self.ask(rows, &Asked { items, selection: None, params }).await
+        visit(node, &mut OfRows { is_aggregate, clause, queries: 0 })
+            .break_value()
+            .map_or(Ok(()), Err)
     }
 
     /// Evaluates expressions over rows. Those of several relations stand side by side.
@@ -115,13 +117,14 @@ impl Session {
 }
 
 /// Refuses functions of several rows; subqueries may have them.
-struct OfRows<F> {
+struct OfRows<'a, F> {
     is_aggregate: F,
+    clause: &'a str,
     /// How many queries are around the place that the walk is at.
     queries: usize,
 }
 
-impl<F: Fn(&str) -> bool> Visitor for OfRows<F> {
+impl<F: Fn(&str) -> bool> Visitor for OfRows<'_, F> {
     type Break = Error;
 
     fn pre_visit_query(&mut self, _: &ast::Query) -> ControlFlow<Error> {
@@ -138,7 +141,7 @@ impl<F: Fn(&str) -> bool> Visitor for OfRows<F> {
         let ast::Expr::Function(function) = expression else { return ControlFlow::Continue(()) };
         let name = function.name.to_string().to_lowercase();
         let refused = |sqlstate, what| {
-            Error::new(sqlstate, format!("{what} functions are not allowed in RETURNING"))
+            Error::new(sqlstate, format!("{what} functions are not allowed in {}", self.clause))
         };
         match self.queries {
             0 if function.over.is_some() => ControlFlow::Break(refused("42P20", "window")),

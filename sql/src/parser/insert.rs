@@ -64,9 +64,10 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     if !tokens.iter().any(|token| is(token, "CONFLICT") || is(token, "OVERRIDING")) {
         return tokens;
     }
-    let (mut kept, mut rest) = (Vec::with_capacity(tokens.len()), tokens.as_slice());
+    let mut kept: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
+    let mut rest = tokens.as_slice();
     while let Some(first) = rest.first() {
-        let (count, new) = overriding_at(rest)
+        let (count, new) = overriding_at(&kept, rest)
             .or_else(|| inference_at(rest))
             .unwrap_or_else(|| (1, vec![first.token.clone()]));
         kept.extend(new.into_iter().map(|token| TokenWithSpan { token, span: first.span }));
@@ -84,16 +85,28 @@ fn significant(tokens: &[TokenWithSpan]) -> impl Iterator<Item = (usize, &TokenW
 }
 
 /// Returns how many tokens the clause has, and what replaces them.
-fn overriding_at(tokens: &[TokenWithSpan]) -> Option<(usize, Vec<Token>)> {
+fn overriding_at(
+    before: &[TokenWithSpan],
+    tokens: &[TokenWithSpan],
+) -> Option<(usize, Vec<Token>)> {
     let mut words = significant(is(&tokens[0], "OVERRIDING").then_some(tokens)?).skip(1);
     let ((_, whose), (last, value)) = (words.next()?, words.next()?);
     let name = if is(whose, "SYSTEM") { SYSTEM } else { is(whose, "USER").then_some(USER)? };
-    let clause = vec![
+    let mut before =
+        before.iter().rev().filter(|token| !matches!(token.token, Token::Whitespace(_)));
+    // Right behind the table PARTITION would be its alias.
+    let mut clause = match (before.next()?, before.next()?) {
+        (table, word) if matches!(table.token, Token::Word(_)) && !is(word, "AS") => {
+            vec![Token::make_keyword("AS"), table.token.clone()]
+        }
+        _ => Vec::new(),
+    };
+    clause.extend([
         Token::make_keyword("PARTITION"),
         Token::LParen,
         Token::make_word(name, Some('"')),
         Token::RParen,
-    ];
+    ]);
     is(value, "VALUE").then_some((last + 1, clause))
 }
 

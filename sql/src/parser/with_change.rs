@@ -17,6 +17,8 @@ pub(super) fn change(query: &ast::Query) -> Result<Option<Statement>> {
     Ok(Some(match query.body.as_ref() {
         ast::SetExpr::Insert(ast::Statement::Insert(insert)) => {
             let mut insert = insert.clone();
+            insert.on = inlined(insert.on.take(), with)?;
+            insert.returning = inlined(insert.returning.take(), with)?;
             let Some(source) = &mut insert.source else { return Ok(None) };
             match &mut source.with {
                 Some(own) => drop(own.cte_tables.splice(0..0, with.cte_tables.clone())),
