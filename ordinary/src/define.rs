@@ -31,11 +31,12 @@ use datafusion::sql::sqlparser::ast;
 use meta::{Catalog, Command};
 use model::{ColumnId, DatabaseId, TableId, TableSchema};
 use sql::statement::ordinary::{Ddl, ObjectKind, TableAction};
-use values::error::Result;
+use values::error::{Error, Result};
 
 pub use conversions::columns_of_query;
 use draft::Draft;
 pub use expressions::Probe;
+use expressions::names_column;
 
 /// Where ids begin while they are only counted.
 pub const UNRESERVED: TableId = TableId(0xF000_0000);
@@ -165,8 +166,23 @@ fn alter_table(draft: &mut Draft<'_>, name: &[String], action: &TableAction) -> 
 
 /// Returns the statements that the actions of an ALTER TABLE stand for, in PostgreSQL's order: drops come first, and
 /// constraints follow the columns that they need.
-pub fn alterations(name: &[String], actions: &[TableAction]) -> Vec<Ddl> {
+///
+/// # Errors
+/// 0A000 if USING would read a column that an earlier action has converted.
+pub fn alterations(name: &[String], actions: &[TableAction]) -> Result<Vec<Ddl>> {
     use sql::statement::ordinary::ColumnAction::{Default, DropIdentity, NotNull, Type};
+    let mut converted: Vec<&String> = Vec::new();
+    for action in actions {
+        let TableAction::AlterColumn(column, Type(_, using)) = action else { continue };
+        let text = using.as_deref().map(sql::written::written_expression).transpose()?;
+        let is_read = |name: &&&String| text.as_ref().is_some_and(|text| names_column(text, name));
+        if let Some(name) = converted.iter().find(is_read) {
+            let what =
+                format!("USING with column \"{name}\", whose type the statement changes too,");
+            return Err(Error::unsupported(what).hint("change one type a statement"));
+        }
+        converted.push(column);
+    }
     let mut actions = actions.to_vec();
     actions.sort_by_key(|action| match action {
         TableAction::DropColumn { .. }
@@ -179,5 +195,5 @@ pub fn alterations(name: &[String], actions: &[TableAction]) -> Vec<Ddl> {
         TableAction::Rename(_) => 6,
         _ => 5,
     });
-    actions.into_iter().map(|action| Ddl::AlterTable { name: name.to_vec(), action }).collect()
+    Ok(actions.into_iter().map(|action| Ddl::AlterTable { name: name.to_vec(), action }).collect())
 }

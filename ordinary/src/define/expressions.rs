@@ -18,9 +18,9 @@ use values::quoting;
 use super::conversions::{is_assignable, type_of};
 use super::draft::{Draft, Table};
 
-/// Functions that are not immutable, and that the planner knows by other names.
-const SPELLINGS_OF_STATE: &str = "clock_timestamp current_catalog current_date current_role current_schema current_time \
-    current_timestamp current_user localtime localtimestamp session_user statement_timestamp transaction_timestamp user";
+/// Functions that are not immutable, although the planner may not say so.
+const SPELLINGS_OF_STATE: &str = "age clock_timestamp current_catalog current_date current_role current_schema current_time \
+    current_timestamp current_user localtime localtimestamp session_user statement_timestamp to_char transaction_timestamp user";
 
 /// Where an expression stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +29,8 @@ pub(super) enum Place {
     Check,
     IndexKey,
     Predicate,
+    /// Within a key or the predicate of an index.
+    IndexPart,
     Using,
 }
 
@@ -45,10 +47,14 @@ impl Probe {
     /// Checks the type of the query's column.
     ///
     /// # Errors
-    /// 42804.
+    /// 42804; 42P17 for a part of an index that depends on the time zone.
     pub fn accept(&self, column: &Field) -> Result<()> {
         if *column.data_type() == DataType::Null {
             return Ok(());
+        }
+        if self.place == Place::IndexPart {
+            let is_instant = matches!(column.data_type(), DataType::Timestamp(_, Some(_)));
+            return if is_instant { Err(depends_on_session(&self.place)) } else { Ok(()) };
         }
         let found = type_of(column)?;
         match &self.place {
@@ -84,7 +90,7 @@ impl Place {
         match self {
             Self::Default(_) => "DEFAULT expression",
             Self::Check => "check constraint",
-            Self::IndexKey => "index expression",
+            Self::IndexKey | Self::IndexPart => "index expression",
             Self::Predicate => "index predicate",
             Self::Using => "transform expression",
         }
@@ -119,22 +125,45 @@ impl Draft<'_> {
                 .map_or_else(ControlFlow::Break, ControlFlow::Continue)
         });
         checked.break_value().map_or(Ok(()), Err)?;
-        if place.is_of_index() && depends_on_zone(table, &expression) {
-            return Err(not_immutable(&place).hint("write column AT TIME ZONE 'UTC'"));
+        if place.is_of_index() {
+            if depends_on_zone(table, &expression) || depends_on_clock(table, &expression) {
+                return Err(depends_on_session(&place));
+            }
+            // What else yields a timestamptz only the planner knows.
+            let mut parts = Vec::new();
+            each_part(&expression, &mut |part| {
+                use Expr::{AtTimeZone, Cast, Function, TypedString};
+                if matches!(part, AtTimeZone { .. } | Cast { .. } | Function(_) | TypedString(_)) {
+                    parts.push(part.clone());
+                }
+            });
+            for part in parts {
+                self.probe(table, &part, (Place::IndexPart, false))?;
+            }
         }
-        let text = written_expression(&expression)?;
+        let is_run = matches!(place, Place::Default(_)) && !has_calls;
+        self.probe(table, &expression, (place, is_run))
+    }
+
+    /// Leaves a probe for an expression, and returns its text.
+    fn probe(
+        &mut self,
+        table: &Table,
+        expression: &Expr,
+        (place, is_run): (Place, bool),
+    ) -> Result<String> {
+        let text = written_expression(expression)?;
         let database = self.scope.catalog.database_by_id(table.database);
         let database = quoting::name(database.map_or("", |database| &database.name));
         let query = match &place {
             Place::Using => return Ok(text),
-            Place::Default(column) if literal_text(&expression).is_some() => {
+            Place::Default(column) if literal_text(expression).is_some() => {
                 format!("SELECT CAST({text} AS {})", column.column_type.sql())
             }
             Place::Default(_) => format!("SELECT {text}"),
             _ => format!("SELECT {text} FROM {database}.{}", quoting::name(&table.name)),
         };
         let query = parse_one(&query)?.ok_or_else(|| Error::internal("a query was made"))?;
-        let is_run = matches!(place, Place::Default(_)) && !has_calls;
         self.plan.probes.push(Probe { query, is_run, place });
         Ok(text)
     }
@@ -184,11 +213,46 @@ fn not_immutable(place: &Place) -> Error {
     Error::new("42P17", format!("functions in {} must be marked IMMUTABLE", place.name()))
 }
 
+fn depends_on_session(place: &Place) -> Error {
+    not_immutable(place)
+        .hint("use timestamptz only as column AT TIME ZONE 'UTC', and write dates out")
+}
+
+/// Returns whether a word such as 'today' may be read as a time.
+fn depends_on_clock(table: &Table, expression: &Expr) -> bool {
+    use ColumnType::{Date, Time, Timestamp, TimestampTz};
+    use ast::DataType as Sql;
+    let (mut has_word, mut has_time) = (false, false);
+    each_part(expression, &mut |part| {
+        let text = match part {
+            Expr::TypedString(typed) => typed.value.clone().into_string(),
+            _ => literal_text(part).map(str::to_owned),
+        };
+        let text = text.unwrap_or_default().to_lowercase();
+        let mut words = text.split_whitespace();
+        has_word |= words.any(|word| ["now", "today", "tomorrow", "yesterday"].contains(&word));
+        let column = column_named(part).and_then(|name| table.definition.column(&name));
+        has_time |= column.is_some_and(|(_, one)| {
+            matches!(one.column_type, Date | Time | Timestamp | TimestampTz)
+        });
+        has_time |= match part {
+            Expr::Cast { data_type, .. } => {
+                matches!(data_type, Sql::Date | Sql::Time(..) | Sql::Timestamp(..))
+            }
+            _ => matches!(part, Expr::TypedString(_)),
+        };
+    });
+    has_word && has_time
+}
+
 /// Returns whether sessions in different time zones might compute different values.
 fn depends_on_zone(table: &Table, expression: &Expr) -> bool {
     let is_instant = |part: &Expr| {
         let column = column_named(part).and_then(|name| table.definition.column(&name));
-        column.is_some_and(|(_, column)| column.column_type == ColumnType::TimestampTz)
+        column.is_some_and(|(_, column)| match &column.column_type {
+            ColumnType::Array(element) => **element == ColumnType::TimestampTz,
+            other => *other == ColumnType::TimestampTz,
+        })
     };
     let mut unsafe_uses = 0;
     each_part(expression, &mut |part| match part {
@@ -196,10 +260,6 @@ fn depends_on_zone(table: &Table, expression: &Expr) -> bool {
         | Expr::IsNotNull(inner)
         | Expr::AtTimeZone { timestamp: inner, .. } => {
             unsafe_uses -= i32::from(is_instant(unnested(inner)));
-        }
-        Expr::Cast { data_type: ast::DataType::Timestamp(_, zone), .. } => {
-            let has_zone = matches!(zone, ast::TimezoneInfo::Tz | ast::TimezoneInfo::WithTimeZone);
-            unsafe_uses += i32::from(has_zone);
         }
         _ => unsafe_uses += i32::from(is_instant(part)),
     });

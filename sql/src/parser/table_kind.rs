@@ -111,9 +111,7 @@ pub(super) fn create(
         (Some(kind), _) => Some(kind),
         _ if has_series_words => Some(TableKind::Series),
         (None, Ok(table)) => kind_of(table, series.result.is_ok()),
-        (None, Err(_)) if series.result.is_ok() || series.end > table.end => {
-            Some(TableKind::Series)
-        }
+        (None, Err(_)) if series.result.is_ok() => Some(TableKind::Series),
         (None, Err(_)) => Some(TableKind::Ordinary),
     };
     let statement = if kind == Some(TableKind::Ordinary) {
@@ -163,17 +161,22 @@ fn kind_of(table: &NewTable, is_valid_series: bool) -> Option<TableKind> {
     }
 }
 
-/// Passes over the columns. Returns whether they have `TAGS (…)` or `CODEC (…)`, and the kind that USING asks for.
+/// Passes over the columns. Returns whether they have tags, codecs or types of series alone, and the kind that USING asks for.
 fn skim(p: &mut Parser<'_>) -> Parsed<(bool, Option<TableKind>)> {
     let (mut depth, mut has_series_words, mut before) = (1, false, Token::LParen);
     while depth > 0 && !matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
-        if depth == 1 && p.peek_nth_token_ref(1).token == Token::LParen {
-            // `REFERENCES tags (id)` names a table.
-            let is_table = match &before {
-                Token::Word(word) => word.value.eq_ignore_ascii_case("references"),
-                other => *other == Token::Period,
+        // `REFERENCES tags (id)` names a table.
+        let is_table = match &before {
+            Token::Word(word) => word.value.eq_ignore_ascii_case("references"),
+            other => *other == Token::Period,
+        };
+        if depth == 1 && !is_table {
+            has_series_words |= match word(p, 0).as_str() {
+                "TAGS" | "CODEC" => p.peek_nth_token_ref(1).token == Token::LParen,
+                "GEOMETRY" => matches!(before, Token::Word(_)),
+                "BIGINT" => word(p, 1) == "UNSIGNED",
+                _ => false,
             };
-            has_series_words |= !is_table && ["TAGS", "CODEC"].contains(&word(p, 0).as_str());
         }
         before = p.next_token().token;
         depth += i32::from(before == Token::LParen) - i32::from(before == Token::RParen);

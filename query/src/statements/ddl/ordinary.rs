@@ -131,6 +131,12 @@ impl Session {
 
     fn plan_ddl(&self, catalog: &meta::Catalog, ddl: &Ddl, first_id: TableId) -> Result<Plan> {
         let resolve = |name: &[String]| -> Result<(DatabaseId, String)> {
+            let is_new = matches!(ddl, Ddl::CreateTable(_) | Ddl::CreateSequence { .. })
+                && name == ddl.first_name();
+            if !is_new && self.temporary.named(name).is_some() {
+                let what = "an index, a sequence or a foreign key of a temporary table";
+                return Err(Error::unsupported(what).hint("create the table without TEMP"));
+            }
             let (database, name) = self.split_table(name)?;
             Ok((self.user_database(&database)?.id, name.to_owned()))
         };

@@ -21,6 +21,7 @@ use values::quoting::{self, dotted};
 use super::primary_key::swap;
 use crate::planning;
 use crate::session::Session;
+use crate::session::notice::Notice;
 use crate::session::transaction::checks::ReadingLeaders;
 use crate::session::transaction::definitions::Preview;
 use crate::statements::output::Output;
@@ -128,6 +129,16 @@ impl Session {
         let columns = columns.collect::<Vec<_>>().join(", ");
         let all = format!("SELECT {columns} FROM {}", dotted(name));
         self.count_checked(table, &statement(&all)?).await?;
+        let finer = format!("{all} WHERE time <> date_trunc('microseconds', time) LIMIT 1");
+        if self.count_checked(table, &statement(&finer)?).await? > 0 {
+            let what =
+                format!("a key without \"time\" for \"{}\", which has nanoseconds,", table.name);
+            return Err(Error::unsupported(what).hint("add time to the key"));
+        }
+        self.notice(Notice::plain(format!(
+            "\"{}\" becomes an ordinary table: its values get the types that CREATE TABLE declared",
+            table.name
+        )));
         self.apply_step(step, &[]).await?;
         let into = dotted(&[self.split_table(name)?.0, copy.name.clone()]);
         let insert = statement(&format!("INSERT INTO {into} ({columns}) {all}"))?;
@@ -158,7 +169,7 @@ impl Session {
                         self.decide_with_rows(name, &table).await?;
                     }
                 }
-                for ddl in alterations(name, actions.as_ref().map_err(Error::clone)?) {
+                for ddl in alterations(name, actions.as_ref().map_err(Error::clone)?)? {
                     self.apply_ddl(&ddl).await?;
                 }
                 Ok(true)
