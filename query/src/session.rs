@@ -378,7 +378,7 @@ impl Session {
         })
     }
 
-    fn tenant_names(&self) -> Vec<String> {
+    pub(crate) fn tenant_names(&self) -> Vec<String> {
         let catalog = self.catalog();
         let own = catalog.tenant_by_id(self.identity.tenant).map(|tenant| tenant.name.clone());
         let mut names = vec![self.tenant.clone()];

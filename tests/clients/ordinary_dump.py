@@ -46,7 +46,7 @@ with postgres() as theirs:
         same(f"\\{command}", *(run("psql", "-Xc", f"\\{command}", url) for url in [ours, theirs]))
     same("pg_dump", dump(ours), dump(theirs))
 
-psql(ours, 'CREATE VIEW places AS SELECT code, note FROM site JOIN "Device" d ON d.site = site.id')
+psql(ours, 'CREATE VIEW places AS SELECT code, note FROM ordinary.public.site JOIN "Device" d ON d.site = site.id')
 wanted = contents(ours)
 copy = tenant(sys.argv[1], "restored")
 psql(copy, run("pg_dump", ours))

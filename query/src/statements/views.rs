@@ -129,7 +129,7 @@ impl Session {
         let database = self.user_database(&database)?.id;
         self.check(Need::Define(Object::database(database)))?;
         let mut query = query.clone();
-        qualify(&mut query, &self.database_name(), &self.temporary)?;
+        qualify(&mut query, &self.database_name(), &self.tenant_names(), &self.temporary)?;
         let (mut definition, has_star) = (written(&query)?, names_all(&query.body));
         if let Some(old) = self.catalog().view(database, name) {
             let mut expansion = Expansion { forbidden: Some(old.id), views: 0 };
@@ -282,8 +282,13 @@ fn names_all(body: &ast::SetExpr) -> bool {
     }
 }
 
-/// Names the tables of a query with their database.
-fn qualify(query: &mut ast::Query, database: &str, own: &TemporaryTables) -> Result<()> {
+/// Names the tables of a query with their database, and without their tenant: a dump may be restored into another.
+fn qualify(
+    query: &mut ast::Query,
+    database: &str,
+    tenants: &[String],
+    own: &TemporaryTables,
+) -> Result<()> {
     each_table(query, |found, factor| {
         if own.named(found).is_some() {
             return Err(Error::unsupported("a view of a temporary table"));
@@ -291,6 +296,12 @@ fn qualify(query: &mut ast::Query, database: &str, own: &TemporaryTables) -> Res
         if let [table] = found
             && let ast::TableFactor::Table { name, .. } = factor
             && !table.starts_with("pg_")
+        {
+            *name = ast::ObjectName::from(vec![quoted(database), quoted(table)]);
+        }
+        if let [tenant, database, table] = found
+            && let ast::TableFactor::Table { name, .. } = factor
+            && tenants.contains(tenant)
         {
             *name = ast::ObjectName::from(vec![quoted(database), quoted(table)]);
         }
