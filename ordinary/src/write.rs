@@ -300,6 +300,14 @@ impl<'a> Table<'a> {
     }
 }
 
+/// Returns the types that parameters are cast to, as they were when the statement was prepared. A text may stand for any.
+fn parameter_types(params: &[ScalarValue]) -> Vec<Option<DataType>> {
+    params
+        .iter()
+        .map(|param| Some(param.data_type()).filter(|found| *found != DataType::Utf8))
+        .collect()
+}
+
 fn batch_of(schema: SchemaRef, columns: Vec<ArrayRef>, count: usize) -> Result<RecordBatch> {
     let options = RecordBatchOptions::new().with_row_count(Some(count));
     Ok(RecordBatch::try_new_with_options(schema, columns, &options)?)

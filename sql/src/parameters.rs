@@ -328,12 +328,17 @@ pub fn with_types(query: DfStatement, declared: &[Option<DataType>]) -> DfStatem
     }
     match query {
         DfStatement::Statement(mut statement) => {
-            let walked = visit_mut(statement.as_mut(), &mut Typed { declared });
-            debug_assert!(walked.is_continue());
+            cast_parameters(statement.as_mut(), declared);
             DfStatement::Statement(statement)
         }
         other => other,
     }
+}
+
+/// Casts the parameters within a node to their types.
+pub fn cast_parameters(node: &mut impl ast::VisitMut, types: &[Option<DataType>]) {
+    let walked = visit_mut(node, &mut Typed { declared: types });
+    debug_assert!(walked.is_continue());
 }
 
 /// Makes `SELECT $1` return the type that the client declared by its OID, where the parameter is read as a text.

@@ -276,6 +276,7 @@ def values_of_all_types_arrive_by_parameters_and_copy(one, other):
     one.execute("DELETE FROM everything")
     one.execute("COPY INTO everything FROM 'everything.parquet'")
     assert rows(one, "SELECT * FROM everything ORDER BY c0") == [full] * 2 + [empty] * 3
+    assert one.execute("UPDATE counter SET n = %(n)s WHERE id = 1 RETURNING %(n)s + 1", {"n": 7}).fetchall() == [(8,)]
     wire = one.pgconn
     wire.prepare(b"typed", b"UPDATE everything SET c7 = $1, c8 = $2, c1 = c1 + $3 WHERE c10 = $4 RETURNING c9, c0")
     described = wire.describe_prepared(b"typed")

@@ -5,7 +5,6 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, TableFactor, VisitorMut};
@@ -24,7 +23,7 @@ use crate::write::given::{Given, is_default};
 use crate::write::returning::{PlainColumns, numbered_items};
 use crate::write::violations::generated_always;
 use crate::write::writer::Writer;
-use crate::write::{Context, Outcome, Relation, Table, stale, take_rows};
+use crate::write::{Context, Outcome, Relation, Table, parameter_types, stale, take_rows};
 
 /// What the names of the columns begin with that divide the other tables' columns in the query.
 const DIVIDER: &str = "?table?";
@@ -258,12 +257,9 @@ fn add_names(tables: &ast::TableWithJoins, names: &mut Vec<ast::Ident>) {
     }
 }
 
-/// Writes the types of parameters into a query, as preparing it did. A text may stand for any type.
 fn with_parameter_types(query: Statement, params: &[ScalarValue]) -> Statement {
     let Statement::Query(query) = query else { return query };
-    let types =
-        params.iter().map(|param| Some(param.data_type()).filter(|found| *found != DataType::Utf8));
-    Statement::Query(Box::new(with_types(*query, &types.collect::<Vec<_>>())))
+    Statement::Query(Box::new(with_types(*query, &parameter_types(params))))
 }
 
 /// Keeps the first match of each row: a join may find one several times.

@@ -9,10 +9,11 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
 use sql::ast::{parts, quoted};
+use sql::parameters::cast_parameters;
 use sql::parser::fold;
 use values::error::{Error, Result};
 
-use crate::write::{Context, Relation, Table, batch_of, indices};
+use crate::write::{Context, Relation, Table, batch_of, indices, parameter_types};
 
 /// The column that keeps rows in order through a query.
 const ROW: &str = "?row?";
@@ -112,7 +113,9 @@ impl Context<'_> {
         for (_, rows) in &mut relations {
             *rows = self.in_zone(rows)?;
         }
-        self.host.evaluate(relations, items, params).await
+        let mut items = items.to_vec();
+        cast_parameters(&mut items, &parameter_types(params));
+        self.host.evaluate(relations, &items, params).await
     }
 
     /// Evaluates expressions over relations whose rows stand side by side, and keeps the order of the rows.
