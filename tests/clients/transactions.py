@@ -102,7 +102,7 @@ def updates_of_old_rows_do_not_run_again_because_new_rows_arrive(one, other):
     one.execute("UPDATE t SET n = (random() * 1e15)::bigint WHERE k = 'a'")
     seen = value(one, "SELECT n FROM t WHERE k = 'a'")
     for second in range(1, 40):
-        other.execute(f"INSERT INTO t (time, k, n) VALUES ('2026-01-01 00:00:{second}Z', 'new', 0)")
+        other.execute(f"INSERT INTO t (time, k, n) VALUES ('2026-01-02 00:00:{second}Z', 'new', 0)")
     one.execute("COMMIT")
     has(other, a=seen, b=2, new=0)
 
