@@ -375,11 +375,33 @@ fn unquote(rest: &[u8], dialect: &Dialect, text: &mut Vec<u8>) -> Option<usize> 
 /// Splits a line in which nothing is escaped or in quotes.
 fn split_plain(line: &[u8], (delimiter, null): (u8, &[u8]), fields: &mut Vec<Field>) {
     let mut start = 0;
-    let ends = memchr_iter(delimiter, line).chain(std::iter::once(line.len()));
-    for end in ends {
-        add_field(fields, Field { start, end, is_null: &line[start..end] == null });
+    let mut end_field = |end| {
+        let field = &line[start..end];
+        // Comparing the first byte spares most fields a call of memcmp.
+        let is_null = field.first() == null.first() && field == null;
+        add_field(fields, Field { start, end, is_null });
         start = end + 1;
+    };
+    each_position(delimiter, line, &mut end_field);
+    end_field(line.len());
+}
+
+/// Calls `found` for each position of a byte, eight bytes at a time. Fields are too short for a call of memchr each.
+#[inline]
+fn each_position(byte: u8, line: &[u8], mut found: impl FnMut(usize)) {
+    const LOW_BITS: u64 = u64::from_ne_bytes([0x7F; 8]);
+    let (words, rest) = line.as_chunks::<8>();
+    for (number, word) in words.iter().enumerate() {
+        let other = u64::from_le_bytes(*word) ^ u64::from_ne_bytes([byte; 8]);
+        // The high bit of each byte that is zero in `other`.
+        let mut matches = !(((other & LOW_BITS) + LOW_BITS) | other | LOW_BITS);
+        while matches != 0 {
+            found(number * 8 + matches.trailing_zeros() as usize / 8);
+            matches &= matches - 1;
+        }
     }
+    let positions = (words.len() * 8..).zip(rest);
+    positions.filter(|(_, other)| **other == byte).for_each(|(at, _)| found(at));
 }
 
 fn split_text(
@@ -440,5 +462,22 @@ fn unescape(rest: &[u8]) -> (Option<u8>, usize) {
         }
         Some(b'0'..=b'7') => digits(8, 3, rest),
         Some(other) => (Some(*other), 1),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_is_found_beside_any_other() {
+        for (byte, other) in
+            (0..=u8::MAX).flat_map(|byte| (0..=u8::MAX).map(move |other| (byte, other)))
+        {
+            let line = [byte, other, other, byte, byte, other, byte, other, other, byte, other];
+            let mut found = Vec::new();
+            each_position(byte, &line, |at| found.push(at));
+            assert!(memchr_iter(byte, &line).eq(found), "{byte} beside {other}");
+        }
     }
 }
