@@ -71,9 +71,26 @@ pub fn check(catalog: &Catalog, who: Identity, need: Need) -> Result<()> {
         (_, Need::Administer) | (None, _) => false,
         (Some((_, Role::Owner)), _) | (Some(_), Need::See) => true,
         (Some((_, Role::Member)), _) => false,
-        (Some((tenant, Role::Custom(name))), need) => role_may(tenant, name, need),
+        (Some((tenant, Role::Custom(name))), need) => {
+            role_may(tenant, name, need)
+                || on_parent(catalog, need).is_some_and(|need| role_may(tenant, name, need))
+        }
     };
     if allowed { Ok(()) } else { Err(denied(catalog, need)) }
+}
+
+/// Returns the same need for the database of a retention policy: what is granted there covers its policies.
+fn on_parent(catalog: &Catalog, need: Need) -> Option<Need> {
+    let parent = |object: Object| {
+        let policy = catalog.database_by_id(object.database)?;
+        Some(Object::database(catalog.parent_database(policy)?.id))
+    };
+    match need {
+        Need::Define(object) => parent(object).map(Need::Define),
+        Need::Write(object) => parent(object).map(Need::Write),
+        Need::Read(object) => parent(object).map(Need::Read),
+        Need::Administer | Need::Govern | Need::See => None,
+    }
 }
 
 fn role_may(tenant: &Tenant, name: &str, need: Need) -> bool {

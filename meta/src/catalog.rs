@@ -1,6 +1,7 @@
 //! The whole catalog, in memory. A reader holds an immutable snapshot of it.
 
 mod nodes;
+mod retention;
 mod rows;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{ObjectLimits, Rates};
 pub use nodes::{Node, NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms};
+pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
 pub(crate) use rows::{Change, Entity, Key};
 
 /// A tenant.
@@ -236,6 +238,9 @@ pub struct Database {
     /// Dropped: it has no name any more, and goes at this time, nanoseconds since the epoch.
     #[serde(default)]
     pub drop_at: Option<i64>,
+    /// What InfluxQL has defined about its retention policies.
+    #[serde(default, skip_serializing_if = "Retention::is_unset")]
+    pub retention: Retention,
 }
 
 /// A table, with its schema.

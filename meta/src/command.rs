@@ -435,6 +435,8 @@ impl Formats {
     pub const TRANSACTIONS: u32 = 4;
     /// The first version in which names of tables and columns may contain a slash.
     pub const SLASHES: u32 = 4;
+    /// The first version with retention policies.
+    pub const RETENTION_POLICIES: u32 = 4;
 }
 
 /// A change of a node.
@@ -543,6 +545,8 @@ pub enum DatabaseChange {
     WalMaxFile(u64),
     /// Another placement policy, of new vnodes, or none.
     Placement(Option<PolicyId>),
+    /// Other definitions of its retention policies.
+    Retention(crate::Retention),
 }
 
 /// A column to be made.

@@ -45,6 +45,7 @@ pub use catalog::{
     NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms, Precision, ReplicaSet,
     Role, SystemRole, Table, Tenant, User, View, VnodePlace, VnodeState,
 };
+pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use client::MetaClient;
 pub use command::{
     AlterTable, COMMANDS_MAX, Command, DatabaseChange, Formats, GrantChange, NewColumn, NewNode,

@@ -4,14 +4,14 @@ use model::time::Span;
 use model::{DatabaseId, ErrorKind, TenantId};
 
 use crate::catalog::{
-    Catalog, Database, DatabaseOptions, Entity, GrantObject, Key, Precision, Tenant,
+    Catalog, Database, DatabaseOptions, Entity, GrantObject, Key, Precision, Retention, Tenant,
 };
 use crate::command::{Command, DatabaseChange};
 use crate::error::{Error, Result};
 use crate::limits::ObjectLimits;
 
 use super::policies::policy_of;
-use super::roles::forget_object;
+use super::roles::forget_objects;
 use super::tenants::tenant_of;
 use super::views::drop_views;
 use super::{Changes, FIRST_DATABASE, MINUTE_NS, check_free, check_limit, check_name};
@@ -31,7 +31,7 @@ pub(super) fn define_database(
 ) -> Result<()> {
     match command {
         Command::CreateDatabase { tenant, name, options } => {
-            check_name("database", &name)?;
+            check_database_name(catalog, tenant, &name)?;
             check_options(&options)?;
             let tenant = tenant_of(catalog, tenant)?;
             if SYSTEM_DATABASES.contains(&name.as_str()) {
@@ -48,30 +48,49 @@ pub(super) fn define_database(
         Command::AlterDatabase { database, change } => {
             alter_database(catalog, database, &change, changes)?;
         }
-        Command::DropDatabase { database } => {
-            drop_database(catalog, database, changes)?;
-            forget_object(catalog, GrantObject::Database(database), changes);
-        }
+        Command::DropDatabase { database } => drop_database(catalog, database, changes)?,
         Command::HideDatabase { database, drop_at } => {
-            let mut database = droppable_database(catalog, database)?.clone();
-            database.drop_at = Some(drop_at);
-            changes.put(Entity::Database(database));
+            set_drop_at(catalog, droppable_database(catalog, database)?, Some(drop_at), changes);
         }
         Command::DropHiddenDatabase { database, drop_at } => {
             let found = catalog.database_by_id(database);
             if found.is_some_and(|found| found.drop_at == Some(drop_at)) {
                 drop_database(catalog, database, changes)?;
-                forget_object(catalog, GrantObject::Database(database), changes);
             }
         }
         Command::RecoverDatabase { database } => {
-            let mut database = database_of(catalog, database)?.clone();
-            database.drop_at = None;
-            changes.put(Entity::Database(database));
+            set_drop_at(catalog, database_of(catalog, database)?, None, changes);
         }
         _ => {}
     }
     Ok(())
+}
+
+/// Checks the name of a new database. With a slash it names a retention policy of a database that exists.
+fn check_database_name(catalog: &Catalog, tenant: TenantId, name: &str) -> Result<()> {
+    let parts = name.split_once('/');
+    let parent =
+        parts.and_then(|(parent, policy)| Some((catalog.database(tenant, parent)?, policy)));
+    let Some((parent, policy)) = parent else { return check_name("database", name) };
+    check_name("retention policy", policy)?;
+    check_name("database", &name.replace('/', "_"))?;
+    match catalog.retention_policy(parent, Some(policy)) {
+        Some(holder) if holder.id == parent.id => Err(Error::exists("database", name)),
+        _ => Ok(()),
+    }
+}
+
+/// Hides or recovers a database, together with those of its policies that are in the same state.
+fn set_drop_at(
+    catalog: &Catalog,
+    database: &Database,
+    drop_at: Option<i64>,
+    changes: &mut Changes,
+) {
+    let policies = catalog.policy_databases(database).map(AsRef::as_ref);
+    for one in policies.filter(|policy| policy.drop_at == database.drop_at).chain([database]) {
+        changes.put(Entity::Database(Database { drop_at, ..one.clone() }));
+    }
 }
 
 const DAY_NS: i64 = 86_400 * 1_000_000_000;
@@ -150,7 +169,8 @@ pub(super) fn new_database(
     changes.counters.database += 1;
     let id = DatabaseId(changes.counters.database);
     let bucket_minute = (i64::MIN, 0);
-    let database = Database { id, tenant, name, options, bucket_minute, drop_at: None };
+    let retention = Retention::default();
+    let database = Database { id, tenant, name, options, bucket_minute, drop_at: None, retention };
     changes.put(Entity::Database(database));
 }
 
@@ -171,16 +191,33 @@ fn alter_database(
         DatabaseChange::Ttl(ttl) => options.ttl = *ttl,
         DatabaseChange::Shards(shards) => options.shards = *shards,
         DatabaseChange::VnodeDuration(ns) => options.vnode_duration_ns = *ns,
-        DatabaseChange::Replicas(replicas) => options.replicas = *replicas,
+        DatabaseChange::Replicas(replicas) => {
+            options.replicas = *replicas;
+            database.retention.replication = None;
+        }
         DatabaseChange::StrictWrite(strict) => options.strict_write = *strict,
         DatabaseChange::MaxMemcache(bytes) => options.max_memcache_bytes = Some(*bytes),
         DatabaseChange::WalMaxFile(bytes) => options.wal_max_file_bytes = Some(*bytes),
         DatabaseChange::Placement(policy) => options.placement = *policy,
+        DatabaseChange::Retention(retention) => {
+            check_retention(catalog, database_of(catalog, id)?, retention)?;
+            database.retention = retention.clone();
+        }
     }
     check_options(options)?;
     let before = database_of(catalog, id)?.options;
     check_limits(tenant_of(catalog, database.tenant)?, &database.options, Some(&before))?;
     changes.put(Entity::Database(database));
+    Ok(())
+}
+
+fn check_retention(catalog: &Catalog, database: &Database, retention: &Retention) -> Result<()> {
+    check_name("retention policy", retention.own_name())?;
+    check_name("retention policy", retention.default_name())?;
+    let other = database.policy_database_name(retention.own_name());
+    if !retention.is_dropped && catalog.named_database(database.tenant, &other).is_some() {
+        return Err(Error::exists("database", &other));
+    }
     Ok(())
 }
 
@@ -194,7 +231,13 @@ fn droppable_database(catalog: &Catalog, id: DatabaseId) -> Result<&Database> {
 }
 
 fn drop_database(catalog: &Catalog, id: DatabaseId, changes: &mut Changes) -> Result<()> {
-    remove_database(catalog, droppable_database(catalog, id)?, changes);
+    let database = droppable_database(catalog, id)?;
+    let mut dropped = Vec::new();
+    for one in catalog.policy_databases(database).map(AsRef::as_ref).chain([database]) {
+        remove_database(catalog, one, changes);
+        dropped.push(GrantObject::Database(one.id));
+    }
+    forget_objects(catalog, &dropped, changes);
     Ok(())
 }
 

@@ -41,6 +41,13 @@ pub(super) fn register_node(
             format!("node \"{name}\" is of a version that does not read table \"{}\"", table.name);
         return refuse(ErrorKind::Conflict, message);
     }
+    let has_policies =
+        catalog.all_databases().any(|one| one.is_retention_policy() || !one.retention.is_unset());
+    if has_policies && reads.catalog < Formats::RETENTION_POLICIES {
+        let message =
+            format!("node \"{name}\" is of a version without retention policies: upgrade it");
+        return refuse(ErrorKind::Conflict, message);
+    }
     if catalog.has_transactions() && reads.catalog < Formats::TRANSACTIONS {
         let message = format!("node \"{name}\" is of a version without transactions: upgrade it");
         return refuse(ErrorKind::Conflict, message);

@@ -62,11 +62,16 @@ fn role_of<'a>(tenant: &'a mut Tenant, name: &str) -> Result<&'a mut CustomRole>
 
 /// Takes what was granted on an object that is no more.
 pub(super) fn forget_object(catalog: &Catalog, object: GrantObject, changes: &mut Changes) {
-    let granted = |role: &CustomRole| role.grants.iter().any(|grant| grant.object == object);
+    forget_objects(catalog, &[object], changes);
+}
+
+/// Takes what was granted on several objects, with one change of each tenant.
+pub(super) fn forget_objects(catalog: &Catalog, objects: &[GrantObject], changes: &mut Changes) {
+    let granted = |role: &CustomRole| role.grants.iter().any(|one| objects.contains(&one.object));
     for tenant in catalog.tenants().filter(|tenant| tenant.roles.values().any(granted)) {
         let mut tenant = Tenant::clone(tenant);
         for role in tenant.roles.values_mut() {
-            role.grants.retain(|grant| grant.object != object);
+            role.grants.retain(|grant| !objects.contains(&grant.object));
         }
         changes.put(Entity::Tenant(tenant));
     }
