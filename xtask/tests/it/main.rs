@@ -9,7 +9,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crate → the crates of ours it may name (dev-dependencies too).
-const ARROWS: [(&str, &[&str]); 23] = [
+const ARROWS: [(&str, &[&str]); 24] = [
     ("model", &[]),
     ("disk", &[]),
     ("rowstore", &["model", "disk"]),
@@ -19,6 +19,7 @@ const ARROWS: [(&str, &[&str]); 23] = [
     ("cluster", &["model", "rowstore", "tskv", "replication", "meta"]),
     ("objects", &["model"]),
     ("intake", &["model"]),
+    ("influxql", &[]),
     ("values", &["model", "intake"]),
     ("expressions", &["model", "intake", "values"]),
     ("sql", &["model", "meta", "values", "expressions"]),

@@ -1,0 +1,37 @@
+//! InfluxQL, the query language of InfluxDB 1.x, without IO. Error texts are those of InfluxDB.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `statement`, `expression`, `display` | the syntax tree and its text |
+//! | `scanner`, `parser`, `parameters` | text to statements |
+//! | `pattern`, `time` | regular expressions, durations, timestamps and zones as Go reads and writes them |
+//! | `value`, `operators` | results, and what operators make of values |
+//! | `constants`, `condition` | constant folding; a condition split into its time range and the rest |
+
+mod condition;
+mod constants;
+mod display;
+mod error;
+mod expression;
+mod operators;
+mod parameters;
+mod parser;
+mod pattern;
+mod scanner;
+mod statement;
+mod time;
+mod value;
+
+pub use condition::{Condition, TimeRange, split_condition};
+pub use display::{quote_identifier, quote_string};
+pub use error::{Error, Result};
+pub use expression::{Call, DataType, Expr, Operator, Variable, Wildcard};
+pub use parameters::Parameters;
+pub use parser::{NESTING_MAX, TEXT_BYTES_MAX, parse};
+pub use pattern::Pattern;
+pub use statement::{
+    ContinuousQuery, Counted, Field, Fill, KeyFilter, Measurement, Order, PolicyOptions, Privilege,
+    Select, Show, Source, Statement, Subscription,
+};
+pub use time::{Zone, format_duration, format_go_duration, format_time, parse_duration};
+pub use value::{Series, Value};
