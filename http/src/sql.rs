@@ -40,7 +40,7 @@ pub(crate) async fn run(call: Call) -> Result<Response, Failure> {
             "COPY needs a PostgreSQL client",
         ));
     }
-    let output = call.session.execute(&statement, &[]).await?;
+    let output = query::execute(&call.session, &statement, &[]).await?;
     match output {
         Output::Rows(rows) | Output::Fetched(rows) | Output::Returned(_, rows) => {
             let writer = RowWriter::new(format, &rows.schema())?;
@@ -62,7 +62,7 @@ pub(crate) async fn dump_ddl(call: Call) -> Result<Response, Failure> {
         .map_or_else(String::new, |tenant| format!(" FOR TENANT {}", quoting::name(tenant)));
     let statements = query::parse(&format!("SHOW DDL{of}"))?;
     let shown = statements.first().ok_or_else(|| Failure::bad_request("nothing to be shown"))?;
-    let Output::Rows(mut rows) = call.session.execute(shown, &[]).await? else {
+    let Output::Rows(mut rows) = query::execute(&call.session, shown, &[]).await? else {
         let status = StatusCode::INTERNAL_SERVER_ERROR;
         return Err(Failure::new(status, "XX000", "SHOW DDL gives rows"));
     };
@@ -108,7 +108,7 @@ pub(crate) async fn rows(
 ) -> Result<(), Failure> {
     let mut statements = query::parse(sql)?;
     let statement = statements.pop().ok_or_else(|| Failure::bad_request("no statement"))?;
-    let output = session.execute(&statement, &[]).await?;
+    let output = query::execute(session, &statement, &[]).await?;
     let (Output::Rows(mut rows) | Output::Fetched(mut rows)) = output else { return Ok(()) };
     while let Some(batch) = rows.next().await {
         visit(&batch.map_err(Error::from)?)?;

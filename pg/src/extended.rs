@@ -137,7 +137,7 @@ impl ExtendedQueryHandler for Connection {
         let types: Vec<_> =
             declared.iter().map(|found| found.as_ref().and_then(arrow_type)).collect();
         let session = self.session()?;
-        let prepared = session.prepare(&message.query, &types, &message.type_oids).await;
+        let prepared = query::prepare(session, &message.query, &types, &message.type_oids).await;
         let located = |error| wire_error(query::located(error, &message.query));
         let prepared = Arc::new(prepared.map_err(located)?);
         if let Some(name) = &message.name {

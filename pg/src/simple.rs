@@ -102,7 +102,7 @@ impl Connection {
         C: ClientInfo + Unpin + Send + Sync,
     {
         let session = self.session()?;
-        let output = session.execute(statement, params).await;
+        let output = query::execute(session, statement, params).await;
         client.set_transaction_status(transaction_status(session));
         output.map_err(|error| wire_error(query::located(error, text)))
     }
@@ -117,7 +117,7 @@ impl Connection {
         if session.transaction_state() != TransactionState::Implicit {
             return Ok(());
         }
-        let committed = session.commit_implicit().await;
+        let committed = query::commit_implicit(session).await;
         self.send_asides(client).await?;
         committed.map_err(wire_error)
     }

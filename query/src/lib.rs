@@ -1,25 +1,21 @@
-//! Sessions: what a statement is, who may run it, where its rows come from and go to.
+//! Statements: what each does, in the session of a client.
 //!
-//! Front ends share one API and only translate: [`Session::connect`] opens a session, which
-//! prepares and executes; what comes back is an [`Output`].
+//! Front ends share one API and only translate: [`Session::connect`] opens a session, [`prepare`] and
+//! [`execute`] run statements in it, and what comes back is an [`Output`].
 //!
 //! A folder names itself and those below it in this table, never one above; a test in `xtask` holds it to that.
 //!
-//! | folder       | holds                                                                                  |
-//! |--------------|----------------------------------------------------------------------------------------|
-//! | `statements` | running and preparing a statement, and a file for each that is no query                |
-//! | `write`      | rows to points to the cluster: INSERT, COPY, UPDATE, DELETE, line protocol, files read |
-//! | `planning`   | a query to its rows: the order of passes, views, the use of kept plans                 |
-//! | `session`    | one client's state: who, where, settings, what it keeps by name; connecting            |
+//! | folder        | holds                                                                          |
+//! |---------------|--------------------------------------------------------------------------------|
+//! | `statements`  | running and preparing a statement of SQL, and a file for each that is no query |
+//! | `supervision` | listing, counting, limits and cancelling, for statements of any language       |
 //!
-//! What sessions share is in the crate `instance`. Text becomes a statement in `sql`; plans are run by `execution`.
+//! Planning and writing are in the crate `session`, what sessions share in `instance`. Text becomes a statement in `sql`.
 //!
 //! Change a statement: also touch `instance::access`, docs/sql/statements.md and sqllogictest/cases.
 
-mod planning;
-mod session;
 mod statements;
-mod write;
+mod supervision;
 
 pub use datafusion::common::ScalarValue;
 pub use execution::stages::worker::StageService;
@@ -37,15 +33,20 @@ pub use instance::files::rows::{RowFormat, RowWriter};
 pub use intake::bytes::clean_text;
 pub use intake::encoding::{Encoding, utf8};
 pub use objects::FilesConfig;
-pub use session::notice::Notice;
-pub use session::prepared::Prepared;
-pub use session::transaction::TransactionState;
-pub use session::{CancelHandle, Session};
+pub use session::state::notice::Notice;
+pub use session::state::prepared::Prepared;
+pub use session::state::transaction::TransactionState;
+pub use session::state::{CancelHandle, Session};
+pub use session::write::copy::{CopyFormat, CopyIn, CopyOut};
+pub use session::write::lines::{BatchRows, RowBatch, Written};
 pub use sql::desugar::casts::uuid;
 pub use sql::parser::parse;
 pub use sql::position::located;
 pub use sql::statement::{FetchCount, Statement};
+pub use statements::execute::execute;
 pub use statements::output::Output;
+pub use statements::prepare::prepare;
+pub use statements::transaction::commit_implicit;
 pub use values::array::{ELEMENTS_MAX, parse_array};
 pub use values::bytes::numeric_text;
 pub use values::error::{Error, Result};
@@ -56,5 +57,3 @@ pub use values::quoting;
 pub use values::text::{NULL_LENGTH, TypedColumn, time_of_day, typed_column, typed_columns};
 pub use values::time_zone::{Zone, parse_date, parse_instant, parse_wall};
 pub use values::types::NUMERIC;
-pub use write::copy::{CopyFormat, CopyIn, CopyOut};
-pub use write::lines::{BatchRows, RowBatch, Written};

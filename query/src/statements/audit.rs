@@ -8,8 +8,8 @@ use sql::statement::{CopyIntoWhat, NodeStatement, Statement};
 use values::error::Result;
 use values::quoting::{self, dotted};
 
-use crate::session::Session;
 use instance::database::audit::TEXT_BYTES_MAX;
+use session::Session;
 
 /// Returns what is told of a statement; `None` of one that is not told.
 fn told(statement: &Statement) -> Option<String> {
@@ -228,11 +228,9 @@ fn of_nodes(statement: &NodeStatement) -> String {
     }
 }
 
-impl Session {
-    /// Notes a statement that changed what there is, or was to.
-    pub(crate) fn audit<T>(&self, statement: &Statement, outcome: &Result<T>) {
-        if let Some(what) = told(statement) {
-            self.audit_event(&what, outcome.as_ref().err().map_or("ok", |error| error.sqlstate));
-        }
+/// Notes a statement that changed what there is, or was to.
+pub(crate) fn audit<T>(session: &Session, statement: &Statement, outcome: &Result<T>) {
+    if let Some(what) = told(statement) {
+        session.audit_event(&what, outcome.as_ref().err().map_or("ok", |error| error.sqlstate));
     }
 }

@@ -3,8 +3,8 @@
 use sql::statement::ChannelAction;
 use values::error::Result;
 
-use crate::session::Session;
 use crate::statements::output::Output;
+use session::Session;
 
 /// Listens on a channel, ceases to, or tells those who listen.
 pub(crate) fn run(session: &Session, action: &ChannelAction) -> Result<Output> {

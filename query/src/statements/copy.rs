@@ -13,16 +13,17 @@ use ordinary::write::CopiedRows;
 use sql::statement::{Copy, CopyOption, Statement};
 use values::error::{Error, Result};
 
-use crate::planning;
-use crate::session::Session;
-use crate::session::notice::Remarks;
 use crate::statements::output::Output;
-use crate::write::copy::{CopyFormat, CopyIn, CopyOut, Destination, SeriesCopy};
-use crate::write::defaults::Defaults;
-use crate::write::ordinary::load::OrdinaryCopy;
-use crate::write::ordinary::table_named;
-use crate::write::points::{Target, WriteContext};
+use crate::statements::transaction;
 use instance::access::Need;
+use session::Session;
+use session::planning;
+use session::state::notice::Remarks;
+use session::write::copy::{CopyFormat, CopyIn, CopyOut, Destination, SeriesCopy};
+use session::write::defaults::Defaults;
+use session::write::ordinary::load::OrdinaryCopy;
+use session::write::ordinary::table_named;
+use session::write::points::{Target, WriteContext};
 
 /// Begins a COPY.
 pub(crate) async fn copy(
@@ -64,7 +65,7 @@ pub(crate) async fn copy(
         return Ok(Output::CopyIn(Box::new(CopyIn(Destination::Ordinary(Box::new(copy))))));
     }
     let (database, table) = session.user_table(&name)?;
-    session.begin_load(&table).await?;
+    transaction::begin_load(session, &table).await?;
     let target = Target::new(database, table, &names, WriteContext::of(session))?;
     session.check(Need::Write(target.object()))?;
     let defaults = Defaults::of(session, &target.database, &target.table).await?;

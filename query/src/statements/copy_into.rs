@@ -8,140 +8,141 @@ use object_store::ObjectStoreExt;
 use sql::statement::{CopyInto, CopyIntoWhat, FileOptions, Statement};
 use values::error::{Error, Result};
 
-use crate::planning;
-use crate::session::Session;
 use crate::statements::output::{Output, rows};
-use crate::write::defaults::Defaults;
-use crate::write::import::{Import, preview};
-use crate::write::ordinary::{load, table_named};
+use crate::statements::transaction;
 use instance::access::{Need, Object};
 use instance::database::threads::AbortOnDrop;
 use instance::files::export::Target;
 use instance::files::format::FileForm;
 use instance::files::location::{files_error, locate};
+use session::Session;
+use session::planning;
+use session::write::defaults::Defaults;
+use session::write::import::{Import, preview};
+use session::write::ordinary::{load, table_named};
 
 /// Runs COPY INTO, on the threads of queries: files are unpacked and read there.
 pub(crate) async fn copy_into(session: &Arc<Session>, copy: &CopyInto) -> Result<Output> {
     if let CopyIntoWhat::Table { table, .. } = &copy.what
         && let Ok((_, table)) = session.user_table(table)
     {
-        session.begin_load(&table).await?;
+        transaction::begin_load(session, &table).await?;
     }
     let threads = session.database().query_threads();
     let (session, copy) = (Arc::clone(session), copy.clone());
     let run = async move {
         match &copy.what {
-            CopyIntoWhat::Table { table, columns } => session.import(&copy, (table, columns)).await,
-            CopyIntoWhat::Location(source) => session.export(&copy, source).await,
+            CopyIntoWhat::Table { table, columns } => {
+                import(&session, &copy, (table, columns)).await
+            }
+            CopyIntoWhat::Location(source) => export(&session, &copy, source).await,
         }
     };
     AbortOnDrop(threads.spawn(run)).finish().await
 }
 
-impl Session {
-    /// Runs COPY INTO a table.
-    pub(crate) async fn import(
-        self: &Arc<Self>,
-        copy: &CopyInto,
-        (table, columns): (&[String], &[String]),
-    ) -> Result<Output> {
-        if self.temporary.named(table).is_some() {
-            return Err(Error::unsupported("COPY into a temporary table").hint("use INSERT"));
-        }
-        let ordinary = table_named(self, table);
-        let (database, table) = match &ordinary {
-            Some(found) => (self.user_database(&self.split_table(table)?.0)?, Arc::clone(found)),
-            None => self.user_table(table)?,
-        };
-        self.check(Need::Write(Object::table(database.id, table.id)))?;
-        self.check(Need::Govern)?;
-        let Options { format, is_preview, .. } = Options::of(copy)?;
-        let mut form = FileForm::of(&format, &copy.url)?;
-        self.complete_options(&mut form.reading);
-        let location =
-            locate(self.database(), self.identity(), &copy.url, &copy.connection).await?;
-        let files = location.objects().await.map_err(files_error)?;
-        if files.is_empty() {
-            return Err(Error::new("58P01", format!("there is no file at \"{}\"", copy.url)));
-        }
-        if ordinary.is_some() {
-            if is_preview {
-                return Err(Error::unsupported("preview for an ordinary table")
-                    .hint("load it in a transaction, and ROLLBACK"));
-            }
-            let loaded = load::import(self, (table, columns), (&location, &form), &files);
-            return Ok(Output::Affected("COPY", Box::pin(loaded).await?));
-        }
-        let columns = columns.to_vec();
-        let session = Arc::clone(self);
-        let bytes_total = files.iter().map(|file| file.size).sum();
-        let progress = self.begin_copy(("COPY FROM", "FILE"), bytes_total);
-        let defaults = Defaults::of(self, &database, &table).await?;
-        let import = Import {
-            session,
-            location,
-            form,
-            database,
-            table,
-            columns,
-            defaults,
-            progress,
-            preview: is_preview.then(Default::default),
-        };
+/// Runs COPY INTO a table.
+pub(crate) async fn import(
+    session: &Arc<Session>,
+    copy: &CopyInto,
+    (table, columns): (&[String], &[String]),
+) -> Result<Output> {
+    if session.temporary.named(table).is_some() {
+        return Err(Error::unsupported("COPY into a temporary table").hint("use INSERT"));
+    }
+    let ordinary = table_named(session, table);
+    let (database, table) = match &ordinary {
+        Some(found) => (session.user_database(&session.split_table(table)?.0)?, Arc::clone(found)),
+        None => session.user_table(table)?,
+    };
+    session.check(Need::Write(Object::table(database.id, table.id)))?;
+    session.check(Need::Govern)?;
+    let Options { format, is_preview, .. } = Options::of(copy)?;
+    let mut form = FileForm::of(&format, &copy.url)?;
+    session.complete_options(&mut form.reading);
+    let location =
+        locate(session.database(), session.identity(), &copy.url, &copy.connection).await?;
+    let files = location.objects().await.map_err(files_error)?;
+    if files.is_empty() {
+        return Err(Error::new("58P01", format!("there is no file at \"{}\"", copy.url)));
+    }
+    if ordinary.is_some() {
         if is_preview {
-            return Ok(rows(Box::pin(import.preview(&files)).await?));
+            return Err(Error::unsupported("preview for an ordinary table")
+                .hint("load it in a transaction, and ROLLBACK"));
         }
-        Ok(Output::Affected("COPY", Box::pin(import.files(&files)).await?))
+        let loaded = load::import(session, (table, columns), (&location, &form), &files);
+        return Ok(Output::Affected("COPY", Box::pin(loaded).await?));
     }
+    let columns = columns.to_vec();
+    let session = Arc::clone(session);
+    let bytes_total = files.iter().map(|file| file.size).sum();
+    let progress = session.begin_copy(("COPY FROM", "FILE"), bytes_total);
+    let defaults = Defaults::of(&session, &database, &table).await?;
+    let import = Import {
+        session,
+        location,
+        form,
+        database,
+        table,
+        columns,
+        defaults,
+        progress,
+        preview: is_preview.then(Default::default),
+    };
+    if is_preview {
+        return Ok(rows(Box::pin(import.preview(&files)).await?));
+    }
+    Ok(Output::Affected("COPY", Box::pin(import.files(&files)).await?))
+}
 
-    /// Runs COPY INTO a location.
-    pub(crate) async fn export(
-        self: &Arc<Self>,
-        copy: &CopyInto,
-        source: &Statement,
-    ) -> Result<Output> {
-        // They are the tenant's: a file is there for all who may read files.
-        self.check(Need::Govern)?;
-        let Options { format, overwrite, .. } = Options::of(copy)?;
-        let form = FileForm::of_export(&format, &copy.url)?;
-        let location =
-            locate(self.database(), self.identity(), &copy.url, &copy.connection).await?;
-        let rows = planning::query(self, source, &[]).await?;
-        let old = location.objects().await.map_err(files_error)?;
-        if !overwrite && let Some(there) = old.first() {
-            let message = format!("there is a file \"{}\" already", there.location);
-            return Err(Error::new("42P07", message).hint("COPY_OPTIONS = (overwrite = true)"));
-        }
-        let run = (!FileForm::names_file(&format, &copy.url)).then(|| {
-            let at = chrono::DateTime::from_timestamp_nanos(self.now_ns());
-            format!("{}-", at.format("%Y%m%dT%H%M%S%9f"))
-        });
-        let progress = self.begin_copy(("COPY TO", "FILE"), 0);
-        let target = Target { location, form, run, progress };
-        let (sent, count) = target.write(rows).await?;
-        let mut made = Vec::with_capacity(sent.len());
-        for one in sent {
-            match one.complete().await {
-                Ok(path) => made.push(path),
-                Err(error) => {
-                    // All or none are to be seen.
-                    for path in &made {
-                        drop(target.location.store.delete(path).await);
-                    }
-                    return Err(files_error(error));
+/// Runs COPY INTO a location.
+pub(crate) async fn export(
+    session: &Arc<Session>,
+    copy: &CopyInto,
+    source: &Statement,
+) -> Result<Output> {
+    // They are the tenant's: a file is there for all who may read files.
+    session.check(Need::Govern)?;
+    let Options { format, overwrite, .. } = Options::of(copy)?;
+    let form = FileForm::of_export(&format, &copy.url)?;
+    let location =
+        locate(session.database(), session.identity(), &copy.url, &copy.connection).await?;
+    let rows = planning::query(session, source, &[]).await?;
+    let old = location.objects().await.map_err(files_error)?;
+    if !overwrite && let Some(there) = old.first() {
+        let message = format!("there is a file \"{}\" already", there.location);
+        return Err(Error::new("42P07", message).hint("COPY_OPTIONS = (overwrite = true)"));
+    }
+    let run = (!FileForm::names_file(&format, &copy.url)).then(|| {
+        let at = chrono::DateTime::from_timestamp_nanos(session.now_ns());
+        format!("{}-", at.format("%Y%m%dT%H%M%S%9f"))
+    });
+    let progress = session.begin_copy(("COPY TO", "FILE"), 0);
+    let target = Target { location, form, run, progress };
+    let (sent, count) = target.write(rows).await?;
+    let mut made = Vec::with_capacity(sent.len());
+    for one in sent {
+        match one.complete().await {
+            Ok(path) => made.push(path),
+            Err(error) => {
+                // All or none are to be seen.
+                for path in &made {
+                    drop(target.location.store.delete(path).await);
                 }
+                return Err(files_error(error));
             }
         }
-        target.sync(&made).await?;
-        let ending = format!(".{}", target.form.ending());
-        let replaced = old.iter().filter(|object| {
-            object.location.as_ref().ends_with(&ending) && !made.contains(&object.location)
-        });
-        for object in replaced {
-            target.location.store.delete(&object.location).await.map_err(files_error)?;
-        }
-        Ok(Output::Affected("COPY", count))
     }
+    target.sync(&made).await?;
+    let ending = format!(".{}", target.form.ending());
+    let replaced = old.iter().filter(|object| {
+        object.location.as_ref().ends_with(&ending) && !made.contains(&object.location)
+    });
+    for object in replaced {
+        target.location.store.delete(&object.location).await.map_err(files_error)?;
+    }
+    Ok(Output::Affected("COPY", count))
 }
 
 /// The options of a statement. Those of the format may also stand in COPY_OPTIONS or WITH.

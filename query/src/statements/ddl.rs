@@ -1,12 +1,12 @@
 //! Definitions: checks who asks, names what is meant, and lets the catalog decide.
 
 mod databases;
-mod ordinary;
+pub(crate) mod ordinary;
 mod primary_key;
 mod restore;
-mod tables;
+pub(crate) mod tables;
 mod tenants;
-mod undecided;
+pub(crate) mod undecided;
 
 use std::sync::Arc;
 
@@ -15,13 +15,20 @@ use model::UserId;
 use sql::statement::definition::{Definition, GrantedOn, UserAction, UserOptions};
 use values::error::{Error, Result};
 
-use crate::session::Session;
-use crate::session::notice::Notice;
+use crate::statements::ddl::ordinary::define_ordinary;
+use crate::statements::ddl::ordinary::drop_with_ordinary;
+use crate::statements::ddl::ordinary::is_ordinary;
+use crate::statements::external;
+use crate::statements::lock;
 use crate::statements::output::Output;
+use crate::statements::roles;
+use crate::statements::views;
 use instance::access::public_key::PublicKey;
 use instance::access::scram::make_verifier;
 use instance::access::{Need, Object};
 use instance::catalog::pg_catalog::listings::OWNER;
+use session::Session;
+use session::state::notice::Notice;
 
 /// Runs a definition.
 pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> Result<Output> {
@@ -30,175 +37,185 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
         Def::CreateTenant { .. }
         | Def::AlterTenant { .. }
         | Def::DropTenant { .. }
-        | Def::RecoverTenant { .. } => session.define_tenant(definition).await,
+        | Def::RecoverTenant { .. } => tenants::define_tenant(session, definition).await,
         Def::CreateUser { .. } | Def::AlterUser { .. } | Def::DropUser { .. } => {
-            session.define_user(definition).await
+            define_user(session, definition).await
         }
         Def::CreateRole { name, if_not_exists, inherits } => {
-            session.create_role(name, *if_not_exists, *inherits).await
+            roles::create_role(session, name, *if_not_exists, *inherits).await
         }
-        Def::DropRole { name, .. } if session.has_role(name) => session.drop_role(name).await,
+        Def::DropRole { name, .. } if roles::has_role(session, name) => {
+            roles::drop_role(session, name).await
+        }
         Def::DropRole { name, if_exists } => {
             let (name, if_exists) = (name.clone(), *if_exists);
-            session.define_user(&Def::DropUser { name, if_exists }).await
+            define_user(session, &Def::DropUser { name, if_exists }).await
         }
-        Def::CreateExternal(new) => session.create_external(new).await,
+        Def::CreateExternal(new) => external::create_external(session, new).await,
         Def::CreateView { name, columns, replace, query } => {
-            session.create_view((name, columns), *replace, query).await
+            views::create_view(session, (name, columns), *replace, query).await
         }
-        Def::DropView { names, if_exists } => session.drop_views(names, *if_exists).await,
-        Def::Grant(statement) => session.grant(statement).await,
-        Def::Membership(membership) => session.change_membership(membership).await,
+        Def::DropView { names, if_exists } => views::drop_views(session, names, *if_exists).await,
+        Def::Grant(statement) => roles::grant(session, statement).await,
+        Def::Membership(membership) => roles::change_membership(session, membership).await,
         Def::CreateDatabase { .. }
         | Def::AlterDatabase { .. }
         | Def::DropDatabase { .. }
-        | Def::RecoverDatabase { .. } => session.define_database(definition).await,
+        | Def::RecoverDatabase { .. } => databases::define_database(session, definition).await,
         Def::CreateTable { name, if_not_exists, columns, keyless, undecided, key_name } => {
-            columns.iter().for_each(|column| session.note_widening(column));
+            columns.iter().for_each(|column| tables::note_widening(session, column));
             let columns = columns.iter().map(tables::new_column).collect();
-            session
-                .create_table(
-                    (name, *if_not_exists),
-                    columns,
-                    (*keyless, key_name.clone()),
-                    undecided.as_ref(),
-                )
-                .await
+            tables::create_table(
+                session,
+                (name, *if_not_exists),
+                columns,
+                (*keyless, key_name.clone()),
+                undecided.as_ref(),
+            )
+            .await
         }
-        Def::Ordinary(ddl) => session.define_ordinary(ddl).await,
+        Def::Ordinary(ddl) => define_ordinary(session, ddl).await,
         Def::CreateTableLike { name, if_not_exists, like } => {
-            session.create_table_like((name, *if_not_exists), like).await
+            tables::create_table_like(session, (name, *if_not_exists), like).await
         }
         Def::AlterTable { name, if_exists, actions, ordinary } => {
-            Box::pin(session.alter_any_table((name, *if_exists), actions, ordinary)).await
+            Box::pin(undecided::alter_any_table(session, (name, *if_exists), actions, ordinary))
+                .await
         }
-        Def::Owner { object, user } => session.set_owner(object, user.as_deref()),
+        Def::Owner { object, user } => set_owner(session, object, user.as_deref()),
         Def::DropTable { names, if_exists, cascade } => {
-            match names.iter().any(|name| session.is_ordinary(name)) {
-                true => session.drop_with_ordinary(names, (*if_exists, *cascade)).await,
-                false => session.drop_tables(names, *if_exists).await,
+            match names.iter().any(|name| is_ordinary(session, name)) {
+                true => drop_with_ordinary(session, names, (*if_exists, *cascade)).await,
+                false => tables::drop_tables(session, names, *if_exists).await,
             }
         }
     }
 }
 
-impl Session {
-    pub(crate) async fn submit(&self, command: Command, tag: &'static str) -> Result<Output> {
-        self.submit_all(vec![command]).await?;
-        Ok(Output::Done(tag))
-    }
+pub(crate) async fn submit(
+    session: &Session,
+    command: Command,
+    tag: &'static str,
+) -> Result<Output> {
+    session.submit_all(vec![command]).await?;
+    Ok(Output::Done(tag))
+}
 
-    /// Does nothing, and says so.
-    pub(crate) fn skip(&self, what: &str, name: &str, because: &str, tag: &'static str) -> Output {
-        self.notice(Notice::plain(format!("{what} \"{name}\" {because}, skipping")));
-        Output::Done(tag)
-    }
+/// Does nothing, and says so.
+pub(crate) fn skip(
+    session: &Session,
+    what: &str,
+    name: &str,
+    because: &str,
+    tag: &'static str,
+) -> Output {
+    session.notice(Notice::plain(format!("{what} \"{name}\" {because}, skipping")));
+    Output::Done(tag)
+}
 
-    pub(crate) fn user_id(&self, name: &str) -> Result<UserId> {
-        let catalog = self.catalog();
-        catalog.user(name).map(|user| user.id).ok_or_else(|| missing("user", name))
-    }
+pub(crate) fn user_id(session: &Session, name: &str) -> Result<UserId> {
+    let catalog = session.catalog();
+    catalog.user(name).map(|user| user.id).ok_or_else(|| missing("user", name))
+}
 
-    /// Accepts the OWNER TO of dumps and migrations. Objects have no owner of their own, so it changes nothing.
-    fn set_owner(&self, object: &GrantedOn, user: Option<&str>) -> Result<Output> {
-        let (object, tag) = match object {
-            GrantedOn::Table(name) => (self.relation_object(name)?, "ALTER TABLE"),
-            // As `pg_dump --create` writes it of the tenant that it has just created.
-            GrantedOn::Database(name)
-                if self.user_database(name).is_err()
-                    && self.check(Need::Administer).is_ok()
-                    && self.catalog().tenant(name).is_some() =>
-            {
-                return Ok(self.ignore_owner(user, "ALTER DATABASE"));
-            }
-            GrantedOn::Database(name) => {
-                (Object::database(self.user_database(name)?.id), "ALTER SCHEMA")
-            }
-        };
-        self.check(Need::Define(object))?;
-        Ok(self.ignore_owner(user, tag))
-    }
-
-    fn ignore_owner(&self, user: Option<&str>, tag: &'static str) -> Output {
-        let user = user.unwrap_or(self.user_name());
-        if user != OWNER {
-            let message =
-                format!("OWNER TO \"{user}\" has no effect: use GRANT to give privileges");
-            self.notice(Notice::warning("01000", message));
+/// Accepts the OWNER TO of dumps and migrations. Objects have no owner of their own, so it changes nothing.
+fn set_owner(session: &Session, object: &GrantedOn, user: Option<&str>) -> Result<Output> {
+    let (object, tag) = match object {
+        GrantedOn::Table(name) => (lock::relation_object(session, name)?, "ALTER TABLE"),
+        // As `pg_dump --create` writes it of the tenant that it has just created.
+        GrantedOn::Database(name)
+            if session.user_database(name).is_err()
+                && session.check(Need::Administer).is_ok()
+                && session.catalog().tenant(name).is_some() =>
+        {
+            return Ok(ignore_owner(session, user, "ALTER DATABASE"));
         }
-        Output::Done(tag)
-    }
-
-    async fn define_user(&self, definition: &Definition) -> Result<Output> {
-        let catalog = self.catalog();
-        match definition {
-            Definition::CreateUser { name, if_not_exists, options } => {
-                self.check(Need::Administer)?;
-                if *if_not_exists && catalog.user(name).is_some() {
-                    return Ok(self.skip("user", name, "already exists", "CREATE ROLE"));
-                }
-                let verifier = verifier_of(options)?;
-                let rsa_public_key = public_key_of(options)?.flatten();
-                let user = NewUser {
-                    name: name.clone(),
-                    verifier,
-                    admin: options.admin.unwrap_or(false),
-                    comment: options.comment.clone().unwrap_or_default(),
-                    must_change_password: options.must_change_password.unwrap_or(false),
-                    rsa_public_key,
-                };
-                self.submit(Command::CreateUser(user), "CREATE ROLE").await
-            }
-            Definition::AlterUser { name, action } => {
-                let user = catalog.user(name).ok_or_else(|| missing("user", name));
-                let own = user.as_ref().is_ok_and(|user| user.id == self.identity().user);
-                // Everyone may change the own password and key, nothing else of the own.
-                let only_proof = matches!(action, UserAction::Set(options)
-                    if options.admin.is_none()
-                        && options.comment.is_none()
-                        && options.must_change_password.is_none());
-                if !(own && only_proof) {
-                    self.check(Need::Administer)?;
-                }
-                self.alter_user(user?, action).await
-            }
-            Definition::DropUser { name, if_exists } => {
-                self.check(Need::Administer)?;
-                match catalog.user(name) {
-                    Some(user) => {
-                        self.submit(Command::DropUser { user: user.id }, "DROP ROLE").await
-                    }
-                    None if *if_exists => {
-                        Ok(self.skip("user", name, "does not exist", "DROP ROLE"))
-                    }
-                    None => Err(missing("user", name)),
-                }
-            }
-            _ => Err(Error::internal("a user was expected")),
+        GrantedOn::Database(name) => {
+            (Object::database(session.user_database(name)?.id), "ALTER SCHEMA")
         }
-    }
+    };
+    session.check(Need::Define(object))?;
+    Ok(ignore_owner(session, user, tag))
+}
 
-    async fn alter_user(&self, user: &Arc<User>, action: &UserAction) -> Result<Output> {
-        let mut changes = Vec::new();
-        match action {
-            UserAction::Rename(name) => changes.push(UserChange::Rename(name.clone())),
-            UserAction::Set(options) => {
-                let verifier = verifier_of(options)?;
-                let key = public_key_of(options)?;
-                let done = verifier.is_some() && user.must_change_password;
-                changes.extend(verifier.map(|verifier| UserChange::Verifier(Some(verifier))));
-                changes.extend(key.map(UserChange::RsaPublicKey));
-                changes.extend(done.then_some(UserChange::MustChangePassword(false)));
-                changes.extend(options.comment.clone().map(UserChange::Comment));
-                changes.extend(options.admin.map(UserChange::Admin));
-                changes.extend(options.must_change_password.map(UserChange::MustChangePassword));
+fn ignore_owner(session: &Session, user: Option<&str>, tag: &'static str) -> Output {
+    let user = user.unwrap_or(session.user_name());
+    if user != OWNER {
+        let message = format!("OWNER TO \"{user}\" has no effect: use GRANT to give privileges");
+        session.notice(Notice::warning("01000", message));
+    }
+    Output::Done(tag)
+}
+
+async fn define_user(session: &Session, definition: &Definition) -> Result<Output> {
+    let catalog = session.catalog();
+    match definition {
+        Definition::CreateUser { name, if_not_exists, options } => {
+            session.check(Need::Administer)?;
+            if *if_not_exists && catalog.user(name).is_some() {
+                return Ok(skip(session, "user", name, "already exists", "CREATE ROLE"));
+            }
+            let verifier = verifier_of(options)?;
+            let rsa_public_key = public_key_of(options)?.flatten();
+            let user = NewUser {
+                name: name.clone(),
+                verifier,
+                admin: options.admin.unwrap_or(false),
+                comment: options.comment.clone().unwrap_or_default(),
+                must_change_password: options.must_change_password.unwrap_or(false),
+                rsa_public_key,
+            };
+            submit(session, Command::CreateUser(user), "CREATE ROLE").await
+        }
+        Definition::AlterUser { name, action } => {
+            let user = catalog.user(name).ok_or_else(|| missing("user", name));
+            let own = user.as_ref().is_ok_and(|user| user.id == session.identity().user);
+            // Everyone may change the own password and key, nothing else of the own.
+            let only_proof = matches!(action, UserAction::Set(options)
+                if options.admin.is_none()
+                    && options.comment.is_none()
+                    && options.must_change_password.is_none());
+            if !(own && only_proof) {
+                session.check(Need::Administer)?;
+            }
+            alter_user(session, user?, action).await
+        }
+        Definition::DropUser { name, if_exists } => {
+            session.check(Need::Administer)?;
+            match catalog.user(name) {
+                Some(user) => {
+                    submit(session, Command::DropUser { user: user.id }, "DROP ROLE").await
+                }
+                None if *if_exists => {
+                    Ok(skip(session, "user", name, "does not exist", "DROP ROLE"))
+                }
+                None => Err(missing("user", name)),
             }
         }
-        let commands = changes.into_iter();
-        let commands = commands.map(|change| Command::AlterUser { user: user.id, change });
-        self.submit_all(commands.collect()).await?;
-        Ok(Output::Done("ALTER ROLE"))
+        _ => Err(Error::internal("a user was expected")),
     }
+}
+
+async fn alter_user(session: &Session, user: &Arc<User>, action: &UserAction) -> Result<Output> {
+    let mut changes = Vec::new();
+    match action {
+        UserAction::Rename(name) => changes.push(UserChange::Rename(name.clone())),
+        UserAction::Set(options) => {
+            let verifier = verifier_of(options)?;
+            let key = public_key_of(options)?;
+            let done = verifier.is_some() && user.must_change_password;
+            changes.extend(verifier.map(|verifier| UserChange::Verifier(Some(verifier))));
+            changes.extend(key.map(UserChange::RsaPublicKey));
+            changes.extend(done.then_some(UserChange::MustChangePassword(false)));
+            changes.extend(options.comment.clone().map(UserChange::Comment));
+            changes.extend(options.admin.map(UserChange::Admin));
+            changes.extend(options.must_change_password.map(UserChange::MustChangePassword));
+        }
+    }
+    let commands = changes.into_iter();
+    let commands = commands.map(|change| Command::AlterUser { user: user.id, change });
+    session.submit_all(commands.collect()).await?;
+    Ok(Output::Done("ALTER ROLE"))
 }
 
 /// Returns the verifier of a new password, or the one that is given.

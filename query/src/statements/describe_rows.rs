@@ -8,36 +8,36 @@ use ordinary::write::describe;
 use sql::statement::Statement;
 use values::error::Result;
 
-use crate::session::Session;
-use crate::session::prepared::Prepared;
+use crate::statements::prepare;
+use session::Session;
+use session::state::prepared::Prepared;
 
-impl Session {
-    pub(super) async fn prepare_ordinary(
-        &self,
-        table: &TableSchema,
-        statement: Statement,
-        declared: &[Option<DataType>],
-    ) -> Result<Prepared> {
-        let mut description = describe(table, &statement, declared)?;
-        let readings =
-            std::mem::take(&mut description.readings).into_iter().map(|query| (query, false));
-        let queries: Vec<_> =
-            readings.chain(description.returned.take().map(|query| (query, true))).collect();
-        for (query, is_returned) in queries {
-            let found =
-                Box::pin(self.prepare_statement(query.clone(), &description.parameters)).await?;
-            description.learn(&query, &found.parameters);
-            if is_returned {
-                description.columns = found.columns;
-            }
+pub(super) async fn prepare_ordinary(
+    session: &Session,
+    table: &TableSchema,
+    statement: Statement,
+    declared: &[Option<DataType>],
+) -> Result<Prepared> {
+    let mut description = describe(table, &statement, declared)?;
+    let readings =
+        std::mem::take(&mut description.readings).into_iter().map(|query| (query, false));
+    let queries: Vec<_> =
+        readings.chain(description.returned.take().map(|query| (query, true))).collect();
+    for (query, is_returned) in queries {
+        let found =
+            Box::pin(prepare::prepare_statement(session, query.clone(), &description.parameters))
+                .await?;
+        description.learn(&query, &found.parameters);
+        if is_returned {
+            description.columns = found.columns;
         }
-        let parameters =
-            description.parameters.into_iter().map(|found| found.unwrap_or(DataType::Utf8));
-        Ok(Prepared {
-            statement: Some(Arc::new(statement)),
-            parameters: parameters.collect(),
-            casts: description.casts,
-            columns: description.columns,
-        })
     }
+    let parameters =
+        description.parameters.into_iter().map(|found| found.unwrap_or(DataType::Utf8));
+    Ok(Prepared {
+        statement: Some(Arc::new(statement)),
+        parameters: parameters.collect(),
+        casts: description.casts,
+        columns: description.columns,
+    })
 }

@@ -14,36 +14,34 @@ use ordinary::written::dump::{Numbers, statements};
 use values::error::{Error, Result};
 use values::quoting;
 
-use crate::session::Session;
 use crate::statements::external::CLAUSES;
 use crate::statements::temporary::define::sql_type_of;
 use instance::access::Need;
 use instance::catalog::external::{ExternalParts, external_parts};
+use session::Session;
 
-impl Session {
-    /// Returns the statements that make some tenants, or all, and the users of the installation.
-    pub(crate) async fn ddl_lines(&self, tenants: &[String]) -> Result<Vec<Vec<String>>> {
-        self.check(Need::Administer)?;
-        let catalog = self.catalog();
-        if let Some(unknown) = tenants.iter().find(|name| catalog.tenant(name).is_none()) {
-            return Err(Error::new("3D000", format!("tenant \"{unknown}\" does not exist")));
-        }
-        let mut lines: Vec<String> = catalog.users().map(|user| user_line(user)).collect();
-        lines.extend(catalog.policies().map(|policy| policy_line(policy)));
-        let wanted = |tenant: &&Tenant| tenants.is_empty() || tenants.contains(&tenant.name);
-        let all: Vec<&Tenant> = catalog.tenants().map(AsRef::as_ref).collect();
-        let all = all.into_iter().filter(|tenant| tenant.drop_at.is_none());
-        for tenant in all.filter(wanted).collect::<Vec<_>>() {
-            let relations = catalog.databases(tenant.id).flat_map(|one| catalog.relations(one.id));
-            let sequences: Vec<_> = relations.filter(|one| one.sequence().is_some()).collect();
-            let (mut numbers, database) = (Numbers::new(), self.database());
-            for one in sequences {
-                numbers.insert(one.id, database.sequences().state(database.cluster(), one).await?);
-            }
-            tenant_lines(&catalog, tenant, &numbers, &mut lines);
-        }
-        Ok(lines.into_iter().map(|line| vec![line]).collect())
+/// Returns the statements that make some tenants, or all, and the users of the installation.
+pub(crate) async fn ddl_lines(session: &Session, tenants: &[String]) -> Result<Vec<Vec<String>>> {
+    session.check(Need::Administer)?;
+    let catalog = session.catalog();
+    if let Some(unknown) = tenants.iter().find(|name| catalog.tenant(name).is_none()) {
+        return Err(Error::new("3D000", format!("tenant \"{unknown}\" does not exist")));
     }
+    let mut lines: Vec<String> = catalog.users().map(|user| user_line(user)).collect();
+    lines.extend(catalog.policies().map(|policy| policy_line(policy)));
+    let wanted = |tenant: &&Tenant| tenants.is_empty() || tenants.contains(&tenant.name);
+    let all: Vec<&Tenant> = catalog.tenants().map(AsRef::as_ref).collect();
+    let all = all.into_iter().filter(|tenant| tenant.drop_at.is_none());
+    for tenant in all.filter(wanted).collect::<Vec<_>>() {
+        let relations = catalog.databases(tenant.id).flat_map(|one| catalog.relations(one.id));
+        let sequences: Vec<_> = relations.filter(|one| one.sequence().is_some()).collect();
+        let (mut numbers, database) = (Numbers::new(), session.database());
+        for one in sequences {
+            numbers.insert(one.id, database.sequences().state(database.cluster(), one).await?);
+        }
+        tenant_lines(&catalog, tenant, &numbers, &mut lines);
+    }
+    Ok(lines.into_iter().map(|line| vec![line]).collect())
 }
 
 /// Writes a span in the one unit that says it exactly: months and years are read as others than they are told.

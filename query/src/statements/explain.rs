@@ -13,11 +13,11 @@ use sql::statement::{ExplainExecute, Statement};
 use values::error::{Error, Result};
 use values::pg_type::{JSON, TEXT, pg_field};
 
-use crate::planning;
-use crate::session::Session;
 use crate::statements::output::Output;
 use crate::statements::prepared::to_execute;
 use instance::access::Need;
+use session::Session;
+use session::planning;
 
 pub(super) fn schema(explain: &ExplainExecute) -> SchemaRef {
     Arc::new(Schema::new(vec![pg_field(

@@ -6,10 +6,11 @@ use meta::{Catalog, Command, VnodeState};
 use model::{DatabaseId, TenantId, VnodeId};
 use values::error::{Error, Result};
 
-use crate::session::Session;
+use crate::statements::ddl::submit;
 use crate::statements::output::Output;
 use instance::access::Need;
 use instance::catalog::descriptions::time_text;
+use session::Session;
 
 /// Columns of SHOW JOBS.
 pub(crate) const COLUMNS: [&str; 4] = ["job", "kind", "object", "detail"];
@@ -68,29 +69,26 @@ fn jobs(catalog: &Catalog) -> Vec<(Job, &'static str, String, String)> {
     jobs
 }
 
-impl Session {
-    pub(crate) fn job_lines(&self) -> Result<Vec<Vec<String>>> {
-        self.check(Need::Administer)?;
-        let jobs = jobs(&self.catalog());
-        let line = |(job, kind, object, detail): (Job, &str, String, String)| {
-            vec![job.to_string(), kind.to_owned(), object, detail]
-        };
-        Ok(jobs.into_iter().map(line).collect())
-    }
+pub(crate) fn job_lines(session: &Session) -> Result<Vec<Vec<String>>> {
+    session.check(Need::Administer)?;
+    let jobs = jobs(&session.catalog());
+    let line = |(job, kind, object, detail): (Job, &str, String, String)| {
+        vec![job.to_string(), kind.to_owned(), object, detail]
+    };
+    Ok(jobs.into_iter().map(line).collect())
+}
 
-    /// Gives a job up: a vnode that is being filled goes again, what waits to be dropped is brought back.
-    pub(crate) async fn kill_job(&self, name: &str) -> Result<Output> {
-        let jobs = jobs(&self.catalog());
-        let found = jobs.into_iter().map(|(job, ..)| job).find(|job| job.to_string() == name);
-        let job = found.ok_or_else(|| {
-            Error::new("42704", format!("job \"{name}\" does not exist"))
-                .hint("SHOW JOBS lists them")
-        })?;
-        let command = match job {
-            Job::Fill(vnode) => Command::GiveUpVnode { vnode },
-            Job::DropDatabase(database) => Command::RecoverDatabase { database },
-            Job::DropTenant(tenant) => Command::RecoverTenant { tenant },
-        };
-        self.submit(command, "KILL JOB").await
-    }
+/// Gives a job up: a vnode that is being filled goes again, what waits to be dropped is brought back.
+pub(crate) async fn kill_job(session: &Session, name: &str) -> Result<Output> {
+    let jobs = jobs(&session.catalog());
+    let found = jobs.into_iter().map(|(job, ..)| job).find(|job| job.to_string() == name);
+    let job = found.ok_or_else(|| {
+        Error::new("42704", format!("job \"{name}\" does not exist")).hint("SHOW JOBS lists them")
+    })?;
+    let command = match job {
+        Job::Fill(vnode) => Command::GiveUpVnode { vnode },
+        Job::DropDatabase(database) => Command::RecoverDatabase { database },
+        Job::DropTenant(tenant) => Command::RecoverTenant { tenant },
+    };
+    submit(session, command, "KILL JOB").await
 }

@@ -3,13 +3,14 @@
 
 use values::error::{Error, Result};
 
-use crate::session::Session;
+use crate::statements::ddl::tables;
 use crate::statements::output::Output;
 use instance::access::{Need, Object};
+use session::Session;
 
 pub(super) fn lock(session: &Session, names: &[Vec<String>]) -> Result<Output> {
     for name in names.iter().filter(|name| session.temporary.named(name).is_none()) {
-        session.check(Need::Read(session.relation_object(name)?))?;
+        session.check(Need::Read(relation_object(session, name)?))?;
     }
     if !session.is_in_block() {
         return Err(Error::new("25P01", "LOCK TABLE can only be used in transaction blocks"));
@@ -17,15 +18,13 @@ pub(super) fn lock(session: &Session, names: &[Vec<String>]) -> Result<Output> {
     Ok(Output::Done("LOCK TABLE"))
 }
 
-impl Session {
-    /// Finds a table, a view or an external table, as privileges name it.
-    pub(super) fn relation_object(&self, name: &[String]) -> Result<Object> {
-        if let Some(view) = self.stored_view(name)? {
-            return Ok(Object::table(view.database, view.id));
-        }
-        if let Some(relation) = self.relation_named(name) {
-            return Ok(Object::table(relation.database, relation.id));
-        }
-        self.user_table(name).map(|(database, table)| Object::table(database.id, table.id))
+/// Finds a table, a view or an external table, as privileges name it.
+pub(super) fn relation_object(session: &Session, name: &[String]) -> Result<Object> {
+    if let Some(view) = tables::stored_view(session, name)? {
+        return Ok(Object::table(view.database, view.id));
     }
+    if let Some(relation) = session.relation_named(name) {
+        return Ok(Object::table(relation.database, relation.id));
+    }
+    session.user_table(name).map(|(database, table)| Object::table(database.id, table.id))
 }

@@ -11,10 +11,12 @@ use model::{NodeId, ReplicaSetId, VnodeId};
 use sql::statement::NodeStatement;
 use values::error::{Error, Result};
 
-use crate::session::Session;
+use crate::statements::jobs;
 use crate::statements::output::{Output, rows};
+use crate::statements::policies;
 use instance::access::Need;
 use instance::catalog::descriptions::time_text;
+use session::Session;
 
 /// A node that gave no sign of life for longer is shown as silent.
 const SILENT_MS: u64 = 5_000;
@@ -61,21 +63,23 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
     use NodeStatement as Node;
     session.check(Need::Administer)?;
     match statement {
-        Node::Checksum(set) => session.checksum_group(ReplicaSetId(*set)).await,
-        Node::Repair(set) => session.repair_replicas(ReplicaSetId(*set)).await,
-        Node::TruncateShards(database) => session.truncate_shards(database.as_deref()).await,
-        Node::KillJob(name) => session.kill_job(name).await,
+        Node::Checksum(set) => checksum_group(session, ReplicaSetId(*set)).await,
+        Node::Repair(set) => repair_replicas(session, ReplicaSetId(*set)).await,
+        Node::TruncateShards(database) => truncate_shards(session, database.as_deref()).await,
+        Node::KillJob(name) => jobs::kill_job(session, name).await,
         Node::ConfirmClock => {
             session.database().cluster().confirm_clock().await.map_err(storage_error)?;
             Ok(Output::Done("ALTER SYSTEM"))
         }
         Node::CreatePolicy { name, if_not_exists, terms } => {
-            session.create_policy(name, *if_not_exists, terms).await
+            policies::create_policy(session, name, *if_not_exists, terms).await
         }
         Node::AlterPolicy { name, if_exists, terms } => {
-            session.alter_policy(name, *if_exists, terms).await
+            policies::alter_policy(session, name, *if_exists, terms).await
         }
-        Node::DropPolicy { name, if_exists } => session.drop_policy(name, *if_exists).await,
+        Node::DropPolicy { name, if_exists } => {
+            policies::drop_policy(session, name, *if_exists).await
+        }
         Node::Promote(set, node) => {
             let vnode = vnode_on(&session.catalog(), *set, *node)?;
             session.database().cluster().promote(vnode).await.map_err(storage_error)?;
@@ -103,155 +107,151 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
     }
 }
 
-impl Session {
-    pub(crate) async fn node_lines(&self) -> Result<Lines> {
-        self.check(Need::Administer)?;
-        let meta = self.database().meta();
-        let catalog = self.catalog();
-        // Without a quorum of meta members the nodes are known all the same, but not how they are.
-        let reports = meta.nodes().await.map(|(_, reports)| reports).unwrap_or_default();
-        let lines = catalog.nodes().map(|node| {
-            let report = reports.iter().find(|report| report.node == node.id);
-            let silent =
-                report.and_then(|report| report.silent_ms).is_some_and(|ms| ms > SILENT_MS);
+pub(crate) async fn node_lines(session: &Session) -> Result<Lines> {
+    session.check(Need::Administer)?;
+    let meta = session.database().meta();
+    let catalog = session.catalog();
+    // Without a quorum of meta members the nodes are known all the same, but not how they are.
+    let reports = meta.nodes().await.map(|(_, reports)| reports).unwrap_or_default();
+    let lines = catalog.nodes().map(|node| {
+        let report = reports.iter().find(|report| report.node == node.id);
+        let silent = report.and_then(|report| report.silent_ms).is_some_and(|ms| ms > SILENT_MS);
+        let number = |value: Option<u64>| value.map(|n| n.to_string()).unwrap_or_default();
+        let roles =
+            [(node.roles.meta, "meta"), (node.roles.data, "data"), (node.roles.query, "query")];
+        let roles = roles.iter().filter(|(has, _)| *has).map(|(_, name)| *name);
+        vec![
+            node.id.to_string(),
+            node.name.clone(),
+            node.addr.clone(),
+            node.zone.clone(),
+            roles.collect::<Vec<_>>().join(","),
+            match report {
+                None => "unknown",
+                Some(_) if silent => "silent",
+                Some(_) => node.state.name(),
+            }
+            .to_owned(),
+            number(report.and_then(|report| report.silent_ms)),
+            number(report.map(|report| report.load.vnodes)),
+            number(report.map(|report| report.load.leads)),
+            number(report.map(|report| report.load.disk_free)),
+            clock_of(report.map(|report| report.load)).to_owned(),
+        ]
+    });
+    Ok(lines.collect())
+}
+
+/// Returns the replica sets of the tenant with their buckets.
+fn replica_sets(session: &Session, catalog: &Catalog) -> Vec<(String, Arc<Bucket>, ReplicaSet)> {
+    let mut sets = Vec::new();
+    for database in catalog.databases(session.identity().tenant) {
+        for bucket in catalog.database_buckets(database.id) {
+            for set in &bucket.replica_sets {
+                sets.push((database.name.clone(), Arc::clone(&bucket), set.clone()));
+            }
+        }
+    }
+    sets.sort_by_key(|(_, _, set)| set.id);
+    sets
+}
+
+pub(crate) async fn replica_lines(session: &Session) -> Result<Lines> {
+    session.check(Need::See)?;
+    let catalog = session.catalog();
+    let groups = session.database().cluster().groups().await;
+    let lines = replica_sets(session, &catalog).into_iter().map(|(database, bucket, set)| {
+        let leads = |vnode: VnodeId| {
+            groups.iter().any(|group| group.vnode == vnode && group.leader == Some(vnode))
+        };
+        let places = set.vnodes.iter().map(|place| {
+            let star = if leads(place.id) { "*" } else { "" };
+            format!("{}{star}", place.node)
+        });
+        let time = |ns| if bucket.holds_tables() { "tables".to_owned() } else { time_text(ns) };
+        vec![
+            set.id.to_string(),
+            places.collect::<Vec<_>>().join(","),
+            database,
+            time(bucket.times.min),
+            time(bucket.times.max),
+        ]
+    });
+    Ok(lines.collect())
+}
+
+pub(crate) async fn vnode_lines(session: &Session) -> Result<Lines> {
+    session.check(Need::See)?;
+    let catalog = session.catalog();
+    let groups = session.database().cluster().groups().await;
+    let mut lines = Vec::new();
+    for (database, _, set) in replica_sets(session, &catalog) {
+        for place in &set.vnodes {
+            let group = groups.iter().find(|group| group.vnode == place.id);
             let number = |value: Option<u64>| value.map(|n| n.to_string()).unwrap_or_default();
-            let roles =
-                [(node.roles.meta, "meta"), (node.roles.data, "data"), (node.roles.query, "query")];
-            let roles = roles.iter().filter(|(has, _)| *has).map(|(_, name)| *name);
-            vec![
-                node.id.to_string(),
-                node.name.clone(),
-                node.addr.clone(),
-                node.zone.clone(),
-                roles.collect::<Vec<_>>().join(","),
-                match report {
-                    None => "unknown",
-                    Some(_) if silent => "silent",
-                    Some(_) => node.state.name(),
-                }
-                .to_owned(),
-                number(report.and_then(|report| report.silent_ms)),
-                number(report.map(|report| report.load.vnodes)),
-                number(report.map(|report| report.load.leads)),
-                number(report.map(|report| report.load.disk_free)),
-                clock_of(report.map(|report| report.load)).to_owned(),
-            ]
-        });
-        Ok(lines.collect())
-    }
-
-    /// Returns the replica sets of the tenant with their buckets.
-    fn replica_sets(&self, catalog: &Catalog) -> Vec<(String, Arc<Bucket>, ReplicaSet)> {
-        let mut sets = Vec::new();
-        for database in catalog.databases(self.identity().tenant) {
-            for bucket in catalog.database_buckets(database.id) {
-                for set in &bucket.replica_sets {
-                    sets.push((database.name.clone(), Arc::clone(&bucket), set.clone()));
-                }
-            }
-        }
-        sets.sort_by_key(|(_, _, set)| set.id);
-        sets
-    }
-
-    pub(crate) async fn replica_lines(&self) -> Result<Lines> {
-        self.check(Need::See)?;
-        let catalog = self.catalog();
-        let groups = self.database().cluster().groups().await;
-        let lines = self.replica_sets(&catalog).into_iter().map(|(database, bucket, set)| {
-            let leads = |vnode: VnodeId| {
-                groups.iter().any(|group| group.vnode == vnode && group.leader == Some(vnode))
-            };
-            let places = set.vnodes.iter().map(|place| {
-                let star = if leads(place.id) { "*" } else { "" };
-                format!("{}{star}", place.node)
+            let role = group.map(|group| match (group.leader == Some(place.id), group.votes) {
+                (true, _) => "leader",
+                (false, true) => "follower",
+                (false, false) => "learner",
             });
-            let time = |ns| if bucket.holds_tables() { "tables".to_owned() } else { time_text(ns) };
-            vec![
+            lines.push(vec![
+                place.id.to_string(),
+                place.node.to_string(),
                 set.id.to_string(),
-                places.collect::<Vec<_>>().join(","),
-                database,
-                time(bucket.times.min),
-                time(bucket.times.max),
-            ]
-        });
-        Ok(lines.collect())
-    }
-
-    pub(crate) async fn vnode_lines(&self) -> Result<Lines> {
-        self.check(Need::See)?;
-        let catalog = self.catalog();
-        let groups = self.database().cluster().groups().await;
-        let mut lines = Vec::new();
-        for (database, _, set) in self.replica_sets(&catalog) {
-            for place in &set.vnodes {
-                let group = groups.iter().find(|group| group.vnode == place.id);
-                let number = |value: Option<u64>| value.map(|n| n.to_string()).unwrap_or_default();
-                let role = group.map(|group| match (group.leader == Some(place.id), group.votes) {
-                    (true, _) => "leader",
-                    (false, true) => "follower",
-                    (false, false) => "learner",
-                });
-                lines.push(vec![
-                    place.id.to_string(),
-                    place.node.to_string(),
-                    set.id.to_string(),
-                    database.clone(),
-                    place.state.name().to_owned(),
-                    role.unwrap_or("closed").to_owned(),
-                    number(group.and_then(|group| group.leader).map(|leader| leader.0)),
-                    number(group.map(|group| group.term)),
-                    number(group.map(|group| group.last_index)),
-                    number(group.map(|group| group.applied)),
-                ]);
-            }
+                database.clone(),
+                place.state.name().to_owned(),
+                role.unwrap_or("closed").to_owned(),
+                number(group.and_then(|group| group.leader).map(|leader| leader.0)),
+                number(group.map(|group| group.term)),
+                number(group.map(|group| group.last_index)),
+                number(group.map(|group| group.applied)),
+            ]);
         }
-        Ok(lines)
     }
+    Ok(lines)
+}
 
-    async fn truncate_shards(&self, database: Option<&str>) -> Result<Output> {
-        let only = database.map(|name| self.user_database(name)).transpose()?;
-        let ended = self
-            .database()
-            .cluster()
-            .end_hot_buckets(only.map(|one| one.id))
-            .await
-            .map_err(storage_error)?;
-        let catalog = self.catalog();
-        let lines: Lines = ended
-            .into_iter()
-            .map(|one| {
-                let database = catalog.database_by_id(one.database);
-                let name = database.map(|database| database.name.clone()).unwrap_or_default();
-                // One that is gone held no rows.
-                let end = one.until.map(time_text).unwrap_or_default();
-                vec![one.bucket.to_string(), name, end]
-            })
-            .collect();
-        text_rows(&["bucket_id", "database", "end_time"], &lines)
-    }
+async fn truncate_shards(session: &Session, database: Option<&str>) -> Result<Output> {
+    let only = database.map(|name| session.user_database(name)).transpose()?;
+    let ended = session
+        .database()
+        .cluster()
+        .end_hot_buckets(only.map(|one| one.id))
+        .await
+        .map_err(storage_error)?;
+    let catalog = session.catalog();
+    let lines: Lines = ended
+        .into_iter()
+        .map(|one| {
+            let database = catalog.database_by_id(one.database);
+            let name = database.map(|database| database.name.clone()).unwrap_or_default();
+            // One that is gone held no rows.
+            let end = one.until.map(time_text).unwrap_or_default();
+            vec![one.bucket.to_string(), name, end]
+        })
+        .collect();
+    text_rows(&["bucket_id", "database", "end_time"], &lines)
+}
 
-    async fn repair_replicas(&self, set: ReplicaSetId) -> Result<Output> {
-        let rebuilt =
-            self.database().cluster().repair_replicas(set).await.map_err(storage_error)?;
-        let lines: Lines = rebuilt.iter().map(|vnode| vec![vnode.to_string()]).collect();
-        text_rows(&["rebuilt_vnode_id"], &lines)
-    }
+async fn repair_replicas(session: &Session, set: ReplicaSetId) -> Result<Output> {
+    let rebuilt = session.database().cluster().repair_replicas(set).await.map_err(storage_error)?;
+    let lines: Lines = rebuilt.iter().map(|vnode| vec![vnode.to_string()]).collect();
+    text_rows(&["rebuilt_vnode_id"], &lines)
+}
 
-    async fn checksum_group(&self, set: ReplicaSetId) -> Result<Output> {
-        let checksums = self.database().cluster().checksums(set).await.map_err(storage_error)?;
-        let lines: Lines = checksums
-            .into_iter()
-            .map(|one| {
-                let (rows, checksum) = match one.checksum {
-                    Ok(sum) => (sum.rows.to_string(), format!("{:016x}", sum.hash)),
-                    Err(error) => (String::new(), error.to_string()),
-                };
-                vec![one.vnode.to_string(), one.node.to_string(), rows, checksum]
-            })
-            .collect();
-        text_rows(&["vnode_id", "node_id", "rows", "checksum"], &lines)
-    }
+async fn checksum_group(session: &Session, set: ReplicaSetId) -> Result<Output> {
+    let checksums = session.database().cluster().checksums(set).await.map_err(storage_error)?;
+    let lines: Lines = checksums
+        .into_iter()
+        .map(|one| {
+            let (rows, checksum) = match one.checksum {
+                Ok(sum) => (sum.rows.to_string(), format!("{:016x}", sum.hash)),
+                Err(error) => (String::new(), error.to_string()),
+            };
+            vec![one.vnode.to_string(), one.node.to_string(), rows, checksum]
+        })
+        .collect();
+    text_rows(&["vnode_id", "node_id", "rows", "checksum"], &lines)
 }
 
 /// Says what is known of a node's clock.

@@ -5,8 +5,8 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use sql::statement::Statement;
 
-use crate::write::copy::{CopyIn, CopyOut};
-use crate::write::returned::ChangedRows;
+use session::write::copy::{CopyIn, CopyOut};
+use session::write::returned::ChangedRows;
 
 /// The result of a statement.
 pub enum Output {

@@ -14,178 +14,179 @@ use sql::statement::Statement;
 use values::error::Result;
 use values::types::NUMERIC;
 
-use crate::planning;
-use crate::planning::{integers, plan_cache};
-use crate::session::Session;
-use crate::session::prepared::Prepared;
+use crate::statements::ddl::undecided;
+use crate::statements::describe_rows;
+use crate::statements::returning;
+use crate::statements::transaction;
 use crate::statements::{copy_into, explain, show, temporary};
-use crate::write::insert::parameter_columns;
-use crate::write::{self, change, insert};
 use instance::database::threads::{caught, run_inline_first};
+use session::Session;
+use session::planning;
+use session::planning::{integers, plan_cache};
+use session::state::prepared::Prepared;
+use session::write::insert::parameter_columns;
+use session::write::{self, change, insert};
 
-impl Session {
-    /// Parses a statement and finds out its parameters and columns. `declared` are the types the
-    /// client gave, by parameter, and `oids` their OIDs.
-    ///
-    /// # Errors
-    /// What is wrong with the text or the names in it.
-    pub fn prepare<'a>(
-        self: &'a Arc<Self>,
-        text: &'a str,
-        declared: &'a [Option<DataType>],
-        oids: &'a [u32],
-    ) -> BoxFuture<'a, Result<Prepared>> {
-        Box::pin(self.prepare_text(text, declared, oids))
+/// Parses a statement and finds out its parameters and columns. `declared` are the types the
+/// client gave, by parameter, and `oids` their OIDs.
+///
+/// # Errors
+/// What is wrong with the text or the names in it.
+pub fn prepare<'a>(
+    session: &'a Arc<Session>,
+    text: &'a str,
+    declared: &'a [Option<DataType>],
+    oids: &'a [u32],
+) -> BoxFuture<'a, Result<Prepared>> {
+    Box::pin(prepare_text(session, text, declared, oids))
+}
+
+async fn prepare_text(
+    session: &Arc<Session>,
+    text: &str,
+    declared: &[Option<DataType>],
+    oids: &[u32],
+) -> Result<Prepared> {
+    let Some(mut statement) = parse_one(text)? else {
+        return Ok(Prepared::default());
+    };
+    transaction::check_not_failed(session, &statement)?;
+    if let Statement::Query(query) = &mut statement {
+        cast_selected(query, oids);
     }
+    let prepare = |statement: Statement| {
+        if !is_planned(&statement) {
+            return caught(prepare_statement(session, statement, declared)).boxed();
+        }
+        let (own, declared) = (Arc::clone(session), declared.to_vec());
+        let prepare = async move { prepare_statement(&own, statement, &declared).await };
+        run_inline_first(session.database().query_threads(), prepare).boxed()
+    };
+    let places = places_of(&statement);
+    let mut prepared = match prepare(statement.clone()).await {
+        Err(error) if error.names_unknown() && session.database().meta().refresh().await => {
+            prepare(statement).await
+        }
+        other => other,
+    }?;
+    prepared.casts.resize(places.len(), None);
+    for (cast, place) in prepared.casts.iter_mut().zip(places) {
+        *cast = place.type_name().or(*cast);
+    }
+    Ok(integers::described(prepared))
+}
 
-    async fn prepare_text(
-        self: &Arc<Self>,
-        text: &str,
-        declared: &[Option<DataType>],
-        oids: &[u32],
-    ) -> Result<Prepared> {
-        let Some(mut statement) = parse_one(text)? else {
-            return Ok(Prepared::default());
+/// Finds out the parameters and columns of a parsed statement.
+pub(crate) async fn prepare_statement(
+    session: &Session,
+    statement: Statement,
+    declared: &[Option<DataType>],
+) -> Result<Prepared> {
+    let _preview = undecided::preview_decision(session, &statement)?;
+    if let Some(table) = temporary::target(session, &statement)? {
+        let parameters = match temporary::temporary_reading(session, &table, &statement).await? {
+            Some(read) => Box::pin(prepare_statement(session, read, declared)).await?.parameters,
+            None => Vec::new(),
         };
-        self.check_not_failed(&statement)?;
-        if let Statement::Query(query) = &mut statement {
-            cast_selected(query, oids);
-        }
-        let prepare = |statement: Statement| {
-            if !is_planned(&statement) {
-                return caught(self.prepare_statement(statement, declared)).boxed();
-            }
-            let (session, declared) = (Arc::clone(self), declared.to_vec());
-            let prepare = async move { session.prepare_statement(statement, &declared).await };
-            run_inline_first(self.database().query_threads(), prepare).boxed()
-        };
-        let places = places_of(&statement);
-        let mut prepared = match prepare(statement.clone()).await {
-            Err(error) if error.names_unknown() && self.database().meta().refresh().await => {
-                prepare(statement).await
-            }
-            other => other,
-        }?;
-        prepared.casts.resize(places.len(), None);
-        for (cast, place) in prepared.casts.iter_mut().zip(places) {
-            *cast = place.type_name().or(*cast);
-        }
-        Ok(integers::described(prepared))
+        return Ok(Prepared {
+            statement: Some(Arc::new(statement)),
+            parameters,
+            ..Prepared::default()
+        });
     }
-
-    /// Finds out the parameters and columns of a parsed statement.
-    pub(crate) async fn prepare_statement(
-        &self,
-        statement: Statement,
-        declared: &[Option<DataType>],
-    ) -> Result<Prepared> {
-        let _preview = self.preview_decision(&statement)?;
-        if let Some(table) = temporary::target(self, &statement)? {
-            let parameters = match self.temporary_reading(&table, &statement).await? {
-                Some(read) => Box::pin(self.prepare_statement(read, declared)).await?.parameters,
-                None => Vec::new(),
-            };
-            return Ok(Prepared {
-                statement: Some(Arc::new(statement)),
-                parameters,
-                ..Prepared::default()
-            });
-        }
-        if let Some(table) = write::ordinary::target(self, &statement) {
-            return Box::pin(self.prepare_ordinary(&table, statement, declared)).await;
-        }
-        match statement {
-            Statement::Query(query) => {
-                let places = query_places(&query);
-                let declared = declared_by_place(&places, declared);
-                let declared = &self.with_numerics(&query, declared).await;
-                let query = with_types(*query, declared);
-                // Descriptions of catalog queries, which have OIDs, are not cached.
-                let mut casts = Vec::new();
-                let describe = Box::pin(async {
-                    let planned = planning::plan_with_parameters(self, &query, declared).await?;
-                    let columns = renamed(&self.coerced(&planned)?, &names(&query));
-                    casts = planned.oid_parameters();
-                    Ok((planned.parameters, columns))
-                });
-                let (parameters, columns) =
-                    plan_cache::description(self, &query, declared, describe).await?;
-                let statement = Some(Arc::new(Statement::Query(Box::new(query))));
-                Ok(Prepared { statement, parameters, columns: Some(columns), casts })
-            }
-            Statement::Insert(insert) => {
-                let parameters = self.insert_parameters(&insert, declared).await?;
-                let statement = Statement::Insert(insert);
-                let (parameters, columns) =
-                    self.with_returned(&statement, parameters, declared).await?;
-                let statement = Some(Arc::new(statement));
-                Ok(Prepared { statement, parameters, columns, ..Prepared::default() })
-            }
-            Statement::Delete(_) | Statement::Update(_) => {
-                let mut parameters = Vec::new();
-                if let Some(read) = change::reading(self, &statement)? {
-                    let declared = declared_by_place(&query_places(&read), declared);
-                    let declared = &self.with_numerics(&read, declared).await;
-                    let read = with_types(read, declared);
-                    parameters =
-                        planning::plan_with_parameters(self, &read, declared).await?.parameters;
-                }
-                let (parameters, columns) =
-                    self.with_returned(&statement, parameters, declared).await?;
-                let statement = Some(Arc::new(statement));
-                Ok(Prepared { statement, parameters, columns, ..Prepared::default() })
-            }
-            other => {
-                let columns = match &other {
-                    Statement::CopyInto(copy) => copy_into::columns(copy)?,
-                    Statement::Show(shown) => Some(show::schema(shown)),
-                    Statement::ExplainExecute(asked) => Some(explain::schema(asked)),
-                    other => self.kept.columns(other)?,
-                };
-                Ok(Prepared { statement: Some(Arc::new(other)), columns, ..Prepared::default() })
-            }
-        }
+    if let Some(table) = write::ordinary::target(session, &statement) {
+        return Box::pin(describe_rows::prepare_ordinary(session, &table, statement, declared))
+            .await;
     }
-
-    async fn insert_parameters(
-        &self,
-        insert: &ast::Insert,
-        declared: &[Option<DataType>],
-    ) -> Result<Vec<DataType>> {
-        let target = insert::target(self, insert)?;
-        let mut types: Vec<Option<DataType>> = parameter_columns(insert, &target)
-            .into_iter()
-            .map(|column| column.map(|column| column.arrow().data_type().clone()))
-            .collect();
-        let places = places(insert);
-        types.resize(types.len().max(declared.len()).max(places.len()), None);
-        for (found, place) in types.iter_mut().zip(&places) {
-            *found = found.take().or_else(|| place.arrow());
-        }
-        for (found, declared) in types.iter_mut().zip(declared) {
-            let is_number = [Some(DataType::Float64), Some(NUMERIC)].contains(declared);
-            let is_exact = declared == &Some(NUMERIC)
-                && found
-                    .as_ref()
-                    .is_some_and(|found| found.is_integer() || *found == DataType::Utf8);
-            // A double has not all numbers without a sign.
-            let fits = is_exact || (is_number && *found == Some(DataType::UInt64));
-            if declared.is_some() && !fits {
-                *found = if is_number { Some(DataType::Float64) } else { declared.clone() };
-            }
-        }
-        if let Some(source) = insert.source.as_ref()
-            && !matches!(source.body.as_ref(), ast::SetExpr::Values(_))
-        {
-            let query = ast::Statement::Query(source.clone());
-            let query = DfStatement::Statement(Box::new(query));
+    match statement {
+        Statement::Query(query) => {
+            let places = query_places(&query);
             let declared = declared_by_place(&places, declared);
-            let declared = &self.with_numerics(&query, declared).await;
-            let query = with_types(query, declared);
-            return Ok(planning::plan_with_parameters(self, &query, declared).await?.parameters);
+            let declared = &session.with_numerics(&query, declared).await;
+            let query = with_types(*query, declared);
+            // Descriptions of catalog queries, which have OIDs, are not cached.
+            let mut casts = Vec::new();
+            let describe = Box::pin(async {
+                let planned = planning::plan_with_parameters(session, &query, declared).await?;
+                let columns = renamed(&session.coerced(&planned)?, &names(&query));
+                casts = planned.oid_parameters();
+                Ok((planned.parameters, columns))
+            });
+            let (parameters, columns) =
+                plan_cache::description(session, &query, declared, describe).await?;
+            let statement = Some(Arc::new(Statement::Query(Box::new(query))));
+            Ok(Prepared { statement, parameters, columns: Some(columns), casts })
         }
-        Ok(types.into_iter().map(|found| found.unwrap_or(DataType::Utf8)).collect())
+        Statement::Insert(insert) => {
+            let parameters = insert_parameters(session, &insert, declared).await?;
+            let statement = Statement::Insert(insert);
+            let (parameters, columns) =
+                returning::with_returned(session, &statement, parameters, declared).await?;
+            let statement = Some(Arc::new(statement));
+            Ok(Prepared { statement, parameters, columns, ..Prepared::default() })
+        }
+        Statement::Delete(_) | Statement::Update(_) => {
+            let mut parameters = Vec::new();
+            if let Some(read) = change::reading(session, &statement)? {
+                let declared = declared_by_place(&query_places(&read), declared);
+                let declared = &session.with_numerics(&read, declared).await;
+                let read = with_types(read, declared);
+                parameters =
+                    planning::plan_with_parameters(session, &read, declared).await?.parameters;
+            }
+            let (parameters, columns) =
+                returning::with_returned(session, &statement, parameters, declared).await?;
+            let statement = Some(Arc::new(statement));
+            Ok(Prepared { statement, parameters, columns, ..Prepared::default() })
+        }
+        other => {
+            let columns = match &other {
+                Statement::CopyInto(copy) => copy_into::columns(copy)?,
+                Statement::Show(shown) => Some(show::schema(shown)),
+                Statement::ExplainExecute(asked) => Some(explain::schema(asked)),
+                other => session.kept.columns(other)?,
+            };
+            Ok(Prepared { statement: Some(Arc::new(other)), columns, ..Prepared::default() })
+        }
     }
+}
+
+async fn insert_parameters(
+    session: &Session,
+    insert: &ast::Insert,
+    declared: &[Option<DataType>],
+) -> Result<Vec<DataType>> {
+    let target = insert::target(session, insert)?;
+    let mut types: Vec<Option<DataType>> = parameter_columns(insert, &target)
+        .into_iter()
+        .map(|column| column.map(|column| column.arrow().data_type().clone()))
+        .collect();
+    let places = places(insert);
+    types.resize(types.len().max(declared.len()).max(places.len()), None);
+    for (found, place) in types.iter_mut().zip(&places) {
+        *found = found.take().or_else(|| place.arrow());
+    }
+    for (found, declared) in types.iter_mut().zip(declared) {
+        let is_number = [Some(DataType::Float64), Some(NUMERIC)].contains(declared);
+        let is_exact = declared == &Some(NUMERIC)
+            && found.as_ref().is_some_and(|found| found.is_integer() || *found == DataType::Utf8);
+        // A double has not all numbers without a sign.
+        let fits = is_exact || (is_number && *found == Some(DataType::UInt64));
+        if declared.is_some() && !fits {
+            *found = if is_number { Some(DataType::Float64) } else { declared.clone() };
+        }
+    }
+    if let Some(source) = insert.source.as_ref()
+        && !matches!(source.body.as_ref(), ast::SetExpr::Values(_))
+    {
+        let query = ast::Statement::Query(source.clone());
+        let query = DfStatement::Statement(Box::new(query));
+        let declared = declared_by_place(&places, declared);
+        let declared = &session.with_numerics(&query, declared).await;
+        let query = with_types(query, declared);
+        return Ok(planning::plan_with_parameters(session, &query, declared).await?.parameters);
+    }
+    Ok(types.into_iter().map(|found| found.unwrap_or(DataType::Utf8)).collect())
 }
 
 fn query_places(query: &DfStatement) -> Vec<Place> {

@@ -18,11 +18,12 @@ use tokio::sync::Mutex;
 use values::error::{Error, Result};
 use values::time_zone::{parse_instant, parse_wall};
 
-use crate::planning;
-use crate::session::Session;
-use crate::session::prepared::{CURSORS_MAX, Cursor, CursorRows, taken};
 use crate::statements::output::Output;
-use crate::write::points::WriteContext;
+use crate::statements::prepare;
+use session::Session;
+use session::planning;
+use session::state::prepared::{CURSORS_MAX, Cursor, CursorRows, taken};
+use session::write::points::WriteContext;
 
 /// Keeps a statement under a name.
 pub(crate) async fn prepare(
@@ -36,7 +37,7 @@ pub(crate) async fn prepare(
     }
     let declared = types.iter().map(|sql_type| arrow_type(sql_type).map(Some));
     let declared = declared.collect::<Result<Vec<_>>>()?;
-    let prepared = session.prepare_statement(statement.clone(), &declared).await?;
+    let prepared = prepare::prepare_statement(session, statement.clone(), &declared).await?;
     let prepared = planning::integers::described(prepared);
     session.keep_prepared(name, &Arc::new(prepared))?;
     Ok(Output::Done("PREPARE"))

@@ -9,16 +9,20 @@ use ordinary::written::dump::described;
 use sql::statement::{Compacted, Show};
 use values::error::{Error, Result};
 
-use crate::session::Session;
-use crate::session::notice::Notice;
+use crate::statements::dump;
 use crate::statements::dump::constraints;
 use crate::statements::output::Output;
+use crate::statements::policies;
+use crate::statements::running::query_lines;
+use crate::statements::series;
 use crate::statements::{jobs, nodes};
 use instance::access::{Need, Object};
 use instance::catalog::descriptions::{self, OPTIONS, options_in_words};
 use instance::database::running;
 use instance::settings::definition::Definition;
 use instance::settings::texts;
+use session::Session;
+use session::state::notice::Notice;
 
 /// Returns the columns of what is shown.
 pub(crate) fn schema(shown: &Show) -> SchemaRef {
@@ -96,133 +100,127 @@ pub(crate) async fn compact(session: &Session, what: &Compacted) -> Result<Outpu
 /// Shows what was asked for.
 pub(crate) async fn show(session: &Arc<Session>, shown: &Show) -> Result<Output> {
     let lines = match shown {
-        Show::Series(series) => return session.show_series(series).await,
-        Show::TagValues(series, keys) => return session.show_tag_values(series, keys).await,
-        Show::TagKeys(..) | Show::FieldKeys(..) => session.key_lines(shown)?,
-        Show::Ddl(tenants) => session.ddl_lines(tenants).await?,
-        Show::Queries => session.query_lines()?,
-        Show::Compactions => session.compaction_lines().await?,
-        Show::Nodes => session.node_lines().await?,
-        Show::Replicas => session.replica_lines().await?,
-        Show::Vnodes => session.vnode_lines().await?,
-        Show::Jobs => session.job_lines()?,
-        Show::Policies => session.policy_lines()?,
-        other => session.lines(other)?,
+        Show::Series(series) => return series::show_series(session, series).await,
+        Show::TagValues(series, keys) => {
+            return series::show_tag_values(session, series, keys).await;
+        }
+        Show::TagKeys(..) | Show::FieldKeys(..) => series::key_lines(session, shown)?,
+        Show::Ddl(tenants) => dump::ddl_lines(session, tenants).await?,
+        Show::Queries => query_lines(session)?,
+        Show::Compactions => compaction_lines(session).await?,
+        Show::Nodes => nodes::node_lines(session).await?,
+        Show::Replicas => nodes::replica_lines(session).await?,
+        Show::Vnodes => nodes::vnode_lines(session).await?,
+        Show::Jobs => jobs::job_lines(session)?,
+        Show::Policies => policies::policy_lines(session)?,
+        other => lines(session, other)?,
     };
     let schema = schema(shown);
     let names: Vec<&str> = schema.fields().iter().map(|field| field.name().as_str()).collect();
     nodes::text_rows(&names, &lines)
 }
 
-impl Session {
-    fn lines(&self, shown: &Show) -> Result<Vec<Vec<String>>> {
-        let catalog = self.catalog();
-        Ok(match shown {
-            Show::Ddl(_)
-            | Show::Compactions
-            | Show::Nodes
-            | Show::Replicas
-            | Show::Vnodes
-            | Show::Jobs
-            | Show::Policies
-            | Show::Queries
-            | Show::Series(_)
-            | Show::TagValues(..)
-            | Show::TagKeys(..)
-            | Show::FieldKeys(..) => Vec::new(),
-            Show::Setting(name) => vec![vec![self.setting(name)?]],
-            Show::Settings => {
-                let all = self.settings.lock().all().into_iter();
-                all.map(|(known, value)| {
-                    vec![
-                        known.name.to_owned(),
-                        texts::shown(&known, &value),
-                        known.category.to_owned(),
-                    ]
-                })
-                .collect()
-            }
-            Show::Databases => {
-                self.check(Need::See)?;
-                let databases = catalog.databases(self.identity().tenant);
-                databases.map(|database| vec![database.name.clone()]).collect()
-            }
-            Show::Tables(on) => {
-                self.check(Need::See)?;
-                let name = on.clone().unwrap_or_else(|| self.database_name());
-                let database = self.user_database(&name)?.id;
-                let tables = catalog.relations(database).filter(|one| one.sequence().is_none());
-                tables.map(|table| vec![table.name.clone()]).collect()
-            }
-            Show::Tenants => {
-                self.check(Need::Administer)?;
-                let line =
-                    |tenant: &Arc<meta::Tenant>| vec![tenant.name.clone(), tenant.comment.clone()];
-                let there = catalog.tenants().filter(|tenant| tenant.drop_at.is_none());
-                there.map(line).collect()
-            }
-            Show::Users => {
-                self.check(Need::Administer)?;
-                let line = |user: &Arc<meta::User>| {
-                    vec![user.name.clone(), user.admin.to_string(), user.comment.clone()]
-                };
-                catalog.users().map(line).collect()
-            }
-            Show::Database(name) => {
-                self.check(Need::See)?;
-                vec![options_in_words(&self.user_database(name)?.options)]
-            }
-            Show::Table(name) => {
-                self.check(Need::See)?;
-                self.column_lines(name)?
-            }
-        })
-    }
-
-    fn column_lines(&self, name: &[String]) -> Result<Vec<Vec<String>>> {
-        let (catalog, (database, own)) = (self.catalog(), self.split_table(name)?);
-        let found = catalog.relation(self.user_database(&database)?.id, own);
-        if let Some(table) = found.and_then(|found| found.ordinary()) {
-            let lines = described(&catalog, table).into_iter();
-            return Ok(lines
-                .map(|line| line.into_iter().chain([String::new()]).collect())
-                .collect());
-        }
-        let (_, table) = self.user_table(name)?;
-        if table.keyless {
-            let message = format!("table \"{}\" has no key: each row is kept", table.name);
-            self.notice(Notice::plain(message));
-        }
-        Ok(table.columns.iter().map(describe_column).collect())
-    }
-
-    /// Lists the vnodes of the tenant that are open.
-    async fn compaction_lines(&self) -> Result<Vec<Vec<String>>> {
-        self.check(Need::See)?;
-        let catalog = self.catalog();
-        let files = self.database().cluster().vnode_files().await;
-        let lines = files.into_iter().filter_map(|one| {
-            let database = catalog.database_by_id(one.database)?;
-            let own = database.tenant == self.identity().tenant;
-            let written = one.flushed_bytes + one.compacted_bytes;
-            let amplification = written as f64 / one.flushed_bytes.max(1) as f64;
-            own.then(|| {
-                vec![
-                    one.vnode.to_string(),
-                    database.name.clone(),
-                    one.state.clone(),
-                    one.size.files.to_string(),
-                    one.size.file_bytes.to_string(),
-                    one.size.tombstones.to_string(),
-                    one.flushed_bytes.to_string(),
-                    one.compacted_bytes.to_string(),
-                    one.compactions.to_string(),
-                    format!("{amplification:.2}"),
-                ]
+fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
+    let catalog = session.catalog();
+    Ok(match shown {
+        Show::Ddl(_)
+        | Show::Compactions
+        | Show::Nodes
+        | Show::Replicas
+        | Show::Vnodes
+        | Show::Jobs
+        | Show::Policies
+        | Show::Queries
+        | Show::Series(_)
+        | Show::TagValues(..)
+        | Show::TagKeys(..)
+        | Show::FieldKeys(..) => Vec::new(),
+        Show::Setting(name) => vec![vec![session.setting(name)?]],
+        Show::Settings => {
+            let all = session.settings.lock().all().into_iter();
+            all.map(|(known, value)| {
+                vec![known.name.to_owned(), texts::shown(&known, &value), known.category.to_owned()]
             })
-        });
-        Ok(lines.collect())
+            .collect()
+        }
+        Show::Databases => {
+            session.check(Need::See)?;
+            let databases = catalog.databases(session.identity().tenant);
+            databases.map(|database| vec![database.name.clone()]).collect()
+        }
+        Show::Tables(on) => {
+            session.check(Need::See)?;
+            let name = on.clone().unwrap_or_else(|| session.database_name());
+            let database = session.user_database(&name)?.id;
+            let tables = catalog.relations(database).filter(|one| one.sequence().is_none());
+            tables.map(|table| vec![table.name.clone()]).collect()
+        }
+        Show::Tenants => {
+            session.check(Need::Administer)?;
+            let line =
+                |tenant: &Arc<meta::Tenant>| vec![tenant.name.clone(), tenant.comment.clone()];
+            let there = catalog.tenants().filter(|tenant| tenant.drop_at.is_none());
+            there.map(line).collect()
+        }
+        Show::Users => {
+            session.check(Need::Administer)?;
+            let line = |user: &Arc<meta::User>| {
+                vec![user.name.clone(), user.admin.to_string(), user.comment.clone()]
+            };
+            catalog.users().map(line).collect()
+        }
+        Show::Database(name) => {
+            session.check(Need::See)?;
+            vec![options_in_words(&session.user_database(name)?.options)]
+        }
+        Show::Table(name) => {
+            session.check(Need::See)?;
+            column_lines(session, name)?
+        }
+    })
+}
+
+fn column_lines(session: &Session, name: &[String]) -> Result<Vec<Vec<String>>> {
+    let (catalog, (database, own)) = (session.catalog(), session.split_table(name)?);
+    let found = catalog.relation(session.user_database(&database)?.id, own);
+    if let Some(table) = found.and_then(|found| found.ordinary()) {
+        let lines = described(&catalog, table).into_iter();
+        return Ok(lines.map(|line| line.into_iter().chain([String::new()]).collect()).collect());
     }
+    let (_, table) = session.user_table(name)?;
+    if table.keyless {
+        let message = format!("table \"{}\" has no key: each row is kept", table.name);
+        session.notice(Notice::plain(message));
+    }
+    Ok(table.columns.iter().map(describe_column).collect())
+}
+
+/// Lists the vnodes of the tenant that are open.
+async fn compaction_lines(session: &Session) -> Result<Vec<Vec<String>>> {
+    session.check(Need::See)?;
+    let catalog = session.catalog();
+    let files = session.database().cluster().vnode_files().await;
+    let lines = files.into_iter().filter_map(|one| {
+        let database = catalog.database_by_id(one.database)?;
+        let own = database.tenant == session.identity().tenant;
+        let written = one.flushed_bytes + one.compacted_bytes;
+        let amplification = written as f64 / one.flushed_bytes.max(1) as f64;
+        own.then(|| {
+            vec![
+                one.vnode.to_string(),
+                database.name.clone(),
+                one.state.clone(),
+                one.size.files.to_string(),
+                one.size.file_bytes.to_string(),
+                one.size.tombstones.to_string(),
+                one.flushed_bytes.to_string(),
+                one.compacted_bytes.to_string(),
+                one.compactions.to_string(),
+                format!("{amplification:.2}"),
+            ]
+        })
+    });
+    Ok(lines.collect())
 }
 
 fn describe_column(column: &model::Column) -> Vec<String> {

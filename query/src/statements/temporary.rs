@@ -21,13 +21,16 @@ use sql::parser::fold;
 use sql::statement::{NewTemporary, Statement, TemporaryContents};
 use values::error::{Error, Result};
 
-use crate::planning;
-use crate::session::Session;
+use crate::statements::ddl::skip;
 use crate::statements::output::Output;
+use crate::statements::prepare;
 use crate::statements::temporary::define::{constraints_of, nullable, sql_type_of};
+use crate::statements::views;
 use instance::access::Need;
 use instance::catalog::temporary::table::{Constraints, NUMBER, TemporaryTable, bytes_of};
 use instance::catalog::temporary::{NUMBERED, TEMPORARY_SCHEMA, alias_of, qualified};
+use session::Session;
+use session::planning;
 
 /// A change of rows, as it is asked for.
 struct Change<'a> {
@@ -76,11 +79,11 @@ pub(crate) async fn change(
 ) -> Result<Output> {
     session.check(Need::See)?;
     if let Statement::Truncate(truncate) = statement {
-        return session.truncate_temporary(truncate);
+        return truncate_temporary(session, truncate);
     }
-    let read = session.temporary_reading(table, statement).await?;
+    let read = temporary_reading(session, table, statement).await?;
     let read = read.ok_or_else(|| Error::internal("a change of rows was expected"))?;
-    let found = session.collect(read, params).await?;
+    let found = collect(session, read, params).await?;
     let rows = found.num_rows();
     let tag = match statement {
         Statement::Insert(insert) => {
@@ -116,19 +119,19 @@ pub(crate) async fn create(session: &Arc<Session>, new: &NewTemporary) -> Result
         }
     };
     if new.if_not_exists && session.temporary.named(std::slice::from_ref(name)).is_some() {
-        return Ok(session.skip("relation", name, "already exists", "CREATE TABLE"));
+        return Ok(skip(session, "relation", name, "already exists", "CREATE TABLE"));
     }
     let pool = Arc::clone(&session.runtime().memory_pool);
     match &new.contents {
         TemporaryContents::Columns(columns, constraints) => {
-            let schema = session.defined_columns(columns).await?;
+            let schema = defined_columns(session, columns).await?;
             let constraints = constraints_of(columns, constraints, &schema)?;
             let table = TemporaryTable::new(name.clone(), schema, constraints, &pool);
             session.temporary.add(name, table)?;
             Ok(Output::Done("CREATE TABLE"))
         }
         TemporaryContents::Query(query) => {
-            let batch = session.collect(of_query(query.clone()), &[]).await?;
+            let batch = collect(session, of_query(query.clone()), &[]).await?;
             let schema = nullable(&batch.schema())?;
             let rows = batch.num_rows() as u64;
             let table = TemporaryTable::new(
@@ -144,142 +147,140 @@ pub(crate) async fn create(session: &Arc<Session>, new: &NewTemporary) -> Result
     }
 }
 
-impl Session {
-    /// Returns the columns that definitions with SQL's types make.
-    pub(crate) async fn defined_columns(&self, columns: &[ast::ColumnDef]) -> Result<Arc<Schema>> {
-        let types = columns.iter().map(|column| {
-            let null = ast::Expr::Value(ast::Value::Null.into());
-            let name = ast::Ident::with_quote('"', fold(&column.name));
-            (name, cast_to(null, column.data_type.clone()))
-        });
-        let read = query_of(types.collect(), None);
-        nullable(&*self.columns_of_statement(read).await?)
-    }
+/// Returns the columns that definitions with SQL's types make.
+pub(crate) async fn defined_columns(
+    session: &Session,
+    columns: &[ast::ColumnDef],
+) -> Result<Arc<Schema>> {
+    let types = columns.iter().map(|column| {
+        let null = ast::Expr::Value(ast::Value::Null.into());
+        let name = ast::Ident::with_quote('"', fold(&column.name));
+        (name, cast_to(null, column.data_type.clone()))
+    });
+    let read = query_of(types.collect(), None);
+    nullable(&*views::columns_of_statement(session, read).await?)
+}
 
-    fn truncate_temporary(&self, truncate: &ast::Truncate) -> Result<Output> {
-        let named = |target: &ast::TruncateTableTarget| {
-            let found = self.temporary.named(&parts(&target.name)?);
-            found.ok_or_else(|| {
-                Error::unsupported("TRUNCATE of temporary tables and others at once")
-            })
-        };
-        let tables = truncate.table_names.iter().map(named).collect::<Result<Vec<_>>>()?;
-        for table in tables {
-            table.replace(RecordBatch::new_empty(Arc::clone(table.columns())))?;
-        }
-        Ok(Output::Done("TRUNCATE TABLE"))
+fn truncate_temporary(session: &Session, truncate: &ast::Truncate) -> Result<Output> {
+    let named = |target: &ast::TruncateTableTarget| {
+        let found = session.temporary.named(&parts(&target.name)?);
+        found.ok_or_else(|| Error::unsupported("TRUNCATE of temporary tables and others at once"))
+    };
+    let tables = truncate.table_names.iter().map(named).collect::<Result<Vec<_>>>()?;
+    for table in tables {
+        table.replace(RecordBatch::new_empty(Arc::clone(table.columns())))?;
     }
+    Ok(Output::Done("TRUNCATE TABLE"))
+}
 
-    /// Returns the query whose rows an INSERT into a temporary table stores.
-    async fn temporary_rows(
-        &self,
-        table: &TemporaryTable,
-        insert: &ast::Insert,
-    ) -> Result<Statement> {
-        if insert.returning.is_some() || insert.on.is_some() {
-            return Err(Error::unsupported("RETURNING and ON CONFLICT of a temporary table"));
+/// Returns the query whose rows an INSERT into a temporary table stores.
+async fn temporary_rows(
+    session: &Session,
+    table: &TemporaryTable,
+    insert: &ast::Insert,
+) -> Result<Statement> {
+    if insert.returning.is_some() || insert.on.is_some() {
+        return Err(Error::unsupported("RETURNING and ON CONFLICT of a temporary table"));
+    }
+    let source = insert.source.as_ref().ok_or_else(|| Error::unsupported("DEFAULT VALUES"))?;
+    let targets = insert_columns(table, &insert.columns)?;
+    let width = match source.body.as_ref() {
+        ast::SetExpr::Values(values) => {
+            let widths = values.rows.iter().map(|row| row.content.len());
+            widths.max().unwrap_or(0)
         }
-        let source = insert.source.as_ref().ok_or_else(|| Error::unsupported("DEFAULT VALUES"))?;
-        let targets = insert_columns(table, &insert.columns)?;
-        let width = match source.body.as_ref() {
-            ast::SetExpr::Values(values) => {
-                let widths = values.rows.iter().map(|row| row.content.len());
-                widths.max().unwrap_or(0)
-            }
-            _ => {
-                let read = of_query(source.clone());
-                let read = Box::pin(self.prepare_statement(read, &[])).await?;
-                read.columns.map_or(0, |columns| columns.fields().len())
-            }
-        };
-        if width > targets.len() {
-            return Err(Error::syntax("INSERT has more expressions than target columns"));
+        _ => {
+            let read = of_query(source.clone());
+            let read = Box::pin(prepare::prepare_statement(session, read, &[])).await?;
+            read.columns.map_or(0, |columns| columns.fields().len())
         }
-        if width < targets.len() && !insert.columns.is_empty() {
-            return Err(Error::syntax("INSERT has more target columns than expressions"));
-        }
-        // Literals are cast where they stand: that is where texts are read as PostgreSQL reads them.
-        let mut source = source.clone();
-        if let ast::SetExpr::Values(values) = source.body.as_mut() {
-            for row in &mut values.rows {
-                for (value, target) in row.content.iter_mut().zip(&targets) {
-                    if let Some(data_type) = sql_type_of(table.columns().field(*target).data_type())
-                    {
-                        *value = cast_to(value.clone(), data_type);
-                    }
+    };
+    if width > targets.len() {
+        return Err(Error::syntax("INSERT has more expressions than target columns"));
+    }
+    if width < targets.len() && !insert.columns.is_empty() {
+        return Err(Error::syntax("INSERT has more target columns than expressions"));
+    }
+    // Literals are cast where they stand: that is where texts are read as PostgreSQL reads them.
+    let mut source = source.clone();
+    if let ast::SetExpr::Values(values) = source.body.as_mut() {
+        for row in &mut values.rows {
+            for (value, target) in row.content.iter_mut().zip(&targets) {
+                if let Some(data_type) = sql_type_of(table.columns().field(*target).data_type()) {
+                    *value = cast_to(value.clone(), data_type);
                 }
             }
         }
-        let incoming = |at: usize| quoted(&format!("c{at}"));
-        let columns = targets.iter().take(width).enumerate().map(|(at, target)| {
-            let field = table.columns().field(*target);
-            let value = ast::Expr::Identifier(incoming(at));
-            let value = match sql_type_of(field.data_type()) {
-                Some(data_type) => cast_to(value, data_type),
-                None => value,
-            };
-            (quoted(field.name()), value)
-        });
-        let mut alias = alias_of("incoming");
-        let column = |at| ast::TableAliasColumnDef { name: incoming(at), data_type: None };
-        alias.columns = (0..width).map(column).collect();
-        let from = ast::TableFactor::Derived {
-            lateral: false,
-            subquery: source,
-            alias: Some(alias),
-            sample: None,
+    }
+    let incoming = |at: usize| quoted(&format!("c{at}"));
+    let columns = targets.iter().take(width).enumerate().map(|(at, target)| {
+        let field = table.columns().field(*target);
+        let value = ast::Expr::Identifier(incoming(at));
+        let value = match sql_type_of(field.data_type()) {
+            Some(data_type) => cast_to(value, data_type),
+            None => value,
         };
-        Ok(query_of(columns.collect(), Some(from)))
-    }
+        (quoted(field.name()), value)
+    });
+    let mut alias = alias_of("incoming");
+    let column = |at| ast::TableAliasColumnDef { name: incoming(at), data_type: None };
+    alias.columns = (0..width).map(column).collect();
+    let from = ast::TableFactor::Derived {
+        lateral: false,
+        subquery: source,
+        alias: Some(alias),
+        sample: None,
+    };
+    Ok(query_of(columns.collect(), Some(from)))
+}
 
-    /// Returns the query that INSERT, DELETE or UPDATE of a temporary table reads; `None` for others.
-    pub(crate) async fn temporary_reading(
-        &self,
-        table: &Arc<TemporaryTable>,
-        statement: &Statement,
-    ) -> Result<Option<Statement>> {
-        Ok(Some(match statement {
-            Statement::Insert(insert) => self.temporary_rows(table, insert).await?,
-            Statement::Delete(delete) => deleted(table, delete)?.numbered(Vec::new()),
-            Statement::Update(update) => {
-                let plain = update.from.is_none()
-                    && update.returning.is_none()
-                    && update.or.is_none()
-                    && update.order_by.is_empty()
-                    && update.limit.is_none();
-                if !plain {
-                    return Err(Error::unsupported("UPDATE with anything but SET and WHERE"));
-                }
-                let change = Change::of(table, &update.table, update.selection.as_ref())?;
-                let values = assigned(table, update)?.into_iter().map(|(at, value)| {
-                    let field = table.columns().field(at);
-                    let value = match sql_type_of(field.data_type()) {
-                        Some(data_type) => cast_to(value, data_type),
-                        None => value,
-                    };
-                    (quoted(field.name()), value)
-                });
-                change.numbered(values.collect())
+/// Returns the query that INSERT, DELETE or UPDATE of a temporary table reads; `None` for others.
+pub(crate) async fn temporary_reading(
+    session: &Session,
+    table: &Arc<TemporaryTable>,
+    statement: &Statement,
+) -> Result<Option<Statement>> {
+    Ok(Some(match statement {
+        Statement::Insert(insert) => temporary_rows(session, table, insert).await?,
+        Statement::Delete(delete) => deleted(table, delete)?.numbered(Vec::new()),
+        Statement::Update(update) => {
+            let plain = update.from.is_none()
+                && update.returning.is_none()
+                && update.or.is_none()
+                && update.order_by.is_empty()
+                && update.limit.is_none();
+            if !plain {
+                return Err(Error::unsupported("UPDATE with anything but SET and WHERE"));
             }
-            _ => return Ok(None),
-        }))
-    }
-
-    /// Reads all rows of a query.
-    async fn collect(
-        self: &Arc<Self>,
-        query: Statement,
-        params: &[ScalarValue],
-    ) -> Result<RecordBatch> {
-        let mut rows = planning::query(self, &query, params).await?;
-        let (schema, mut batches, mut bytes) = (rows.schema(), Vec::new(), 0);
-        while let Some(batch) = rows.next().await {
-            batches.push(batch?);
-            bytes += bytes_of(&batches[batches.len() - 1..]);
-            self.temporary.check_room(bytes)?;
+            let change = Change::of(table, &update.table, update.selection.as_ref())?;
+            let values = assigned(table, update)?.into_iter().map(|(at, value)| {
+                let field = table.columns().field(at);
+                let value = match sql_type_of(field.data_type()) {
+                    Some(data_type) => cast_to(value, data_type),
+                    None => value,
+                };
+                (quoted(field.name()), value)
+            });
+            change.numbered(values.collect())
         }
-        Ok(concat_batches(&schema, &batches)?)
+        _ => return Ok(None),
+    }))
+}
+
+/// Reads all rows of a query.
+async fn collect(
+    session: &Arc<Session>,
+    query: Statement,
+    params: &[ScalarValue],
+) -> Result<RecordBatch> {
+    let mut rows = planning::query(session, &query, params).await?;
+    let (schema, mut batches, mut bytes) = (rows.schema(), Vec::new(), 0);
+    while let Some(batch) = rows.next().await {
+        batches.push(batch?);
+        bytes += bytes_of(&batches[batches.len() - 1..]);
+        session.temporary.check_room(bytes)?;
     }
+    Ok(concat_batches(&schema, &batches)?)
 }
 
 impl<'a> Change<'a> {

@@ -13,12 +13,13 @@ use sql::statement::{
 };
 use values::error::{Error, Result};
 
-use crate::session::Session;
-use crate::session::notice::Notice;
-use crate::session::transaction::TransactionState::{Explicit, Failed, Idle, Implicit};
+use crate::statements::execute;
 use crate::statements::output::Output;
-use crate::write::commit::commit;
-use crate::write::ordinary::set_constraints;
+use session::Session;
+use session::state::notice::Notice;
+use session::state::transaction::TransactionState::{Explicit, Failed, Idle, Implicit};
+use session::write::commit::commit;
+use session::write::ordinary::set_constraints;
 
 /// Refuses what would change something in a block that may not.
 pub(crate) fn check_read_only(session: &Session, statement: &Statement) -> Result<()> {
@@ -45,7 +46,7 @@ pub(crate) fn admit<'a>(
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         match session.transaction_state() {
-            Failed => return session.check_not_failed(statement),
+            Failed => return check_not_failed(session, statement),
             Implicit if commits_by_itself(session, statement) => {
                 commit(session).await?;
                 session.end_transaction();
@@ -122,7 +123,7 @@ pub(crate) fn control<'a>(
                     session.notice(Notice::warning("01000", message));
                 }
                 settings_of(*modes, [READ_ONLY, ISOLATION])
-                    .try_for_each(|(name, value)| session.set_local(name, Some(value)))?;
+                    .try_for_each(|(name, value)| set_local(session, name, Some(value)))?;
                 "SET"
             }
             Statement::SetTransactionDefaults(modes) => {
@@ -165,59 +166,56 @@ async fn savepoint(session: &Session, action: &Savepoint) -> Result<&'static str
     }
 }
 
-impl Session {
-    /// Commits the implicit transaction, if one is open.
-    ///
-    /// # Errors
-    /// As COMMIT; the transaction is rolled back.
-    pub fn commit_implicit(self: &Arc<Self>) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move {
-            if self.transaction_state() == Implicit {
-                self.execute(&Statement::Commit, &[]).await?;
-            }
-            Ok(())
-        })
-    }
-
-    /// Refuses a statement in a transaction that has failed.
-    pub(crate) fn check_not_failed(&self, statement: &Statement) -> Result<()> {
-        if self.transaction_state() != Failed || ends(statement) {
-            return Ok(());
-        }
-        let message =
-            "current transaction is aborted, commands ignored until end of transaction block";
-        Err(Error::new("25P02", message))
-    }
-
-    /// Makes a COPY into a table without a key a transaction: repeating a part of it would store rows twice.
-    pub(crate) async fn begin_load(&self, table: &TableSchema) -> Result<()> {
-        if !table.keyless || self.is_in_block() {
-            return Ok(());
-        }
-        self.begin_implicit();
-        self.start_holding().await?;
-        if let Some(held) = self.held() {
-            held.mark_as_load();
+/// Commits the implicit transaction, if one is open.
+///
+/// # Errors
+/// As COMMIT; the transaction is rolled back.
+pub fn commit_implicit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        if session.transaction_state() == Implicit {
+            execute::execute(session, &Statement::Commit, &[]).await?;
         }
         Ok(())
-    }
+    })
+}
 
-    pub(crate) fn set_local(&self, name: &str, value: Option<&str>) -> Result<()> {
-        if !self.is_in_block() {
-            let message = "SET LOCAL can only be used in transaction blocks";
-            self.notice(Notice::warning("25P01", message));
-            return Ok(());
-        }
-        let has_read = self.transaction.lock().checks.queries_count > 0;
-        let mut settings = self.settings.lock();
-        let was_serializable = settings.is_serializable();
-        settings.set_local(name, value)?;
-        if has_read && settings.is_serializable() != was_serializable {
-            let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
-            return Err(Error::new("25001", message));
-        }
-        Ok(())
+/// Refuses a statement in a transaction that has failed.
+pub(crate) fn check_not_failed(session: &Session, statement: &Statement) -> Result<()> {
+    if session.transaction_state() != Failed || ends(statement) {
+        return Ok(());
     }
+    let message = "current transaction is aborted, commands ignored until end of transaction block";
+    Err(Error::new("25P02", message))
+}
+
+/// Makes a COPY into a table without a key a transaction: repeating a part of it would store rows twice.
+pub(crate) async fn begin_load(session: &Session, table: &TableSchema) -> Result<()> {
+    if !table.keyless || session.is_in_block() {
+        return Ok(());
+    }
+    session.begin_implicit();
+    session.start_holding().await?;
+    if let Some(held) = session.held() {
+        held.mark_as_load();
+    }
+    Ok(())
+}
+
+pub(crate) fn set_local(session: &Session, name: &str, value: Option<&str>) -> Result<()> {
+    if !session.is_in_block() {
+        let message = "SET LOCAL can only be used in transaction blocks";
+        session.notice(Notice::warning("25P01", message));
+        return Ok(());
+    }
+    let has_read = session.transaction.lock().checks.queries_count > 0;
+    let mut settings = session.settings.lock();
+    let was_serializable = settings.is_serializable();
+    settings.set_local(name, value)?;
+    if has_read && settings.is_serializable() != was_serializable {
+        let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
+        return Err(Error::new("25001", message));
+    }
+    Ok(())
 }
 
 /// Returns what a statement changes things by, if it does.

@@ -18,13 +18,17 @@ use sql::written::written;
 use values::error::{Error, Result};
 use values::quoting;
 
-use crate::planning::views;
-use crate::planning::views::Expansion;
-use crate::session::Session;
+use crate::statements::ddl::ordinary::apply_ddl;
+use crate::statements::ddl::ordinary::in_transaction;
+use crate::statements::ddl::skip;
 use crate::statements::output::Output;
-use crate::write::insert;
+use crate::statements::prepare;
 use instance::access::{Need, Object};
 use instance::catalog::temporary::TemporaryTables;
+use session::Session;
+use session::planning::views;
+use session::planning::views::Expansion;
+use session::write::insert;
 
 fn exists(name: &str) -> Error {
     Error::new("42P07", format!("relation \"{name}\" already exists"))
@@ -38,17 +42,16 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     session.check(Need::Define(Object::database(database.id)))?;
     if session.catalog().relation(database.id, name).is_some() {
         if table.if_not_exists {
-            return Ok(session.skip("relation", name, "already exists", "CREATE TABLE AS"));
+            return Ok(skip(session, "relation", name, "already exists", "CREATE TABLE AS"));
         }
         return Err(exists(name));
     }
-    let schema = session.columns_of(table.query.as_ref().clone()).await?;
+    let schema = columns_of(session, table.query.as_ref().clone()).await?;
     let keyless = table.tags.is_empty();
     let is_series =
         table.kind.map_or(!keyless || has_time(&schema), |kind| kind == TableKind::Series);
     if !is_series {
-        return session
-            .in_transaction(&table.name, || Box::pin(fill(session, table, &schema)))
+        return in_transaction(session, &table.name, || Box::pin(fill(session, table, &schema)))
             .await;
     }
     let columns = new_columns(&schema, &table.tags)?;
@@ -97,7 +100,7 @@ async fn fill(session: &Arc<Session>, table: &TableAs, schema: &Schema) -> Resul
     }
     let (name, columns) = (table.name.clone(), ordinary::define::columns_of_query(schema)?);
     let new = NewTable { name, if_not_exists: false, columns, constraints: Vec::new() };
-    session.apply_ddl(&Ddl::CreateTable(new)).await?;
+    apply_ddl(session, &Ddl::CreateTable(new)).await?;
     if !table.with_data {
         return Ok(Output::Done("CREATE TABLE AS"));
     }
@@ -108,7 +111,8 @@ async fn fill(session: &Arc<Session>, table: &TableAs, schema: &Schema) -> Resul
         return Err(Error::internal("an INSERT was made"));
     };
     insert.source = Some(table.query.clone());
-    let inserted = crate::write::ordinary::change(session, &Statement::Insert(insert), &[]).await?;
+    let inserted =
+        session::write::ordinary::change(session, &Statement::Insert(insert), &[]).await?;
     Ok(Output::Affected("SELECT", inserted.count))
 }
 
@@ -118,103 +122,101 @@ fn has_time(schema: &Schema) -> bool {
         .is_ok_and(|time| matches!(time.data_type(), DataType::Timestamp(..)))
 }
 
-impl Session {
-    pub(crate) async fn create_view(
-        &self,
-        (name, columns): (&[String], &[String]),
-        replace: bool,
-        query: &ast::Query,
-    ) -> Result<Output> {
-        let (database, name) = self.split_table(name)?;
-        let database = self.user_database(&database)?.id;
-        self.check(Need::Define(Object::database(database)))?;
-        let mut query = query.clone();
-        qualify(&mut query, &self.database_name(), &self.tenant_names(), &self.temporary)?;
-        let (mut definition, has_star) = (written(&query)?, names_all(&query.body));
-        if let Some(old) = self.catalog().view(database, name) {
-            let mut expansion = Expansion { forbidden: Some(old.id), views: 0 };
-            views::expand(self, &mut query.clone(), 0, &mut expansion)?;
+pub(crate) async fn create_view(
+    session: &Session,
+    (name, columns): (&[String], &[String]),
+    replace: bool,
+    query: &ast::Query,
+) -> Result<Output> {
+    let (database, name) = session.split_table(name)?;
+    let database = session.user_database(&database)?.id;
+    session.check(Need::Define(Object::database(database)))?;
+    let mut query = query.clone();
+    qualify(&mut query, &session.database_name(), &session.tenant_names(), &session.temporary)?;
+    let (mut definition, has_star) = (written(&query)?, names_all(&query.body));
+    if let Some(old) = session.catalog().view(database, name) {
+        let mut expansion = Expansion { forbidden: Some(old.id), views: 0 };
+        views::expand(session, &mut query.clone(), 0, &mut expansion)?;
+    }
+    let found = columns_of(session, query).await?;
+    if columns.len() > found.fields().len() {
+        return Err(Error::syntax("CREATE VIEW names more columns than the query has"));
+    }
+    let mut named = Vec::new();
+    for (at, field) in found.fields().iter().enumerate() {
+        let name = columns.get(at).unwrap_or(field.name()).clone();
+        if named.iter().any(|(other, _)| *other == name) {
+            let message = format!("column \"{name}\" specified more than once");
+            return Err(Error::new("42701", message));
         }
-        let found = self.columns_of(query).await?;
-        if columns.len() > found.fields().len() {
-            return Err(Error::syntax("CREATE VIEW names more columns than the query has"));
-        }
-        let mut named = Vec::new();
-        for (at, field) in found.fields().iter().enumerate() {
-            let name = columns.get(at).unwrap_or(field.name()).clone();
-            if named.iter().any(|(other, _)| *other == name) {
-                let message = format!("column \"{name}\" specified more than once");
-                return Err(Error::new("42701", message));
-            }
-            named.push((name, field.data_type().to_string()));
-        }
-        if has_star {
-            // Columns that tables get later are none of the view's.
-            let names = found.fields().iter().map(|field| quoting::name(field.name()));
-            let names = names.collect::<Vec<_>>().join(", ");
-            definition = format!("SELECT {names} FROM ({definition}) AS {}", quoting::name(name));
-        }
-        let name = name.to_owned();
-        let command = Command::CreateView {
-            database,
-            name,
-            columns: named,
-            definition,
-            replace,
-            external: false,
+        named.push((name, field.data_type().to_string()));
+    }
+    if has_star {
+        // Columns that tables get later are none of the view's.
+        let names = found.fields().iter().map(|field| quoting::name(field.name()));
+        let names = names.collect::<Vec<_>>().join(", ");
+        definition = format!("SELECT {names} FROM ({definition}) AS {}", quoting::name(name));
+    }
+    let name = name.to_owned();
+    let command = Command::CreateView {
+        database,
+        name,
+        columns: named,
+        definition,
+        replace,
+        external: false,
+    };
+    session.submit_all(vec![command]).await?;
+    Ok(Output::Done("CREATE VIEW"))
+}
+
+/// Returns the columns of a query, which must have no parameters.
+async fn columns_of(session: &Session, query: ast::Query) -> Result<SchemaRef> {
+    columns_of_statement(session, of_query(Box::new(query))).await
+}
+
+/// Returns the columns of a query as a statement, which must have no parameters.
+pub(crate) async fn columns_of_statement(session: &Session, query: Statement) -> Result<SchemaRef> {
+    let prepared = prepare::prepare_statement(session, query, &[]).await?;
+    if !prepared.parameters.is_empty() {
+        return Err(Error::new("42P02", "there is no parameter here"));
+    }
+    prepared.columns.ok_or_else(|| Error::internal("a query has columns"))
+}
+
+pub(crate) async fn drop_views(
+    session: &Session,
+    names: &[Vec<String>],
+    if_exists: bool,
+) -> Result<Output> {
+    let mut commands = Vec::new();
+    for parts in names {
+        let (database, name) = session.split_table(parts)?;
+        let view = match session.user_database(&database) {
+            Ok(database) => session.catalog().view(database.id, name).cloned(),
+            Err(_) if if_exists => None,
+            Err(error) => return Err(error),
         };
-        self.submit_all(vec![command]).await?;
-        Ok(Output::Done("CREATE VIEW"))
-    }
-
-    /// Returns the columns of a query, which must have no parameters.
-    async fn columns_of(&self, query: ast::Query) -> Result<SchemaRef> {
-        self.columns_of_statement(of_query(Box::new(query))).await
-    }
-
-    /// Returns the columns of a query as a statement, which must have no parameters.
-    pub(crate) async fn columns_of_statement(&self, query: Statement) -> Result<SchemaRef> {
-        let prepared = self.prepare_statement(query, &[]).await?;
-        if !prepared.parameters.is_empty() {
-            return Err(Error::new("42P02", "there is no parameter here"));
-        }
-        prepared.columns.ok_or_else(|| Error::internal("a query has columns"))
-    }
-
-    pub(crate) async fn drop_views(
-        &self,
-        names: &[Vec<String>],
-        if_exists: bool,
-    ) -> Result<Output> {
-        let mut commands = Vec::new();
-        for parts in names {
-            let (database, name) = self.split_table(parts)?;
-            let view = match self.user_database(&database) {
-                Ok(database) => self.catalog().view(database.id, name).cloned(),
-                Err(_) if if_exists => None,
-                Err(error) => return Err(error),
-            };
-            match view {
-                Some(view) if view.external => {
-                    let error = Error::new("42809", format!("\"{name}\" is not a view"));
-                    return Err(error.hint("DROP TABLE"));
-                }
-                Some(view) => {
-                    self.check(Need::Define(Object::database(view.database)))?;
-                    commands.push(Command::DropView { view: view.id });
-                }
-                None if if_exists => {
-                    drop(self.skip("view", &parts.join("."), "does not exist", "DROP VIEW"));
-                }
-                None => {
-                    let message = format!("view \"{}\" does not exist", parts.join("."));
-                    return Err(Error::new("42P01", message));
-                }
+        match view {
+            Some(view) if view.external => {
+                let error = Error::new("42809", format!("\"{name}\" is not a view"));
+                return Err(error.hint("DROP TABLE"));
+            }
+            Some(view) => {
+                session.check(Need::Define(Object::database(view.database)))?;
+                commands.push(Command::DropView { view: view.id });
+            }
+            None if if_exists => {
+                drop(skip(session, "view", &parts.join("."), "does not exist", "DROP VIEW"));
+            }
+            None => {
+                let message = format!("view \"{}\" does not exist", parts.join("."));
+                return Err(Error::new("42P01", message));
             }
         }
-        self.submit_all(commands).await?;
-        Ok(Output::Done("DROP VIEW"))
     }
+    session.submit_all(commands).await?;
+    Ok(Output::Done("DROP VIEW"))
 }
 
 fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {

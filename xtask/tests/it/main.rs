@@ -9,7 +9,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crate → the crates of ours it may name (dev-dependencies too).
-const ARROWS: [(&str, &[&str]); 24] = [
+const ARROWS: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("disk", &[]),
     ("rowstore", &["model", "disk"]),
@@ -44,6 +44,22 @@ const ARROWS: [(&str, &[&str]); 24] = [
         ],
     ),
     (
+        "session",
+        &[
+            "model",
+            "meta",
+            "cluster",
+            "values",
+            "expressions",
+            "sql",
+            "execution",
+            "objects",
+            "intake",
+            "ordinary",
+            "instance",
+        ],
+    ),
+    (
         "query",
         &[
             "model",
@@ -57,6 +73,7 @@ const ARROWS: [(&str, &[&str]); 24] = [
             "intake",
             "ordinary",
             "instance",
+            "session",
         ],
     ),
     ("pg", &["model", "query"]),
@@ -127,7 +144,7 @@ fn sources() -> Vec<(PathBuf, String)> {
 
 #[test]
 fn crates_name_only_those_below_them() {
-    let allowed: BTreeMap<&str, &[&str]> = ARROWS.into_iter().collect();
+    let allowed: BTreeMap<&str, &[&str]> = ARROWS.iter().copied().collect();
     let metadata = metadata();
     let members: BTreeSet<String> =
         metadata["workspace_members"].as_array().unwrap().iter().map(Value::to_string).collect();
@@ -155,8 +172,13 @@ fn folders_of_instance_name_lower_folders_only() {
 }
 
 #[test]
+fn folders_of_session_name_lower_folders_only() {
+    check_layers("session/src", &["state", "planning", "write"]);
+}
+
+#[test]
 fn folders_of_query_name_lower_folders_only() {
-    check_layers("query/src", &["session", "planning", "write", "statements"]);
+    check_layers("query/src", &["supervision", "statements"]);
 }
 
 /// Checks that each file names only its own folder and those before it.

@@ -7,100 +7,107 @@ use sql::statement::definition::{AlterDatabaseOption, Definition, DropSpelling};
 use values::error::{Error, Result};
 use values::interval::DAY_NS;
 
-use crate::session::Session;
 use crate::statements::ddl::not_dropped;
+use crate::statements::ddl::restore;
+use crate::statements::ddl::skip;
+use crate::statements::ddl::submit;
 use crate::statements::output::Output;
 use crate::statements::policies::policy_of;
 use instance::access::{Need, Object};
+use session::Session;
 
 const HOUR_NS: i64 = 3_600 * 1_000_000_000;
 
-impl Session {
-    pub(super) async fn define_database(&self, definition: &Definition) -> Result<Output> {
-        let catalog = self.catalog();
-        let tenant = self.identity().tenant;
-        match definition {
-            Definition::CreateDatabase { name, if_not_exists, options } => {
-                self.check(Need::Govern)?;
-                if *if_not_exists && catalog.database(tenant, name).is_some() {
-                    return Ok(self.skip("database", name, "already exists", "CREATE DATABASE"));
-                }
-                let options = options_of(options, &catalog)?;
-                check_replicas(options.replicas, &catalog)?;
-                let name = name.clone();
-                self.submit(Command::CreateDatabase { tenant, name, options }, "CREATE DATABASE")
-                    .await
+pub(super) async fn define_database(session: &Session, definition: &Definition) -> Result<Output> {
+    let catalog = session.catalog();
+    let tenant = session.identity().tenant;
+    match definition {
+        Definition::CreateDatabase { name, if_not_exists, options } => {
+            session.check(Need::Govern)?;
+            if *if_not_exists && catalog.database(tenant, name).is_some() {
+                return Ok(skip(session, "database", name, "already exists", "CREATE DATABASE"));
             }
-            Definition::AlterDatabase { name, option } => self.alter_database(name, option).await,
-            Definition::RecoverDatabase { name, if_exists } => {
-                let named = catalog.named_database(tenant, name);
-                match named.filter(|one| one.drop_at.is_some()) {
-                    Some(database) => {
-                        let database = database.id;
-                        self.check(Need::Define(Object::database(database)))?;
-                        self.submit(Command::RecoverDatabase { database }, "RECOVER DATABASE").await
-                    }
-                    None if *if_exists => {
-                        Ok(self.skip("database", name, "is not dropped", "RECOVER DATABASE"))
-                    }
-                    None => Err(not_dropped("database", "3F000", name)),
-                }
-            }
-            Definition::DropDatabase {
-                name, spelling: DropSpelling::Database, if_exists, ..
-            } if self.is_restoring() => self.drop_dumped_database(name, *if_exists),
-            Definition::DropDatabase { name, if_exists, spelling, after } => {
-                match self.user_database(name) {
-                    Ok(database) => {
-                        self.check(Need::Define(Object::database(database.id)))?;
-                        self.check_restricted_drop(&database, *spelling)?;
-                        let database = database.id;
-                        let command = match after {
-                            None => Command::DropDatabase { database },
-                            Some(after) => {
-                                let drop_at = self.database().old_by_ns().saturating_add(*after);
-                                Command::HideDatabase { database, drop_at }
-                            }
-                        };
-                        self.submit(command, "DROP DATABASE").await
-                    }
-                    Err(_) if *if_exists => {
-                        Ok(self.skip("database", name, "does not exist", "DROP DATABASE"))
-                    }
-                    Err(error) => Err(error),
-                }
-            }
-            _ => Err(Error::internal("a database was expected")),
+            let options = options_of(options, &catalog)?;
+            check_replicas(options.replicas, &catalog)?;
+            let name = name.clone();
+            submit(session, Command::CreateDatabase { tenant, name, options }, "CREATE DATABASE")
+                .await
         }
+        Definition::AlterDatabase { name, option } => alter_database(session, name, option).await,
+        Definition::RecoverDatabase { name, if_exists } => {
+            let named = catalog.named_database(tenant, name);
+            match named.filter(|one| one.drop_at.is_some()) {
+                Some(database) => {
+                    let database = database.id;
+                    session.check(Need::Define(Object::database(database)))?;
+                    submit(session, Command::RecoverDatabase { database }, "RECOVER DATABASE").await
+                }
+                None if *if_exists => {
+                    Ok(skip(session, "database", name, "is not dropped", "RECOVER DATABASE"))
+                }
+                None => Err(not_dropped("database", "3F000", name)),
+            }
+        }
+        Definition::DropDatabase { name, spelling: DropSpelling::Database, if_exists, .. }
+            if restore::is_restoring(session) =>
+        {
+            restore::drop_dumped_database(session, name, *if_exists)
+        }
+        Definition::DropDatabase { name, if_exists, spelling, after } => {
+            match session.user_database(name) {
+                Ok(database) => {
+                    session.check(Need::Define(Object::database(database.id)))?;
+                    restore::check_restricted_drop(session, &database, *spelling)?;
+                    let database = database.id;
+                    let command = match after {
+                        None => Command::DropDatabase { database },
+                        Some(after) => {
+                            let drop_at = session.database().old_by_ns().saturating_add(*after);
+                            Command::HideDatabase { database, drop_at }
+                        }
+                    };
+                    submit(session, command, "DROP DATABASE").await
+                }
+                Err(_) if *if_exists => {
+                    Ok(skip(session, "database", name, "does not exist", "DROP DATABASE"))
+                }
+                Err(error) => Err(error),
+            }
+        }
+        _ => Err(Error::internal("a database was expected")),
     }
+}
 
-    async fn alter_database(&self, name: &str, option: &AlterDatabaseOption) -> Result<Output> {
-        let catalog = self.catalog();
-        let database = self.user_database(name)?.id;
-        self.check(Need::Define(Object::database(database)))?;
-        let change = match *option {
-            AlterDatabaseOption::Placement(ref policy) => {
-                DatabaseChange::Placement(placement_of(&catalog, policy)?)
-            }
-            AlterDatabaseOption::Ttl(ttl) => DatabaseChange::Ttl(ttl),
-            AlterDatabaseOption::Shard(shards) => DatabaseChange::Shards(shards),
-            AlterDatabaseOption::VnodeDuration(ns) => DatabaseChange::VnodeDuration(ns),
-            AlterDatabaseOption::Replica(replicas) => {
-                check_replicas(replicas, &catalog)?;
-                DatabaseChange::Replicas(replicas)
-            }
-            AlterDatabaseOption::StrictWrite(strict) => DatabaseChange::StrictWrite(strict),
-            AlterDatabaseOption::MaxMemcacheSize(bytes) => DatabaseChange::MaxMemcache(bytes),
-            AlterDatabaseOption::WalMaxFileSize(bytes) => DatabaseChange::WalMaxFile(bytes),
-            AlterDatabaseOption::WalSync => return Ok(Output::Done("ALTER DATABASE")),
-            AlterDatabaseOption::Precision(_) => return Err(fixed("PRECISION")),
-            AlterDatabaseOption::MemcachePartitions(_) => {
-                return Err(fixed("MEMCACHE_PARTITIONS"));
-            }
-            AlterDatabaseOption::MaxCacheReaders(_) => return Err(fixed("MAX_CACHE_READERS")),
-        };
-        self.submit(Command::AlterDatabase { database, change }, "ALTER DATABASE").await
-    }
+async fn alter_database(
+    session: &Session,
+    name: &str,
+    option: &AlterDatabaseOption,
+) -> Result<Output> {
+    let catalog = session.catalog();
+    let database = session.user_database(name)?.id;
+    session.check(Need::Define(Object::database(database)))?;
+    let change = match *option {
+        AlterDatabaseOption::Placement(ref policy) => {
+            DatabaseChange::Placement(placement_of(&catalog, policy)?)
+        }
+        AlterDatabaseOption::Ttl(ttl) => DatabaseChange::Ttl(ttl),
+        AlterDatabaseOption::Shard(shards) => DatabaseChange::Shards(shards),
+        AlterDatabaseOption::VnodeDuration(ns) => DatabaseChange::VnodeDuration(ns),
+        AlterDatabaseOption::Replica(replicas) => {
+            check_replicas(replicas, &catalog)?;
+            DatabaseChange::Replicas(replicas)
+        }
+        AlterDatabaseOption::StrictWrite(strict) => DatabaseChange::StrictWrite(strict),
+        AlterDatabaseOption::MaxMemcacheSize(bytes) => DatabaseChange::MaxMemcache(bytes),
+        AlterDatabaseOption::WalMaxFileSize(bytes) => DatabaseChange::WalMaxFile(bytes),
+        AlterDatabaseOption::WalSync => return Ok(Output::Done("ALTER DATABASE")),
+        AlterDatabaseOption::Precision(_) => return Err(fixed("PRECISION")),
+        AlterDatabaseOption::MemcachePartitions(_) => {
+            return Err(fixed("MEMCACHE_PARTITIONS"));
+        }
+        AlterDatabaseOption::MaxCacheReaders(_) => return Err(fixed("MAX_CACHE_READERS")),
+    };
+    submit(session, Command::AlterDatabase { database, change }, "ALTER DATABASE").await
 }
 
 /// Returns the placement policy of that name; none where it is empty.

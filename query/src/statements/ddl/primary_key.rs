@@ -16,15 +16,15 @@ use sql::statement::Statement;
 use values::error::{Error, Result};
 use values::quoting;
 
-use crate::planning;
-use crate::session::Session;
-use crate::session::transaction::checks::ReadingLeaders;
 use crate::statements::transaction;
-use crate::write::coalesce::coalesce_batches;
-use crate::write::insert::convert;
-use crate::write::points::{Target, WriteContext, store};
 use instance::access::{Need, Object};
 use instance::catalog::deferred::catalog_conflict;
+use session::Session;
+use session::planning;
+use session::state::transaction::checks::ReadingLeaders;
+use session::write::coalesce::coalesce_batches;
+use session::write::insert::convert;
+use session::write::points::{Target, WriteContext, store};
 
 /// Drops the copy after an error or a cancel.
 struct Unfinished {
@@ -32,141 +32,134 @@ struct Unfinished {
     copy: Option<Arc<TableSchema>>,
 }
 
-impl Session {
-    pub(super) async fn add_primary_key(
-        self: &Arc<Self>,
-        (database, table): (Arc<meta::Database>, &TableSchema),
-        key_name: Option<String>,
-        key: &[String],
-    ) -> Result<()> {
-        self.check(Need::Define(Object::database(database.id)))?;
-        let columns = keyed_columns(table, key)?;
-        if !self.database().cluster().has_transactions().await {
-            return Err(Error::unsupported(
-                "ADD PRIMARY KEY while some nodes run an older version",
-            )
+pub(super) async fn add_primary_key(
+    session: &Arc<Session>,
+    (database, table): (Arc<meta::Database>, &TableSchema),
+    key_name: Option<String>,
+    key: &[String],
+) -> Result<()> {
+    session.check(Need::Define(Object::database(database.id)))?;
+    let columns = keyed_columns(table, key)?;
+    if !session.database().cluster().has_transactions().await {
+        return Err(Error::unsupported("ADD PRIMARY KEY while some nodes run an older version")
             .hint("upgrade all nodes"));
-        }
-        let name = format!("__add_primary_key_{}", table.id);
-        let key_name = self.checked_key_name((&database, &table.name), key_name, Some(&name))?;
-        // A crash may have left one.
-        let mut commands = self
-            .catalog()
-            .table(database.id, &name)
-            .map(|left| drop_unchanged(left))
-            .unwrap_or_default();
-        commands.push(Command::CreateTable {
-            database: database.id,
-            name: name.clone(),
-            columns,
-            keyless: false,
-            key_name,
-        });
-        self.submit_all(commands).await?;
-        let (_, copy) = self.user_table(&[database.name.clone(), name])?;
-        // Outside of a transaction the copy exists at once and its rows are not held, so they may be any number.
-        let is_alone = !self.is_in_block();
-        let mut unfinished = Unfinished {
-            meta: self.database().meta().clone(),
-            copy: is_alone.then(|| Arc::clone(&copy)),
-        };
-        let context =
-            WriteContext { consistency: cluster::Consistency::Quorum, ..WriteContext::of(self) };
-        let target = Target::new(database, copy, &[], context)?;
-        self.begin_implicit();
-        self.start_holding().await?;
-        let read = self.copy_rows(table, &target).await?;
-        if self.count_rows(&target).await? != read {
-            self.refuse_duplicates(table, &target, key).await?;
-            // Else rows have expired since they were read.
-            if target.database.options.ttl == Span::Infinite {
-                return Err(catalog_conflict(format!(
-                    "the rows of \"{}\" have changed",
-                    table.name
-                )));
-            }
-        }
-        self.submit_all(swap(table, &target.table)).await?;
-        if is_alone {
-            transaction::control(self, &Statement::Commit).await?;
-        }
-        unfinished.copy = None;
-        Ok(())
     }
+    let name = format!("__add_primary_key_{}", table.id);
+    let key_name = checked_key_name(session, (&database, &table.name), key_name, Some(&name))?;
+    // A crash may have left one.
+    let mut commands = session
+        .catalog()
+        .table(database.id, &name)
+        .map(|left| drop_unchanged(left))
+        .unwrap_or_default();
+    commands.push(Command::CreateTable {
+        database: database.id,
+        name: name.clone(),
+        columns,
+        keyless: false,
+        key_name,
+    });
+    session.submit_all(commands).await?;
+    let (_, copy) = session.user_table(&[database.name.clone(), name])?;
+    // Outside of a transaction the copy exists at once and its rows are not held, so they may be any number.
+    let is_alone = !session.is_in_block();
+    let mut unfinished = Unfinished {
+        meta: session.database().meta().clone(),
+        copy: is_alone.then(|| Arc::clone(&copy)),
+    };
+    let context =
+        WriteContext { consistency: cluster::Consistency::Quorum, ..WriteContext::of(session) };
+    let target = Target::new(database, copy, &[], context)?;
+    session.begin_implicit();
+    session.start_holding().await?;
+    let read = copy_rows(session, table, &target).await?;
+    if count_rows(session, &target).await? != read {
+        refuse_duplicates(session, table, &target, key).await?;
+        // Else rows have expired since they were read.
+        if target.database.options.ttl == Span::Infinite {
+            return Err(catalog_conflict(format!("the rows of \"{}\" have changed", table.name)));
+        }
+    }
+    session.submit_all(swap(table, &target.table)).await?;
+    if is_alone {
+        transaction::control(session, &Statement::Commit).await?;
+    }
+    unfinished.copy = None;
+    Ok(())
+}
 
-    /// Returns the name to store for the key of a table: none if it is the default, which follows the table's name.
-    /// Refuses a name that another key was given, except that of the table `replaced`.
-    pub(super) fn checked_key_name(
-        &self,
-        (database, table): (&meta::Database, &str),
-        given: Option<String>,
-        replaced: Option<&str>,
-    ) -> Result<Option<String>> {
-        let Some(name) = given.filter(|name| name.strip_suffix("_pkey") != Some(table)) else {
-            return Ok(None);
-        };
-        let has_name = |other: &Arc<TableSchema>| {
-            other.key_name.as_ref() == Some(&name) && replaced != Some(other.name.as_str())
-        };
-        if self.catalog().tables(database.id).any(has_name) {
-            let error = Error::new("42P07", format!("relation \"{name}\" already exists"));
-            return Err(error.hint("give the key another name"));
-        }
-        Ok(Some(name))
+/// Returns the name to store for the key of a table: none if it is the default, which follows the table's name.
+/// Refuses a name that another key was given, except that of the table `replaced`.
+pub(super) fn checked_key_name(
+    session: &Session,
+    (database, table): (&meta::Database, &str),
+    given: Option<String>,
+    replaced: Option<&str>,
+) -> Result<Option<String>> {
+    let Some(name) = given.filter(|name| name.strip_suffix("_pkey") != Some(table)) else {
+        return Ok(None);
+    };
+    let has_name = |other: &Arc<TableSchema>| {
+        other.key_name.as_ref() == Some(&name) && replaced != Some(other.name.as_str())
+    };
+    if session.catalog().tables(database.id).any(has_name) {
+        let error = Error::new("42P07", format!("relation \"{name}\" already exists"));
+        return Err(error.hint("give the key another name"));
     }
+    Ok(Some(name))
+}
 
-    /// Returns how many rows were read.
-    async fn copy_rows(self: &Arc<Self>, from: &TableSchema, to: &Target) -> Result<i64> {
-        let names: Vec<String> =
-            from.columns.iter().map(|column| quoting::name(&column.name)).collect();
-        let all = select(&names.join(", "), (&to.database, from), "")?;
-        let mut rows = coalesce_batches(planning::checked::noted(self, (&all, &[]), true).await?);
-        let mut count = 0;
-        while let Some(batch) = rows.next().await {
-            let batch = batch?;
-            count += batch.num_rows() as i64;
-            let arrays = batch
-                .columns()
-                .iter()
-                .zip(&to.columns)
-                .map(|(array, column)| convert(array, column, to));
-            // No clock: a row that has expired since it was read is no error.
-            let points = to.points(&arrays.collect::<Result<Vec<_>>>()?, i64::MIN)?;
-            store(self.database(), to, points).await?;
-        }
-        Ok(count)
+/// Returns how many rows were read.
+async fn copy_rows(session: &Arc<Session>, from: &TableSchema, to: &Target) -> Result<i64> {
+    let names: Vec<String> =
+        from.columns.iter().map(|column| quoting::name(&column.name)).collect();
+    let all = select(&names.join(", "), (&to.database, from), "")?;
+    let mut rows = coalesce_batches(planning::checked::noted(session, (&all, &[]), true).await?);
+    let mut count = 0;
+    while let Some(batch) = rows.next().await {
+        let batch = batch?;
+        count += batch.num_rows() as i64;
+        let arrays = batch
+            .columns()
+            .iter()
+            .zip(&to.columns)
+            .map(|(array, column)| convert(array, column, to));
+        // No clock: a row that has expired since it was read is no error.
+        let points = to.points(&arrays.collect::<Result<Vec<_>>>()?, i64::MIN)?;
+        store(session.database(), to, points).await?;
     }
+    Ok(count)
+}
 
-    async fn count_rows(self: &Arc<Self>, of: &Target) -> Result<i64> {
-        let _leaders = ReadingLeaders::begin(self);
-        let mut rows =
-            planning::query(self, &select("count(*)", (&of.database, &of.table), "")?, &[]).await?;
-        let batch = rows.try_next().await?.ok_or_else(|| Error::internal("a count has a row"))?;
-        Ok(batch.column(0).as_primitive::<Int64Type>().value(0))
-    }
+async fn count_rows(session: &Arc<Session>, of: &Target) -> Result<i64> {
+    let _leaders = ReadingLeaders::begin(session);
+    let mut rows =
+        planning::query(session, &select("count(*)", (&of.database, &of.table), "")?, &[]).await?;
+    let batch = rows.try_next().await?.ok_or_else(|| Error::internal("a count has a row"))?;
+    Ok(batch.column(0).as_primitive::<Int64Type>().value(0))
+}
 
-    async fn refuse_duplicates(
-        self: &Arc<Self>,
-        table: &TableSchema,
-        copy: &Target,
-        key: &[String],
-    ) -> Result<()> {
-        let _leaders = ReadingLeaders::begin(self);
-        let key = key.iter().map(|name| quoting::name(name)).collect::<Vec<_>>().join(", ");
-        let grouped = format!("GROUP BY {key} HAVING count(*) > 1");
-        let query = select("count(*)", (&copy.database, table), &grouped)?;
-        let mut rows = planning::query(self, &query, &[]).await?;
-        while let Some(batch) = rows.try_next().await? {
-            if batch.num_rows() > 0 {
-                let message = format!(
-                    "could not create unique index \"{}\": a key is duplicated",
-                    copy.table.key_name.clone().unwrap_or_else(|| format!("{}_pkey", table.name))
-                );
-                return Err(Error::new("23505", message).hint(format!("{grouped} finds it")));
-            }
+async fn refuse_duplicates(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    copy: &Target,
+    key: &[String],
+) -> Result<()> {
+    let _leaders = ReadingLeaders::begin(session);
+    let key = key.iter().map(|name| quoting::name(name)).collect::<Vec<_>>().join(", ");
+    let grouped = format!("GROUP BY {key} HAVING count(*) > 1");
+    let query = select("count(*)", (&copy.database, table), &grouped)?;
+    let mut rows = planning::query(session, &query, &[]).await?;
+    while let Some(batch) = rows.try_next().await? {
+        if batch.num_rows() > 0 {
+            let message = format!(
+                "could not create unique index \"{}\": a key is duplicated",
+                copy.table.key_name.clone().unwrap_or_else(|| format!("{}_pkey", table.name))
+            );
+            return Err(Error::new("23505", message).hint(format!("{grouped} finds it")));
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Returns the commands that give the copy the name and the grants of the table.

@@ -14,359 +14,366 @@ use sql::statement::ordinary::NewTable;
 use values::error::{Error, Result};
 use values::quoting;
 
-use crate::planning;
-use crate::session::Session;
-use crate::session::notice::Notice;
-use crate::session::transaction::checks::ReadingLeaders;
+use crate::statements::ddl::ordinary::has_ordinary_tables;
+use crate::statements::ddl::ordinary::is_ordinary;
+use crate::statements::ddl::primary_key;
+use crate::statements::ddl::restore;
+use crate::statements::ddl::skip;
+use crate::statements::external;
 use crate::statements::output::Output;
-use crate::write::change;
-use crate::write::defaults::check_default;
 use instance::access::{Need, Object};
+use session::Session;
+use session::planning;
+use session::state::notice::Notice;
+use session::state::transaction::checks::ReadingLeaders;
+use session::write::change;
+use session::write::defaults::check_default;
 
 /// The tag of ALTER TABLE.
 const ALTER: &str = "ALTER TABLE";
 
-impl Session {
-    /// Makes a table; `columns` are in their order, `time` first where it is not among them.
-    pub(super) async fn create_table(
-        self: &Arc<Self>,
-        (name, if_not_exists): (&[String], bool),
-        columns: Vec<NewColumn>,
-        (keyless, key_name): (bool, Option<String>),
-        may_become: Option<&NewTable>,
-    ) -> Result<Output> {
-        let (database, table) = self.split_table(name)?;
-        let database = self.user_database(&database)?;
-        self.check(Need::Define(Object::database(database.id)))?;
-        if if_not_exists && self.catalog().relation(database.id, table).is_some() {
-            return Ok(self.skip("relation", table, "already exists", "CREATE TABLE"));
+/// Makes a table; `columns` are in their order, `time` first where it is not among them.
+pub(super) async fn create_table(
+    session: &Arc<Session>,
+    (name, if_not_exists): (&[String], bool),
+    columns: Vec<NewColumn>,
+    (keyless, key_name): (bool, Option<String>),
+    may_become: Option<&NewTable>,
+) -> Result<Output> {
+    let (database, table) = session.split_table(name)?;
+    let database = session.user_database(&database)?;
+    session.check(Need::Define(Object::database(database.id)))?;
+    if if_not_exists && session.catalog().relation(database.id, table).is_some() {
+        return Ok(skip(session, "relation", table, "already exists", "CREATE TABLE"));
+    }
+    let key_name = primary_key::checked_key_name(session, (&database, table), key_name, None)?;
+    let has_time = columns.iter().any(|column| column.kind == ColumnKind::Time);
+    let wanted = match keyless {
+        _ if columns.iter().any(has_constraint) => Formats::CONSTRAINTS,
+        true => Formats::KEYLESS,
+        false => u32::from(has_time),
+    };
+    if wanted > 0 {
+        session.check_all_read(|reads| reads.catalog >= wanted).await?;
+    }
+    for column in &columns {
+        check_default(session, &database, &column_of(column)).await?;
+    }
+    if !keyless && !has_time && columns.iter().all(|one| one.kind != ColumnKind::Tag) {
+        let message = "column \"time\" is the table's key: a row replaces another of its time";
+        session.notice(Notice::plain(message));
+    }
+    let (database, name) = (database.id, table.to_owned());
+    let mut commands = vec![Command::CreateTable { database, name, columns, keyless, key_name }];
+    if let Some(new) = may_become
+        && has_ordinary_tables(session).await?
+    {
+        let (name, table) = (table.to_owned(), Box::new(undecided::definition(new)));
+        commands.push(Command::MarkUndecided { database, name, table });
+    }
+    session.submit_all(commands).await.map(|()| Output::Done("CREATE TABLE"))
+}
+
+/// Makes a table with the columns of another.
+pub(super) async fn create_table_like(
+    session: &Arc<Session>,
+    name: (&[String], bool),
+    like: &TableLike,
+) -> Result<Output> {
+    if is_ordinary(session, &like.table) {
+        let hint = "use CREATE TABLE … USING heap AS TABLE … WITH NO DATA";
+        return Err(Error::unsupported("LIKE of an ordinary table").hint(hint));
+    }
+    let (database, table) = session.user_table(&like.table)?;
+    session.check(Need::Read(Object::table(database.id, table.id)))?;
+    let keyless = table.keyless || !like.key;
+    let is_written = |(at, column): &(usize, &Column)| {
+        keyless || *at > 0 || column.kind != ColumnKind::Time || column.default.is_some()
+    };
+    let columns = table.columns.iter().enumerate().filter(is_written);
+    let columns = columns.map(|(_, column)| NewColumn {
+        name: column.name.clone(),
+        kind: match column.kind {
+            ColumnKind::Tag if keyless => ColumnKind::Field(ValueType::Str),
+            kind => kind,
+        },
+        not_null: column.not_null,
+        codec: column.codec,
+        shape: column.shape,
+        default: column.default.clone().filter(|_| like.defaults),
+    });
+    create_table(session, name, columns.collect(), (keyless, None), None).await
+}
+
+/// Drops tables of a database or of the session, and external ones.
+pub(super) async fn drop_tables(
+    session: &Session,
+    names: &[Vec<String>],
+    if_exists: bool,
+) -> Result<Output> {
+    let there = |name: &[String]| {
+        session.temporary.named(name).is_some() || session.external(name).is_some()
+    };
+    // All are there before the first is dropped.
+    for name in names.iter().filter(|name| !if_exists && !there(name)) {
+        session.user_table(name)?;
+    }
+    let mut commands: Vec<Command> = Vec::new();
+    for name in names {
+        if session.temporary.named(name).is_some() {
+            continue;
         }
-        let key_name = self.checked_key_name((&database, table), key_name, None)?;
-        let has_time = columns.iter().any(|column| column.kind == ColumnKind::Time);
-        let wanted = match keyless {
-            _ if columns.iter().any(has_constraint) => Formats::CONSTRAINTS,
-            true => Formats::KEYLESS,
-            false => u32::from(has_time),
+        if let Some(dropped) = external::drop_external(session, name)? {
+            commands.push(dropped);
+            continue;
+        }
+        match session.user_table(name) {
+            Ok((database, table)) => {
+                session.check(Need::Define(Object::table(database.id, table.id)))?;
+                commands.push(Command::DropTable { table: table.id });
+            }
+            Err(_) if if_exists => {
+                drop(skip(session, "table", &name.join("."), "does not exist", "DROP TABLE"));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    // One that is named twice is dropped once.
+    let twice = |at: &usize| !commands[..*at].contains(&commands[*at]);
+    let commands: Vec<Command> =
+        (0..commands.len()).filter(twice).map(|at| commands[at].clone()).collect();
+    session.submit_all(commands).await?;
+    for name in names {
+        session.temporary.remove(name);
+    }
+    Ok(Output::Done("DROP TABLE"))
+}
+
+/// Changes a table, or gives a view another name.
+pub(super) async fn alter_table(
+    session: &Arc<Session>,
+    (name, if_exists): (&[String], bool),
+    actions: &Result<Vec<AlterTableAction>>,
+) -> Result<Output> {
+    if session.temporary.named(name).is_some() {
+        return Err(Error::unsupported("ALTER of a temporary table"));
+    }
+    if if_exists && session.user_database(&session.split_table(name)?.0).is_err() {
+        return Ok(skip(session, "relation", &name.join("."), "does not exist", ALTER));
+    }
+    let actions = actions.as_deref().map_err(Error::clone);
+    if let (Ok([AlterTableAction::Rename(to)]), Some(view)) =
+        (&actions, stored_view(session, name)?)
+    {
+        return rename_view(session, &view, to).await;
+    }
+    let (database, table) = match session.user_table(name) {
+        Err(error) if if_exists && error.sqlstate == "42P01" => {
+            return Ok(skip(session, "relation", &name.join("."), "does not exist", ALTER));
+        }
+        found => found?,
+    };
+    session.check(Need::Define(Object::table(database.id, table.id)))?;
+    let actions = actions?;
+    if let [AlterTableAction::PrimaryKey { name, columns }] = actions {
+        Box::pin(primary_key::add_primary_key(session, (database, &table), name.clone(), columns))
+            .await?;
+        return Ok(Output::Done(ALTER));
+    }
+    let mut changes = Vec::new();
+    for action in actions {
+        changes.extend(change_of(session, &table, action)?);
+    }
+    for change in &changes {
+        let column = match change {
+            AlterTable::Add(column) => column_of(column),
+            AlterTable::Default { column, default } => {
+                let Some(known) = table.column(column) else { continue };
+                Column { default: default.clone(), ..known.clone() }
+            }
+            _ => continue,
         };
-        if wanted > 0 {
-            self.check_all_read(|reads| reads.catalog >= wanted).await?;
-        }
-        for column in &columns {
-            check_default(self, &database, &column_of(column)).await?;
-        }
-        if !keyless && !has_time && columns.iter().all(|one| one.kind != ColumnKind::Tag) {
-            let message = "column \"time\" is the table's key: a row replaces another of its time";
-            self.notice(Notice::plain(message));
-        }
-        let (database, name) = (database.id, table.to_owned());
-        let mut commands =
-            vec![Command::CreateTable { database, name, columns, keyless, key_name }];
-        if let Some(new) = may_become
-            && self.has_ordinary_tables().await?
-        {
-            let (name, table) = (table.to_owned(), Box::new(undecided::definition(new)));
-            commands.push(Command::MarkUndecided { database, name, table });
-        }
-        self.submit_all(commands).await.map(|()| Output::Done("CREATE TABLE"))
+        check_default(session, &database, &column).await?;
     }
+    let constrains = |change: &AlterTable| match change {
+        AlterTable::Add(column) => has_constraint(column),
+        AlterTable::NotNull { not_null, .. } => *not_null,
+        AlterTable::Default { default, .. } => default.is_some(),
+        _ => false,
+    };
+    if changes.iter().any(constrains) {
+        session.check_all_read(|reads| reads.catalog >= Formats::CONSTRAINTS).await?;
+    }
+    let (first, rest): (Vec<_>, Vec<_>) = changes.into_iter().partition(needs_rows);
+    if first.is_empty() || session.held().is_some() {
+        submit_changes(session, &table, first.clone()).await?;
+        fit_rows(session, (&database, &table), &first).await?;
+        submit_changes(session, &table, rest).await?;
+        return Ok(Output::Done(ALTER));
+    }
+    // In a task of its own, which ends or undoes its work even if the client goes away.
+    session.refuse_cancel()?;
+    let session = Arc::clone(session);
+    let alter = async move { alter_or_undo(&session, (&database, &table), first, rest).await };
+    tokio::spawn(alter).await.map_err(Error::internal)??;
+    Ok(Output::Done(ALTER))
+}
 
-    /// Makes a table with the columns of another.
-    pub(super) async fn create_table_like(
-        self: &Arc<Self>,
-        name: (&[String], bool),
-        like: &TableLike,
-    ) -> Result<Output> {
-        if self.is_ordinary(&like.table) {
-            let hint = "use CREATE TABLE … USING heap AS TABLE … WITH NO DATA";
-            return Err(Error::unsupported("LIKE of an ordinary table").hint(hint));
+/// Applies the changes that need the rows, then the rest. After an error or a cancel the table is as before.
+async fn alter_or_undo(
+    session: &Arc<Session>,
+    (database, table): (&meta::Database, &TableSchema),
+    first: Vec<AlterTable>,
+    rest: Vec<AlterTable>,
+) -> Result<()> {
+    let canceled = || Error::new("57014", "canceling statement due to user request");
+    let running = session.running_now().upgrade().ok_or_else(canceled)?;
+    submit_changes(session, table, first.clone()).await?;
+    let mut done = tokio::select! {
+        fitted = fit_rows(session, (database, table), &first) => fitted,
+        () = running.overdue.notified() => Err(canceled()),
+    };
+    if done.is_ok() {
+        done = submit_changes(session, table, rest).await;
+    }
+    if done.is_err() {
+        let undo = first.iter().filter_map(|one| undone(one, table)).collect();
+        submit_changes(session, table, undo).await?;
+    }
+    done
+}
+
+async fn submit_changes(
+    session: &Session,
+    table: &TableSchema,
+    changes: Vec<AlterTable>,
+) -> Result<()> {
+    let commands = changes.into_iter();
+    let commands = commands.map(|change| Command::AlterTable { table: table.id, change });
+    session.submit_all(commands.collect()).await
+}
+
+/// Returns the change that an action makes, where it makes one.
+fn change_of(
+    session: &Session,
+    table: &TableSchema,
+    action: &AlterTableAction,
+) -> Result<Option<AlterTable>> {
+    let is_there = |name: &str| table.column(name).is_some();
+    let is_time =
+        |name: &str| table.column(name).is_some_and(|column| column.kind == ColumnKind::Time);
+    Ok(Some(match action {
+        AlterTableAction::Add { column, if_not_exists: true } if is_there(&column.name) => {
+            drop(skip(session, "column", &column.name, "already exists", ALTER));
+            return Ok(None);
         }
-        let (database, table) = self.user_table(&like.table)?;
-        self.check(Need::Read(Object::table(database.id, table.id)))?;
-        let keyless = table.keyless || !like.key;
-        let is_written = |(at, column): &(usize, &Column)| {
-            keyless || *at > 0 || column.kind != ColumnKind::Time || column.default.is_some()
+        AlterTableAction::Add { column, .. } => {
+            note_widening(session, column);
+            AlterTable::Add(new_column(column))
+        }
+        AlterTableAction::DropColumn { name, if_exists: true } if !is_there(name) => {
+            drop(skip(session, "column", name, "does not exist", ALTER));
+            return Ok(None);
+        }
+        AlterTableAction::DropColumn { name, .. } => AlterTable::Drop(name.clone()),
+        AlterTableAction::RenameColumn(from, to) => {
+            AlterTable::RenameColumn { from: from.clone(), to: to.clone() }
+        }
+        AlterTableAction::DropConstraint { name, if_exists } => {
+            return restore::drop_constraint(session, table, name, *if_exists).map(|()| None);
+        }
+        AlterTableAction::PrimaryKey { .. } => {
+            return Err(Error::unsupported("ADD PRIMARY KEY beside other actions")
+                .hint("give it a statement of its own"));
+        }
+        AlterTableAction::Rename(name) => AlterTable::Rename(name.clone()),
+        AlterTableAction::Codec(column, codec) => {
+            AlterTable::Codec { column: column.clone(), codec: *codec }
+        }
+        AlterTableAction::NotNull(column, false) if is_time(column) => {
+            let message = format!("column \"{column}\" is in a primary key");
+            return Err(Error::new("42P16", message));
+        }
+        AlterTableAction::NotNull(column, not_null) => {
+            AlterTable::NotNull { column: column.clone(), not_null: *not_null }
+        }
+        AlterTableAction::Default(column, default) => {
+            AlterTable::Default { column: column.clone(), default: default.clone() }
+        }
+    }))
+}
+
+/// Gives the rows that are there the defaults of columns that were added, and looks for NULL where none may be.
+async fn fit_rows(
+    session: &Arc<Session>,
+    (database, table): (&meta::Database, &TableSchema),
+    changes: &[AlterTable],
+) -> Result<()> {
+    let name = format!("{}.{}", quoting::name(&database.name), quoting::name(&table.name));
+    for change in changes {
+        let AlterTable::Add(column) = change else { continue };
+        if column.default.is_none() {
+            continue;
+        }
+        let column = quoting::name(&column.name);
+        // Others may have written the column since it is there.
+        let update = format!("UPDATE {name} SET {column} = DEFAULT WHERE {column} IS NULL");
+        let update = parse_one(&update)?.ok_or_else(|| Error::internal("an UPDATE was made"))?;
+        change::backfill(session, &update).await?;
+    }
+    for change in changes {
+        let column = match change {
+            AlterTable::Add(column) if column.not_null => &column.name,
+            AlterTable::NotNull { column, not_null: true } => column,
+            _ => continue,
         };
-        let columns = table.columns.iter().enumerate().filter(is_written);
-        let columns = columns.map(|(_, column)| NewColumn {
-            name: column.name.clone(),
-            kind: match column.kind {
-                ColumnKind::Tag if keyless => ColumnKind::Field(ValueType::Str),
-                kind => kind,
-            },
-            not_null: column.not_null,
-            codec: column.codec,
-            shape: column.shape,
-            default: column.default.clone().filter(|_| like.defaults),
-        });
-        self.create_table(name, columns.collect(), (keyless, None), None).await
-    }
-
-    /// Drops tables of a database or of the session, and external ones.
-    pub(super) async fn drop_tables(
-        &self,
-        names: &[Vec<String>],
-        if_exists: bool,
-    ) -> Result<Output> {
-        let there =
-            |name: &[String]| self.temporary.named(name).is_some() || self.external(name).is_some();
-        // All are there before the first is dropped.
-        for name in names.iter().filter(|name| !if_exists && !there(name)) {
-            self.user_table(name)?;
-        }
-        let mut commands: Vec<Command> = Vec::new();
-        for name in names {
-            if self.temporary.named(name).is_some() {
-                continue;
-            }
-            if let Some(dropped) = self.drop_external(name)? {
-                commands.push(dropped);
-                continue;
-            }
-            match self.user_table(name) {
-                Ok((database, table)) => {
-                    self.check(Need::Define(Object::table(database.id, table.id)))?;
-                    commands.push(Command::DropTable { table: table.id });
-                }
-                Err(_) if if_exists => {
-                    drop(self.skip("table", &name.join("."), "does not exist", "DROP TABLE"));
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        // One that is named twice is dropped once.
-        let twice = |at: &usize| !commands[..*at].contains(&commands[*at]);
-        let commands: Vec<Command> =
-            (0..commands.len()).filter(twice).map(|at| commands[at].clone()).collect();
-        self.submit_all(commands).await?;
-        for name in names {
-            self.temporary.remove(name);
-        }
-        Ok(Output::Done("DROP TABLE"))
-    }
-
-    /// Changes a table, or gives a view another name.
-    pub(super) async fn alter_table(
-        self: &Arc<Self>,
-        (name, if_exists): (&[String], bool),
-        actions: &Result<Vec<AlterTableAction>>,
-    ) -> Result<Output> {
-        if self.temporary.named(name).is_some() {
-            return Err(Error::unsupported("ALTER of a temporary table"));
-        }
-        if if_exists && self.user_database(&self.split_table(name)?.0).is_err() {
-            return Ok(self.skip("relation", &name.join("."), "does not exist", ALTER));
-        }
-        let actions = actions.as_deref().map_err(Error::clone);
-        if let (Ok([AlterTableAction::Rename(to)]), Some(view)) =
-            (&actions, self.stored_view(name)?)
-        {
-            return self.rename_view(&view, to).await;
-        }
-        let (database, table) = match self.user_table(name) {
-            Err(error) if if_exists && error.sqlstate == "42P01" => {
-                return Ok(self.skip("relation", &name.join("."), "does not exist", ALTER));
-            }
-            found => found?,
+        let _leaders = ReadingLeaders::begin(session);
+        let nulls = format!("SELECT 1 FROM {name} WHERE {} IS NULL LIMIT 1", quoting::name(column));
+        let nulls = parse_one(&nulls)?.ok_or_else(|| Error::internal("a query was made"))?;
+        let (_lock, mut rows) = if session.held().is_some() {
+            (None, planning::checked::noted(session, (&nulls, &[]), true).await?)
+        } else {
+            // From here on nobody writes who does not know of the change.
+            let lock = session.lock_sets(&[(database.id, TimeRange::ALL)], &[]).await?;
+            (Some(lock), planning::query(session, &nulls, &[]).await?)
         };
-        self.check(Need::Define(Object::table(database.id, table.id)))?;
-        let actions = actions?;
-        if let [AlterTableAction::PrimaryKey { name, columns }] = actions {
-            Box::pin(self.add_primary_key((database, &table), name.clone(), columns)).await?;
-            return Ok(Output::Done(ALTER));
+        while let Some(batch) = rows.next().await {
+            if batch?.num_rows() > 0 {
+                let table = &table.name;
+                let message =
+                    format!("column \"{column}\" of relation \"{table}\" contains null values");
+                return Err(Error::new("23502", message));
+            }
         }
-        let mut changes = Vec::new();
-        for action in actions {
-            changes.extend(self.change_of(&table, action)?);
-        }
-        for change in &changes {
-            let column = match change {
-                AlterTable::Add(column) => column_of(column),
-                AlterTable::Default { column, default } => {
-                    let Some(known) = table.column(column) else { continue };
-                    Column { default: default.clone(), ..known.clone() }
-                }
-                _ => continue,
-            };
-            check_default(self, &database, &column).await?;
-        }
-        let constrains = |change: &AlterTable| match change {
-            AlterTable::Add(column) => has_constraint(column),
-            AlterTable::NotNull { not_null, .. } => *not_null,
-            AlterTable::Default { default, .. } => default.is_some(),
-            _ => false,
-        };
-        if changes.iter().any(constrains) {
-            self.check_all_read(|reads| reads.catalog >= Formats::CONSTRAINTS).await?;
-        }
-        let (first, rest): (Vec<_>, Vec<_>) = changes.into_iter().partition(needs_rows);
-        if first.is_empty() || self.held().is_some() {
-            self.submit_changes(&table, first.clone()).await?;
-            self.fit_rows((&database, &table), &first).await?;
-            self.submit_changes(&table, rest).await?;
-            return Ok(Output::Done(ALTER));
-        }
-        // In a task of its own, which ends or undoes its work even if the client goes away.
-        self.refuse_cancel()?;
-        let session = Arc::clone(self);
-        let alter = async move { session.alter_or_undo((&database, &table), first, rest).await };
-        tokio::spawn(alter).await.map_err(Error::internal)??;
-        Ok(Output::Done(ALTER))
     }
+    Ok(())
+}
 
-    /// Applies the changes that need the rows, then the rest. After an error or a cancel the table is as before.
-    async fn alter_or_undo(
-        self: &Arc<Self>,
-        (database, table): (&meta::Database, &TableSchema),
-        first: Vec<AlterTable>,
-        rest: Vec<AlterTable>,
-    ) -> Result<()> {
-        let canceled = || Error::new("57014", "canceling statement due to user request");
-        let running = self.running_now().upgrade().ok_or_else(canceled)?;
-        self.submit_changes(table, first.clone()).await?;
-        let mut done = tokio::select! {
-            fitted = self.fit_rows((database, table), &first) => fitted,
-            () = running.overdue.notified() => Err(canceled()),
-        };
-        if done.is_ok() {
-            done = self.submit_changes(table, rest).await;
-        }
-        if done.is_err() {
-            let undo = first.iter().filter_map(|one| undone(one, table)).collect();
-            self.submit_changes(table, undo).await?;
-        }
-        done
-    }
+pub(crate) fn stored_view(session: &Session, name: &[String]) -> Result<Option<Arc<View>>> {
+    let (database, name) = session.split_table(name)?;
+    let database = session.user_database(&database)?.id;
+    Ok(session.catalog().view(database, name).cloned())
+}
 
-    async fn submit_changes(&self, table: &TableSchema, changes: Vec<AlterTable>) -> Result<()> {
-        let commands = changes.into_iter();
-        let commands = commands.map(|change| Command::AlterTable { table: table.id, change });
-        self.submit_all(commands.collect()).await
-    }
+async fn rename_view(session: &Session, view: &View, to: &str) -> Result<Output> {
+    session.check(Need::Define(Object::database(view.database)))?;
+    let made = Command::CreateView {
+        database: view.database,
+        name: to.to_owned(),
+        columns: view.columns.clone(),
+        definition: view.definition.clone(),
+        replace: false,
+        external: view.external,
+    };
+    session.submit_all(vec![made, Command::DropView { view: view.id }]).await?;
+    Ok(Output::Done(ALTER))
+}
 
-    /// Returns the change that an action makes, where it makes one.
-    fn change_of(
-        &self,
-        table: &TableSchema,
-        action: &AlterTableAction,
-    ) -> Result<Option<AlterTable>> {
-        let is_there = |name: &str| table.column(name).is_some();
-        let is_time =
-            |name: &str| table.column(name).is_some_and(|column| column.kind == ColumnKind::Time);
-        Ok(Some(match action {
-            AlterTableAction::Add { column, if_not_exists: true } if is_there(&column.name) => {
-                drop(self.skip("column", &column.name, "already exists", ALTER));
-                return Ok(None);
-            }
-            AlterTableAction::Add { column, .. } => {
-                self.note_widening(column);
-                AlterTable::Add(new_column(column))
-            }
-            AlterTableAction::DropColumn { name, if_exists: true } if !is_there(name) => {
-                drop(self.skip("column", name, "does not exist", ALTER));
-                return Ok(None);
-            }
-            AlterTableAction::DropColumn { name, .. } => AlterTable::Drop(name.clone()),
-            AlterTableAction::RenameColumn(from, to) => {
-                AlterTable::RenameColumn { from: from.clone(), to: to.clone() }
-            }
-            AlterTableAction::DropConstraint { name, if_exists } => {
-                return self.drop_constraint(table, name, *if_exists).map(|()| None);
-            }
-            AlterTableAction::PrimaryKey { .. } => {
-                return Err(Error::unsupported("ADD PRIMARY KEY beside other actions")
-                    .hint("give it a statement of its own"));
-            }
-            AlterTableAction::Rename(name) => AlterTable::Rename(name.clone()),
-            AlterTableAction::Codec(column, codec) => {
-                AlterTable::Codec { column: column.clone(), codec: *codec }
-            }
-            AlterTableAction::NotNull(column, false) if is_time(column) => {
-                let message = format!("column \"{column}\" is in a primary key");
-                return Err(Error::new("42P16", message));
-            }
-            AlterTableAction::NotNull(column, not_null) => {
-                AlterTable::NotNull { column: column.clone(), not_null: *not_null }
-            }
-            AlterTableAction::Default(column, default) => {
-                AlterTable::Default { column: column.clone(), default: default.clone() }
-            }
-        }))
-    }
-
-    /// Gives the rows that are there the defaults of columns that were added, and looks for NULL where none may be.
-    async fn fit_rows(
-        self: &Arc<Self>,
-        (database, table): (&meta::Database, &TableSchema),
-        changes: &[AlterTable],
-    ) -> Result<()> {
-        let name = format!("{}.{}", quoting::name(&database.name), quoting::name(&table.name));
-        for change in changes {
-            let AlterTable::Add(column) = change else { continue };
-            if column.default.is_none() {
-                continue;
-            }
-            let column = quoting::name(&column.name);
-            // Others may have written the column since it is there.
-            let update = format!("UPDATE {name} SET {column} = DEFAULT WHERE {column} IS NULL");
-            let update =
-                parse_one(&update)?.ok_or_else(|| Error::internal("an UPDATE was made"))?;
-            change::backfill(self, &update).await?;
-        }
-        for change in changes {
-            let column = match change {
-                AlterTable::Add(column) if column.not_null => &column.name,
-                AlterTable::NotNull { column, not_null: true } => column,
-                _ => continue,
-            };
-            let _leaders = ReadingLeaders::begin(self);
-            let nulls =
-                format!("SELECT 1 FROM {name} WHERE {} IS NULL LIMIT 1", quoting::name(column));
-            let nulls = parse_one(&nulls)?.ok_or_else(|| Error::internal("a query was made"))?;
-            let (_lock, mut rows) = if self.held().is_some() {
-                (None, planning::checked::noted(self, (&nulls, &[]), true).await?)
-            } else {
-                // From here on nobody writes who does not know of the change.
-                let lock = self.lock_sets(&[(database.id, TimeRange::ALL)], &[]).await?;
-                (Some(lock), planning::query(self, &nulls, &[]).await?)
-            };
-            while let Some(batch) = rows.next().await {
-                if batch?.num_rows() > 0 {
-                    let table = &table.name;
-                    let message =
-                        format!("column \"{column}\" of relation \"{table}\" contains null values");
-                    return Err(Error::new("23502", message));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    pub(crate) fn stored_view(&self, name: &[String]) -> Result<Option<Arc<View>>> {
-        let (database, name) = self.split_table(name)?;
-        let database = self.user_database(&database)?.id;
-        Ok(self.catalog().view(database, name).cloned())
-    }
-
-    async fn rename_view(&self, view: &View, to: &str) -> Result<Output> {
-        self.check(Need::Define(Object::database(view.database)))?;
-        let made = Command::CreateView {
-            database: view.database,
-            name: to.to_owned(),
-            columns: view.columns.clone(),
-            definition: view.definition.clone(),
-            replace: false,
-            external: view.external,
-        };
-        self.submit_all(vec![made, Command::DropView { view: view.id }]).await?;
-        Ok(Output::Done(ALTER))
-    }
-
-    /// Tells of a type that is held in a wider one.
-    pub(super) fn note_widening(&self, column: &ColumnDefinition) {
-        if let NewColumnKind::Field(value_type, true) = column.kind {
-            let message = format!("column \"{}\" is held as {}", column.name, value_type.sql());
-            self.notice(Notice::plain(message));
-        }
+/// Tells of a type that is held in a wider one.
+pub(super) fn note_widening(session: &Session, column: &ColumnDefinition) {
+    if let NewColumnKind::Field(value_type, true) = column.kind {
+        let message = format!("column \"{}\" is held as {}", column.name, value_type.sql());
+        session.notice(Notice::plain(message));
     }
 }
 

@@ -1,0 +1,17 @@
+//! One client's session: its state and transaction, how its queries are planned, how its rows are written.
+//!
+//! A folder names itself and those below it in this table, never one above; a test in `xtask` holds it to that.
+//!
+//! | folder     | holds                                                                                  |
+//! |------------|----------------------------------------------------------------------------------------|
+//! | `write`    | rows to points to the cluster: INSERT, COPY, UPDATE, DELETE, line protocol, files read |
+//! | `planning` | a query to its rows: the order of passes, views, the use of kept plans                 |
+//! | `state`    | who the client is, its settings and transaction, what it keeps by name; connecting     |
+//!
+//! What sessions share is in the crate `instance`. Statements are run by `query`.
+
+pub mod planning;
+pub mod state;
+pub mod write;
+
+pub use state::Session;

@@ -1,0 +1,86 @@
+//! Finds the table and the column that a column of a result comes from. Drivers ask the catalog about them: whether the
+//! column may be NULL, which key identifies a row that the user edits.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{Schema, SchemaRef};
+use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan};
+use values::pg_type::{with_modifier, with_origin};
+
+use crate::state::Session;
+use instance::catalog::pg_catalog::objects::relation_oid;
+
+/// Notes the origins in the columns of a plan's result.
+pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> SchemaRef {
+    let fields =
+        schema.fields().iter().enumerate().map(|(at, field)| match origin(session, plan, at) {
+            Some((origin, _)) => Arc::new(with_origin(field, origin)),
+            None => Arc::clone(field),
+        });
+    let noted = Schema::new_with_metadata(fields.collect::<Vec<_>>(), schema.metadata().clone());
+    with_modifiers(Arc::new(noted), &modifiers(session, plan))
+}
+
+/// Returns the type modifier of each column of a plan's result.
+pub(super) fn modifiers(session: &Session, plan: &LogicalPlan) -> Vec<Option<i32>> {
+    (0..plan.schema().fields().len()).map(|at| origin(session, plan, at)?.1).collect()
+}
+
+/// Notes type modifiers in the columns of a result.
+pub(super) fn with_modifiers(schema: SchemaRef, modifiers: &[Option<i32>]) -> SchemaRef {
+    if modifiers.iter().all(Option::is_none) {
+        return schema;
+    }
+    let mut fields = schema.fields().to_vec();
+    for (field, modifier) in fields.iter_mut().zip(modifiers) {
+        if let Some(modifier) = modifier {
+            *field = Arc::new(with_modifier(field, *modifier));
+        }
+    }
+    Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()))
+}
+
+/// Returns the table and the place of a column, and its type modifier. Returns none for the inner side of an outer join:
+/// drivers would take its columns for NOT NULL.
+fn origin(session: &Session, plan: &LogicalPlan, at: usize) -> Option<((i32, i16), Option<i32>)> {
+    match plan {
+        LogicalPlan::TableScan(scan) => {
+            let (catalog, parts) = (session.catalog(), scan.table_name.to_vec());
+            let (database, table) = session.split_table(&parts).ok()?;
+            let table = catalog.relation(session.user_database(&database).ok()?.id, table)?;
+            let name = scan.projected_schema.fields().get(at)?.name();
+            let (place, modifier) = match table.ordinary() {
+                Some(table) => {
+                    let (place, column) = table.column(name)?;
+                    (place, ordinary::types::modifier(&column.column_type))
+                }
+                None => (table.columns.iter().position(|column| column.name == *name)?, None),
+            };
+            Some(((relation_oid(table.id), i16::try_from(place + 1).ok()?), modifier))
+        }
+        LogicalPlan::Projection(node) => {
+            let mut expr = node.expr.get(at)?;
+            while let Expr::Alias(alias) = expr {
+                expr = &alias.expr;
+            }
+            origin(
+                session,
+                &node.input,
+                node.input.schema().maybe_index_of_column(expr.try_as_col()?)?,
+            )
+        }
+        LogicalPlan::Join(node) => {
+            match (at.checked_sub(node.left.schema().fields().len()), node.join_type) {
+                (None, JoinType::Inner | JoinType::Left) => origin(session, &node.left, at),
+                (Some(at), JoinType::Inner | JoinType::Right) => origin(session, &node.right, at),
+                _ => None,
+            }
+        }
+        LogicalPlan::Sort(_)
+        | LogicalPlan::Limit(_)
+        | LogicalPlan::Filter(_)
+        | LogicalPlan::Distinct(Distinct::All(_))
+        | LogicalPlan::SubqueryAlias(_) => origin(session, plan.inputs().first()?, at),
+        _ => None,
+    }
+}

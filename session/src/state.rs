@@ -1,0 +1,506 @@
+//! One client's state: who it is, where it is, what it set.
+
+pub(crate) mod advisory;
+mod backend;
+pub(crate) mod connect;
+pub mod notice;
+pub mod prepared;
+pub mod transaction;
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use chrono::DateTime;
+use cluster::Consistency;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::execution::runtime_env::RuntimeEnv;
+use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::prelude::SessionConfig;
+use execution::table::BoundValues;
+use intake::encoding::Encoding;
+use meta::Catalog;
+use model::TableSchema;
+use model::schema::TIME_ZONE;
+use ordinary::write::Compiled;
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+use values::date_style::DateStyle;
+use values::error::{Error, Result, nearest};
+use values::named::{ObjectNames, SessionObjects};
+use values::time_zone::Zone;
+
+use crate::state::advisory::Actor;
+use crate::state::notice::Notice;
+use crate::state::prepared::Kept;
+use crate::state::transaction::Transaction;
+use instance::access::{Identity, Need, check};
+use instance::catalog::SessionCatalogs;
+use instance::catalog::pg_catalog::SystemCatalog;
+use instance::catalog::pg_catalog::names::CatalogNames;
+use instance::catalog::temporary::TemporaryTables;
+use instance::database::Database;
+use instance::database::advisory_locks::Until;
+use instance::database::notifications::Notification;
+use instance::database::quotas::Admission;
+use instance::database::running::{CopyProgress, Running};
+use instance::database::usage::{Counters, RouteUsage, UsageKey};
+use instance::functions::sequences::SessionSequences;
+use instance::functions::{SessionContext, SessionNames, register_functions};
+use instance::settings::Settings;
+
+/// A connected client.
+pub struct Session {
+    pub database: Arc<Database>,
+    identity: Identity,
+    pub user: String,
+    /// The name the tenant was entered by.
+    tenant: String,
+    pub settings: Arc<Mutex<Settings>>,
+    system: Arc<SystemCatalog>,
+    pub temporary: Arc<TemporaryTables>,
+    pub running: Arc<Mutex<CancellationToken>>,
+    pub running_now: Mutex<Weak<Running>>,
+    notices: Mutex<Vec<Notice>>,
+    pub transaction: Mutex<Transaction>,
+    was_told_of_1970: AtomicBool,
+    pub kept: Kept,
+    /// What it agrees on with other sessions.
+    pub actor: Actor,
+    pub sequences: Arc<SessionSequences>,
+    pub(crate) compiled: Compiled,
+}
+
+impl std::fmt::Debug for Session {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Session").field("user", &self.user).finish_non_exhaustive()
+    }
+}
+
+/// Stops what a session runs.
+#[derive(Clone, Debug)]
+pub struct CancelHandle(Arc<Mutex<CancellationToken>>);
+
+impl CancelHandle {
+    /// Ends the running statement with 57014; does nothing where none runs.
+    pub fn cancel(&self) {
+        self.0.lock().cancel();
+    }
+}
+
+/// How a session is entered.
+pub(crate) struct Entry {
+    pub identity: Identity,
+    pub user: String,
+    pub tenant: String,
+    pub database: String,
+}
+
+impl Session {
+    pub(crate) fn new(database: Arc<Database>, entry: Entry) -> Result<Self> {
+        let Entry { identity, user, tenant, database: schema } = entry;
+        let is_admin = database.catalog().user_by_id(identity.user).is_some_and(|user| user.admin);
+        let mut settings = Settings::of(&user, is_admin);
+        settings.set("search_path", Some(&schema))?;
+        let settings = Arc::new(Mutex::new(settings));
+        let (shared, shown) = (Arc::clone(&database), Arc::clone(&settings));
+        let system = Arc::new(SystemCatalog::new(shared, identity, tenant.clone(), shown));
+        let actor = Actor::new(&database, identity, &settings);
+        Ok(Self {
+            sequences: SessionSequences::new(
+                Arc::clone(&database),
+                identity,
+                Arc::clone(&settings),
+            ),
+            database,
+            identity,
+            user,
+            tenant,
+            settings,
+            temporary: Arc::clone(&system.temporary),
+            system,
+            running: Arc::clone(&actor.backend.running),
+            running_now: Mutex::default(),
+            notices: Mutex::default(),
+            transaction: Mutex::default(),
+            was_told_of_1970: AtomicBool::new(false),
+            kept: Kept::default(),
+            compiled: Compiled::default(),
+            actor,
+        })
+    }
+
+    /// Returns what stops this session's statements.
+    pub fn cancel_handle(&self) -> CancelHandle {
+        CancelHandle(Arc::clone(&self.running))
+    }
+
+    /// Returns what was to be said since the last call.
+    pub fn take_notices(&self) -> Vec<Notice> {
+        std::mem::take(&mut self.notices.lock())
+    }
+
+    /// Returns the settings that changed since the last call and that clients follow.
+    pub fn take_reports(&self) -> Vec<(String, String)> {
+        self.settings.lock().take_reports()
+    }
+
+    /// Returns the settings every client is told when it connects.
+    pub fn reported_settings(&self) -> Vec<(String, String)> {
+        self.settings.lock().reported()
+    }
+
+    /// Changes a setting, as a client does when it connects.
+    ///
+    /// # Errors
+    /// An unknown name, a value that does not fit.
+    pub fn set(&self, name: &str, value: Option<&str>) -> Result<()> {
+        self.settings.lock().set(name, value)
+    }
+
+    /// Returns how long the client may be silent now, and what it is told then; `None` is for ever.
+    pub fn idle_timeout(&self) -> Option<(Duration, Error)> {
+        let settings = self.settings.lock();
+        let (sqlstate, message) = match settings.is_in_block() {
+            true => ("25P03", "terminating connection due to idle-in-transaction timeout"),
+            false => ("57P05", "terminating connection due to idle-session timeout"),
+        };
+        settings.idle_timeout().map(|limit| (limit, Error::new(sqlstate, message)))
+    }
+
+    /// Returns the encoding that the client reads and writes.
+    pub fn client_encoding(&self) -> Encoding {
+        self.settings.lock().client_encoding()
+    }
+
+    /// Returns whether the client is sent nine digits of a second, not six.
+    pub fn sends_nanoseconds(&self) -> bool {
+        self.settings.lock().sends_nanoseconds()
+    }
+
+    /// Waits until [`Session::take_notifications`] may have something to tell.
+    pub async fn notified(&self) {
+        self.actor.mailbox.wait().await;
+    }
+
+    /// Ends the statements that came together, outside of a block. Returns what the session has heard on the
+    /// channels that it listens on.
+    pub fn take_notifications(&self) -> Vec<Notification> {
+        self.actor.owner.unlock_all(Until::BlockEnds);
+        self.actor.mailbox.take_heard()
+    }
+
+    /// Returns what writes wait for.
+    pub fn consistency(&self) -> Consistency {
+        self.settings.lock().consistency()
+    }
+
+    /// Returns the columns of a cursor, which is a portal to clients.
+    pub fn cursor_columns(&self, name: &str) -> Option<SchemaRef> {
+        self.kept.cursor_columns(name)
+    }
+
+    /// Returns the counters of what this session uses of its database.
+    pub fn usage(&self) -> Arc<Counters> {
+        self.counters(None)
+    }
+
+    /// Returns the counters of what this session uses over a route of HTTP.
+    pub fn route_usage(&self, route: &'static str) -> RouteUsage {
+        RouteUsage(self.counters(Some(route.into())))
+    }
+
+    fn counters(&self, route: Option<Arc<str>>) -> Arc<Counters> {
+        let catalog = self.catalog();
+        let Identity { tenant, user } = self.identity;
+        let database = catalog.database(tenant, &self.database_name()).map(|one| one.id);
+        self.database.usage().of(UsageKey { tenant, database, user, route })
+    }
+
+    /// Asks in the name of the tenant for what its limits let it have.
+    pub fn admission(&self) -> Admission {
+        Admission::new(&self.database, self.identity.tenant)
+    }
+
+    /// Returns true once: programs that count time from 0 would get a notice for every row.
+    pub(crate) fn is_first_number_in_1970(&self) -> bool {
+        !self.was_told_of_1970.swap(true, Ordering::Relaxed)
+    }
+
+    /// Fills in the options of reading that a statement leaves to the settings.
+    pub fn complete_options(&self, options: &mut intake::options::Options) {
+        self.settings.lock().complete_options(options);
+    }
+
+    /// Returns the zone that instants are read and written in.
+    pub fn zone(&self) -> Zone {
+        self.settings.lock().zone()
+    }
+
+    pub fn setting(&self, name: &str) -> Result<String> {
+        self.settings.lock().get(name)
+    }
+
+    pub fn notice(&self, notice: Notice) {
+        if self.settings.lock().hears_of(notice.severity) {
+            self.notices.lock().push(notice);
+        }
+    }
+
+    pub(crate) fn notices_count(&self) -> usize {
+        self.notices.lock().len()
+    }
+
+    /// Drops the notices of a statement that starts again.
+    pub(crate) fn truncate_notices(&self, count: usize) {
+        self.notices.lock().truncate(count);
+    }
+
+    /// Refuses everything to a user who must change the password.
+    pub fn check_password(&self) -> Result<()> {
+        let catalog = self.catalog();
+        if catalog.user_by_id(self.identity.user).is_some_and(|user| user.must_change_password) {
+            return Err(Error::new("28P01", "the password must be changed first")
+                .hint(format!("ALTER USER {} PASSWORD '…'", self.user)));
+        }
+        Ok(())
+    }
+
+    /// Returns the statement that runs.
+    pub fn running_now(&self) -> Weak<Running> {
+        Weak::clone(&self.running_now.lock())
+    }
+
+    pub fn database(&self) -> &Arc<Database> {
+        &self.database
+    }
+
+    pub fn identity(&self) -> Identity {
+        self.identity
+    }
+
+    /// Returns the database's clock, nanoseconds since the epoch.
+    pub fn now_ns(&self) -> i64 {
+        self.fixed_now_ns().unwrap_or_else(|| self.database.now_ns())
+    }
+
+    /// Returns the time of a statement that must see the same clock when COMMIT runs it again.
+    pub(crate) fn fixed_now_ns(&self) -> Option<i64> {
+        self.transaction.lock().checks.fixed_now_ns()
+    }
+
+    /// Returns the catalog, with the changes of this session's transaction.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.system.catalog()
+    }
+
+    pub fn user_name(&self) -> &str {
+        &self.user
+    }
+
+    pub fn tenant_name(&self) -> String {
+        self.tenant.clone()
+    }
+
+    /// Returns the name of the database that names without one are looked up in.
+    pub fn database_name(&self) -> String {
+        self.settings.lock().search_path().to_owned()
+    }
+
+    pub fn check(&self, need: Need) -> Result<()> {
+        check(&self.catalog(), self.identity, need)?;
+        self.transaction.lock().note_need(need);
+        Ok(())
+    }
+
+    /// Finds a table of any kind, or a sequence.
+    pub fn relation_named(&self, name: &[String]) -> Option<Arc<TableSchema>> {
+        let ((database, table), catalog) = (self.split_table(name).ok()?, self.catalog());
+        let database = catalog.database(self.identity().tenant, &database)?.id;
+        let found = catalog.relation(database, table).cloned();
+        found.filter(|_| self.temporary.named(name).is_none())
+    }
+
+    /// Finds a user table by its dotted name.
+    pub fn user_table(&self, name: &[String]) -> Result<(Arc<meta::Database>, Arc<TableSchema>)> {
+        let (database, table) = self.split_table(name)?;
+        let database = self.user_database(&database)?;
+        let catalog = self.catalog();
+        if let Some(found) = catalog.table(database.id, table) {
+            return Ok((database, Arc::clone(found)));
+        }
+        if let Some(view) = catalog.view(database.id, table) {
+            let what = if view.external { "an external table" } else { "a view" };
+            let message = format!("\"{table}\" is {what}, which is read only");
+            return Err(Error::new("42809", message));
+        }
+        if let Some(other) = catalog.relation(database.id, table) {
+            let what = if other.sequence().is_some() { "a sequence" } else { "an ordinary table" };
+            return Err(Error::new("42809", format!("\"{table}\" is {what}, not a series table")));
+        }
+        let error = Error::new("42P01", format!("relation \"{}\" does not exist", name.join(".")));
+        let names = catalog.relations(database.id).map(|table| table.name.as_str());
+        Err(match nearest(table, names) {
+            Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),
+            None => error,
+        })
+    }
+
+    /// Splits a dotted name into database and table; another tenant's does not exist.
+    pub fn split_table<'a>(&self, name: &'a [String]) -> Result<(String, &'a str)> {
+        match name {
+            [table] => Ok((self.database_name(), table)),
+            [database, table] => Ok((database.clone(), table)),
+            [tenant, database, table] if self.tenant_names().contains(tenant) => {
+                Ok((database.clone(), table))
+            }
+            [tenant, _, _] => {
+                Err(Error::new("3D000", format!("tenant \"{tenant}\" does not exist")))
+            }
+            _ => Err(Error::syntax(format!("improper qualified name: {}", name.join(".")))),
+        }
+    }
+
+    /// Finds a database of the tenant.
+    pub fn user_database(&self, name: &str) -> Result<Arc<meta::Database>> {
+        let catalog = self.catalog();
+        if let Some(found) = catalog.database(self.identity.tenant, name) {
+            return Ok(Arc::clone(found));
+        }
+        let error = Error::new("3F000", format!("database \"{name}\" does not exist"));
+        let names = catalog.databases(self.identity.tenant).map(|one| one.name.as_str());
+        Err(match nearest(name, names) {
+            Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),
+            None => error,
+        })
+    }
+
+    pub fn tenant_names(&self) -> Vec<String> {
+        let catalog = self.catalog();
+        let own = catalog.tenant_by_id(self.identity.tenant).map(|tenant| tenant.name.clone());
+        let mut names = vec![self.tenant.clone()];
+        names.extend(own.filter(|own| *own != self.tenant));
+        names
+    }
+
+    /// Returns what queries run in, with the tenant's share of memory.
+    pub fn runtime(&self) -> Arc<RuntimeEnv> {
+        let shared = self.database.template().runtime_env();
+        match self.catalog().tenant_by_id(self.identity.tenant) {
+            Some(tenant) => self.database.quotas().runtime(shared, tenant),
+            None => Arc::clone(shared),
+        }
+    }
+
+    /// Makes the planner's state for one statement.
+    pub fn state(&self) -> Result<SessionState> {
+        self.state_with(&BoundValues::default())
+    }
+
+    /// Returns what finds objects of the catalog by name and by OID.
+    pub fn names(&self) -> Arc<CatalogNames> {
+        Arc::new(CatalogNames { system: Arc::clone(&self.system), schema: self.database_name() })
+    }
+
+    /// Returns how the session's queries are run.
+    pub(crate) fn config(&self) -> SessionConfig {
+        let config = self.database.template().config().clone();
+        let mut config = config.with_default_catalog_and_schema(&self.tenant, self.database_name());
+        let names = self.names();
+        let options = config.options_mut();
+        options.execution.time_zone = Some(self.zone().arrow().to_owned());
+        if let Some(order) = self.settings.lock().date_order() {
+            options.extensions.insert(DateStyle(order));
+        }
+        options.extensions.insert(SessionObjects(Arc::clone(&names) as Arc<dyn ObjectNames>));
+        options.extensions.insert(SessionContext { names, pid: self.pid() });
+        config
+    }
+
+    /// Makes the planner's state for a statement whose parameters stand for values.
+    pub(crate) fn state_with(&self, bound: &BoundValues) -> Result<SessionState> {
+        let zone = self.zone();
+        let catalogs = SessionCatalogs {
+            database: Arc::clone(&self.database),
+            identity: self.identity,
+            names: self.tenant_names(),
+            system: Arc::clone(&self.system),
+            temporary: Arc::clone(&self.temporary),
+            zone: zone.clone(),
+            bound: bound.clone(),
+        };
+        let (template, config) = (self.database.template(), self.config());
+        let (runtime, catalogs) = (self.runtime(), Arc::new(catalogs));
+        let as_template =
+            Arc::ptr_eq(&runtime, template.runtime_env()) && zone.arrow() == TIME_ZONE;
+        let mut state = if as_template {
+            // A builder registers each function anew; it must where the zone differs, for now() and the like.
+            let mut state = template.clone();
+            *state.config_mut() = config;
+            state.register_catalog_list(catalogs);
+            state
+        } else {
+            let builder = SessionStateBuilder::new_from_existing(template.clone());
+            builder
+                .with_runtime_env(runtime)
+                .with_config(config)
+                .with_catalog_list(catalogs)
+                .build()
+        };
+        let names = SessionNames {
+            tenant: self.tenant.clone(),
+            database: self.database_name(),
+            user: self.user.clone(),
+            settings: Arc::clone(&self.settings),
+        };
+        register_functions(&mut state, &names)?;
+        advisory::register(&mut state, &self.actor)?;
+        self.sequences.register(&mut state)?;
+        state.config_mut().set_extension(self.row_scans());
+        if self.transaction.lock().keeps_order {
+            state.config_mut().options_mut().optimizer.enable_round_robin_repartition = false;
+        }
+        state.mark_start_execution();
+        // As PostgreSQL's clock: its drivers read no finer.
+        let now = &mut state.execution_props_mut().query_execution_start_time;
+        *now = self.fixed_now_ns().map(DateTime::from_timestamp_nanos).or(*now);
+        *now = now.and_then(|now| DateTime::from_timestamp_micros(now.timestamp_micros()));
+        Ok(state)
+    }
+
+    /// Begins to tell how far the copy is that this session runs; `bytes_total` is 0 where nobody knows.
+    pub fn begin_copy(
+        &self,
+        (command, kind): (&'static str, &'static str),
+        bytes_total: u64,
+    ) -> Arc<CopyProgress> {
+        let (bytes, rows) = (AtomicU64::new(0), AtomicU64::new(0));
+        let made = Arc::new(CopyProgress { command, kind, bytes_total, bytes, rows });
+        let running = self.running_now().upgrade();
+        let kept =
+            running.map(|running| Arc::clone(running.copy.get_or_init(|| Arc::clone(&made))));
+        kept.unwrap_or(made)
+    }
+
+    /// Refuses who may not watch the whole installation.
+    ///
+    /// # Errors
+    /// 42501.
+    pub fn check_watches(&self) -> Result<()> {
+        self.check_password()?;
+        self.check(Need::Administer)
+    }
+
+    /// Writes a statement and its outcome to the audit log.
+    pub fn audit_event(&self, what: &str, outcome: &str) {
+        let event = serde_json::json!({
+            "event": "statement",
+            "user": self.user_name(),
+            "tenant": self.tenant_name(),
+            "database": self.database_name(),
+            "what": what,
+            "outcome": outcome,
+        });
+        self.database.audit().write(self.now_ns(), &event);
+    }
+}

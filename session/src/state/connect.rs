@@ -1,0 +1,78 @@
+//! Who connects: the tenant and the database that a name means, and a session there.
+
+use std::sync::Arc;
+
+use meta::{Catalog, Tenant, User};
+use values::error::{Error, Result};
+
+use crate::state::{Entry, Session};
+use instance::access::{Identity, may_enter};
+use instance::database::Database;
+
+/// The tenant and the database that everyone starts with.
+const DEFAULT_TENANT: &str = "cnosdb";
+const DEFAULT_DATABASE: &str = "public";
+
+impl Session {
+    /// Opens a session for a user who has proved to be that user. `name` is what the client calls the
+    /// database, `tenant` what it chose besides.
+    ///
+    /// # Errors
+    /// 3D000 where the name resolves to nothing the user may enter.
+    pub fn connect(
+        shared: &Arc<Database>,
+        user: &str,
+        name: &str,
+        tenant: Option<&str>,
+    ) -> Result<Self> {
+        let catalog = shared.catalog();
+        let Some(user) = catalog.user(user) else {
+            return Err(Error::new("28000", format!("role \"{user}\" does not exist")));
+        };
+        let found = match tenant {
+            Some(tenant) => enter(&catalog, user, tenant).map(|found| {
+                let named = catalog.database(found.id, name).map(|database| database.name.clone());
+                (found, tenant.to_owned(), named.unwrap_or_else(|| DEFAULT_DATABASE.to_owned()))
+            }),
+            None => resolve(&catalog, user, name),
+        };
+        let Some((tenant, entered_as, database)) = found else {
+            return Err(Error::new("3D000", format!("database \"{name}\" does not exist")));
+        };
+        let identity = Identity { user: user.id, tenant: tenant.id };
+        let entry = Entry { identity, user: user.name.clone(), tenant: entered_as, database };
+        let session = Self::new(Arc::clone(shared), entry)?;
+        if name != session.tenant {
+            session.system.alias.get_or_init(|| name.to_owned());
+        }
+        Ok(session)
+    }
+}
+
+fn enter<'a>(catalog: &'a Catalog, user: &User, name: &str) -> Option<&'a Tenant> {
+    catalog.tenant(name).map(AsRef::as_ref).filter(|tenant| may_enter(user, tenant))
+}
+
+/// Resolves the name of a connection, in the order of docs/clients.md: a tenant;
+/// `tenant.database`; a database of the default tenant; `postgres` or the user's own name.
+fn resolve<'a>(
+    catalog: &'a Catalog,
+    user: &User,
+    name: &str,
+) -> Option<(&'a Tenant, String, String)> {
+    let default = || DEFAULT_DATABASE.to_owned();
+    if let Some(tenant) = enter(catalog, user, name) {
+        return Some((tenant, name.to_owned(), default()));
+    }
+    if let Some((tenant, database)) = name.split_once('.')
+        && let Some(found) = enter(catalog, user, tenant)
+    {
+        // The database need not be there yet: its first use will say so.
+        return Some((found, tenant.to_owned(), database.to_owned()));
+    }
+    let tenant = enter(catalog, user, DEFAULT_TENANT)?;
+    if catalog.database(tenant.id, name).is_some() {
+        return Some((tenant, DEFAULT_TENANT.to_owned(), name.to_owned()));
+    }
+    (name == "postgres" || name == user.name).then(|| (tenant, name.to_owned(), default()))
+}

@@ -1,0 +1,71 @@
+//! What a user should know that is no error.
+
+use std::sync::Arc;
+
+use intake::report::Report;
+use parking_lot::Mutex;
+
+use crate::state::Session;
+
+/// The most notices of one statement about how its input was read.
+const REMARKS_MAX: usize = 32;
+
+/// Something a user should know that is no error.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    /// `NOTICE` or `WARNING`.
+    pub severity: &'static str,
+    /// PostgreSQL's code.
+    pub sqlstate: &'static str,
+    /// What.
+    pub message: String,
+}
+
+impl Notice {
+    pub fn plain(message: impl Into<String>) -> Self {
+        Self { severity: "NOTICE", sqlstate: "00000", message: message.into() }
+    }
+
+    pub fn warning(sqlstate: &'static str, message: impl Into<String>) -> Self {
+        Self { severity: "WARNING", sqlstate, message: message.into() }
+    }
+}
+
+/// Tells a client how its input was read; what holds for many files is said once.
+pub struct Remarks {
+    session: Arc<Session>,
+    told: Mutex<Vec<Notice>>,
+    rejected: Mutex<u64>,
+}
+
+impl Remarks {
+    pub fn new(session: &Arc<Session>) -> Self {
+        Self { session: Arc::clone(session), told: Mutex::default(), rejected: Mutex::default() }
+    }
+
+    pub fn tell(&self, report: Report) {
+        *self.rejected.lock() += report.rejected;
+        self.session.tell_of(report, &mut self.told.lock());
+    }
+
+    /// Tells how many rows were skipped in all.
+    pub fn finish(&self) {
+        let rows = *self.rejected.lock();
+        if rows > 0 {
+            self.session.notice(Notice::plain(format!("rows skipped for invalid values: {rows}")));
+        }
+    }
+}
+
+impl Session {
+    /// Sends those warnings and notices of a report that were not `told` yet.
+    pub fn tell_of(&self, report: Report, told: &mut Vec<Notice>) {
+        let warnings = report.warnings.into_iter().map(|text| Notice::warning("01000", text));
+        for notice in warnings.chain(report.notices.into_iter().map(Notice::plain)) {
+            if told.len() < REMARKS_MAX && !told.contains(&notice) {
+                told.push(notice.clone());
+                self.notice(notice);
+            }
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! What a session keeps by name: prepared statements and cursors.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::execution::SendableRecordBatchStream;
+use parking_lot::Mutex as SyncMutex;
+use sql::statement::Statement;
+use tokio::sync::Mutex;
+use values::error::{Error, Result};
+
+use crate::state::Session;
+
+/// The most statements a session keeps.
+const PREPARED_MAX: usize = 10_000;
+/// The most cursors a session keeps open; each pins files and memory.
+pub const CURSORS_MAX: usize = 64;
+
+/// What a session keeps by name.
+#[derive(Default)]
+pub struct Kept {
+    pub prepared: SyncMutex<HashMap<String, Arc<Prepared>>>,
+    pub cursors: SyncMutex<HashMap<String, Cursor>>,
+}
+
+#[derive(Clone)]
+pub struct Cursor {
+    pub schema: SchemaRef,
+    pub hold: bool,
+    pub rows: Arc<Mutex<CursorRows>>,
+}
+
+pub struct CursorRows {
+    pub stream: SendableRecordBatchStream,
+    /// What of the last batch was not fetched yet.
+    pub rest: Option<RecordBatch>,
+}
+
+/// The cursors that were open at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct SavedCursors(Vec<Weak<Mutex<CursorRows>>>);
+
+impl Kept {
+    /// Returns the columns an EXECUTE or FETCH gives.
+    pub fn columns(&self, statement: &Statement) -> Result<Option<SchemaRef>> {
+        match statement {
+            Statement::Execute(name, _) => Ok(self.prepared(name)?.columns.clone()),
+            Statement::Fetch(name, _) => Ok(Some(self.cursor(name)?.schema)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the columns of an open cursor.
+    pub(crate) fn cursor_columns(&self, name: &str) -> Option<SchemaRef> {
+        self.cursor(name).ok().map(|cursor| cursor.schema)
+    }
+
+    pub fn prepared(&self, name: &str) -> Result<Arc<Prepared>> {
+        let found = self.prepared.lock().get(name).map(Arc::clone);
+        found.ok_or_else(|| {
+            Error::new("26000", format!("prepared statement \"{name}\" does not exist"))
+        })
+    }
+
+    pub fn cursor(&self, name: &str) -> Result<Cursor> {
+        let found = self.cursors.lock().get(name).cloned();
+        found.ok_or_else(|| Error::new("34000", format!("cursor \"{name}\" does not exist")))
+    }
+
+    /// Forgets a prepared statement, or all.
+    pub fn deallocate(&self, name: Option<&str>) -> Result<()> {
+        match name {
+            None => self.prepared.lock().clear(),
+            Some(name) => {
+                self.prepared(name)?;
+                self.prepared.lock().remove(name);
+            }
+        }
+        Ok(())
+    }
+
+    /// Closes a cursor, or all.
+    pub fn close(&self, name: Option<&str>) -> Result<()> {
+        match name {
+            None => self.cursors.lock().clear(),
+            Some(name) => {
+                self.cursor(name)?;
+                self.cursors.lock().remove(name);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the open cursors, without keeping them open.
+    pub(crate) fn save_cursors(&self) -> SavedCursors {
+        SavedCursors(self.cursors.lock().values().map(|one| Arc::downgrade(&one.rows)).collect())
+    }
+
+    /// Closes the cursors that were opened since: they may read rows that were rolled back.
+    pub(crate) fn close_newer(&self, saved: &SavedCursors) {
+        let was_open =
+            |cursor: &Cursor| saved.0.iter().any(|old| old.as_ptr() == Arc::as_ptr(&cursor.rows));
+        self.cursors.lock().retain(|_, cursor| was_open(cursor));
+    }
+
+    /// Closes the cursors that live as long as the block of statements.
+    pub(crate) fn end_block(&self) {
+        self.cursors.lock().retain(|_, cursor| cursor.hold);
+    }
+}
+
+impl Session {
+    /// Keeps a statement that a client prepared by the protocol: EXECUTE runs it, DEALLOCATE forgets it.
+    ///
+    /// # Errors
+    /// 42P05 for a name that another one has, 53400 for too many statements.
+    pub fn keep_prepared(&self, name: &str, prepared: &Arc<Prepared>) -> Result<()> {
+        let mut kept = self.kept.prepared.lock();
+        if kept.contains_key(name) {
+            return Err(taken(name));
+        }
+        if kept.len() >= PREPARED_MAX {
+            let message = format!("more than {PREPARED_MAX} prepared statements");
+            return Err(Error::new("53400", message).hint("close or DEALLOCATE those not needed"));
+        }
+        kept.insert(name.to_owned(), Arc::clone(prepared));
+        Ok(())
+    }
+
+    /// Returns a statement that was prepared under a name, by the protocol or by PREPARE.
+    pub fn kept_prepared(&self, name: &str) -> Option<Arc<Prepared>> {
+        self.kept.prepared.lock().get(name).map(Arc::clone)
+    }
+
+    /// Forgets a statement, if it is there.
+    pub fn forget_prepared(&self, name: &str) {
+        self.kept.prepared.lock().remove(name);
+    }
+
+    /// Closes a cursor, if it is there.
+    pub fn close_cursor(&self, name: &str) {
+        self.kept.cursors.lock().remove(name);
+    }
+}
+
+/// Makes the error of a name that another prepared statement has.
+pub fn taken(name: &str) -> Error {
+    Error::new("42P05", format!("prepared statement \"{name}\" already exists"))
+}
+
+/// A statement that was parsed and looked at, ready to be run with parameters.
+#[derive(Clone, Debug, Default)]
+pub struct Prepared {
+    /// The statement; `None` where the text holds none.
+    pub statement: Option<Arc<Statement>>,
+    /// The type of each parameter.
+    pub parameters: Vec<DataType>,
+    /// What the statement casts each parameter to, by PostgreSQL's short names, where it does.
+    pub casts: Vec<Option<&'static str>>,
+    /// The columns of the rows it gives, if it gives rows.
+    pub columns: Option<SchemaRef>,
+}

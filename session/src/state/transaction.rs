@@ -1,0 +1,378 @@
+//! The state of a session's transaction, and the way back to an earlier state.
+//!
+//! | module        | holds                                                                  |
+//! |---------------|------------------------------------------------------------------------|
+//! | `held`        | changes of rows, held until COMMIT                                     |
+//! | `definitions` | catalog changes: deferred until COMMIT, or done at once and undone     |
+//! | `checks`      | what statements have read, for the check at COMMIT (`write::commit`)   |
+//! | `digest`      | rows as hashes                                                         |
+//!
+//! Invariant: after an error a transaction goes on only from a savepoint, so a failed statement leaves nothing.
+
+pub mod checks;
+pub mod definitions;
+pub(crate) mod digest;
+pub mod held;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cluster::ChangeLock;
+use futures::future::BoxFuture;
+use ordinary::changes::Changes;
+use ordinary::read::{Locker, Protects, RowScans};
+use ordinary::write::{Postponed, PostponedPosition};
+use values::error::{Error, Result};
+
+use crate::state::Session;
+use crate::state::notice::Notice;
+use crate::state::prepared::SavedCursors;
+use crate::state::transaction::checks::Checks;
+use crate::state::transaction::definitions::Created;
+use crate::state::transaction::held::{Held, Holder, Position};
+use instance::access::{Need, check};
+use instance::catalog::deferred::{Deferred, catalog_conflict};
+use instance::catalog::temporary::SavedTables;
+use instance::database::advisory_locks::Until;
+use instance::settings::SavedSettings;
+
+/// The most savepoints of a transaction.
+const SAVEPOINTS_MAX: usize = 1_024;
+
+/// Whether a session is in a transaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TransactionState {
+    /// Each statement commits by itself.
+    #[default]
+    Idle,
+    /// Within a message of several statements, or a pipeline.
+    Implicit,
+    /// After BEGIN.
+    Explicit,
+    /// After BEGIN and an error.
+    Failed,
+}
+
+#[derive(Debug, Default)]
+pub struct Transaction {
+    pub state: TransactionState,
+    /// `None` until the first statement that writes.
+    pub(crate) held: Option<Arc<Held>>,
+    /// The same for ordinary tables, or until a query whose rows COMMIT checks.
+    rows: Option<Arc<Changes>>,
+    /// The snapshots of ordinary tables that a serializable transaction reads until it writes.
+    first_row_scans: Option<Arc<RowScans>>,
+    pub(crate) postponed: Arc<Postponed>,
+    /// Keeps other writers of ordinary tables out until COMMIT.
+    pub(crate) tables_lock: Option<ChangeLock>,
+    /// Set while a query with FOR UPDATE is planned.
+    pub(crate) locker: Option<Locker>,
+    /// Set while a change of an ordinary table plans its query: a sequence numbers rows in the order of their source.
+    pub(crate) keeps_order: bool,
+    pub checks: Checks,
+    /// Whether the cluster was asked to commit it, and has not refused.
+    pub(crate) may_be_committed: bool,
+    start: Option<Savepoint>,
+    savepoints: Vec<(String, Savepoint)>,
+    created: Vec<Created>,
+    /// The privileges that its changes took.
+    needs: HashSet<Need>,
+    /// The users that it alters, as they were committed then.
+    altered_users: Vec<Arc<meta::User>>,
+}
+
+/// What gives a statement its meaning, apart from stored rows.
+#[derive(Clone, Debug)]
+pub struct Scope {
+    settings: SavedSettings,
+    temporary: SavedTables,
+    deferred: Option<Arc<Deferred>>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Savepoint {
+    scope: Scope,
+    cursors: SavedCursors,
+    held: Position,
+    rows: usize,
+    postponed: PostponedPosition,
+    locked_rows_count: usize,
+    checks_count: usize,
+    created_count: usize,
+    notifications_count: usize,
+}
+
+impl Session {
+    /// Returns whether the session is in a transaction.
+    pub fn transaction_state(&self) -> TransactionState {
+        self.transaction.lock().state
+    }
+
+    /// Starts a transaction unless one is open. It ends with [`Self::commit_implicit`] or
+    /// [`Self::fail_transaction`].
+    pub fn begin_implicit(&self) {
+        if self.is_in_block() {
+            return;
+        }
+        self.settings.lock().begin_block();
+        let (state, start) = (TransactionState::Implicit, Some(self.savepoint()));
+        *self.transaction.lock() = Transaction { state, start, ..Transaction::default() };
+    }
+
+    /// Notes that the client is sent an error. An implicit transaction is rolled back; a block refuses statements.
+    pub fn fail_transaction(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            match self.transaction_state() {
+                TransactionState::Implicit => self.roll_back().await,
+                TransactionState::Explicit => {
+                    let mut transaction = self.transaction.lock();
+                    transaction.state = TransactionState::Failed;
+                    let last = transaction.savepoints.last();
+                    self.actor
+                        .owner
+                        .unlock_rows_after(last.map_or(0, |(_, last)| last.locked_rows_count));
+                }
+                TransactionState::Idle | TransactionState::Failed => {}
+            }
+        })
+    }
+
+    /// Rolls back the transaction of a client that has gone.
+    pub fn close(&self) -> BoxFuture<'_, ()> {
+        let rows = self.held().map_or(0, |held| held.rows());
+        if self.has_changes() && !self.transaction.lock().may_be_committed {
+            tracing::warn!(
+                user = self.user,
+                tenant = self.tenant,
+                application = self.setting("application_name").unwrap_or_default(),
+                rows,
+                "a connection ended without COMMIT: its uncommitted changes are rolled back"
+            );
+        }
+        self.roll_back()
+    }
+
+    pub fn is_in_block(&self) -> bool {
+        self.transaction_state() != TransactionState::Idle
+    }
+
+    pub fn held(&self) -> Option<Arc<Held>> {
+        self.transaction.lock().held.clone()
+    }
+
+    /// Returns where a statement puts its changes; `None` if it commits by itself.
+    pub(crate) fn holder(&self) -> Option<Holder> {
+        self.held().map(Holder::new)
+    }
+
+    /// Returns what the transaction has written to ordinary tables, and read of them.
+    pub(crate) fn row_changes(&self) -> Option<Arc<Changes>> {
+        self.transaction.lock().rows.clone()
+    }
+
+    pub(crate) fn start_row_changes(&self) {
+        let pool = Arc::clone(&self.runtime().memory_pool);
+        self.transaction.lock().rows.get_or_insert_with(|| Arc::new(Changes::new(&pool)));
+    }
+
+    /// Returns what the scans of ordinary tables share in a plan that is made now.
+    pub(crate) fn row_scans(&self) -> Arc<RowScans> {
+        if !self.is_in_block() || self.fixed_now_ns().is_none() {
+            return Arc::new(RowScans::new(self.row_changes(), Protects::Nothing));
+        }
+        self.start_row_changes();
+        let is_serializable = self.settings.lock().is_serializable();
+        let protects = if is_serializable { Protects::Ranges } else { Protects::Rows };
+        let mut transaction = self.transaction.lock();
+        let scans = RowScans::new(transaction.rows.clone(), protects);
+        let scans = Arc::new(scans.locking(transaction.locker.clone()));
+        if is_serializable && transaction.held.is_none() {
+            return Arc::clone(transaction.first_row_scans.get_or_insert(scans));
+        }
+        scans
+    }
+
+    /// Returns whether COMMIT has anything to store.
+    pub(crate) fn has_changes(&self) -> bool {
+        self.held().is_some_and(|held| !held.changes().is_empty())
+            || self.deferred().is_some()
+            || self.row_changes().is_some_and(|rows| rows.has_writes())
+    }
+
+    /// Prepares the transaction for a statement that writes.
+    pub async fn start_holding(&self) -> Result<()> {
+        if self.held().is_some() {
+            return Ok(());
+        }
+        if self.database.cluster().has_transactions().await {
+            let held = Held::new(&self.runtime().memory_pool);
+            self.transaction.lock().held = Some(Arc::new(held));
+            self.start_row_changes();
+            return Ok(());
+        }
+        let all_are_new =
+            self.catalog().nodes().all(|node| node.reads.catalog >= meta::Formats::TRANSACTIONS);
+        if self.transaction_state() == TransactionState::Implicit && all_are_new {
+            let message = "this statement commits by itself: the catalog takes no changes now";
+            self.notice(Notice::warning("25000", message));
+        } else if self.transaction_state() == TransactionState::Explicit {
+            if all_are_new {
+                let message = "the first transaction of a cluster needs the catalog, which takes no changes now";
+                return Err(Error::new("57P03", message).hint("look at SHOW NODES, and try again"));
+            }
+            let message =
+                "this statement commits by itself: some nodes run a version without transactions";
+            self.notice(Notice::warning("25000", message));
+        }
+        Ok(())
+    }
+
+    /// Refuses a transaction whose user has lost a privilege that it used. The shared catalog decides: in the private
+    /// one, a deferred grant would outlive a revocation.
+    pub fn check_still_allowed(&self) -> Result<()> {
+        let (shared, transaction) = (self.database.catalog(), self.transaction.lock());
+        transaction.needs.iter().try_for_each(|need| check(&shared, self.identity, *need))?;
+        for user in &transaction.altered_users {
+            if shared.user_by_id(user.id).is_none_or(|now| now != user) {
+                return Err(catalog_conflict(format!("user \"{}\" was altered", user.name)));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn scope(&self) -> Scope {
+        let settings = self.settings.lock().save();
+        Scope { settings, temporary: self.temporary.save(), deferred: self.deferred() }
+    }
+
+    pub(crate) fn enter_scope(&self, scope: &Scope) {
+        self.settings.lock().restore(&scope.settings);
+        self.temporary.restore(&scope.temporary);
+        self.system.set_deferred(scope.deferred.clone());
+    }
+
+    pub fn set_savepoint(&self, name: &str) -> Result<()> {
+        let savepoint = self.savepoint();
+        let mut transaction = self.transaction.lock();
+        if transaction.savepoints.len() == SAVEPOINTS_MAX {
+            let message = format!("more than {SAVEPOINTS_MAX} savepoints in a transaction");
+            return Err(Error::new("53400", message).hint("RELEASE those that are not needed"));
+        }
+        transaction.savepoints.push((name.to_owned(), savepoint));
+        Ok(())
+    }
+
+    pub fn release_savepoint(&self, name: &str) -> Result<()> {
+        let mut transaction = self.transaction.lock();
+        let index = transaction.savepoint_index(name)?;
+        transaction.savepoints.truncate(index);
+        Ok(())
+    }
+
+    pub async fn roll_back_to(&self, name: &str) -> Result<()> {
+        let savepoint = {
+            let mut transaction = self.transaction.lock();
+            let index = transaction.savepoint_index(name)?;
+            transaction.savepoints.truncate(index + 1);
+            transaction.state = TransactionState::Explicit;
+            transaction.savepoints[index].1.clone()
+        };
+        self.actor.owner.unlock_rows_after(savepoint.locked_rows_count);
+        self.drop_created(self.restore(&savepoint)).await;
+        Ok(())
+    }
+
+    /// Undoes and ends the transaction, if one is open.
+    pub fn roll_back(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(start) = self.transaction.lock().start.take() else { return };
+            let created = self.restore(&start);
+            self.end_transaction();
+            self.drop_created(created).await;
+        })
+    }
+
+    /// Ends a transaction that is committed or undone.
+    pub fn end_transaction(&self) {
+        *self.transaction.lock() = Transaction::default();
+        self.system.set_deferred(None);
+        self.settings.lock().end_block();
+        self.kept.end_block();
+        self.actor.owner.unlock_all(Until::BlockEnds);
+        if let Err(error) = self.actor.mailbox.end_block(true) {
+            self.notice(Notice::warning(error.sqlstate, error.message));
+        }
+    }
+
+    /// Undoes what a statement has done since a savepoint of its own. Its locks stay.
+    pub(crate) async fn start_again(&self, savepoint: &Savepoint) {
+        self.drop_created(self.restore(savepoint)).await;
+    }
+
+    /// Waits for the transactions that have locked these keys of ordinary tables, and locks them.
+    pub(crate) async fn lock_rows(&self, keys: &[Bytes]) -> Result<()> {
+        // The holder of a row could never commit.
+        if self.transaction.lock().tables_lock.is_some() {
+            return Ok(());
+        }
+        let limit = self.settings.lock().lock_timeout();
+        self.actor.owner.lock_rows(keys, limit).await
+    }
+
+    pub fn savepoint(&self) -> Savepoint {
+        let (scope, cursors) = (self.scope(), self.kept.save_cursors());
+        let transaction = self.transaction.lock();
+        Savepoint {
+            scope,
+            cursors,
+            held: transaction.held.as_ref().map(|held| held.position()).unwrap_or_default(),
+            rows: transaction.rows.as_ref().map_or(0, |rows| rows.position()),
+            postponed: transaction.postponed.position(),
+            locked_rows_count: self.actor.owner.rows_count(),
+            checks_count: transaction.checks.all.len(),
+            created_count: transaction.created.len(),
+            notifications_count: self.actor.mailbox.unsent_count(),
+        }
+    }
+
+    /// Goes back to a savepoint. Returns the objects that are still to be dropped.
+    fn restore(&self, savepoint: &Savepoint) -> Vec<Created> {
+        let undoes_definitions = self.deferred().as_ref().map(Arc::as_ptr)
+            != savepoint.scope.deferred.as_ref().map(Arc::as_ptr);
+        self.enter_scope(&savepoint.scope);
+        self.kept.close_newer(&savepoint.cursors);
+        self.actor.mailbox.truncate_unsent(savepoint.notifications_count);
+        let mut transaction = self.transaction.lock();
+        if let Some(held) = &transaction.held {
+            held.truncate(savepoint.held);
+        }
+        if let Some(rows) = &transaction.rows {
+            rows.truncate(savepoint.rows);
+        }
+        transaction.postponed.truncate(savepoint.postponed);
+        transaction.checks.truncate(savepoint.checks_count);
+        if transaction.may_be_committed {
+            return Vec::new();
+        }
+        let created = transaction.created.split_off(savepoint.created_count);
+        drop(transaction);
+        if undoes_definitions || !created.is_empty() {
+            self.audit_event("ROLLBACK", "ok");
+        }
+        created
+    }
+}
+
+impl Transaction {
+    pub(super) fn note_need(&mut self, need: Need) {
+        if self.held.is_some() && !matches!(need, Need::Read(_) | Need::See) {
+            self.needs.insert(need);
+        }
+    }
+
+    fn savepoint_index(&self, name: &str) -> Result<usize> {
+        let found = self.savepoints.iter().rposition(|(known, _)| known == name);
+        found.ok_or_else(|| Error::new("3B001", format!("savepoint \"{name}\" does not exist")))
+    }
+}

@@ -1,0 +1,309 @@
+//! What the statements of a transaction have read, and what their client was told. No lock is held meanwhile;
+//! COMMIT runs a statement again if its tables were written since (`write::commit`).
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use cluster::HeldChange;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use execution::table::context::{OpenedScan, ScanObserver, TransactionScans};
+use model::{Points, TableId, TimeRange};
+use parking_lot::Mutex;
+use sql::statement::Statement;
+use values::error::Result;
+
+use crate::state::Session;
+use crate::state::transaction::digest::Digest;
+use crate::state::transaction::held::{points_bytes, reserve};
+use crate::state::transaction::{Scope, TransactionState};
+
+/// More scans of one table are noted as one, which counts as written since.
+const SCANS_OF_TABLE_MAX: usize = 16;
+/// About the memory of a check, and of a syntax tree for each byte of its text.
+const CHECK_BYTES: usize = 2 << 10;
+const TREE_BYTES_PER_BYTE: usize = 64;
+
+#[derive(Debug, Default)]
+pub struct Checks {
+    /// In the order of their statements.
+    pub(crate) all: Vec<Arc<Check>>,
+    /// Serializable reads that cannot run again. Any write to their tables is a conflict.
+    pub(crate) unrepeatable: Arc<ScanLog>,
+    /// How many queries have started. It orders checks and unchecked reads.
+    pub queries_count: u64,
+    /// The last query without a check that read each table.
+    last_reads: Arc<Mutex<HashMap<TableId, u64>>>,
+    /// Set while a checked statement reads, with its clock.
+    current: Option<(TransactionScans, i64)>,
+}
+
+/// A statement with all that it takes to run it again.
+#[derive(Debug)]
+pub(crate) struct Check {
+    pub statement: Arc<Statement>,
+    pub params: Vec<ScalarValue>,
+    pub(crate) scope: Scope,
+    pub now_ns: i64,
+    pub(crate) scans: Arc<ScanLog>,
+    /// Its own among the held changes. It saw those before.
+    pub changes: Range<usize>,
+    pub(crate) expected: Expected,
+    /// Whether rows that have come to match are a conflict too.
+    pub(crate) is_strict: bool,
+    /// The rows that it returned.
+    pub rows: Mutex<Digest>,
+    queries_count: u64,
+    memory: MemoryReservation,
+}
+
+/// What must stay the same beside the returned rows.
+#[derive(Debug)]
+pub(crate) enum Expected {
+    /// Nothing: it is a query.
+    Rows,
+    /// The rows that an UPDATE or DELETE matched.
+    Matched(Matched),
+    /// How many of the proposed rows an INSERT stored.
+    Inserted { proposed: Vec<Points>, count: u64 },
+    /// Nothing: it fills a new column in whatever rows there are.
+    Backfill,
+}
+
+/// The rows that an UPDATE or DELETE matched.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Matched {
+    /// Those that its changes name.
+    Named,
+    /// The time of each, in order, in a table without a key.
+    Times(Vec<i64>),
+    /// Only their number is known.
+    Count(u64),
+}
+
+/// The scans of a statement.
+#[derive(Debug, Default)]
+pub(crate) struct ScanLog(Mutex<Vec<OpenedScan>>);
+
+/// While it lives, queries read leaders with a fixed clock, and their scans are logged.
+pub struct Reading<'a> {
+    session: &'a Session,
+    pub(crate) scans: Arc<ScanLog>,
+    now_ns: i64,
+    _leaders: ReadingLeaders<'a>,
+}
+
+/// While it lives, queries read leaders: a change would overwrite or miss what another replica lacks.
+pub struct ReadingLeaders<'a> {
+    session: &'a Session,
+    before: bool,
+}
+
+/// Notes the tables that a query without a check reads: its client may have seen the transaction's changes of them.
+#[derive(Debug)]
+struct UncheckedQuery {
+    last_reads: Arc<Mutex<HashMap<TableId, u64>>>,
+    number: u64,
+}
+
+impl Checks {
+    pub(super) fn truncate(&mut self, count: usize) {
+        // The client still knows what these have read.
+        for check in self.all.drain(count..).filter(|check| check.is_strict) {
+            check.scans.all().into_iter().for_each(|scan| self.unrepeatable.opened(scan));
+        }
+    }
+
+    /// Returns whether a query without a check has read a table after a statement.
+    pub(crate) fn was_read_after(&self, table: TableId, check: &Check) -> bool {
+        self.last_reads.lock().get(&table).is_some_and(|last| *last > check.queries_count)
+    }
+
+    /// Returns the clock of the checked statement that is reading, if one is.
+    pub(crate) fn fixed_now_ns(&self) -> Option<i64> {
+        self.current.as_ref().map(|(_, now_ns)| *now_ns)
+    }
+}
+
+impl Check {
+    /// Notes rows that the client is sent.
+    pub(crate) fn note_rows(&self, batch: &RecordBatch) -> Result<()> {
+        let mut digest = self.rows.lock();
+        let before = digest.bytes();
+        digest.add(batch)?;
+        reserve(&self.memory, digest.bytes().saturating_sub(before))
+    }
+}
+
+impl ScanLog {
+    pub(crate) fn all(&self) -> Vec<OpenedScan> {
+        self.0.lock().clone()
+    }
+}
+
+impl ScanObserver for ScanLog {
+    fn opened(&self, mut scan: OpenedScan) {
+        let (mut scans, table) = (self.0.lock(), scan.table);
+        let of_table = || scans.iter().filter(|known| known.table == table);
+        if scan.times.is_empty() || of_table().any(|known| known.times.covers(&scan.times)) {
+            return;
+        }
+        if of_table().count() >= SCANS_OF_TABLE_MAX {
+            scans.retain(|known| known.table != table);
+            (scan.times, scan.mark) = (TimeRange::ALL, None);
+        }
+        scans.push(scan);
+    }
+}
+
+impl ScanObserver for UncheckedQuery {
+    fn opened(&self, scan: OpenedScan) {
+        let mut last_reads = self.last_reads.lock();
+        let last = last_reads.entry(scan.table).or_default();
+        *last = self.number.max(*last);
+    }
+}
+
+impl Session {
+    /// Returns the transaction's part in the scans of a query that starts now.
+    pub(crate) fn transaction_scans(&self) -> Option<TransactionScans> {
+        let mut transaction = self.transaction.lock();
+        if transaction.state == TransactionState::Idle {
+            return None;
+        }
+        let held = transaction.held.as_ref().map(|held| held.changes()).unwrap_or_default();
+        let checks = &mut transaction.checks;
+        checks.queries_count += 1;
+        if let Some((scans, _)) = &checks.current {
+            return Some(scans.clone());
+        }
+        let (last_reads, number) = (Arc::clone(&checks.last_reads), checks.queries_count);
+        Some(TransactionScans { held, observer: Arc::new(UncheckedQuery { last_reads, number }) })
+    }
+}
+
+impl<'a> Reading<'a> {
+    /// Starts the first run of a statement.
+    pub fn begin(session: &'a Session) -> Self {
+        let held = session.held().map(|held| held.changes()).unwrap_or_default();
+        Self::at(session, held, session.now_ns())
+    }
+
+    /// Starts a run that sees these changes and this time.
+    pub(crate) fn at(session: &'a Session, held: Arc<Vec<HeldChange>>, now_ns: i64) -> Self {
+        let scans = Arc::<ScanLog>::default();
+        let observer = Arc::clone(&scans) as Arc<dyn ScanObserver>;
+        session.transaction.lock().checks.current =
+            Some((TransactionScans { held, observer }, now_ns));
+        Self { session, scans, now_ns, _leaders: ReadingLeaders::begin(session) }
+    }
+
+    /// Reports the scans to another log.
+    pub(crate) fn logging_to(self, observer: Arc<dyn ScanObserver>) -> Self {
+        if let Some((scans, _)) = &mut self.session.transaction.lock().checks.current {
+            scans.observer = observer;
+        }
+        self
+    }
+
+    /// Holds the changes that a statement has computed, and adds its check to the transaction.
+    pub(crate) fn finish(
+        self,
+        (statement, params): (&Statement, &[ScalarValue]),
+        expected: Expected,
+        changes: Vec<HeldChange>,
+        is_strict: bool,
+    ) -> Result<Arc<Check>> {
+        let (session, scans, now_ns) = (self.session, Arc::clone(&self.scans), self.now_ns);
+        // It shares the held changes, which would be copied.
+        drop(self);
+        let position = || session.held().map_or(0, |held| held.position().count);
+        let start = position();
+        if let Some(holder) = session.holder() {
+            holder.add(changes, &session.database.catalog(), session.consistency())?;
+        }
+        let (changes, scope) = (start..position(), session.scope());
+        let pool = Arc::clone(&session.runtime().memory_pool);
+        let checks = &mut session.transaction.lock().checks;
+        let last = checks.all.last();
+        let memory = last.map_or_else(
+            || MemoryConsumer::new("transaction checks").register(&pool),
+            |last| last.memory.new_empty(),
+        );
+        // A batch repeats one statement.
+        let (statement, tree_bytes) = match last.filter(|last| is_same(&last.statement, statement))
+        {
+            Some(last) => (Arc::clone(&last.statement), 0),
+            None => (Arc::new(statement.clone()), text_bytes(statement) * TREE_BYTES_PER_BYTE),
+        };
+        let params_bytes: usize = params.iter().map(ScalarValue::size).sum();
+        reserve(&memory, CHECK_BYTES + tree_bytes + params_bytes + expected.bytes())?;
+        let digest = if is_strict { Digest::default() } else { Digest::of_each_row() };
+        let check = Arc::new(Check {
+            statement,
+            params: params.to_vec(),
+            scope,
+            now_ns,
+            scans,
+            changes,
+            expected,
+            is_strict,
+            rows: Mutex::new(digest),
+            queries_count: checks.queries_count,
+            memory,
+        });
+        checks.all.push(Arc::clone(&check));
+        Ok(check)
+    }
+}
+
+impl Drop for Reading<'_> {
+    fn drop(&mut self) {
+        self.session.transaction.lock().checks.current = None;
+    }
+}
+
+impl<'a> ReadingLeaders<'a> {
+    pub fn begin(session: &'a Session) -> Self {
+        let before = std::mem::replace(&mut session.settings.lock().reads_leaders, true);
+        Self { session, before }
+    }
+}
+
+impl Drop for ReadingLeaders<'_> {
+    fn drop(&mut self) {
+        self.session.settings.lock().reads_leaders = self.before;
+    }
+}
+
+impl Expected {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Inserted { proposed, .. } => proposed.iter().map(points_bytes).sum(),
+            Self::Matched(Matched::Times(times)) => size_of_val(times.as_slice()),
+            _ => 0,
+        }
+    }
+}
+
+fn is_same(one: &Statement, other: &Statement) -> bool {
+    match (one, other) {
+        (Statement::Query(one), Statement::Query(other)) => one == other,
+        (Statement::Insert(one), Statement::Insert(other)) => one == other,
+        (Statement::Update(one), Statement::Update(other)) => one == other,
+        (Statement::Delete(one), Statement::Delete(other)) => one == other,
+        _ => false,
+    }
+}
+
+fn text_bytes(statement: &Statement) -> usize {
+    match statement {
+        Statement::Query(query) => query.to_string().len(),
+        Statement::Insert(insert) => insert.to_string().len(),
+        Statement::Update(update) => update.to_string().len(),
+        Statement::Delete(delete) => delete.to_string().len(),
+        _ => 0,
+    }
+}

@@ -1,0 +1,199 @@
+//! Catalog changes of a session: submitted at once, or deferred until COMMIT.
+//!
+//! Databases, tenants and users are created at once even in a transaction, because buckets and later commands need
+//! their ids. A rollback drops them again.
+
+use std::sync::Arc;
+
+use execution::storage_error::storage_error;
+use futures::future::BoxFuture;
+use meta::{Catalog, Command, Reply};
+use model::{DatabaseId, TenantId, UserId};
+use values::error::{Error, Result};
+
+use crate::state::Session;
+use crate::state::notice::Notice;
+use instance::catalog::deferred::Deferred;
+
+/// An object that a transaction has created at once.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Created {
+    Database(DatabaseId),
+    Tenant(TenantId),
+    User(UserId),
+}
+
+/// Shows the session a catalog with more commands applied, until it is dropped.
+pub struct Preview<'a> {
+    session: &'a Session,
+    before: Option<Arc<Deferred>>,
+}
+
+impl Drop for Preview<'_> {
+    fn drop(&mut self) {
+        self.session.system.set_deferred(self.before.take());
+    }
+}
+
+impl Session {
+    pub fn preview(&self, commands: Vec<Command>) -> Result<Preview<'_>> {
+        let before = self.deferred();
+        let shown = Deferred::extended(before.as_deref(), &self.database.catalog(), commands)?;
+        self.system.set_deferred(Some(Arc::new(shown)));
+        Ok(Preview { session: self, before })
+    }
+
+    pub fn deferred(&self) -> Option<Arc<Deferred>> {
+        self.system.deferred()
+    }
+
+    /// Applies all commands or none. In a transaction only this session sees them until COMMIT.
+    pub fn submit_all(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<()>> {
+        use Command::{CreateDatabase, CreateTenant, CreateUser};
+        Box::pin(async move {
+            if commands.iter().any(gives_name_with_slash) {
+                self.check_all_read(|reads| reads.catalog >= meta::Formats::SLASHES).await?;
+            }
+            match commands.as_slice() {
+                [] => Ok(()),
+                _ if self.held().is_none() => {
+                    self.submit_now(commands).await.map_err(storage_error)
+                }
+                [create @ (CreateDatabase { .. } | CreateTenant { .. } | CreateUser(_))] => {
+                    self.create_now(create).await
+                }
+                _ => self.defer(commands).await,
+            }
+        })
+    }
+
+    /// Refuses what a node of an older version would not read.
+    pub async fn check_all_read(&self, reads: impl Fn(meta::Formats) -> bool) -> Result<()> {
+        let catalog = self.catalog();
+        if catalog.nodes().count() < 2 {
+            return Ok(());
+        }
+        let (_, reports) = self.database().meta().nodes().await.map_err(storage_error)?;
+        match reports.iter().find(|report| !reads(report.load.reads)) {
+            None => Ok(()),
+            Some(report) => {
+                let message = format!("node {} does not say that it reads this", report.node);
+                Err(Error::new("55000", message).hint("start it, in the version of the others"))
+            }
+        }
+    }
+
+    /// Applies all commands or none to the shared catalog.
+    pub(crate) async fn submit_now(&self, commands: Vec<Command>) -> meta::Result<()> {
+        let command = <[Command; 1]>::try_from(commands).map_or_else(Command::All, |[only]| only);
+        self.database.meta().submit(&command).await.map(drop)
+    }
+
+    async fn defer(&self, commands: Vec<Command>) -> Result<()> {
+        let (catalog, mut all) = (self.catalog(), Vec::new());
+        // Held rows name new columns by their ids, which depend on the table as it is now.
+        if let Some(Command::AlterTable { table, .. }) = commands.first()
+            && let Some(table) = catalog.table_by_id(*table)
+        {
+            all.push(Command::ExpectTable { table: table.id, version: table.version });
+        }
+        if let Some(Command::AlterUser { user, .. }) = commands.first()
+            && let Some(user) = self.database.catalog().user_by_id(*user)
+        {
+            let altered = &mut self.transaction.lock().altered_users;
+            if !altered.contains(user) {
+                altered.push(Arc::clone(user));
+            }
+        }
+        for command in commands {
+            if !matches!(command, Command::CreateTable { .. } | Command::CreateView { .. }) {
+                all.push(command);
+                continue;
+            }
+            let reserved = self.database.meta().submit(&Command::ReserveTable).await;
+            let Reply::Table(id) = reserved.map_err(storage_error)? else {
+                return Err(Error::internal("the catalog reserved no table id"));
+            };
+            all.push(Command::WithId { id, create: Box::new(command) });
+        }
+        let deferred =
+            Deferred::extended(self.deferred().as_deref(), &self.database.catalog(), all)?;
+        self.system.set_deferred(Some(Arc::new(deferred)));
+        Ok(())
+    }
+
+    async fn create_now(&self, create: &Command) -> Result<()> {
+        self.catalog().with(create).map_err(storage_error)?;
+        if self.deferred().is_some() && Created::find(create, &self.database.catalog()).is_some() {
+            let message =
+                "a database, tenant or user cannot be dropped and created again in one transaction";
+            return Err(Error::new("25001", message).hint("COMMIT after the DROP"));
+        }
+        self.database.meta().submit(create).await.map_err(storage_error)?;
+        self.transaction.lock().created.extend(Created::find(create, &self.database.catalog()));
+        Ok(())
+    }
+
+    /// Drops what a transaction has created, unless other sessions have put tables there.
+    pub(super) async fn drop_created(&self, created: Vec<Created>) {
+        for object in created.into_iter().rev() {
+            let meta = self.database.meta();
+            meta.refresh().await;
+            let reason = match object.drop_command(&meta.catalog()) {
+                None => "another session has created tables in it".to_owned(),
+                Some(command) => match meta.submit(&command).await {
+                    Ok(_) => continue,
+                    Err(error) => error.to_string(),
+                },
+            };
+            let message = "a database, tenant or user that the transaction created was not dropped";
+            tracing::warn!(?object, reason, "{message}");
+            self.notice(Notice::warning("25000", format!("{message}: {reason}")));
+        }
+    }
+}
+
+impl Created {
+    /// Finds the object with the name that a command creates.
+    fn find(create: &Command, catalog: &Catalog) -> Option<Self> {
+        Some(match create {
+            Command::CreateDatabase { tenant, name, .. } => {
+                Self::Database(catalog.database(*tenant, name)?.id)
+            }
+            Command::CreateTenant { name, .. } => Self::Tenant(catalog.tenant(name)?.id),
+            Command::CreateUser(user) => Self::User(catalog.user(&user.name)?.id),
+            _ => return None,
+        })
+    }
+
+    fn drop_command(self, catalog: &Catalog) -> Option<Command> {
+        let is_empty =
+            |id| catalog.relations(id).next().is_none() && catalog.views(id).next().is_none();
+        match self {
+            Self::Database(database) => {
+                is_empty(database).then_some(Command::DropDatabase { database })
+            }
+            Self::Tenant(tenant) => {
+                let are_empty = catalog.databases(tenant).all(|database| is_empty(database.id));
+                are_empty.then_some(Command::DropTenant { tenant })
+            }
+            Self::User(user) => Some(Command::DropUser { user }),
+        }
+    }
+}
+
+/// Older nodes refuse such a command, so that their catalog would differ from that of the others.
+fn gives_name_with_slash(command: &Command) -> bool {
+    use meta::AlterTable::{Add, Rename, RenameColumn};
+    match command {
+        Command::CreateTable { name, columns, .. } => {
+            name.contains('/') || columns.iter().any(|column| column.name.contains('/'))
+        }
+        Command::CreateView { name, .. }
+        | Command::AlterTable {
+            change: Add(meta::NewColumn { name, .. }) | Rename(name) | RenameColumn { to: name, .. },
+            ..
+        } => name.contains('/'),
+        _ => false,
+    }
+}

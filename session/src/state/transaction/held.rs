@@ -1,0 +1,317 @@
+//! The changes of rows that a transaction holds until COMMIT, in the memory of queries.
+//!
+//! Invariant: changes of one table keep their order, and those before a [`Position`] never move.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use cluster::{Consistency, HeldChange, RowChange};
+use datafusion::arrow::array::Array;
+use datafusion::arrow::compute::concat;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
+use model::points::{POINTS_ROWS_MAX, PointsColumn, SeriesDictionary, array_bytes};
+use model::{DatabaseId, Points, TableId, TableSchema};
+use parking_lot::Mutex;
+use values::error::{Error, Result};
+
+/// The most bytes that a transaction holds.
+const HELD_BYTES_MAX: usize = 1 << 30;
+/// An INSERT or COPY into a table without a key is atomic up to this size, also outside of a transaction.
+pub(crate) const LOAD_BYTES_MAX: usize = 128 << 20;
+/// Small batches are merged whenever so many have come.
+const UNMERGED_MAX: usize = 256;
+/// The most bytes of a merged batch.
+const MERGED_BYTES_MAX: usize = 4 << 20;
+/// Arrow's builders allocate room for so many rows at least.
+const BUILDER_ROWS: usize = 1_024;
+/// About what an array takes beside its values.
+const ARRAY_BYTES: usize = 192;
+/// The hint for a transaction that is too large.
+const SMALLER: &str = "commit more often, or load with autocommit on";
+
+#[derive(Debug)]
+pub struct Held(Mutex<State>);
+
+#[derive(Debug)]
+struct State {
+    /// Shared with running queries, and copied on write.
+    changes: Arc<Vec<HeldChange>>,
+    /// Changes from here on may be merged.
+    sealed: Position,
+    memory: MemoryReservation,
+    /// How often changes were added.
+    additions: u64,
+    /// Counts the rollbacks.
+    epoch: u64,
+    /// The committed schema of each table when the transaction first changed it.
+    tables: HashMap<TableId, Arc<TableSchema>>,
+    /// The strongest setting of any change.
+    consistency: Consistency,
+    /// Whether the transaction is one COPY, which commits a part whenever it is full.
+    is_load: bool,
+    /// The rows of those parts.
+    loaded_rows: usize,
+}
+
+/// A place in the list of changes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Position {
+    pub count: usize,
+    bytes: usize,
+}
+
+/// A statement's right to add changes. It ends with a rollback, which a task of a failed COPY may outlive.
+#[derive(Clone, Debug)]
+pub struct Holder {
+    pub(crate) held: Arc<Held>,
+    epoch: u64,
+}
+
+impl Held {
+    pub(super) fn new(pool: &Arc<dyn MemoryPool>) -> Self {
+        Self(Mutex::new(State {
+            changes: Arc::default(),
+            sealed: Position::default(),
+            memory: MemoryConsumer::new("transaction").register(pool),
+            additions: 0,
+            epoch: 0,
+            tables: HashMap::new(),
+            consistency: Consistency::default(),
+            is_load: false,
+            loaded_rows: 0,
+        }))
+    }
+
+    pub(crate) fn changes(&self) -> Arc<Vec<HeldChange>> {
+        Arc::clone(&self.0.lock().changes)
+    }
+
+    pub fn tables(&self) -> Vec<Arc<TableSchema>> {
+        self.0.lock().tables.values().cloned().collect()
+    }
+
+    pub fn consistency(&self) -> Consistency {
+        self.0.lock().consistency
+    }
+
+    pub fn additions(&self) -> u64 {
+        self.0.lock().additions
+    }
+
+    pub(crate) fn loaded_rows(&self) -> usize {
+        self.0.lock().loaded_rows
+    }
+
+    pub fn mark_as_load(&self) {
+        self.0.lock().is_load = true;
+    }
+
+    pub(crate) fn position(&self) -> Position {
+        self.0.lock().seal()
+    }
+
+    pub(super) fn rows(&self) -> usize {
+        self.changes().iter().filter_map(points_of).map(Points::rows).sum()
+    }
+
+    pub(super) fn truncate(&self, position: Position) {
+        let mut state = self.0.lock();
+        state.truncate(position);
+        state.epoch += 1;
+    }
+}
+
+impl State {
+    fn seal(&mut self) -> Position {
+        self.sealed = Position { count: self.changes.len(), bytes: self.memory.size() };
+        self.sealed
+    }
+
+    fn truncate(&mut self, position: Position) -> Vec<HeldChange> {
+        self.memory.resize(position.bytes);
+        self.sealed = position;
+        Arc::make_mut(&mut self.changes).split_off(position.count)
+    }
+
+    fn reserve(&self, bytes: usize) -> Result<()> {
+        let bytes_max = if self.is_load { LOAD_BYTES_MAX } else { HELD_BYTES_MAX };
+        if self.memory.size() + bytes > bytes_max {
+            let message = format!("a transaction holds {} MiB of changes at most", bytes_max >> 20);
+            return Err(Error::new("54000", message).hint(SMALLER));
+        }
+        reserve(&self.memory, bytes)
+    }
+}
+
+impl Holder {
+    pub(super) fn new(held: Arc<Held>) -> Self {
+        let epoch = held.0.lock().epoch;
+        Self { held, epoch }
+    }
+
+    /// Adds changes; `shared` is the committed catalog. Returns what a full load must commit now, else nothing.
+    ///
+    /// # Errors
+    /// 54000 or 53200 if there is no room.
+    pub(crate) fn add(
+        &self,
+        new: Vec<HeldChange>,
+        shared: &meta::Catalog,
+        consistency: Consistency,
+    ) -> Result<Vec<HeldChange>> {
+        let mut guard = self.held.0.lock();
+        let state = &mut *guard;
+        if state.epoch != self.epoch {
+            return Err(Error::new("57014", "the statement was rolled back"));
+        }
+        state.additions += 1;
+        match state.reserve(new.iter().map(bytes_of).sum()) {
+            Err(_) if state.is_load => {
+                let part = [state.truncate(Position::default()), new].concat();
+                state.loaded_rows +=
+                    part.iter().filter_map(points_of).map(Points::rows).sum::<usize>();
+                return Ok(part);
+            }
+            reserved => reserved?,
+        }
+        for table in new.iter().filter_map(|change| shared.table_by_id(change.table())) {
+            state.tables.entry(table.id).or_insert_with(|| Arc::clone(table));
+        }
+        if state.changes.is_empty() || strength(consistency) > strength(state.consistency) {
+            state.consistency = consistency;
+        }
+        Arc::make_mut(&mut state.changes).extend(new);
+        if state.changes.len() - state.sealed.count >= UNMERGED_MAX {
+            let tail = merged(state.truncate(state.sealed))?;
+            state.memory.grow(tail.iter().map(bytes_of).sum());
+            Arc::make_mut(&mut state.changes).extend(tail);
+            state.seal();
+        }
+        Ok(Vec::new())
+    }
+}
+
+fn strength(consistency: Consistency) -> u8 {
+    match consistency {
+        Consistency::Any => 0,
+        Consistency::One => 1,
+        Consistency::Quorum => 2,
+        Consistency::All => 3,
+    }
+}
+
+/// Takes memory for a transaction.
+pub(super) fn reserve(memory: &MemoryReservation, bytes: usize) -> Result<()> {
+    let message = "out of memory for uncommitted transactions";
+    memory.try_grow(bytes).map_err(|_| Error::new("53200", message).hint(SMALLER))
+}
+
+/// Returns the changes that write rows.
+pub(crate) fn writes(database: DatabaseId, points: Vec<Points>) -> Vec<HeldChange> {
+    changes_of(database, points, RowChange::Write)
+}
+
+/// Returns the changes that delete rows by series and time.
+pub(crate) fn deletes(database: DatabaseId, points: Vec<Points>) -> Vec<HeldChange> {
+    changes_of(database, points, RowChange::DeleteRows)
+}
+
+fn changes_of(
+    database: DatabaseId,
+    points: Vec<Points>,
+    kind: fn(Arc<Points>) -> RowChange,
+) -> Vec<HeldChange> {
+    let points = points.into_iter().filter(|points| points.rows() > 0);
+    points.map(|points| HeldChange { database, change: kind(Arc::new(shrunk(points))) }).collect()
+}
+
+/// Gives up the spare room of a small batch.
+pub(crate) fn shrunk(points: Points) -> Points {
+    if points.rows() >= BUILDER_ROWS {
+        return points;
+    }
+    points.select(&(0..points.rows() as u32).collect::<Vec<_>>())
+}
+
+/// Returns the rows that a change names one by one.
+pub(crate) fn points_of(change: &HeldChange) -> Option<&Points> {
+    match &change.change {
+        RowChange::Write(points) | RowChange::DeleteRows(points) => Some(points),
+        RowChange::DeleteMatching { .. } => None,
+    }
+}
+
+/// Returns a change of the same kind with other rows.
+pub(crate) fn with_points(change: &HeldChange, points: Points) -> HeldChange {
+    let kind = if is_write(change) { RowChange::Write } else { RowChange::DeleteRows };
+    HeldChange { database: change.database, change: kind(Arc::new(points)) }
+}
+
+pub(crate) fn is_write(change: &HeldChange) -> bool {
+    matches!(change.change, RowChange::Write(_))
+}
+
+fn bytes_of(change: &HeldChange) -> usize {
+    points_of(change).map_or(ARRAY_BYTES, points_bytes)
+}
+
+/// Returns about how much memory a batch takes.
+pub(crate) fn points_bytes(points: &Points) -> usize {
+    let fields = points.fields.iter().map(|field| array_bytes(&field.values) + ARRAY_BYTES);
+    let keys = points.series.iter().map(|key| key.len() + size_of::<Box<[u8]>>());
+    let rows = points.rows() * (size_of::<i64>() + size_of::<u32>());
+    fields.chain(keys).sum::<usize>() + rows + ARRAY_BYTES
+}
+
+/// Merges consecutive small changes of a table that are of one kind and name the same columns.
+pub(crate) fn merged(mut changes: Vec<HeldChange>) -> Result<Vec<HeldChange>> {
+    changes.sort_by_key(HeldChange::table);
+    let (mut all, mut rest) = (Vec::new(), changes.as_slice());
+    while let Some(first) = rest.first() {
+        let (mut rows, mut bytes) = (0, 0);
+        let alike = rest.iter().take_while(|next| are_alike(first, next)).filter_map(points_of);
+        let fitting = alike.take_while(|points| {
+            rows += points.rows();
+            bytes += points_bytes(points);
+            rows <= POINTS_ROWS_MAX && bytes <= MERGED_BYTES_MAX
+        });
+        let run: Vec<&Points> = fitting.collect();
+        all.push(if run.len() > 1 {
+            with_points(first, concatenated(&run)?)
+        } else {
+            first.clone()
+        });
+        rest = &rest[run.len().max(1)..];
+    }
+    Ok(all)
+}
+
+fn are_alike(one: &HeldChange, other: &HeldChange) -> bool {
+    let (Some(left), Some(right)) = (points_of(one), points_of(other)) else { return false };
+    let id = |field: &PointsColumn| field.id;
+    is_write(one) == is_write(other)
+        && left.table == right.table
+        && left.fields.iter().map(id).eq(right.fields.iter().map(id))
+}
+
+fn concatenated(run: &[&Points]) -> Result<Points> {
+    let mut series = SeriesDictionary::default();
+    let mut row_series = Vec::new();
+    for points in run {
+        let numbers: Vec<u32> = points.series.iter().map(|key| series.number(key)).collect();
+        row_series.extend(points.row_series.iter().map(|number| numbers[*number as usize]));
+    }
+    let fields = run[0].fields.iter().enumerate().map(|(at, field)| {
+        let values: Vec<&dyn Array> =
+            run.iter().map(|points| points.fields[at].values.as_ref()).collect();
+        Ok(PointsColumn { values: concat(&values)?, ..field.clone() })
+    });
+    Ok(Points {
+        table: run[0].table,
+        keyless: run[0].keyless,
+        series: series.into_keys(),
+        row_series,
+        times: run.iter().flat_map(|points| points.times.iter().copied()).collect(),
+        fields: fields.collect::<Result<_>>()?,
+    })
+}

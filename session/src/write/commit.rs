@@ -1,0 +1,195 @@
+//! COMMIT: locks what the transaction has read, checks it (`recheck`), and hands its changes to the cluster.
+//!
+//! Invariant: once the cluster has the changes, neither a cancel nor a lost connection stops them.
+
+mod recheck;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::{ChangeLock, Consistency, HeldChange, RowChange, Transaction};
+use execution::storage_error::{LOCK_LOST, storage_error};
+use futures::future::BoxFuture;
+use model::{Column, DatabaseId, ErrorKind, TableId, TimeRange};
+use values::error::{Error, Result};
+
+use crate::state::Session;
+use crate::state::transaction::TransactionState;
+use crate::state::transaction::held::{Held, is_write, merged, points_of};
+use crate::write::ordinary::check_deferred;
+use instance::catalog::deferred::catalog_conflict;
+
+/// How often a change is tried if its locks are lost, as they are when a leader changes.
+const ATTEMPTS: usize = 10;
+/// How long a change waits for locks if `lock_timeout` is not set.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Stores the changes of the session's transaction. The caller ends the transaction.
+///
+/// # Errors
+/// 40001 for a conflict, 40003 if the outcome is unknown.
+pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let Some(held) = session.held().filter(|_| session.has_changes()) else {
+            session.warn_of_unrepeatable_reads().await;
+            return Ok(());
+        };
+        Box::pin(check_deferred(session)).await?;
+        let mut attempts = 1;
+        loop {
+            let transaction = session.checked_transaction(&held).await?;
+            session.check_still_allowed()?;
+            let has_definitions = !transaction.catalog.is_empty();
+            session.refuse_cancel()?;
+            session.transaction.lock().may_be_committed = true;
+            let error = match session.store_transaction(transaction).await {
+                Ok(()) => return Ok(()),
+                Err(cluster::Error::LockLost) if attempts < ATTEMPTS => None,
+                Err(cluster::Error::Meta(meta::Error::Refused {
+                    kind: ErrorKind::Conflict | ErrorKind::NotFound | ErrorKind::AlreadyExists,
+                    message,
+                })) if has_definitions => Some(catalog_conflict(message)),
+                Err(error) => Some(commit_error(error)),
+            };
+            let is_unknown = error.as_ref().is_some_and(|error| error.sqlstate == "40003");
+            session.transaction.lock().may_be_committed = is_unknown;
+            error.map_or(Ok(()), Err)?;
+            attempts += 1;
+        }
+    })
+}
+
+impl Session {
+    /// Returns whether a statement that commits by itself starts again after an error.
+    pub(super) fn may_retry(&self, error: &Error, attempts: usize) -> bool {
+        error.sqlstate == LOCK_LOST && attempts < ATTEMPTS && self.held().is_none()
+    }
+
+    /// Holds back the other writers of the replica sets that are read or changed.
+    pub async fn lock_sets(
+        &self,
+        read: &[(DatabaseId, TimeRange)],
+        changes: &[HeldChange],
+    ) -> Result<ChangeLock> {
+        let locked = self.database().cluster().lock_for_commit(read, changes, self.lock_timeout());
+        locked.await.map_err(storage_error)
+    }
+
+    pub(super) fn lock_timeout(&self) -> Duration {
+        self.settings.lock().lock_timeout().unwrap_or(LOCK_TIMEOUT)
+    }
+
+    /// Commits the changes of one statement, computed under a lock.
+    pub(super) async fn commit_statement(
+        &self,
+        changes: Vec<HeldChange>,
+        lock: ChangeLock,
+    ) -> Result<()> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+        self.refuse_cancel()?;
+        let transaction = Transaction { changes, lock: Some(lock), ..Transaction::default() };
+        self.database().cluster().commit(transaction).await.map_err(commit_error)
+    }
+
+    /// Lets the running statement go on to its end, unless it is cancelled already.
+    pub fn refuse_cancel(&self) -> Result<()> {
+        self.running_now().upgrade().map_or(Ok(()), |running| running.begin_to_apply())
+    }
+
+    async fn checked_transaction(self: &Arc<Self>, held: &Held) -> Result<Transaction> {
+        let read = self.ranges_read();
+        let (mut changes, mut lock) =
+            (self.of_live_tables(Vec::clone(&held.changes()), held)?, None);
+        // It does not cover series, and waiting for theirs while holding it could deadlock.
+        let tables_lock = self
+            .transaction
+            .lock()
+            .tables_lock
+            .take()
+            .filter(|_| read.is_empty() && changes.is_empty());
+        if !read.is_empty() {
+            lock = Some(self.lock_sets(&read, &changes).await?);
+        }
+        // A block may be old. A batch of INSERTs is spared the round trip, like a single one.
+        if lock.is_some() || self.transaction_state() == TransactionState::Explicit {
+            self.database().meta().refresh().await;
+            changes = self.of_live_tables(self.recheck(&held.changes(), &read).await?, held)?;
+        }
+        let catalog = self.deferred().map(|deferred| deferred.commands()).unwrap_or_default();
+        Ok(Transaction {
+            changes: merged(changes)?,
+            rows: self.row_changes().map(|rows| rows.to_commit()).unwrap_or_default(),
+            lock: lock.or(tables_lock),
+            catalog,
+            consistency: held.consistency(),
+        })
+    }
+
+    /// Leaves out the changes of tables that the transaction drops.
+    ///
+    /// # Errors
+    /// 40001 if another session has dropped a changed table, or has added a constraint that the rows may not meet.
+    fn of_live_tables(&self, mut changes: Vec<HeldChange>, held: &Held) -> Result<Vec<HeldChange>> {
+        let shared = self.database().catalog();
+        let changed: HashSet<TableId> = changes.iter().map(HeldChange::table).collect();
+        for old in held.tables().iter().filter(|table| changed.contains(&table.id)) {
+            let Some(new) = shared.table_by_id(old.id).filter(|new| new.is_series()) else {
+                return Err(catalog_conflict(format!("table \"{}\" was dropped", old.name)));
+            };
+            let is_stricter = |new: &Column| match old.columns.iter().find(|old| old.id == new.id) {
+                Some(old) => new.not_null && !old.not_null,
+                None => new.not_null || new.default.is_some(),
+            };
+            if new.version != old.version && new.columns.iter().any(is_stricter) {
+                return Err(catalog_conflict(format!("table \"{}\" was altered", old.name)));
+            }
+        }
+        if let Some(deferred) = self.deferred() {
+            let own = deferred.applied_to(&shared)?;
+            changes.retain(|change| {
+                own.table_by_id(change.table()).is_some_and(|one| one.is_series())
+            });
+        }
+        Ok(changes)
+    }
+
+    async fn store_transaction(&self, mut transaction: Transaction) -> cluster::Result<()> {
+        let cluster = self.database().cluster();
+        let Transaction { changes, rows, lock, catalog, consistency } = &mut transaction;
+        if changes.is_empty() && rows.is_empty() && lock.is_none() {
+            return Ok(self.submit_now(std::mem::take(catalog)).await?);
+        }
+        if matches!(consistency, Consistency::Any | Consistency::One) {
+            let is_keyed_write = |change| {
+                is_write(change) && points_of(change).is_some_and(|points| !points.keyless)
+            };
+            let only_inserts = lock.is_none()
+                && catalog.is_empty()
+                && rows.is_empty()
+                && changes.iter().all(is_keyed_write);
+            if only_inserts && self.transaction_state() == TransactionState::Implicit {
+                // The client wants its batches taken without a majority, which no atomic commit can do.
+                for HeldChange { database, change } in std::mem::take(changes) {
+                    if let RowChange::Write(points) = change {
+                        cluster.write(database, Arc::unwrap_or_clone(points), *consistency).await?;
+                    }
+                }
+                return Ok(());
+            }
+            *consistency = Consistency::Quorum;
+        }
+        cluster.commit(transaction).await
+    }
+}
+
+fn commit_error(error: cluster::Error) -> Error {
+    match storage_error(error) {
+        error if error.sqlstate == "40003" => {
+            error.hint("the changes may be stored: look at the rows before you repeat them")
+        }
+        error => error,
+    }
+}

@@ -1,0 +1,300 @@
+//! The check at COMMIT, under the change locks: statements whose tables were written since they read them run again.
+//!
+//! A statement's new changes replace its old ones if the client cannot tell the difference: the same rows match, the
+//! same rows are returned, and no later query has read the table. So concurrent `SET n = n + 1` all succeed. Rows that
+//! have come to match meanwhile are left alone, as in PostgreSQL.
+
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::{HeldChange, ReadMark};
+use execution::storage_error::storage_error;
+use execution::table::context::OpenedScan;
+use futures::TryStreamExt;
+use model::{DatabaseId, Points, TableId, TimeRange};
+use sql::statement::Statement;
+use tokio::time::Instant;
+use values::error::{Error, Result};
+
+use crate::planning;
+use crate::state::Session;
+use crate::state::notice::Notice;
+use crate::state::transaction::TransactionState;
+use crate::state::transaction::checks::{Check, Expected, Matched, Reading};
+use crate::state::transaction::digest::Digest;
+use crate::state::transaction::held::{points_of, with_points};
+use crate::write::change::{Computed, compute_unlocked, keys};
+use crate::write::{conflict, insert};
+use instance::catalog::deferred::catalog_conflict;
+
+/// Other writers wait during the check. Beyond so many statements, it gives up before their patience ends.
+const UNTIMED_STATEMENTS: usize = 100;
+const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The present marks of tables, so that a batch of statements asks once.
+#[derive(Default)]
+struct Marks {
+    /// For each table, the times that any statement depends on. If nobody wrote them, one answer serves all.
+    hulls: HashMap<TableId, TimeRange>,
+    known: HashMap<(TableId, i64, i64), ReadMark>,
+}
+
+impl Marks {
+    fn of<'a>(scans: impl IntoIterator<Item = &'a OpenedScan>) -> Self {
+        let mut marks = Self::default();
+        for scan in scans {
+            let hull = marks.hulls.entry(scan.table).or_insert(scan.times);
+            *hull = hull.hull(&scan.times);
+        }
+        marks
+    }
+}
+
+impl Session {
+    /// Returns, for each database, the times that checked statements have read.
+    pub(super) fn ranges_read(&self) -> Vec<(DatabaseId, TimeRange)> {
+        let checks = &self.transaction.lock().checks;
+        let scans = checks.all.iter().flat_map(|check| check.scans.all());
+        let mut ranges: Vec<(DatabaseId, TimeRange)> = Vec::new();
+        for OpenedScan { database, times, .. } in scans.chain(checks.unrepeatable.all()) {
+            match ranges.iter_mut().find(|(known, _)| *known == database) {
+                Some((_, all)) => *all = all.hull(&times),
+                None => ranges.push((database, times)),
+            }
+        }
+        ranges
+    }
+
+    /// Warns a serializable transaction without changes if its queries may have seen different states.
+    pub(super) async fn warn_of_unrepeatable_reads(&self) {
+        let checks = self.transaction.lock().checks.all.clone();
+        let scans = checks.iter().filter(|check| check.is_strict).map(|check| check.scans.all());
+        let scans: Vec<Vec<OpenedScan>> = scans.filter(|scans| !scans.is_empty()).collect();
+        let mut marks = Marks::of(scans.iter().flatten());
+        if scans.len() > 1
+            && !matches!(self.first_written(&scans.concat(), &mut marks).await, Ok(None))
+        {
+            let message = "tables were written while the transaction read them: its queries may have seen different rows";
+            self.notice(Notice::warning("01000", message));
+        }
+    }
+
+    /// Returns the changes to commit.
+    ///
+    /// # Errors
+    /// 40001 if the client was told something that no longer holds.
+    pub(super) async fn recheck(
+        self: &Arc<Self>,
+        held: &[HeldChange],
+        locked: &[(DatabaseId, TimeRange)],
+    ) -> Result<Vec<HeldChange>> {
+        let (started, checks) = (Instant::now(), self.transaction.lock().checks.all.clone());
+        let unrepeatable = self.transaction.lock().checks.unrepeatable.all();
+        let scans: Vec<_> = checks.iter().map(|check| decisive_scans(check, held)).collect();
+        let mut marks = Marks::of(scans.iter().flatten().chain(&unrepeatable));
+        if let Some(table) = self.first_written(&unrepeatable, &mut marks).await? {
+            return Err(self.conflict(table));
+        }
+        let (scope, notifications) = (self.scope(), self.actor.mailbox.unsent_count());
+        let (mut changes, mut taken) = (Arc::new(Vec::new()), 0);
+        // The tables whose changes differ from those that later statements saw.
+        let mut revised: HashSet<TableId> = HashSet::new();
+        for (index, (check, scans)) in checks.into_iter().zip(scans).enumerate() {
+            let changed_nothing =
+                check.changes.is_empty() && matches!(check.expected, Expected::Matched(_));
+            if changed_nothing && !check.is_strict && revised.is_empty() {
+                continue;
+            }
+            let table = match scans.iter().find(|scan| revised.contains(&scan.table)) {
+                Some(scan) => Some(scan.table),
+                None => self.first_written(&scans, &mut marks).await?,
+            };
+            let Some(table) = table else { continue };
+            if index >= UNTIMED_STATEMENTS && started.elapsed() > RECHECK_TIMEOUT {
+                let hint = "checking its statements takes too long: commit more often";
+                return Err(self.conflict(table).hint(hint));
+            }
+            Arc::make_mut(&mut changes).extend_from_slice(&held[taken..check.changes.start]);
+            taken = check.changes.end;
+            let old = &held[check.changes.clone()];
+            self.enter_scope(&check.scope);
+            let reading = Reading::at(self, Arc::clone(&changes), check.now_ns);
+            let again = self.run_again(&check, old, !revised.is_empty()).await;
+            let again = again.map_err(|error| {
+                if error.names_unknown() { catalog_conflict(error.message) } else { error }
+            })?;
+            let is_locked = |scan: &OpenedScan| {
+                locked.iter().any(|(database, times)| {
+                    *database == scan.database && times.covers(&scan.times)
+                })
+            };
+            let again = again.filter(|_| reading.scans.all().iter().all(is_locked));
+            drop(reading);
+            let new = again.ok_or_else(|| self.conflict(table))?;
+            if let Some(table) = new.first().or(old.first()).map(HeldChange::table)
+                && !Digest::of_changes(old)?.equals(&Digest::of_changes(&new)?)
+            {
+                let was_seen = self.transaction.lock().checks.was_read_after(table, &check);
+                if (was_seen || check.is_strict) && !matches!(check.expected, Expected::Backfill) {
+                    return Err(self.conflict(table));
+                }
+                revised.insert(table);
+            }
+            Arc::make_mut(&mut changes).extend(new);
+        }
+        // After an error the rollback restores these.
+        self.enter_scope(&scope);
+        self.actor.mailbox.truncate_unsent(notifications);
+        let mut changes = Arc::unwrap_or_clone(changes);
+        changes.extend_from_slice(&held[taken..]);
+        Ok(changes)
+    }
+
+    /// Returns the first table that may have been written since it was scanned.
+    async fn first_written(
+        &self,
+        scans: &[OpenedScan],
+        marks: &mut Marks,
+    ) -> Result<Option<TableId>> {
+        let cluster = self.database().cluster();
+        'scans: for OpenedScan { table, times, mark, .. } in scans {
+            let Some(mark) = mark else { return Ok(Some(*table)) };
+            for asked in [marks.hulls[table], *times] {
+                let now = match marks.known.entry((*table, asked.min, asked.max)) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(free) => {
+                        free.insert(cluster.mark_again(mark, asked).await.map_err(storage_error)?)
+                    }
+                };
+                if !mark.is_outdated_by(now, *times) {
+                    continue 'scans;
+                }
+            }
+            return Ok(Some(*table));
+        }
+        Ok(None)
+    }
+
+    /// Runs a statement again. Returns its changes, or `None` if its answer would be another.
+    ///
+    /// After a revised statement, rows that have come to match may be the transaction's own, and are a conflict.
+    async fn run_again(
+        self: &Arc<Self>,
+        check: &Check,
+        old: &[HeldChange],
+        follows_revision: bool,
+    ) -> Result<Option<Vec<HeldChange>>> {
+        let (statement, params) = (check.statement.as_ref(), check.params.as_slice());
+        let is_strict = check.is_strict || follows_revision;
+        let mut rows = if is_strict { Digest::default() } else { Digest::of_each_row() };
+        let changes = match (&check.expected, statement) {
+            (Expected::Backfill, _) => {
+                Some(compute_unlocked(self, statement, params).await?.changes)
+            }
+            (Expected::Inserted { proposed, .. }, _) if proposed.is_empty() => {
+                (!is_strict).then(Vec::new)
+            }
+            (Expected::Inserted { proposed, count }, Statement::Insert(insert)) => {
+                let target = insert::writable_target(self, insert).await?;
+                if proposed.iter().any(|points| points.table != target.table.id) {
+                    return Ok(None);
+                }
+                let new = conflict::resolve(self, (insert, params), &target, proposed).await?;
+                new.rows.returned.iter().try_for_each(|batch| rows.add(batch))?;
+                (new.rows.count == *count).then_some(new.changes)
+            }
+            (Expected::Matched(matched), _) => {
+                let new = compute_unlocked(self, statement, params).await?;
+                new.rows.returned.iter().try_for_each(|batch| rows.add(batch))?;
+                // A client without BEGIN expects no 40001 because rows keep coming in.
+                let takes_new_rows = !is_strict
+                    && new.rows.returned.is_none()
+                    && self.transaction_state() == TransactionState::Implicit;
+                let grown = Matched::Count(new.rows.count);
+                let matched = match matched {
+                    Matched::Count(count) if takes_new_rows && *count <= new.rows.count => &grown,
+                    matched => matched,
+                };
+                let has_others = new.rows.count != matched_count(matched, old);
+                of_same_rows(new, matched, old).filter(|_| !(is_strict && has_others))
+            }
+            _ => {
+                let mut stream = planning::query(self, statement, params).await?;
+                while let Some(batch) = stream.try_next().await? {
+                    rows.add(&batch)?;
+                }
+                Some(Vec::new())
+            }
+        };
+        Ok(changes.filter(|_| check.rows.lock().is_within(&rows)))
+    }
+
+    fn conflict(&self, table: TableId) -> Error {
+        let name = self.catalog().table_by_id(table).map(|table| format!(" of \"{}\"", table.name));
+        let message = format!(
+            "could not serialize access due to concurrent update{}",
+            name.unwrap_or_default()
+        );
+        Error::new("40001", message).hint("run the transaction again")
+    }
+}
+
+/// Returns the scans of a statement with the times that decide its outcome. Rows that have come to match an UPDATE or
+/// DELETE are left alone, so only the times of the rows that it changed count.
+fn decisive_scans(check: &Check, held: &[HeldChange]) -> Vec<OpenedScan> {
+    let (mut scans, own) = (check.scans.all(), &held[check.changes.clone()]);
+    let names_rows =
+        matches!(check.expected, Expected::Matched(Matched::Named | Matched::Times(_)));
+    let rows: Option<Vec<&Points>> = own.iter().map(points_of).collect();
+    if let (Some(rows), [scan]) = (rows, scans.as_mut_slice())
+        && names_rows
+        && !check.is_strict
+        && rows.first().is_some_and(|first| first.table == scan.table)
+    {
+        let changed = rows.iter().fold(TimeRange::EMPTY, |all, rows| all.hull(&rows.time_range()));
+        if scan.times.covers(&changed) {
+            scan.times = changed;
+        }
+    }
+    scans
+}
+
+fn matched_count(matched: &Matched, changes: &[HeldChange]) -> u64 {
+    match matched {
+        Matched::Named => {
+            changes.iter().filter_map(points_of).map(Points::rows).sum::<usize>() as u64
+        }
+        Matched::Times(times) => times.len() as u64,
+        Matched::Count(count) => *count,
+    }
+}
+
+/// Returns the new changes of the rows that matched at first; `None` if one of them matches no longer.
+fn of_same_rows(new: Computed, matched: &Matched, old: &[HeldChange]) -> Option<Vec<HeldChange>> {
+    let Some(table) = old.first().map(HeldChange::table) else { return Some(Vec::new()) };
+    if new.changes.iter().any(|change| change.table() != table) {
+        return None;
+    }
+    if let Matched::Count(_) = matched {
+        return (new.matched == *matched).then_some(new.changes);
+    }
+    let named: HashSet<(&[u8], i64)> = old.iter().filter_map(points_of).flat_map(keys).collect();
+    let mut kept = Vec::new();
+    for change in &new.changes {
+        let points = points_of(change)?;
+        let rows = keys(points).zip(0..).filter(|(key, _)| named.contains(key));
+        let rows: Vec<u32> = rows.map(|(_, row)| row).collect();
+        if !rows.is_empty() {
+            kept.push(with_points(change, points.select(&rows)));
+        }
+    }
+    let are_same = match (matched, &new.matched) {
+        (Matched::Times(old), Matched::Times(new)) => {
+            new.iter().filter(|time| old.binary_search(time).is_ok()).eq(old)
+        }
+        _ => matched_count(&Matched::Named, &kept) == matched_count(matched, old),
+    };
+    are_same.then_some(kept)
+}

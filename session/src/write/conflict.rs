@@ -1,0 +1,470 @@
+//! ON CONFLICT, and RETURNING of rows that an INSERT merges into others.
+//!
+//! The rows that are there are read under the change locks of their replica sets, so that no other writer comes
+//! between the reading and the writing. In a transaction COMMIT checks them instead.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
+use datafusion::arrow::compute::{interleave, interleave_record_batch, take, take_record_batch};
+use datafusion::arrow::datatypes::UInt64Type;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast;
+use execution::storage_error::storage_error;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use model::schema::TIME_ZONE;
+use model::{Column, ColumnKind, Points, TimeRange, series_key};
+use sql::ast::{parts, quoted, select_from_all, table_as};
+use sql::parser::fold;
+use sql::statement::Statement;
+use values::error::{Error, Result};
+
+use crate::planning;
+use crate::state::Session;
+use crate::state::transaction::checks::{Expected, Matched, Reading, ReadingLeaders};
+use crate::state::transaction::held::{points_of, shrunk, writes};
+use crate::write::change::changed::Assignments;
+use crate::write::change::{Computed, converted, keys};
+use crate::write::coalesce::coalesce_batches;
+use crate::write::insert::name_of;
+use crate::write::points::{Target, size};
+use crate::write::returned::{Asked, ChangedRows, NamedRows, rows_of};
+use instance::catalog::temporary::table::NUMBER;
+
+/// Names the row that was to be inserted.
+pub const EXCLUDED: &str = "excluded";
+/// Storage is asked for the rows of single values of a tag where there are no more than these.
+const TAG_VALUES_MAX: usize = 100;
+
+/// What becomes of a row whose tags and time are there.
+#[derive(Clone, Copy, Debug)]
+pub enum OnConflict<'a> {
+    /// It gets the columns that are inserted: storage does so by itself.
+    Merge,
+    /// It stays as it is.
+    Nothing,
+    Update(&'a ast::DoUpdate),
+}
+
+/// An INSERT that has to know which rows are there.
+struct Insertion<'a> {
+    target: &'a Target,
+    /// What the statement calls the table.
+    name: ast::Ident,
+    params: &'a [ScalarValue],
+}
+
+/// What is to be stored, and the rows as they will be.
+struct Outcome {
+    written: Vec<Points>,
+    rows: RecordBatch,
+}
+
+/// The rows that are there: as points, which have their keys, and as rows.
+struct Present {
+    points: Vec<Points>,
+    rows: RecordBatch,
+}
+
+/// Reads ON CONFLICT.
+///
+/// # Errors
+/// 42P10 where it names another key than the table's.
+pub fn on_conflict<'a>(on: Option<&'a ast::OnInsert>, target: &Target) -> Result<OnConflict<'a>> {
+    let conflict = match on {
+        None => return Ok(OnConflict::Merge),
+        Some(ast::OnInsert::OnConflict(conflict)) => conflict,
+        Some(_) => {
+            let hint = "write ON CONFLICT (time, tags) DO UPDATE SET";
+            return Err(Error::unsupported("ON DUPLICATE KEY UPDATE").hint(hint));
+        }
+    };
+    check_key(conflict.conflict_target.as_ref(), target)?;
+    match &conflict.action {
+        // Nothing conflicts.
+        _ if target.table.keyless => Ok(OnConflict::Merge),
+        ast::OnConflictAction::DoNothing => Ok(OnConflict::Nothing),
+        ast::OnConflictAction::DoUpdate(update) if merges(update, target)? => Ok(OnConflict::Merge),
+        ast::OnConflictAction::DoUpdate(update) => Ok(OnConflict::Update(update)),
+    }
+}
+
+fn check_key(named: Option<&ast::ConflictTarget>, target: &Target) -> Result<()> {
+    let table = &target.table;
+    let no_key = |hint: String| {
+        let message = "there is no unique or exclusion constraint matching the ON CONFLICT \
+                       specification";
+        Err(Error::new("42P10", message).hint(hint))
+    };
+    match named {
+        None => Ok(()),
+        Some(ast::ConflictTarget::OnConstraint(name)) => {
+            let name = parts(name)?.pop().unwrap_or_default();
+            if table.is_key_named(&name) {
+                return Ok(());
+            }
+            let message =
+                format!("constraint \"{name}\" for table \"{}\" does not exist", table.name);
+            Err(Error::new("42704", message))
+        }
+        Some(ast::ConflictTarget::Columns(columns)) => {
+            let mut named: Vec<String> = columns.iter().map(fold).collect();
+            if let Some(unknown) = named.iter().find(|name| table.column(name).is_none()) {
+                return Err(Error::new("42703", format!("column \"{unknown}\" does not exist")));
+            }
+            if table.keyless {
+                return no_key("the table has no key".to_owned());
+            }
+            let key = table.columns.iter().filter(|column| is_key(column));
+            let mut key: Vec<&str> = key.map(|column| column.name.as_str()).collect();
+            key.sort_unstable();
+            named.sort_unstable();
+            if key == named { Ok(()) } else { no_key(format!("it is ({})", key.join(", "))) }
+        }
+    }
+}
+
+fn is_key(column: &Column) -> bool {
+    !matches!(column.kind, ColumnKind::Field(_))
+}
+
+/// Returns whether DO UPDATE asks for just what storage does by itself: each column that is inserted gets its new value,
+/// no other changes.
+fn merges(update: &ast::DoUpdate, target: &Target) -> Result<bool> {
+    let mut set = HashSet::new();
+    for assignment in &update.assignments {
+        let ast::AssignmentTarget::ColumnName(name) = &assignment.target else { return Ok(false) };
+        let name = parts(name)?.pop().unwrap_or_default();
+        if !is_excluded(&assignment.value, &name) {
+            return Ok(false);
+        }
+        set.insert(name);
+    }
+    let stored: HashSet<String> = target.stored().map(|column| column.name.clone()).collect();
+    let fields = target.stored().filter(|column| !is_key(column));
+    Ok(update.selection.is_none()
+        && fields.map(|field| &field.name).all(|name| set.contains(name))
+        && set.is_subset(&stored))
+}
+
+/// Returns whether an expression is `EXCLUDED.column`.
+fn is_excluded(value: &ast::Expr, column: &str) -> bool {
+    matches!(value, ast::Expr::CompoundIdentifier(parts)
+        if matches!(parts.as_slice(), [table, of] if fold(table) == EXCLUDED && fold(of) == column))
+}
+
+/// Stores rows, and tells which: those that are there are read first.
+pub(crate) fn insert_knowing<'a>(
+    session: &'a Arc<Session>,
+    (insert, params): (&'a ast::Insert, &'a [ScalarValue]),
+    target: &'a Target,
+    points: Vec<Points>,
+) -> BoxFuture<'a, Result<ChangedRows>> {
+    Box::pin(async move {
+        let (cluster, database) = (session.database().cluster(), target.database.id);
+        cluster.settle_buckets(database, &points).await.map_err(storage_error)?;
+        let compute = async {
+            let computed = resolve(session, (insert, params), target, &points).await?;
+            let sizes = computed.changes.iter().filter_map(points_of).map(size).collect();
+            target.intake.account(sizes).await?;
+            Ok::<_, Error>(computed)
+        };
+        if target.intake.holder.is_none() {
+            let _leaders = ReadingLeaders::begin(session);
+            let lock = session.lock((database, &target.table), times_of(&points)).await?;
+            let Computed { changes, rows, .. } = compute.await?;
+            session.commit_statement(changes, lock).await?;
+            return Ok(rows);
+        }
+        let reading = Reading::begin(session);
+        let Computed { changes, rows, .. } = compute.await?;
+        let statement = Statement::Insert(Box::new(ast::Insert { source: None, ..insert.clone() }));
+        let is_strict = session.settings.lock().is_serializable();
+        let proposed = match on_conflict(insert.on.as_ref(), target)? {
+            // Skipped rows stay skipped, whatever becomes of those that they met.
+            OnConflict::Nothing if !is_strict => {
+                changes.iter().filter_map(points_of).cloned().collect()
+            }
+            _ => points.into_iter().map(shrunk).collect(),
+        };
+        let expected = Expected::Inserted { proposed, count: rows.count };
+        let check = reading.finish((&statement, params), expected, changes, is_strict)?;
+        rows.returned.iter().try_for_each(|rows| check.note_rows(rows))?;
+        Ok(rows)
+    })
+}
+
+/// Computes what an INSERT stores and returns, given the rows that are there.
+pub(super) fn resolve<'a>(
+    session: &'a Arc<Session>,
+    (insert, params): (&'a ast::Insert, &'a [ScalarValue]),
+    target: &'a Target,
+    points: &'a [Points],
+) -> BoxFuture<'a, Result<Computed>> {
+    Box::pin(async move {
+        let insertion = Insertion { target, name: name_of(insert, target), params };
+        let present = session.present(target, points, times_of(points)).await?;
+        let Outcome { written, rows } = match on_conflict(insert.on.as_ref(), target)? {
+            OnConflict::Merge => merged(target, points, &present)?,
+            OnConflict::Nothing => new_ones(target, points, &present)?,
+            OnConflict::Update(update) => {
+                session.updated(&insertion, update, points, &present).await?
+            }
+        };
+        let count = rows.num_rows() as u64;
+        let returned = match &insert.returning {
+            None => None,
+            Some(items) => {
+                let rows = vec![NamedRows { name: insertion.name, rows }];
+                Some(session.returned(rows, items, params).await?)
+            }
+        };
+        let (changes, rows) =
+            (writes(target.database.id, written), ChangedRows { count, returned });
+        Ok(Computed { changes, rows, matched: Matched::Count(count) })
+    })
+}
+
+fn times_of(points: &[Points]) -> TimeRange {
+    let empty = TimeRange { min: i64::MAX, max: i64::MIN };
+    points.iter().map(Points::time_range).fold(empty, |one, other| TimeRange {
+        min: one.min.min(other.min),
+        max: one.max.max(other.max),
+    })
+}
+
+impl Session {
+    /// Reads the rows that have the keys of others.
+    async fn present(
+        self: &Arc<Self>,
+        target: &Target,
+        points: &[Points],
+        times: TimeRange,
+    ) -> Result<Present> {
+        let wanted: HashSet<(&[u8], i64)> = points.iter().flat_map(keys).collect();
+        let names = vec![quoted(&target.database.name), quoted(&target.table.name)];
+        let relation = table_as(ast::ObjectName::from(names), quoted(&target.table.name));
+        let relation = ast::TableWithJoins { relation, joins: Vec::new() };
+        let (selection, params) = condition(target, points, times);
+        let item = |column: &Column| {
+            ast::SelectItem::UnnamedExpr(ast::Expr::Identifier(quoted(&column.name)))
+        };
+        let all = target.table.columns.iter().map(item).collect();
+        let query = select_from_all(vec![relation], Some(selection), all);
+        let whole = Target::whole(Arc::clone(&target.database), Arc::clone(&target.table));
+        let mut stream = coalesce_batches(planning::query(self, &query, &params).await?);
+        let mut found = Vec::new();
+        while let Some(batch) = stream.next().await {
+            for read in whole.points(&converted(&whole, batch?.columns())?, i64::MIN)? {
+                let rows = keys(&read).enumerate().filter(|(_, key)| wanted.contains(key));
+                let rows: Vec<u32> = rows.map(|(row, _)| row as u32).collect();
+                if !rows.is_empty() {
+                    found.push(read.select(&rows));
+                }
+            }
+        }
+        let rows = rows_of(&target.table, &found)?;
+        Ok(Present { points: found, rows })
+    }
+
+    /// Inserts rows whose keys are free, and evaluates what the others are to get.
+    async fn updated(
+        self: &Arc<Self>,
+        insertion: &Insertion<'_>,
+        update: &ast::DoUpdate,
+        points: &[Points],
+        present: &Present,
+    ) -> Result<Outcome> {
+        let target = insertion.target;
+        let (places, proposed) = (present.places(), rows_of(&target.table, points)?);
+        let mut seen = HashSet::new();
+        // For each row, where the one is that has its key.
+        let mut conflicts: Vec<Option<u32>> = Vec::with_capacity(proposed.num_rows());
+        for key in points.iter().flat_map(keys) {
+            if !seen.insert(key) {
+                let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
+                let hint = "Ensure that no rows proposed for insertion within the same command \
+                            have duplicate constrained values.";
+                return Err(Error::new("21000", message).hint(hint));
+            }
+            conflicts.push(places.get(&key).copied());
+        }
+        let numbers = |has: fn(&Option<u32>) -> bool| {
+            let rows = conflicts.iter().enumerate().filter(move |(_, one)| has(one));
+            rows.map(|(row, _)| row as u32).collect::<Vec<u32>>()
+        };
+        let (fresh, met) = (numbers(Option::is_none), numbers(Option::is_some));
+        let mut written = selected(points, &fresh);
+        let there = UInt32Array::from_iter_values(conflicts.iter().flatten().copied());
+        let there = take_record_batch(&present.rows, &there)?;
+        let excluded = take_record_batch(&proposed, &UInt32Array::from(met.clone()))?;
+        let changed = self.assigned(insertion, update, (there, excluded)).await?;
+        // In the order in which they were to be inserted.
+        let mut order: Vec<(u32, (usize, usize))> =
+            fresh.iter().map(|row| (*row, (0, *row as usize))).collect();
+        let places = changed.numbers.iter().enumerate();
+        order.extend(places.map(|(at, number)| (met[*number], (1, at))));
+        order.sort_unstable_by_key(|(row, _)| *row);
+        let order: Vec<(usize, usize)> = order.into_iter().map(|(_, place)| place).collect();
+        let rows = interleave_record_batch(&[&proposed, &changed.rows], &order)?;
+        written.extend(changed.written);
+        Ok(Outcome { written, rows })
+    }
+
+    /// Evaluates SET and WHERE of DO UPDATE for rows that are there and those that were to be inserted.
+    async fn assigned(
+        self: &Arc<Self>,
+        insertion: &Insertion<'_>,
+        update: &ast::DoUpdate,
+        (there, excluded): (RecordBatch, RecordBatch),
+    ) -> Result<Assigned> {
+        let target = insertion.target;
+        let assignments = Assignments::of(&target.table, &update.assignments, |name, value| {
+            is_excluded(value, name)
+        })?;
+        let number = vec![insertion.name.clone(), quoted(NUMBER)];
+        let item = |expr| ast::SelectItem::UnnamedExpr(expr);
+        let mut items = vec![item(ast::Expr::CompoundIdentifier(number))];
+        for (at, (_, value)) in assignments.all.iter().enumerate() {
+            let (expr, alias) = (value.clone(), ast::Ident::new(format!("c{at}")));
+            items.push(ast::SelectItem::ExprWithAlias { expr, alias });
+        }
+        let relations = vec![
+            NamedRows { name: insertion.name.clone(), rows: there.clone() },
+            NamedRows { name: ast::Ident::new(EXCLUDED), rows: excluded },
+        ];
+        let selection = update.selection.as_ref();
+        let asked = Asked { items: &items, selection, params: insertion.params };
+        let found = self.ask(relations, &asked).await?;
+        let numbers = found.column(0).as_primitive::<UInt64Type>().values();
+        let numbers: Vec<usize> = numbers.iter().map(|number| *number as usize).collect();
+        let picks = UInt32Array::from_iter_values(numbers.iter().map(|number| *number as u32));
+        let key = target.table.columns.iter().enumerate().filter(|(_, column)| is_key(column));
+        let mut names = Vec::new();
+        let mut arrays: Vec<ArrayRef> = Vec::new();
+        for (at, column) in key {
+            names.push(column.name.clone());
+            arrays.push(take(there.column(at), &picks, None)?);
+        }
+        names.extend(assignments.all.iter().map(|(name, _)| name.clone()));
+        arrays.extend(found.columns()[1..].iter().cloned());
+        let (database, table) = (Arc::clone(&target.database), Arc::clone(&target.table));
+        let into = Target::new(database, table, &names, target.intake.clone())?;
+        let written = into.new_points(&converted(&into, &arrays)?, i64::MIN)?;
+        let new = rows_of(&target.table, &written)?;
+        let columns = target.table.columns.iter().enumerate().map(|(at, column)| {
+            let is_set = names.contains(&column.name);
+            let column = if is_set {
+                Arc::clone(new.column(at))
+            } else {
+                take(there.column(at), &picks, None)?
+            };
+            Ok(column)
+        });
+        let rows = RecordBatch::try_new(there.schema(), columns.collect::<Result<_>>()?)?;
+        let written = if assignments.all.is_empty() { Vec::new() } else { written };
+        Ok(Assigned { numbers, written, rows })
+    }
+}
+
+/// Rows that DO UPDATE changes.
+struct Assigned {
+    /// Which of those it was asked for.
+    numbers: Vec<usize>,
+    written: Vec<Points>,
+    rows: RecordBatch,
+}
+
+impl Present {
+    /// Returns where the row of each key is.
+    fn places(&self) -> HashMap<(&[u8], i64), u32> {
+        self.points.iter().flat_map(keys).zip(0..).collect()
+    }
+}
+
+/// Returns the condition that holds for all rows with the keys of others, and for few besides, with its parameters.
+fn condition(
+    target: &Target,
+    points: &[Points],
+    times: TimeRange,
+) -> (ast::Expr, Vec<ScalarValue>) {
+    let instant = |ns| ScalarValue::TimestampNanosecond(Some(ns), Some(TIME_ZONE.into()));
+    let mut params = vec![instant(times.min), instant(times.max)];
+    let parameter = |number: usize| ast::Expr::value(ast::Value::Placeholder(format!("${number}")));
+    let compared =
+        |left, op, right| ast::Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) };
+    let time = || ast::Expr::Identifier(quoted("time"));
+    let from = compared(time(), ast::BinaryOperator::GtEq, parameter(1));
+    let until = compared(time(), ast::BinaryOperator::LtEq, parameter(2));
+    let mut all = compared(from, ast::BinaryOperator::And, until);
+    for tag in target.table.tags() {
+        let series = points.iter().flat_map(|points| &points.series);
+        let texts: Option<HashSet<&str>> = series.map(|key| series_key::tag(key, tag.id)).collect();
+        let Some(texts) = texts.filter(|texts| texts.len() <= TAG_VALUES_MAX) else { continue };
+        let list = texts.into_iter().map(|text| {
+            params.push(ScalarValue::Utf8(Some(text.to_owned())));
+            parameter(params.len())
+        });
+        let is_one = ast::Expr::InList {
+            expr: Box::new(ast::Expr::Identifier(quoted(&tag.name))),
+            list: list.collect(),
+            negated: false,
+        };
+        all = compared(all, ast::BinaryOperator::And, is_one);
+    }
+    (all, params)
+}
+
+/// Returns some rows of batches, which are numbered through.
+fn selected(points: &[Points], rows: &[u32]) -> Vec<Points> {
+    let (mut selected, mut rest, mut start) = (Vec::new(), rows, 0);
+    for points in points {
+        let end = start + points.rows() as u32;
+        let (own, after) = rest.split_at(rest.partition_point(|row| *row < end));
+        if !own.is_empty() {
+            selected.push(points.select(&own.iter().map(|row| row - start).collect::<Vec<_>>()));
+        }
+        (rest, start) = (after, end);
+    }
+    selected
+}
+
+/// Leaves out rows whose keys are taken, by those that are there or by others before them.
+fn new_ones(target: &Target, points: &[Points], present: &Present) -> Result<Outcome> {
+    let mut taken: HashSet<(&[u8], i64)> = present.points.iter().flat_map(keys).collect();
+    let rows = points.iter().flat_map(keys).zip(0..);
+    let rows: Vec<u32> = rows.filter(|(key, _)| taken.insert(*key)).map(|(_, row)| row).collect();
+    let written = selected(points, &rows);
+    let rows = rows_of(&target.table, &written)?;
+    Ok(Outcome { written, rows })
+}
+
+/// Returns rows as each is once it is stored: columns that are not inserted keep the value of the row with its key.
+fn merged(target: &Target, points: &[Points], present: &Present) -> Result<Outcome> {
+    let (places, proposed) = (present.places(), rows_of(&target.table, points)?);
+    let columns = &target.table.columns;
+    let stored: Vec<bool> =
+        columns.iter().map(|column| target.stored().any(|one| one.id == column.id)).collect();
+    // Where each row's other columns are: in the row there was, else they are NULL as in the first of its key.
+    let mut others: HashMap<(&[u8], i64), (usize, usize)> =
+        places.into_iter().map(|(key, row)| (key, (0, row as usize))).collect();
+    let from: Vec<(usize, usize)> = points
+        .iter()
+        .flat_map(keys)
+        .enumerate()
+        .map(|(row, key)| *others.entry(key).or_insert((1, row)))
+        .collect();
+    let columns = stored.iter().enumerate().map(|(at, is_stored)| {
+        let new = proposed.column(at);
+        if *is_stored {
+            return Ok(Arc::clone(new));
+        }
+        let values: [&dyn Array; 2] = [present.rows.column(at).as_ref(), new.as_ref()];
+        Ok(interleave(&values, &from)?)
+    });
+    let rows = RecordBatch::try_new(proposed.schema(), columns.collect::<Result<_>>()?)?;
+    Ok(Outcome { written: points.to_vec(), rows })
+}

@@ -1,0 +1,290 @@
+//! COPY: rows from a client, rows to a client, in PostgreSQL's text, csv and binary formats.
+//!
+//! COPY FROM into a series table stores each 4 MiB as it comes: a bad row ends it and says up to which line rows are kept.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::execution::SendableRecordBatchStream;
+use futures::future::BoxFuture;
+use intake::decoder::Decoder;
+use intake::encoding::Encoding;
+use intake::report::Report;
+use tokio::task::JoinHandle;
+use values::error::{Error, Result};
+
+use crate::state::notice::Remarks;
+use crate::write::new_buckets::make_buckets;
+use crate::write::ordinary::load::OrdinaryCopy;
+use crate::write::points::{RowsBuilder, Target, store};
+use instance::database::Database;
+use instance::database::running::{CopyProgress, Running};
+
+/// Rows are stored each time they take so many bytes.
+pub(crate) const COMMIT_BYTES: usize = 4 << 20;
+
+/// The format of a COPY.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CopyFormat {
+    /// PostgreSQL's text format.
+    Text {
+        /// Between fields.
+        delimiter: u8,
+        /// What NULL is written as.
+        null: String,
+        /// Whether the first line names columns.
+        header: bool,
+    },
+    /// Comma-separated values.
+    Csv {
+        /// Between fields.
+        delimiter: u8,
+        /// What NULL is written as, without quotes.
+        null: String,
+        /// Whether the first line names columns.
+        header: bool,
+        /// Around fields.
+        quote: u8,
+        /// Before a quote within a field.
+        escape: u8,
+    },
+    /// PostgreSQL's binary format.
+    Binary,
+}
+
+/// Rows on their way in.
+pub struct CopyIn(pub Destination);
+
+pub enum Destination {
+    Series(Box<SeriesCopy>),
+    Ordinary(Box<OrdinaryCopy>),
+}
+
+/// Rows on their way into a series table.
+pub struct SeriesCopy {
+    database: Arc<Database>,
+    decoder: Decoder,
+    /// `None` for a file, whose statement reports on all its files.
+    remarks: Option<Remarks>,
+    builder: RowsBuilder,
+    /// Parsing goes on while the rows before are stored.
+    storing: Option<JoinHandle<Result<()>>>,
+    stored_lines: u64,
+    lines_under_way: u64,
+    rows: u64,
+    progress: Option<Arc<CopyProgress>>,
+    /// Kept, so that the statement is told of while rows come.
+    running: Option<Arc<Running>>,
+}
+
+impl std::fmt::Debug for CopyIn {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("CopyIn").finish_non_exhaustive()
+    }
+}
+
+/// Rows on their way out.
+pub struct CopyOut {
+    /// How they are to be written.
+    pub format: CopyFormat,
+    /// The rows.
+    pub rows: SendableRecordBatchStream,
+    /// For each column whether its values are always in quotes; empty where none's are.
+    pub quoted: Vec<bool>,
+    /// In which encoding they are written.
+    pub encoding: Encoding,
+}
+
+impl CopyIn {
+    /// Tells of the statement until all rows are in.
+    pub fn keep_running(&mut self, running: Arc<Running>) {
+        match &mut self.0 {
+            Destination::Series(copy) => copy.running = Some(running),
+            Destination::Ordinary(copy) => copy.running = Some(running),
+        }
+    }
+
+    /// Returns whether the format is binary, and the number of columns.
+    pub fn shape(&self) -> (bool, usize) {
+        match &self.0 {
+            Destination::Series(copy) => {
+                (copy.decoder.is_binary(), copy.builder.target().columns.len())
+            }
+            Destination::Ordinary(copy) => copy.rows.shape(),
+        }
+    }
+
+    /// Takes the next bytes, which may end anywhere.
+    ///
+    /// # Errors
+    /// A bad row, with its line and column and the line up to which rows are kept.
+    pub fn push<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
+        match &mut self.0 {
+            Destination::Series(copy) => copy.push(bytes),
+            Destination::Ordinary(copy) => Box::pin(std::future::ready(copy.push(bytes))),
+        }
+    }
+
+    /// Ends the rows: all are stored when this returns. Returns their number.
+    ///
+    /// # Errors
+    /// As [`CopyIn::push`]; an unfinished last row.
+    pub fn finish(self) -> BoxFuture<'static, Result<u64>> {
+        match self.0 {
+            Destination::Series(copy) => copy.finish(),
+            Destination::Ordinary(copy) => Box::pin(copy.finish()),
+        }
+    }
+}
+
+impl SeriesCopy {
+    /// Begins rows of a target.
+    pub fn new(database: Arc<Database>, target: Target, decoder: Decoder) -> Self {
+        Self {
+            database,
+            decoder,
+            remarks: None,
+            builder: RowsBuilder::new(target),
+            storing: None,
+            stored_lines: 0,
+            lines_under_way: 0,
+            rows: 0,
+            progress: None,
+            running: None,
+        }
+    }
+
+    /// Tells the client at the end how its rows were read.
+    pub fn tell(&mut self, remarks: Remarks) {
+        self.remarks = Some(remarks);
+    }
+
+    /// Counts the rows as they are read.
+    pub fn count_in(&mut self, progress: Arc<CopyProgress>) {
+        self.progress = Some(progress);
+    }
+
+    pub fn push<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            self.running.as_ref().map_or(Ok(()), |running| running.check())?;
+            let fed = self.decoder.input().feed(bytes);
+            let before = self.rows;
+            self.drain(fed).await?;
+            if let Some(progress) = &self.progress {
+                progress.add_rows(self.rows - before);
+                if self.running.is_some() {
+                    progress.add_bytes(bytes.len() as u64);
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn finish(mut self) -> BoxFuture<'static, Result<u64>> {
+        Box::pin(async move {
+            let (rows, report) = self.end().await?;
+            if let Some(remarks) = &self.remarks {
+                remarks.tell(report);
+                remarks.finish();
+            }
+            Ok(rows)
+        })
+    }
+
+    /// Stores the last rows. Returns the number of all, and how they were read.
+    pub(crate) async fn end(&mut self) -> Result<(u64, Report)> {
+        self.running.as_ref().map_or(Ok(()), |running| running.check())?;
+        let fed = self.decoder.input().end();
+        self.drain(fed).await?;
+        self.commit().await?;
+        self.settle().await?;
+        Ok((self.rows, self.decoder.report()))
+    }
+
+    async fn drain(&mut self, fed: intake::Result<()>) -> Result<()> {
+        if let Err(error) = fed {
+            return Err(self.refused(error.into()).await);
+        }
+        loop {
+            match next_row(&mut self.decoder, &mut self.builder) {
+                Ok(true) => self.rows += 1,
+                Ok(false) => return Ok(()),
+                Err(error) => return Err(self.refused(error).await),
+            }
+            if self.builder.bytes() >= COMMIT_BYTES {
+                self.commit().await?;
+            }
+        }
+    }
+
+    /// Begins to store what was gathered, once what came before it is stored.
+    async fn commit(&mut self) -> Result<()> {
+        self.settle().await?;
+        if self.builder.rows() == 0 {
+            return Ok(());
+        }
+        let (database, target) = (Arc::clone(&self.database), self.builder.target().clone());
+        let points = match self.builder.finish(self.database.now_ns()) {
+            Ok(points) => points,
+            Err(error) => return Err(self.refused(error).await),
+        };
+        // Here and not in the task, which nobody could stop.
+        if let Err(error) = make_buckets(&database, &target, &points).await {
+            return Err(self.refused(error).await);
+        }
+        self.lines_under_way = self.decoder.lines();
+        self.storing = Some(tokio::spawn(async move { store(&database, &target, points).await }));
+        Ok(())
+    }
+
+    async fn settle(&mut self) -> Result<()> {
+        if let Some(storing) = self.storing.take() {
+            storing.await.map_err(Error::internal)??;
+            if !self.builder.target().intake.holds_rows() {
+                self.stored_lines = self.lines_under_way;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds to an error what is kept.
+    async fn refused(&mut self, error: Error) -> Error {
+        if let Err(worse) = self.settle().await {
+            return worse;
+        }
+        with_kept(
+            error,
+            &match self.stored_lines {
+                0 if self.remarks.is_none() => "no row of this file is kept".to_owned(),
+                0 => "no row is kept".to_owned(),
+                line => format!("rows up to line {line} are kept"),
+            },
+        )
+    }
+}
+
+impl CopyOut {
+    /// Returns the columns of the rows.
+    pub fn schema(&self) -> SchemaRef {
+        self.rows.schema()
+    }
+}
+
+/// Reads the next row, if there is one. An error says where it is.
+pub(crate) fn next_row(decoder: &mut Decoder, builder: &mut RowsBuilder) -> Result<bool> {
+    let has_row = decoder.next_row(builder.cells()).map_err(|mut error| {
+        let (table, line) = (&builder.target().table.name, decoder.failed_line());
+        error.message = format!("{}, COPY {table}, line {line}", error.message);
+        error
+    })?;
+    if has_row {
+        builder.end_row();
+    }
+    Ok(has_row)
+}
+
+/// Adds to the remedy of an error what was stored before it.
+pub(crate) fn with_kept(mut error: Error, kept: &str) -> Error {
+    let remedy = error.hint.take();
+    error.hint(remedy.map_or_else(|| kept.to_owned(), |remedy| format!("{remedy}; {kept}")))
+}

@@ -1,0 +1,196 @@
+//! Defaults of columns: what a new row gets where it leaves a column out.
+//!
+//! An expression is evaluated once for each statement, as `now()` is, or once for each row where it is volatile, as
+//! `gen_random_uuid()` is.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::datatypes::Schema;
+use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion::common::ScalarValue;
+use datafusion::physical_expr_common::physical_expr::is_volatile;
+use datafusion::physical_plan::PhysicalExpr;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::sql::sqlparser::ast;
+use model::{Column, ColumnId, ColumnKind, TableSchema};
+use sql::visit::visit_expressions;
+use sql::written::read_expression;
+use values::error::{Error, Result};
+
+use crate::planning;
+use crate::state::Session;
+use crate::write::insert::{convert, in_column, literal};
+use crate::write::points::{Target, WriteContext, one_value};
+
+/// The defaults of a table's columns, ready to be given to rows.
+#[derive(Clone, Debug, Default)]
+pub struct Defaults(Arc<[ColumnDefault]>);
+
+#[derive(Debug)]
+struct ColumnDefault {
+    column: ColumnId,
+    value: Value,
+}
+
+#[derive(Clone, Debug)]
+enum Value {
+    Constant(ScalarValue),
+    Volatile(Arc<dyn PhysicalExpr>),
+}
+
+impl Defaults {
+    /// Reads the defaults of a table for one statement.
+    ///
+    /// # Errors
+    /// A default that cannot be evaluated now.
+    pub async fn of(
+        session: &Session,
+        database: &Arc<meta::Database>,
+        table: &Arc<TableSchema>,
+    ) -> Result<Self> {
+        if table.columns.iter().all(|column| column.default.is_none()) {
+            return Ok(Self::default());
+        }
+        let mut target = Target::whole(Arc::clone(database), Arc::clone(table));
+        target.intake = WriteContext::of(session);
+        let mut all = Vec::new();
+        for column in &table.columns {
+            let Some(text) = &column.default else { continue };
+            let value = Box::pin(value(session, text, column, &target)).await;
+            let value = value.map_err(|error| in_column(error, column))?;
+            all.push(ColumnDefault { column: column.id, value });
+        }
+        Ok(Self(all.into()))
+    }
+
+    /// Returns whether a column has a default.
+    pub(crate) fn has(&self, column: &Column) -> bool {
+        self.0.iter().any(|default| default.column == column.id)
+    }
+
+    /// Returns the values of a column for so many rows; `None` where it has no default.
+    pub fn values(
+        &self,
+        column: &Column,
+        rows: usize,
+        target: &Target,
+    ) -> Result<Option<ArrayRef>> {
+        let Some(default) = self.0.iter().find(|default| default.column == column.id) else {
+            return Ok(None);
+        };
+        match &default.value {
+            Value::Constant(value) => Ok(Some(value.to_array_of_size(rows)?)),
+            Value::Volatile(expression) => {
+                let values = evaluated(expression, rows)?;
+                let values = convert(&values, column, target);
+                values.map(Some).map_err(|error| in_column(error, column))
+            }
+        }
+    }
+
+    /// Returns the text of a tag for one row; `None` where it is NULL.
+    pub fn text(&self, tag: &Column, target: &Target) -> Result<Option<String>> {
+        let values = self.values(tag, 1, target)?;
+        let text = values.filter(|values| values.is_valid(0));
+        Ok(text.map(|values| values.as_string::<i32>().value(0).to_owned()))
+    }
+}
+
+/// Checks the default of a column that is to be made or changed.
+///
+/// # Errors
+/// 0A000 for columns and subqueries; whatever it gives when it is evaluated, or is no value of the column.
+pub async fn check_default(
+    session: &Session,
+    database: &Arc<meta::Database>,
+    column: &Column,
+) -> Result<()> {
+    let Some(text) = &column.default else { return Ok(()) };
+    let table = TableSchema {
+        id: model::TableId(0),
+        database: database.id,
+        name: String::new(),
+        version: 0,
+        next_column: 0,
+        relation: None,
+        columns: vec![column.clone()],
+        keyless: false,
+        key_name: None,
+    };
+    let mut target = Target::whole(Arc::clone(database), Arc::new(table));
+    target.intake = WriteContext::of(session);
+    let refused = |what| Error::new("0A000", format!("cannot use {what} in DEFAULT expression"));
+    if visit_expressions(&read_expression(text)?, is_subquery).is_break() {
+        return Err(refused("subquery"));
+    }
+    let value = Box::pin(value(session, text, column, &target)).await;
+    let value = value.map_err(|error| match error.sqlstate {
+        "42703" => refused("column reference"),
+        _ => in_column(error, column),
+    })?;
+    let default = ColumnDefault { column: column.id, value };
+    Defaults(Arc::new([default])).values(column, 1, &target).map(|_| ())
+}
+
+fn is_subquery(expression: &ast::Expr) -> ControlFlow<()> {
+    match expression {
+        ast::Expr::Subquery(_) | ast::Expr::Exists { .. } | ast::Expr::InSubquery { .. } => {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    }
+}
+
+/// Returns the expression that stands for the default of a column, NULL where it has none.
+pub(crate) fn expression(column: &Column) -> Result<ast::Expr> {
+    match &column.default {
+        Some(text) => read_expression(text),
+        None => Ok(ast::Expr::Value(ast::Value::Null.with_empty_span())),
+    }
+}
+
+async fn value(session: &Session, text: &str, column: &Column, target: &Target) -> Result<Value> {
+    let expression = read_expression(text)?;
+    if let Some(literal) = literal(&expression, &[])? {
+        let value = one_value(column, literal.cell(), target)?;
+        return Ok(Value::Constant(ScalarValue::try_from_array(&value, 0)?));
+    }
+    if column.kind == ColumnKind::Time && is_now(&expression) {
+        let zone = Some(model::schema::TIME_ZONE.into());
+        // As finely as PostgreSQL's clock.
+        let now = target.intake.now_ns / 1_000 * 1_000;
+        return Ok(Value::Constant(ScalarValue::TimestampNanosecond(Some(now), zone)));
+    }
+    let query = sql::ast::select_values(&[expression]);
+    let plan = planning::physical_plan(session, &query, Vec::new()).await?;
+    let projected = plan.downcast_ref::<ProjectionExec>().and_then(|plan| plan.expr().first());
+    let projected = projected.ok_or_else(|| Error::unsupported(format!("DEFAULT {text}")))?;
+    if is_volatile(&projected.expr) {
+        return Ok(Value::Volatile(Arc::clone(&projected.expr)));
+    }
+    let value = convert(&evaluated(&projected.expr, 1)?, column, target)?;
+    Ok(Value::Constant(ScalarValue::try_from_array(&value, 0)?))
+}
+
+/// Evaluates an expression without columns for so many rows.
+fn evaluated(expression: &Arc<dyn PhysicalExpr>, rows: usize) -> Result<ArrayRef> {
+    let options = RecordBatchOptions::new().with_row_count(Some(rows));
+    let schema = Arc::new(Schema::empty());
+    let batch = RecordBatch::try_new_with_options(schema, Vec::new(), &options)?;
+    Ok(expression.evaluate(&batch)?.into_array(rows)?)
+}
+
+/// Returns whether an expression is the time of the statement.
+fn is_now(expression: &ast::Expr) -> bool {
+    let ast::Expr::Function(function) = expression else { return false };
+    let name = function.name.to_string().to_ascii_lowercase();
+    ["now", "current_timestamp", "transaction_timestamp", "statement_timestamp"]
+        .contains(&name.as_str())
+        && match &function.args {
+            ast::FunctionArguments::None => true,
+            ast::FunctionArguments::List(list) => list.args.is_empty(),
+            ast::FunctionArguments::Subquery(_) => false,
+        }
+}

@@ -1,0 +1,164 @@
+//! COPY INTO a table: the rows of files, one file after another in the order of their names.
+//!
+//! Rows are stored as they are read. A row with the same tags and time as one that is there replaces it, so
+//! that a statement that failed half way is simply run again.
+
+pub(crate) mod batches;
+pub(crate) mod json_lines;
+pub mod preview;
+
+use std::sync::Arc;
+
+use futures::StreamExt;
+use intake::batches::TextKind;
+use intake::decoder::Decoder;
+use intake::names::Destination;
+use intake::report::Report;
+use model::{Column, Points};
+use object_store::ObjectMeta;
+use objects::Location;
+use parking_lot::Mutex;
+use values::error::{Error, Result};
+
+use crate::state::Session;
+use crate::state::notice::Remarks;
+use crate::write::copy::{SeriesCopy, with_kept};
+use crate::write::defaults::Defaults;
+use crate::write::import::preview::FirstValues;
+use crate::write::new_buckets::make_buckets;
+use crate::write::points::{RowsBuilder, Target, WriteContext, store};
+use instance::database::running::CopyProgress;
+use instance::files::format::{FileForm, FileKind};
+use instance::files::text::{FileBytes, in_file};
+
+/// What every file of a statement is read with.
+pub struct Import {
+    pub session: Arc<Session>,
+    pub location: Location,
+    pub form: FileForm,
+    pub database: Arc<meta::Database>,
+    pub table: Arc<model::TableSchema>,
+    /// The columns that are named; none where the files say them.
+    pub columns: Vec<String>,
+    pub defaults: Defaults,
+    pub progress: Arc<CopyProgress>,
+    /// Takes the rows in place of the table.
+    pub preview: Option<Mutex<FirstValues>>,
+}
+
+impl Import {
+    /// Loads files. Returns the number of their rows.
+    pub async fn files(&self, files: &[ObjectMeta]) -> Result<u64> {
+        let (to, remarks) = (self.destination()?, Remarks::new(&self.session));
+        let mut rows = 0;
+        for file in files {
+            let mut report = Report::new(self.form.reading.clone());
+            let loaded = self.file(file, &to, &mut report).await;
+            remarks.tell(report);
+            rows += loaded.map_err(|error| {
+                let error = in_file(error, &file.location);
+                if let Some(held) = self
+                    .session
+                    .held()
+                    .filter(|held| held.loaded_rows() > 0 && !held.changes().is_empty())
+                {
+                    return with_kept(
+                        error,
+                        &format!("of all files, the first {} rows are kept", held.loaded_rows()),
+                    );
+                }
+                self.with_kept(error, rows, |rows| {
+                    format!("from the files before this one, {rows} rows are kept")
+                })
+            })?;
+        }
+        remarks.finish();
+        Ok(rows)
+    }
+
+    async fn file(&self, file: &ObjectMeta, to: &Destination, report: &mut Report) -> Result<u64> {
+        let FileKind::Text(kind) = self.form.kind else {
+            return Box::pin(self.batches(file, to, report)).await;
+        };
+        let progress = Some(Arc::clone(&self.progress));
+        let bytes = FileBytes::open(&self.location, file, &self.form, progress).await?;
+        match kind {
+            TextKind::Csv => Box::pin(self.csv(bytes, to, report)).await,
+            TextKind::Json => Box::pin(self.json(bytes, to, report)).await,
+        }
+    }
+
+    fn destination(&self) -> Result<Destination> {
+        let target = self.target_of(&self.columns)?;
+        Ok(Destination {
+            table: self.table.name.clone(),
+            is_listed: !self.columns.is_empty(),
+            calendar: target.calendar(),
+            columns: target.columns,
+        })
+    }
+
+    /// Returns where rows go that have these columns.
+    fn target<'a>(&self, columns: impl IntoIterator<Item = &'a Column>) -> Result<Target> {
+        let names: Vec<String> = columns.into_iter().map(|column| column.name.clone()).collect();
+        if names.is_empty() {
+            return Err(Error::new("22P04", "a row has no column to be loaded"));
+        }
+        self.target_of(&names)
+    }
+
+    fn target_of(&self, names: &[String]) -> Result<Target> {
+        let (database, table) = (Arc::clone(&self.database), Arc::clone(&self.table));
+        let target = Target::new(database, table, names, WriteContext::of(&self.session))?;
+        target.with_defaults(self.defaults.clone())
+    }
+
+    async fn csv(
+        &self,
+        mut bytes: FileBytes,
+        to: &Destination,
+        report: &mut Report,
+    ) -> Result<u64> {
+        let input = bytes.sample(&self.form).await?;
+        let has_more = !input.has_ended();
+        let decoder = Decoder::of_file(input, to, report)?;
+        let target = self.target(decoder.columns())?;
+        if self.preview.is_some() {
+            return self.check_csv(bytes, decoder, RowsBuilder::new(target), report).await;
+        }
+        let mut rows = SeriesCopy::new(Arc::clone(self.session.database()), target, decoder);
+        rows.count_in(Arc::clone(&self.progress));
+        rows.push(&[]).await?;
+        while has_more && let Some(piece) = bytes.0.next().await {
+            rows.push(&piece?).await?;
+        }
+        let (count, read) = rows.end().await?;
+        *report = read;
+        Ok(count)
+    }
+
+    /// Stores the rows that a builder has.
+    async fn store(&self, builder: &mut RowsBuilder) -> Result<()> {
+        if builder.rows() == 0 {
+            return Ok(());
+        }
+        let points = builder.finish(self.session.now_ns())?;
+        self.store_points(builder.target(), points).await
+    }
+
+    async fn store_points(&self, target: &Target, points: Vec<Points>) -> Result<()> {
+        if let Some(first) = &self.preview {
+            return first.lock().take(target, &points);
+        }
+        make_buckets(self.session.database(), target, &points).await?;
+        store(self.session.database(), target, points).await
+    }
+
+    /// Adds to an error how much was stored before it, if anything was.
+    fn with_kept(&self, error: Error, stored: u64, describe: fn(u64) -> String) -> Error {
+        if stored == 0 || self.preview.is_some() || WriteContext::of(&self.session).holds_rows() {
+            return error;
+        }
+        with_kept(error, &describe(stored))
+    }
+}

@@ -1,0 +1,494 @@
+//! INSERT: literal rows go straight to columns, everything else through the planner.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use chrono::DateTime;
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, TimestampNanosecondArray, new_null_array,
+};
+use datafusion::arrow::compute::{CastOptions, cast_with_options};
+use datafusion::arrow::datatypes::{DataType, Int64Type, TimeUnit, TimestampNanosecondType};
+use datafusion::arrow::util::display::FormatOptions;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast;
+use expressions::rules::checked_arithmetic::round_double;
+use futures::StreamExt;
+use intake::cells::Cell;
+use model::points::array_bytes;
+use model::schema::TIME_ZONE;
+use model::{Column, ColumnKind};
+use sql::ast::{cast_to, quoted};
+use values::error::{Error, Result};
+use values::time_zone::parse_instant;
+use values::types::sql_type;
+
+use crate::planning;
+use crate::state::Session;
+use crate::state::notice::Notice;
+use crate::write::coalesce::coalesce_batches;
+use crate::write::conflict::{OnConflict, insert_knowing, on_conflict};
+use crate::write::defaults;
+use crate::write::defaults::Defaults;
+use crate::write::new_buckets::make_buckets;
+use crate::write::points::{RowsBuilder, Target, WriteContext, store};
+use crate::write::returned::{ChangedRows, NamedRows, rows_of};
+use instance::access::Need;
+
+/// The most rows of one INSERT ... SELECT, as it is checked whole before its first row is stored.
+pub(crate) const SELECTED_ROWS_MAX: usize = 10_000_000;
+/// The most bytes of them.
+pub(crate) const SELECTED_BYTES_MAX: usize = 1 << 30;
+
+/// Runs an INSERT.
+pub async fn insert(
+    session: &Arc<Session>,
+    insert: &ast::Insert,
+    params: &[ScalarValue],
+) -> Result<ChangedRows> {
+    let mut attempts = 1;
+    loop {
+        // Each attempt finds the table as it is now.
+        match insert_once(session, insert, params).await {
+            Err(error) if session.may_retry(&error, attempts) => attempts += 1,
+            done => return done,
+        }
+    }
+}
+
+async fn insert_once(
+    session: &Arc<Session>,
+    insert: &ast::Insert,
+    params: &[ScalarValue],
+) -> Result<ChangedRows> {
+    let target = writable_target(session, insert).await?;
+    let on = on_conflict(insert.on.as_ref(), &target)?;
+    let (count, points) = session.new_rows(insert, &target, params).await?;
+    let is_values = |query: &ast::Query| matches!(*query.body, ast::SetExpr::Values(_));
+    if !insert.source.as_deref().is_some_and(is_values) {
+        make_buckets(session.database(), &target, &points).await?;
+    }
+    let returning = insert.returning.as_deref();
+    let are_told = returning.is_none_or(|items| tells_all(&target, items));
+    if count > 0 && !(are_told && matches!(on, OnConflict::Merge)) {
+        return insert_knowing(session, (insert, params), &target, points).await;
+    }
+    let returned = match returning {
+        None => None,
+        Some(items) => {
+            let (name, rows) = (name_of(insert, &target), rows_of(&target.table, &points)?);
+            Some(session.returned(vec![NamedRows { name, rows }], items, params).await?)
+        }
+    };
+    store(session.database(), &target, points).await?;
+    Ok(ChangedRows { count, returned })
+}
+
+/// Returns what the statement calls the table.
+pub fn name_of(insert: &ast::Insert, target: &Target) -> ast::Ident {
+    let alias = insert.table_alias.as_ref().map(|alias| alias.alias.clone());
+    alias.unwrap_or_else(|| quoted(&target.table.name))
+}
+
+/// Returns whether all that RETURNING asks for is inserted, so that it matters to no row whether another had its key.
+fn tells_all(target: &Target, items: &[ast::SelectItem]) -> bool {
+    let is_stored = |name: &ast::Ident| {
+        let name = sql::parser::fold(name);
+        target.stored().any(|column| column.name == name)
+    };
+    let is_told = |item: &ast::SelectItem| match item {
+        ast::SelectItem::UnnamedExpr(ast::Expr::Identifier(name))
+        | ast::SelectItem::ExprWithAlias { expr: ast::Expr::Identifier(name), .. } => {
+            is_stored(name)
+        }
+        _ => false,
+    };
+    target.table.keyless
+        || target.stored().count() == target.table.columns.len()
+        || items.iter().all(is_told)
+}
+
+/// Returns what the INSERT names, with its defaults, if the user may write there.
+pub(super) async fn writable_target(session: &Session, insert: &ast::Insert) -> Result<Target> {
+    let target = target(session, insert)?;
+    session.check(Need::Write(target.object()))?;
+    let defaults = Defaults::of(session, &target.database, &target.table).await?;
+    target.with_defaults(defaults)
+}
+
+/// Returns what the INSERT names.
+pub fn target(session: &Session, insert: &ast::Insert) -> Result<Target> {
+    let ast::TableObject::TableName(name) = &insert.table else {
+        return Err(Error::unsupported("INSERT into an expression"));
+    };
+    let (database, table) = session.user_table(&sql::ast::parts(name)?)?;
+    let names = insert.columns.iter().map(|column| {
+        let parts = sql::ast::parts(column)?;
+        parts.last().cloned().ok_or_else(|| Error::syntax("column name expected"))
+    });
+    let names = names.collect::<Result<Vec<_>>>()?;
+    Target::new(database, table, &names, WriteContext::of(session))
+}
+
+impl Session {
+    /// Returns how many rows an INSERT has, and the rows.
+    async fn new_rows(
+        self: &Arc<Self>,
+        insert: &ast::Insert,
+        target: &Target,
+        params: &[ScalarValue],
+    ) -> Result<(u64, Vec<model::Points>)> {
+        let Some(source) = &insert.source else {
+            // DEFAULT VALUES.
+            let row = self.literal_rows(target, std::iter::once(&[][..]), params)?;
+            return row.ok_or_else(|| Error::internal("a row of defaults has no expressions"));
+        };
+        let literal = match source.body.as_ref() {
+            ast::SetExpr::Values(values) if is_plain(source) => {
+                let rows = values.rows.iter().map(|row| row.content.as_slice());
+                self.literal_rows(target, rows, params)?
+            }
+            _ => None,
+        };
+        match literal {
+            Some(found) => Ok(found),
+            None => self.selected_rows(target, source, params).await,
+        }
+    }
+
+    /// Reads rows of literals and parameters; `None` where one is an expression.
+    fn literal_rows<'a>(
+        &self,
+        target: &Target,
+        rows: impl Iterator<Item = &'a [ast::Expr]>,
+        params: &'a [ScalarValue],
+    ) -> Result<Option<(u64, Vec<model::Points>)>> {
+        let mut builder = RowsBuilder::new(target.clone());
+        for row in rows {
+            check_width(row.len(), target)?;
+            for (at, expression) in row.iter().enumerate() {
+                let Some(literal) = literal(expression, params)? else { return Ok(None) };
+                let cell = match literal {
+                    Literal::Default => {
+                        builder.push_default(at)?;
+                        continue;
+                    }
+                    Literal::Wall(ns) => {
+                        let wall = DateTime::from_timestamp_nanos(ns).naive_utc();
+                        let instant = target.intake.zone.instant(&wall);
+                        Cell::Time(
+                            instant.ok_or_else(|| Error::new("22008", "timestamp out of range"))?,
+                        )
+                    }
+                    ref other => other.cell(),
+                };
+                let pushed = builder.push(at, cell);
+                pushed.map_err(|error| in_column(error, &target.columns[at]))?;
+            }
+            for at in row.len()..target.columns.len() {
+                builder.push_default(at)?;
+            }
+            builder.end_row();
+        }
+        if builder.landed_in_1970() && self.is_first_number_in_1970() {
+            self.notice(Notice::plain(
+                "a time lies in 1970: numbers count in the database's precision; to_timestamp(n) reads seconds",
+            ));
+        }
+        let rows = builder.rows() as u64;
+        Ok(Some((rows, builder.finish(self.now_ns())?)))
+    }
+
+    async fn selected_rows(
+        self: &Arc<Self>,
+        target: &Target,
+        source: &ast::Query,
+        params: &[ScalarValue],
+    ) -> Result<(u64, Vec<model::Points>)> {
+        let mut source = source.clone();
+        without_defaults(&mut source, target)?;
+        with_types(&mut source, target);
+        let query = sql::ast::of_query(Box::new(source));
+        let stream = planning::query(self, &query, params).await?;
+        check_width(stream.schema().fields().len(), target)?;
+        let mut stream = coalesce_batches(stream);
+        let mut points = Vec::new();
+        let (mut rows, mut bytes) = (0, 0);
+        while let Some(batch) = stream.next().await {
+            let batch = batch?;
+            rows += batch.num_rows();
+            if rows > SELECTED_ROWS_MAX {
+                let message = format!("INSERT ... SELECT of more than {SELECTED_ROWS_MAX} rows");
+                return Err(Error::new("54000", message).hint("split it by time"));
+            }
+            let arrays = target.columns.iter().enumerate().map(|(at, column)| {
+                match batch.columns().get(at) {
+                    Some(array) => {
+                        convert(array, column, target).map_err(|error| in_column(error, column))
+                    }
+                    // Left out on the right, as in VALUES.
+                    None => target.default_values(column, batch.num_rows()),
+                }
+            });
+            let arrays = arrays.collect::<Result<Vec<_>>>()?;
+            bytes += arrays.iter().map(array_bytes).sum::<usize>();
+            if bytes > SELECTED_BYTES_MAX {
+                let message = "INSERT ... SELECT of more than 1 GiB of rows";
+                return Err(Error::new("54000", message).hint("split it by time"));
+            }
+            points.extend(target.new_points(&arrays, self.now_ns())?);
+        }
+        Ok((rows as u64, points))
+    }
+}
+
+fn is_default(expression: &ast::Expr) -> bool {
+    matches!(expression, ast::Expr::Identifier(name)
+        if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default"))
+}
+
+/// Puts the defaults of columns into the place of DEFAULT.
+fn without_defaults(source: &mut ast::Query, target: &Target) -> Result<()> {
+    let ast::SetExpr::Values(values) = source.body.as_mut() else { return Ok(()) };
+    for row in &mut values.rows {
+        for (value, column) in row.content.iter_mut().zip(&target.columns) {
+            if is_default(value) {
+                *value = defaults::expression(column)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Reads texts as what their columns hold: the planner wants one type for all rows. Those of a column of times are read
+/// here only where others of it are computed.
+fn with_types(source: &mut ast::Query, target: &Target) {
+    let ast::SetExpr::Values(values) = source.body.as_mut() else { return };
+    let is_text = |expression: &ast::Expr| {
+        matches!(expression, ast::Expr::Value(value)
+            if matches!(value.value, ast::Value::SingleQuotedString(_)))
+    };
+    for (at, column) in target.columns.iter().enumerate() {
+        let rows = values.rows.iter_mut().filter_map(|row| row.content.get_mut(at));
+        let mut cells: Vec<&mut ast::Expr> = rows.collect();
+        if cells.iter().all(|cell| is_text(cell)) {
+            continue;
+        }
+        let Some(data_type) = sql_type(column.arrow().data_type()) else { continue };
+        // Numbers are texts to a column of texts, and would be numbers to the planner.
+        let is_read = |cell: &ast::Expr| {
+            is_text(cell)
+                || (data_type == ast::DataType::Text && matches!(cell, ast::Expr::Value(_)))
+        };
+        for cell in cells.iter_mut().filter(|cell| is_read(cell)) {
+            **cell = cast_to((**cell).clone(), data_type.clone());
+        }
+    }
+}
+
+fn is_plain(query: &ast::Query) -> bool {
+    query.with.is_none()
+        && query.order_by.is_none()
+        && query.limit_clause.is_none()
+        && query.fetch.is_none()
+}
+
+fn check_width(width: usize, target: &Target) -> Result<()> {
+    if width > target.columns.len() {
+        return Err(Error::syntax("INSERT has more expressions than target columns"));
+    }
+    // The time comes first unless columns were named: what is left out on the right is NULL.
+    let named = target.columns.len() != target.table.columns.len();
+    if width < target.columns.len() && named {
+        return Err(Error::syntax("INSERT has more target columns than expressions"));
+    }
+    Ok(())
+}
+
+pub(crate) fn in_column(mut error: Error, column: &Column) -> Error {
+    if !error.message.contains("column \"") {
+        error.message = format!("{} (column \"{}\")", error.message, column.name);
+    }
+    error
+}
+
+/// Casts an array to the type rows of a column are held in; integers are times in the precision.
+pub fn convert(array: &ArrayRef, column: &Column, target: &Target) -> Result<ArrayRef> {
+    let wanted = column.arrow().data_type().clone();
+    if array.data_type() == &wanted {
+        return Ok(Arc::clone(array));
+    }
+    let options = CastOptions { safe: false, format_options: FormatOptions::default() };
+    if column.kind == ColumnKind::Time && array.data_type().is_integer() {
+        let numbers = cast_with_options(array, &DataType::Int64, &options)?;
+        let numbers = numbers.as_primitive::<Int64Type>();
+        let scaled = numbers.try_unary::<_, Int64Type, _>(|number| {
+            number.checked_mul(target.database.options.precision.ns()).ok_or_else(|| {
+                datafusion::arrow::error::ArrowError::ArithmeticOverflow(
+                    "time out of range".to_owned(),
+                )
+            })
+        })?;
+        return Ok(cast_with_options(&scaled, &wanted, &options)?);
+    }
+    if column.kind == ColumnKind::Time && *array.data_type() != DataType::Null {
+        return time_array(array, &target.intake);
+    }
+    if array.data_type() == &DataType::Null {
+        return Ok(new_null_array(&wanted, array.len()));
+    }
+    if wanted.is_integer() && array.data_type().is_floating() {
+        return Ok(cast_with_options(&round_double(array), &wanted, &options)?);
+    }
+    if wanted.is_integer() && matches!(array.data_type(), DataType::Decimal128(..)) {
+        // Rounded first: Arrow cuts the fraction off.
+        let whole = cast_with_options(array, &DataType::Decimal128(38, 0), &options)?;
+        return Ok(cast_with_options(&whole, &wanted, &options)?);
+    }
+    Ok(cast_with_options(array, &wanted, &options)?)
+}
+
+/// Makes instants: what has no zone is meant in the session's.
+fn time_array(array: &ArrayRef, clock: &WriteContext) -> Result<ArrayRef> {
+    let invalid = |text: &str| {
+        let message = format!("invalid input syntax for type timestamp with time zone: \"{text}\"");
+        Error::new("22007", message)
+    };
+    let read = |text: Option<&str>| {
+        let instant =
+            |text| parse_instant(text, &clock.zone, clock.now_ns).ok_or_else(|| invalid(text));
+        text.map(instant).transpose()
+    };
+    let times: TimestampNanosecondArray = match array.as_string_opt::<i32>() {
+        Some(texts) => texts.iter().map(read).collect::<Result<_>>()?,
+        None => {
+            let has_zone = matches!(array.data_type(), DataType::Timestamp(_, Some(_)));
+            let zone = has_zone.then(|| TIME_ZONE.into());
+            let options = CastOptions { safe: false, format_options: FormatOptions::default() };
+            let times = cast_with_options(
+                array,
+                &DataType::Timestamp(TimeUnit::Nanosecond, zone),
+                &options,
+            )?;
+            let times = times.as_primitive::<TimestampNanosecondType>();
+            let out_of_range = || Error::new("22008", "timestamp out of range");
+            let of_wall = |wall: i64| {
+                let wall = DateTime::from_timestamp_nanos(wall).naive_utc();
+                clock.zone.instant(&wall).ok_or_else(out_of_range)
+            };
+            if has_zone || clock.zone.is_utc() {
+                times.clone()
+            } else {
+                times.try_unary(of_wall)?
+            }
+        }
+    };
+    Ok(Arc::new(times.with_timezone(TIME_ZONE)))
+}
+
+/// A literal of VALUES, or the value of a parameter.
+pub(crate) enum Literal<'a> {
+    Null,
+    /// The default of the column.
+    Default,
+    Text(Cow<'a, str>),
+    Number(Cow<'a, str>),
+    Bool(bool),
+    I64(i64),
+    F64(f64),
+    Time(i64),
+    /// What clocks show, nanoseconds since they showed the epoch.
+    Wall(i64),
+}
+
+impl Literal<'_> {
+    pub(crate) fn cell(&self) -> Cell<'_> {
+        match self {
+            Self::Null | Self::Default => Cell::Null,
+            Self::Text(text) => Cell::Text(text),
+            Self::Number(text) => Cell::Number(text),
+            Self::Bool(value) => Cell::Bool(*value),
+            Self::I64(value) => Cell::I64(*value),
+            Self::F64(value) => Cell::F64(*value),
+            Self::Time(ns) | Self::Wall(ns) => Cell::Time(*ns),
+        }
+    }
+}
+
+pub(crate) fn literal<'a>(
+    expression: &'a ast::Expr,
+    params: &'a [ScalarValue],
+) -> Result<Option<Literal<'a>>> {
+    Ok(match expression {
+        ast::Expr::Value(value) => match &value.value {
+            ast::Value::Null => Some(Literal::Null),
+            ast::Value::Boolean(value) => Some(Literal::Bool(*value)),
+            ast::Value::Number(text, _) => Some(Literal::Number(text.as_str().into())),
+            ast::Value::SingleQuotedString(text) | ast::Value::EscapedStringLiteral(text) => {
+                Some(Literal::Text(text.as_str().into()))
+            }
+            ast::Value::Placeholder(name) => Some(parameter(name, params)?),
+            _ => None,
+        },
+        ast::Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } => match expr.as_ref() {
+            ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(text, _), .. }) => {
+                Some(Literal::Number(format!("-{text}").into()))
+            }
+            _ => None,
+        },
+        ast::Expr::Nested(inner) => literal(inner, params)?,
+        expression if is_default(expression) => Some(Literal::Default),
+        ast::Expr::TypedString(typed)
+            if matches!(typed.data_type, ast::DataType::Timestamp(..)) =>
+        {
+            match &typed.value.value {
+                ast::Value::SingleQuotedString(text) => Some(Literal::Text(text.as_str().into())),
+                _ => None,
+            }
+        }
+        _ => None,
+    })
+}
+
+fn parameter<'a>(name: &str, params: &'a [ScalarValue]) -> Result<Literal<'a>> {
+    let number = name.strip_prefix('$').and_then(|number| number.parse::<usize>().ok());
+    let value = number.and_then(|number| params.get(number.checked_sub(1)?));
+    let value =
+        value.ok_or_else(|| Error::new("08P01", format!("there is no parameter {name}")))?;
+    Ok(match value {
+        value if value.is_null() => Literal::Null,
+        ScalarValue::Utf8(Some(text)) => Literal::Text(text.as_str().into()),
+        ScalarValue::Boolean(Some(value)) => Literal::Bool(*value),
+        ScalarValue::Int16(Some(value)) => Literal::I64(i64::from(*value)),
+        ScalarValue::Int32(Some(value)) => Literal::I64(i64::from(*value)),
+        ScalarValue::Int64(Some(value)) => Literal::I64(*value),
+        ScalarValue::Float32(Some(value)) => Literal::F64(f64::from(*value)),
+        ScalarValue::Float64(Some(value)) => Literal::F64(*value),
+        ScalarValue::TimestampNanosecond(Some(ns), Some(_)) => Literal::Time(*ns),
+        ScalarValue::TimestampNanosecond(Some(ns), None) => Literal::Wall(*ns),
+        ScalarValue::Date32(Some(days)) => Literal::Wall(i64::from(*days) * 86_400_000_000_000),
+        other => Literal::Number(other.to_string().into()),
+    })
+}
+
+/// Returns the columns that parameters standing alone in VALUES are for, by parameter number.
+pub fn parameter_columns<'a>(insert: &ast::Insert, target: &'a Target) -> Vec<Option<&'a Column>> {
+    let mut columns: Vec<Option<&Column>> = Vec::new();
+    let Some(source) = &insert.source else { return columns };
+    let ast::SetExpr::Values(values) = source.body.as_ref() else { return columns };
+    for row in &values.rows {
+        for (expression, column) in row.content.iter().zip(&target.columns) {
+            if let ast::Expr::Value(value) = expression
+                && let ast::Value::Placeholder(name) = &value.value
+                && let Some(number) = name.strip_prefix('$').and_then(|n| n.parse::<usize>().ok())
+                && (1..=values::parameter::PARAMETERS_MAX).contains(&number)
+            {
+                if columns.len() < number {
+                    columns.resize(number, None);
+                }
+                columns[number - 1].get_or_insert(column);
+            }
+        }
+    }
+    columns
+}

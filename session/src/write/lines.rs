@@ -1,0 +1,172 @@
+//! Rows that front ends decoded themselves. All tables of a request are written together; where rows are refused,
+//! halving finds them and the others are stored.
+
+mod batch;
+mod columns;
+
+use std::sync::Arc;
+
+use execution::storage_error::storage_error;
+use futures::future::BoxFuture;
+use meta::RateGroup;
+use model::Points;
+use model::points::POINTS_ROWS_MAX;
+use values::error::{Error, Result};
+
+use crate::state::Session;
+use crate::write::defaults::Defaults;
+use crate::write::points::{Target, admit, consistency_of, count, oldest_kept, size, too_old};
+pub use batch::RowBatch;
+use instance::database::usage::Counted;
+
+/// How often the rows of one batch are halved, at most, to find those that are refused.
+const HALVINGS_MAX: usize = 1_000;
+/// Batches are written together up to so many bytes.
+const TOGETHER_BYTES_MAX: usize = 8 << 20;
+
+/// What became of the rows of a request.
+#[derive(Debug, Default)]
+pub struct Written {
+    /// How many are stored.
+    pub kept: usize,
+    /// Rows that are not, and why.
+    pub refused: Vec<(BatchRows, Error)>,
+}
+
+/// Some rows of one batch.
+#[derive(Debug)]
+pub struct BatchRows {
+    /// The index of the batch in its request.
+    pub batch: usize,
+    /// The indexes of the rows, ascending.
+    pub rows: Vec<u32>,
+}
+
+impl Session {
+    /// Stores all rows that can be stored, and creates the tables and columns that they name.
+    ///
+    /// # Errors
+    /// The database does not exist, or something failed that may succeed later. Some rows may be stored then.
+    pub fn write_batches<'a>(&'a self, batches: &'a [RowBatch]) -> BoxFuture<'a, Result<Written>> {
+        Box::pin(async move {
+            self.check_password()?;
+            let database = self.user_database(&self.database_name())?;
+            let mut written = Written::default();
+            if batches.is_empty() {
+                return Ok(written);
+            }
+            self.usage().add(Counted::Writes, 1);
+            self.admission().take(RateGroup::CoordWrites, 1).await?;
+            let mut left = groups(self, &database, batches, &mut written);
+            left.reverse();
+            let mut halvings = vec![0; batches.len()];
+            while let Some(mut group) = left.pop() {
+                let Err(error) = store(self, &database, batches, &group).await else {
+                    written.kept += group.iter().map(|part| part.rows.len()).sum::<usize>();
+                    continue;
+                };
+                if !error.is_of_rows()
+                    && !["42501", "42P01", "0A000", "55000"].contains(&error.sqlstate)
+                {
+                    return Err(error);
+                }
+                if group.len() > 1 {
+                    left.extend([group.split_off(group.len() / 2), group]);
+                } else if let Some(mut part) = group.pop() {
+                    let (batch, len) = (part.batch, part.rows.len());
+                    // A quota can refuse one part after another was stored: that must not be written twice.
+                    let could_double = ["40003", "53400"].contains(&error.sqlstate)
+                        && is_keyless(self, &database, &batches[batch]);
+                    if error.is_of_rows()
+                        && !could_double
+                        && len > 1
+                        && halvings[batch] < HALVINGS_MAX
+                    {
+                        halvings[batch] += 1;
+                        let rows = part.rows.split_off(len / 2);
+                        left.extend([vec![BatchRows { batch, rows }], vec![part]]);
+                    } else {
+                        written.refused.push((part, error));
+                    }
+                }
+            }
+            Ok(written)
+        })
+    }
+}
+
+/// Returns the rows that are written together, in order. Refuses those that are older than the TTL.
+fn groups(
+    session: &Session,
+    database: &meta::Database,
+    batches: &[RowBatch],
+    written: &mut Written,
+) -> Vec<Vec<BatchRows>> {
+    let oldest = oldest_kept(database, session.now_ns());
+    let (mut groups, mut room): (Vec<Vec<BatchRows>>, usize) = (Vec::new(), 0);
+    for (batch, all) in batches.iter().enumerate() {
+        let (rows, old): (Vec<u32>, Vec<u32>) =
+            (0..all.times.len() as u32).partition(|row| all.times[*row as usize] >= oldest);
+        if !old.is_empty() {
+            written.refused.push((BatchRows { batch, rows: old }, too_old(database)));
+        }
+        if rows.is_empty() {
+            continue;
+        }
+        // A group that fails is written again in halves, which would double rows without a key: they go alone.
+        let keyless = is_keyless(session, database, all);
+        let bytes = if keyless { TOGETHER_BYTES_MAX } else { all.bytes() };
+        match groups.last_mut() {
+            Some(group) if bytes < room => group.push(BatchRows { batch, rows }),
+            _ => {
+                groups.push(vec![BatchRows { batch, rows }]);
+                room = TOGETHER_BYTES_MAX;
+            }
+        }
+        room = room.saturating_sub(bytes);
+    }
+    groups
+}
+
+fn is_keyless(session: &Session, database: &meta::Database, batch: &RowBatch) -> bool {
+    session.catalog().table(database.id, &batch.table).is_some_and(|table| table.keyless)
+}
+
+/// Stores a group. All its rows are checked before any is written.
+async fn store(
+    session: &Session,
+    database: &Arc<meta::Database>,
+    batches: &[RowBatch],
+    group: &[BatchRows],
+) -> Result<()> {
+    let chosen: Vec<_> = group.iter().map(|part| batches[part.batch].select(&part.rows)).collect();
+    let chosen: Vec<&RowBatch> = chosen.iter().map(AsRef::as_ref).collect();
+    let tables = columns::grown_tables(session, database, &chosen).await?;
+    let mut all = Vec::with_capacity(chosen.len());
+    for (rows, table) in chosen.into_iter().zip(tables) {
+        consistency_of(&table, session.consistency())?;
+        let defaults = Defaults::of(session, database, &table).await?;
+        let target = Target::whole(Arc::clone(database), table);
+        let mut points = batch::points(&target, rows, &defaults)?;
+        admit(&target.table, &mut points)?;
+        all.extend(points.split(POINTS_ROWS_MAX));
+    }
+    if group.len() > 1 {
+        return write(session, database, all).await;
+    }
+    // A batch by itself can be larger than an entry of the log.
+    for points in all {
+        write(session, database, vec![points]).await?;
+    }
+    Ok(())
+}
+
+async fn write(session: &Session, database: &meta::Database, all: Vec<Points>) -> Result<()> {
+    let (rows, bytes) =
+        all.iter().map(size).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
+    session.admission().take(RateGroup::CoordDataIn, bytes).await?;
+    let cluster = session.database().cluster();
+    cluster.write_tables(database.id, all, session.consistency()).await.map_err(storage_error)?;
+    count(&session.usage(), (rows, bytes));
+    Ok(())
+}

@@ -1,0 +1,326 @@
+//! Changes of ordinary tables: the transaction that a statement runs in, and the session as `ordinary::write` sees it.
+//!
+//! A statement that finds its rows or its tables changed starts again within its transaction. One that commits by
+//! itself also starts again if its commit fails, at last while all other writers of the database wait.
+
+pub mod load;
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::execution::{SendableRecordBatchStream, SessionState};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::sql::sqlparser::ast;
+use execution::storage_error::storage_error;
+use futures::future::BoxFuture;
+use meta::Catalog;
+use model::{DatabaseId, TableSchema};
+pub use ordinary::write::Rows;
+use ordinary::write::{Clock, Context, Host, Relation, is_stale, target_name};
+use sql::ast::{parts, select_from_all, table_as};
+use sql::statement::Statement;
+use values::error::{Error, Result};
+
+use crate::planning;
+use crate::state::Session;
+use crate::state::notice::Notice;
+use crate::state::transaction::checks::ReadingLeaders;
+use crate::write::commit::commit;
+use crate::write::points::WriteContext;
+use crate::write::returned::{ChangedRows, NamedRows};
+use instance::access::{Need, Object};
+use instance::catalog::temporary::table::{Constraints, TemporaryTable};
+use instance::catalog::temporary::{HIDDEN, qualified};
+
+/// How often a statement starts within one transaction.
+const STARTS_MAX: usize = 32;
+/// How often a statement that commits by itself is tried beside other writers, and in all.
+const UNLOCKED_ATTEMPTS: u32 = 3;
+const ATTEMPTS_MAX: u32 = 10;
+/// The longest pause after the first attempt. It doubles with each.
+const PAUSE_US: u64 = 500;
+
+/// A session for one run of a statement.
+struct Writing<'a> {
+    session: &'a Arc<Session>,
+    catalog: Arc<Catalog>,
+}
+
+/// Returns the ordinary table, or the sequence, that an INSERT, UPDATE or DELETE names.
+pub fn target(session: &Session, statement: &Statement) -> Option<Arc<TableSchema>> {
+    table_named(session, &parts(target_name(statement)?).ok()?)
+}
+
+/// Returns the ordinary table, or the sequence, of a dotted name.
+pub fn table_named(session: &Session, name: &[String]) -> Option<Arc<TableSchema>> {
+    session.relation_named(name).filter(|relation| !relation.is_series())
+}
+
+/// Runs an INSERT, UPDATE or DELETE of an ordinary table.
+pub fn change<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<ChangedRows>> {
+    let is_alone = !session.is_in_block();
+    let table = move || {
+        target(session, statement).ok_or_else(|| {
+            let name = target_name(statement).and_then(|name| parts(name).ok()).unwrap_or_default();
+            Error::new("42P01", format!("relation \"{}\" does not exist", name.join(".")))
+        })
+    };
+    let work = move || -> BoxFuture<'a, _> {
+        Box::pin(async move {
+            let (writing, table) = (Writing::of(session), table()?);
+            session.check(Need::Write(Object::table(table.database, table.id)))?;
+            let ctx = Context { is_alone, ..writing.context()? };
+            let outcome = ordinary::write::run(&ctx, &table, statement, params).await?;
+            Ok(ChangedRows { count: outcome.count, returned: outcome.returned })
+        })
+    };
+    Box::pin(async move { atomically(session, table()?.database, work).await })
+}
+
+/// Runs `work` in the session's transaction, or in one of its own that is committed, and started again after a conflict
+/// or an outdated catalog.
+pub fn atomically<'a, T: Send + 'a>(
+    session: &'a Arc<Session>,
+    database: DatabaseId,
+    work: impl Fn() -> BoxFuture<'a, Result<T>> + Send + Sync + 'a,
+) -> BoxFuture<'a, Result<T>> {
+    Box::pin(async move {
+        if session.is_in_block() {
+            return until_current(session, &work).await;
+        }
+        let (notices, mut attempt) = (session.notices_count(), 1);
+        loop {
+            session.begin_implicit();
+            let outcome = async {
+                if attempt > UNLOCKED_ATTEMPTS {
+                    let lock = session
+                        .database()
+                        .cluster()
+                        .lock_tables(database, session.lock_timeout())
+                        .await;
+                    session.transaction.lock().tables_lock = Some(lock.map_err(storage_error)?);
+                }
+                let result = until_current(session, &work).await?;
+                commit(session).await?;
+                session.end_transaction();
+                Ok::<T, Error>(result)
+            };
+            let error = match outcome.await {
+                Ok(result) => return Ok(result),
+                Err(error) => error,
+            };
+            session.roll_back().await;
+            if error.sqlstate != "40001" || attempt == ATTEMPTS_MAX {
+                return Err(error);
+            }
+            session.truncate_notices(notices);
+            if let Some(running) = session.running_now().upgrade() {
+                running.applies.store(false, Ordering::Release);
+            }
+            let pause_us = RandomState::new().hash_one(attempt) % (PAUSE_US << attempt);
+            tokio::time::sleep(Duration::from_micros(pause_us)).await;
+            session.database().meta().refresh().await;
+            attempt += 1;
+        }
+    })
+}
+
+/// Runs `work` until the rows and the definitions that it has read are still the present ones when it writes.
+async fn until_current<'a, T>(
+    session: &Session,
+    work: &(dyn Fn() -> BoxFuture<'a, Result<T>> + Send + Sync + 'a),
+) -> Result<T> {
+    session.start_holding().await?;
+    let (savepoint, notices, mut starts) = (session.savepoint(), session.notices_count(), 1);
+    let (_leaders, is_strict) =
+        (ReadingLeaders::begin(session), session.settings.lock().is_serializable());
+    loop {
+        let error = match work().await {
+            Ok(result) => return Ok(result),
+            Err(error) => error,
+        };
+        let is_outdated = ordinary::is_outdated(&error);
+        // Also after other errors: the statement runs again if it names what another node has just created.
+        session.start_again(&savepoint).await;
+        if starts == STARTS_MAX || !(is_outdated || (is_stale(&error) && !is_strict)) {
+            return Err(error);
+        }
+        session.truncate_notices(notices);
+        if is_outdated {
+            session.database().meta().refresh().await;
+        }
+        starts += 1;
+    }
+}
+
+/// The rows' side of a change of definition. It is called inside [`atomically`], before the catalog command is submitted.
+pub fn redefine<'a>(
+    session: &'a Arc<Session>,
+    old: Option<&'a TableSchema>,
+    new: Option<&'a TableSchema>,
+    rows: Rows,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let writing = Writing::of(session);
+        ordinary::write::redefine(&writing.context()?, old, new, rows).await
+    })
+}
+
+/// Checks the deferred foreign keys of a transaction that commits.
+pub(super) async fn check_deferred(session: &Arc<Session>) -> Result<()> {
+    if session.transaction.lock().postponed.is_empty() {
+        return Ok(());
+    }
+    let writing = Writing::of(session);
+    ordinary::write::check_postponed(&writing.context()?).await
+}
+
+/// Runs SET CONSTRAINTS; no names mean all.
+pub async fn set_constraints(
+    session: &Arc<Session>,
+    names: &[Vec<String>],
+    is_deferred: bool,
+) -> Result<()> {
+    session.check(Need::See)?;
+    if !session.is_in_block() {
+        session.notice(Notice::warning(
+            "25P01",
+            "SET CONSTRAINTS can only be used in transaction blocks",
+        ));
+        return Ok(());
+    }
+    let mut found = Vec::with_capacity(names.len());
+    for name in names {
+        let (database, name) = session.split_table(name)?;
+        found.push((session.user_database(&database)?.id, name.to_owned()));
+    }
+    session.start_row_changes();
+    let writing = Writing::of(session);
+    ordinary::write::set_constraints(&writing.context()?, &found, is_deferred).await
+}
+
+impl<'a> Writing<'a> {
+    fn of(session: &'a Arc<Session>) -> Self {
+        Self { session, catalog: session.catalog() }
+    }
+
+    fn context(&self) -> Result<Context<'_>> {
+        let session = self.session;
+        let changes = session.row_changes().ok_or_else(|| {
+            Error::new(
+                "57P03",
+                "ordinary tables need transactions, which the cluster cannot start now",
+            )
+            .hint("look at SHOW NODES, and try again")
+        })?;
+        let postponed = Arc::clone(&session.transaction.lock().postponed);
+        Ok(Context {
+            host: self,
+            cluster: session.database().cluster(),
+            catalog: &self.catalog,
+            compiled: &session.compiled,
+            changes,
+            postponed,
+            clock: Clock { zone: session.zone(), now_ns: session.now_ns() },
+            memory: MemoryConsumer::new("changed rows").register(&session.runtime().memory_pool),
+            is_alone: false,
+        })
+    }
+}
+
+impl Host for Writing<'_> {
+    fn query<'a>(
+        &'a self,
+        query: &'a Statement,
+        params: &'a [ScalarValue],
+    ) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
+        Box::pin(async move {
+            self.session.transaction.lock().keeps_order = true;
+            let rows = planning::query(self.session, query, params).await;
+            self.session.transaction.lock().keeps_order = false;
+            rows
+        })
+    }
+
+    fn refuse_aggregates(&self, expressions: &[&ast::Expr], clause: &str) -> Result<()> {
+        expressions
+            .iter()
+            .try_for_each(|expression| self.session.refuse_aggregates(*expression, clause))
+    }
+
+    fn evaluate<'a>(
+        &'a self,
+        relations: Vec<Relation>,
+        items: &'a [ast::SelectItem],
+        params: &'a [ScalarValue],
+    ) -> BoxFuture<'a, Result<RecordBatch>> {
+        let relations = relations.into_iter().map(|(name, rows)| NamedRows { name, rows });
+        Box::pin(self.session.returned(relations.collect(), items, params))
+    }
+
+    fn plan(
+        &self,
+        relation: Option<Relation>,
+        expression: ast::Expr,
+    ) -> BoxFuture<'_, Result<(SessionState, LogicalPlan)>> {
+        Box::pin(async move {
+            let (session, mut from) = (self.session, Vec::new());
+            let _held = relation.map(|(name, rows)| {
+                let pool = &session.runtime().memory_pool;
+                let table = TemporaryTable::new(
+                    HIDDEN.to_owned(),
+                    rows.schema(),
+                    Constraints::default(),
+                    pool,
+                );
+                from.push(ast::TableWithJoins {
+                    relation: table_as(qualified(HIDDEN), name),
+                    joins: Vec::new(),
+                });
+                session.temporary.hold(HIDDEN, table)
+            });
+            let Statement::Query(query) =
+                select_from_all(from, None, vec![ast::SelectItem::UnnamedExpr(expression)])
+            else {
+                return Err(Error::internal("a query was expected"));
+            };
+            let state = session.state()?;
+            let (plan, _) = Box::pin(session.plan_in(&state, &query, Some(&[]))).await?;
+            Ok((state, plan))
+        })
+    }
+
+    fn numbers<'a>(
+        &'a self,
+        sequence: &'a TableSchema,
+        count: usize,
+    ) -> BoxFuture<'a, Result<Vec<i64>>> {
+        Box::pin(self.session.sequences.next(sequence, count))
+    }
+
+    fn lock<'a>(&'a self, keys: &'a [Bytes]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(self.session.lock_rows(keys))
+    }
+
+    fn account(&self, rows: usize, bytes: usize) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            if rows > 0 {
+                WriteContext::of(self.session).account(vec![(rows as u64, bytes as u64)]).await?;
+            }
+            if rows != 1 {
+                tokio::task::yield_now().await;
+            }
+            self.session.running_now().upgrade().map_or(Ok(()), |running| running.check())
+        })
+    }
+}

@@ -1,0 +1,534 @@
+//! Columns of rows to points, and points to the cluster. INSERT and COPY both end here.
+
+use std::sync::{Arc, Weak};
+
+use cluster::{Consistency, Transaction};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, TimestampNanosecondArray, new_null_array,
+};
+use datafusion::arrow::datatypes::{
+    DataType, Float64Type, Int64Type, TimestampNanosecondType, UInt64Type,
+};
+use execution::storage_error::storage_error;
+use futures::future::BoxFuture;
+use intake::cells::{Cell, CellBuilder, CellReader};
+use intake::rows::Rows;
+use intake::series::{RowSeries, SeriesKeys};
+use intake::times::Calendar;
+use meta::RateGroup;
+use model::points::{POINTS_ROWS_MAX, PointsColumn, array_bytes};
+use model::time::Span;
+use model::{Column, ColumnKind, Points, TableSchema};
+use values::error::{Error, Result, nearest};
+use values::geometry;
+use values::time_zone::Zone;
+
+use crate::state::Session;
+use crate::state::transaction::held::{Holder, LOAD_BYTES_MAX, points_bytes, writes};
+use crate::write::defaults::Defaults;
+use instance::access::Object;
+use instance::database::Database;
+use instance::database::quotas::Admission;
+use instance::database::running::Running;
+use instance::database::threads::beside_the_network;
+use instance::database::usage::{Counted, Counters};
+
+/// Where rows go: a table, and the columns that are named.
+#[derive(Clone, Debug)]
+pub struct Target {
+    pub database: Arc<meta::Database>,
+    pub table: Arc<TableSchema>,
+    pub columns: Vec<Column>,
+    /// Columns that are not named and get their default.
+    omitted: Vec<Column>,
+    defaults: Defaults,
+    pub intake: WriteContext,
+}
+
+/// How rows come in: the zone and the moment that texts are read in, and what counts the rows.
+#[derive(Clone, Debug, Default)]
+pub struct WriteContext {
+    pub zone: Zone,
+    pub now_ns: i64,
+    pub usage: Arc<Counters>,
+    /// Whose limits hold; nobody's where nothing is stored.
+    pub admission: Option<Admission>,
+    /// What is waited for.
+    pub consistency: Consistency,
+    /// The statement that writes.
+    pub running: Weak<Running>,
+    /// Takes the rows until COMMIT; `None` if they are stored at once.
+    pub holder: Option<Holder>,
+}
+
+/// Gathers rows of a target, column by column.
+pub(crate) struct RowsBuilder {
+    target: Target,
+    rows: Rows,
+    /// Reads literals; a decoder has a reader of its own.
+    reader: CellReader,
+    /// What was wrong with a default of a row that has ended.
+    failed: Option<Error>,
+}
+
+impl Target {
+    /// Returns the table, as privileges name it.
+    pub fn object(&self) -> Object {
+        Object::table(self.database.id, self.table.id)
+    }
+
+    /// Returns what times mean that name no zone or unit.
+    pub fn calendar(&self) -> Calendar {
+        self.intake.zone.clone().calendar(self.intake.now_ns, self.database.options.precision.ns())
+    }
+
+    /// Names columns of a table, all of them where `names` is empty.
+    pub fn new(
+        database: Arc<meta::Database>,
+        table: Arc<TableSchema>,
+        names: &[String],
+        intake: WriteContext,
+    ) -> Result<Self> {
+        let mut columns: Vec<Column> = Vec::with_capacity(names.len());
+        for name in names {
+            let Some(column) = table.column(name) else {
+                let message =
+                    format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
+                let error = Error::new("42703", message);
+                let known = table.columns.iter().map(|column| column.name.as_str());
+                return Err(match nearest(name, known) {
+                    Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),
+                    None => error,
+                });
+            };
+            if columns.iter().any(|other| other.id == column.id) {
+                let message = format!("column \"{name}\" specified more than once");
+                return Err(Error::new("42701", message));
+            }
+            columns.push(column.clone());
+        }
+        if names.is_empty() {
+            columns.clone_from(&table.columns);
+        }
+        let is_omitted = |column: &&Column| {
+            column.not_null && column.default.is_none() && !columns.contains(column)
+        };
+        if table.columns.iter().any(|one| one.kind == ColumnKind::Time && is_omitted(&one)) {
+            let message = format!("rows of \"{}\" need their \"time\"", table.name);
+            return Err(Error::new("23502", message).hint("name the column \"time\""));
+        }
+        if let Some(tag) = table.tags().find(is_omitted) {
+            return Err(null_value(&tag.name, &table.name));
+        }
+        let (omitted, defaults) = (Vec::new(), Defaults::default());
+        Ok(Self { database, table, columns, omitted, defaults, intake })
+    }
+
+    /// Has new rows get the defaults of the columns that are not named.
+    ///
+    /// # Errors
+    /// 23502 for a column that refuses NULL and has no default.
+    pub fn with_defaults(mut self, defaults: Defaults) -> Result<Self> {
+        if !self.table.has_constraints() {
+            return Ok(self);
+        }
+        let is_named = |column: &Column| self.columns.iter().any(|named| named.id == column.id);
+        let omitted = self.table.columns.iter().filter(|column| !is_named(column));
+        let (filled, empty): (Vec<_>, Vec<_>) =
+            omitted.cloned().partition(|column| defaults.has(column));
+        if let Some(column) = empty.iter().find(|column| column.not_null) {
+            return Err(null_value(&column.name, &self.table.name));
+        }
+        (self.omitted, self.defaults) = (filled, defaults);
+        Ok(self)
+    }
+
+    /// Returns the columns that new rows have a value for: those named, and those with a default.
+    pub(crate) fn stored(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().chain(&self.omitted)
+    }
+
+    /// Returns what a named column gets where a row has no value for it.
+    pub(crate) fn default_values(&self, column: &Column, rows: usize) -> Result<ArrayRef> {
+        let values = self.defaults.values(column, rows, self)?;
+        Ok(values.unwrap_or_else(|| new_null_array(column.arrow().data_type(), rows)))
+    }
+
+    /// Names every column of a table.
+    pub(crate) fn whole(database: Arc<meta::Database>, table: Arc<TableSchema>) -> Self {
+        let columns = table.columns.clone();
+        let (omitted, defaults, intake) = Default::default();
+        Self { database, table, columns, omitted, defaults, intake }
+    }
+
+    /// Turns one array a column, in the columns' Arrow types, into points.
+    pub fn points(&self, arrays: &[ArrayRef], now_ns: i64) -> Result<Vec<Points>> {
+        let rows = arrays.first().map_or(0, |array| array.len());
+        let mut all = Vec::with_capacity(rows / POINTS_ROWS_MAX + 1);
+        let mut start = 0;
+        while start < rows {
+            let len = (rows - start).min(POINTS_ROWS_MAX);
+            let part: Vec<ArrayRef> = arrays.iter().map(|array| array.slice(start, len)).collect();
+            all.push(self.part(&part, now_ns)?);
+            start += len;
+        }
+        Ok(all)
+    }
+
+    /// As [`Target::points`], of values that were not stored before.
+    pub(crate) fn new_points(&self, arrays: &[ArrayRef], now_ns: i64) -> Result<Vec<Points>> {
+        self.points(arrays, now_ns).and_then(|points| self.admitted(points))
+    }
+
+    fn admitted(&self, mut points: Vec<Points>) -> Result<Vec<Points>> {
+        points.iter_mut().try_for_each(|points| admit(&self.table, points))?;
+        Ok(points)
+    }
+
+    fn part(&self, arrays: &[ArrayRef], now_ns: i64) -> Result<Points> {
+        let rows = arrays.first().map_or(0, |array| array.len());
+        let omitted = self.omitted.iter().map(|column| self.default_values(column, rows));
+        let omitted = omitted.collect::<Result<Vec<_>>>()?;
+        let columns = self.columns.iter().chain(&self.omitted);
+        let all = columns.zip(arrays.iter().chain(&omitted));
+        let of_kind = |kind: ColumnKind| all.clone().filter(move |(c, _)| c.kind == kind);
+        let time = of_kind(ColumnKind::Time).next().map(|(_, array)| array);
+        let time = time.ok_or_else(|| Error::internal("a target names its time"))?;
+        let times = self.times(time.as_primitive(), now_ns)?;
+        let tags: Vec<_> = of_kind(ColumnKind::Tag).collect();
+        let (series, row_series) = self.series(&tags, times.len())?;
+        let fields = all.clone().filter_map(|(column, array)| match column.kind {
+            ColumnKind::Field(value_type) => {
+                Some(PointsColumn { id: column.id, value_type, values: Arc::clone(array) })
+            }
+            ColumnKind::Time | ColumnKind::Tag => None,
+        });
+        let (table, keyless) = (self.table.id, self.table.keyless);
+        Ok(Points { table, keyless, series, row_series, times, fields: fields.collect() })
+    }
+
+    fn times(&self, times: &TimestampNanosecondArray, now_ns: i64) -> Result<Vec<i64>> {
+        if times.null_count() > 0 {
+            return Err(null_value("time", &self.table.name));
+        }
+        let times = times.values().to_vec();
+        self.check_alive(&times, now_ns)?;
+        Ok(times)
+    }
+
+    pub(crate) fn check_alive(&self, times: &[i64], now_ns: i64) -> Result<()> {
+        let oldest = oldest_kept(&self.database, now_ns);
+        if times.iter().all(|time| *time >= oldest) { Ok(()) } else { Err(too_old(&self.database)) }
+    }
+
+    fn series(&self, tags: &[(&Column, &ArrayRef)], rows: usize) -> Result<(SeriesKeys, Vec<u32>)> {
+        let mut series = RowSeries::new(self.table.id, self.columns.iter().chain(&self.omitted));
+        let tags: Vec<_> =
+            tags.iter().map(|(tag, array)| (series.place(tag), array.as_string::<i32>())).collect();
+        for row in 0..rows {
+            for (place, texts) in &tags {
+                if texts.is_valid(row) {
+                    series.push(*place, texts.value(row))?;
+                }
+            }
+            series.end_row();
+        }
+        series.finish().map_err(|tag| null_value(tag, &self.table.name))
+    }
+}
+
+/// Returns the earliest time of which a database keeps rows.
+pub(crate) fn oldest_kept(database: &meta::Database, now_ns: i64) -> i64 {
+    match database.options.ttl {
+        Span::Infinite => i64::MIN,
+        Span::Ns(ttl) => now_ns.saturating_sub(ttl),
+    }
+}
+
+pub(crate) fn too_old(database: &meta::Database) -> Error {
+    let message = format!("a row is older than the TTL of database \"{}\"", database.name);
+    Error::new("22008", message).hint("ALTER DATABASE ... SET TTL makes room for older rows")
+}
+
+/// Counts rows that were stored, and their bytes.
+pub fn count(usage: &Counters, (rows, bytes): (u64, u64)) {
+    usage.add(Counted::RowsIn, rows);
+    usage.add(Counted::BytesIn, bytes);
+}
+
+/// Returns the rows of a batch, and about how many bytes they take in the log.
+pub(crate) fn size(points: &Points) -> (u64, u64) {
+    let fields: usize = points.fields.iter().map(|field| array_bytes(&field.values)).sum();
+    let keys: usize = points.series.iter().map(|key| key.len()).sum();
+    (points.rows() as u64, (fields + keys + points.rows() * 8) as u64)
+}
+
+/// Refuses NULL in fields that have none.
+pub(crate) fn check_nulls(table: &TableSchema, points: &Points) -> Result<()> {
+    for column in table.columns.iter().filter(|column| column.not_null) {
+        let field = points.fields.iter().find(|field| field.id == column.id);
+        if field.is_some_and(|field| field.values.null_count() > 0) {
+            return Err(null_value(&column.name, &table.name));
+        }
+    }
+    Ok(())
+}
+
+/// Makes values ready that were not stored before: refuses NULL where a column does, looks whether shapes are what
+/// their columns hold, and applies lossy codecs.
+pub fn admit(table: &TableSchema, points: &mut Points) -> Result<()> {
+    check_nulls(table, points)?;
+    for column in table.columns.iter().filter(|one| one.codec.is_lossy() || one.shape.is_some()) {
+        let Some(at) = points.fields.iter().position(|field| field.id == column.id) else {
+            continue;
+        };
+        if let Some(shape) = column.shape {
+            let texts = points.fields[at].values.as_string::<i32>();
+            let check = || {
+                let mut texts = texts.iter().flatten();
+                texts.try_for_each(|text| geometry::check(text, shape, column))
+            };
+            beside_the_network(check)?;
+        }
+        if column.codec.is_lossy() {
+            model::lossy::reduce(points, at, column.codec);
+        }
+    }
+    Ok(())
+}
+
+impl WriteContext {
+    pub fn of(session: &Session) -> Self {
+        Self {
+            zone: session.zone(),
+            now_ns: session.now_ns(),
+            usage: session.usage(),
+            admission: Some(session.admission()),
+            consistency: session.consistency(),
+            running: session.running_now(),
+            holder: session.holder(),
+        }
+    }
+
+    /// Returns whether rows wait for COMMIT.
+    pub(crate) fn holds_rows(&self) -> bool {
+        self.holder.as_ref().is_some_and(|holder| !holder.held.changes().is_empty())
+    }
+
+    /// Counts rows that come in, against the tenant's limits too.
+    pub(crate) async fn account(&self, sizes: Vec<(u64, u64)>) -> Result<()> {
+        for size in sizes {
+            if let Some(admission) = &self.admission {
+                admission.take(RateGroup::CoordDataIn, size.1).await?;
+            }
+            count(&self.usage, size);
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn null_value(column: &str, table: &str) -> Error {
+    let message = format!(
+        "null value in column \"{column}\" of relation \"{table}\" violates not-null constraint"
+    );
+    Error::new("23502", message)
+}
+
+/// Returns a value as an array of one, in the type that a column's rows are held in.
+pub(crate) fn one_value(column: &Column, cell: Cell<'_>, target: &Target) -> Result<ArrayRef> {
+    let mut builder = CellBuilder::of_column(column);
+    builder.push(cell, &mut CellReader::of_sql(target.calendar()))?;
+    Ok(builder.finish())
+}
+
+impl RowsBuilder {
+    pub(crate) fn new(target: Target) -> Self {
+        let rows = Rows::new(target.table.id, &target.columns, &target.omitted);
+        Self { rows, reader: CellReader::of_sql(target.calendar()), target, failed: None }
+    }
+
+    pub(crate) fn target(&self) -> &Target {
+        &self.target
+    }
+
+    pub(crate) fn rows(&self) -> usize {
+        self.rows.count()
+    }
+
+    /// Returns about how many bytes the rows take.
+    pub(crate) fn bytes(&self) -> usize {
+        self.rows.bytes()
+    }
+
+    /// Adds the value of a column of the current row.
+    pub(crate) fn push(&mut self, at: usize, cell: Cell<'_>) -> Result<()> {
+        Ok(self.rows.push(at, cell, &mut self.reader)?)
+    }
+
+    /// Adds the default of a column of the current row, NULL where it has none.
+    pub(crate) fn push_default(&mut self, at: usize) -> Result<()> {
+        let value = self.target.default_values(&self.target.columns[at], 1)?;
+        if value.is_null(0) {
+            return self.push(at, Cell::Null);
+        }
+        match value.data_type() {
+            DataType::Int64 => self.push(at, Cell::I64(value.as_primitive::<Int64Type>().value(0))),
+            DataType::UInt64 => {
+                let digits = value.as_primitive::<UInt64Type>().value(0).to_string();
+                self.push(at, Cell::Number(&digits))
+            }
+            DataType::Float64 => {
+                self.push(at, Cell::F64(value.as_primitive::<Float64Type>().value(0)))
+            }
+            DataType::Boolean => self.push(at, Cell::Bool(value.as_boolean().value(0))),
+            DataType::Utf8 => self.push(at, Cell::Text(value.as_string::<i32>().value(0))),
+            _ => {
+                let time = value.as_primitive::<TimestampNanosecondType>().value(0);
+                self.push(at, Cell::Time(time))
+            }
+        }
+    }
+
+    /// Returns where a decoder pushes the cells of the current row.
+    pub(crate) fn cells(&mut self) -> &mut Rows {
+        &mut self.rows
+    }
+
+    /// Returns whether a number was read as a time in 1970.
+    pub(crate) fn landed_in_1970(&self) -> bool {
+        self.reader.landed_in_1970()
+    }
+
+    /// Ends the current row.
+    pub(crate) fn end_row(&mut self) {
+        if let Err(error) = self.push_omitted_tags() {
+            self.failed.get_or_insert(error);
+        }
+        self.rows.end_row();
+    }
+
+    fn push_omitted_tags(&mut self) -> Result<()> {
+        for tag in self.target.omitted.iter().filter(|column| column.kind == ColumnKind::Tag) {
+            if let Some(text) = self.target.defaults.text(tag, &self.target)? {
+                self.rows.series.push(self.rows.series.place(tag), &text)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the rows as points, and begins anew.
+    pub(crate) fn finish(&mut self, now_ns: i64) -> Result<Vec<Points>> {
+        let rows = self.rows.count();
+        let columns = self.target.columns.iter().filter(|column| column.kind != ColumnKind::Tag);
+        let mut all: Vec<_> = columns.zip(self.rows.finish()).collect();
+        if let Some(error) = self.failed.take() {
+            return Err(error);
+        }
+        for column in self.target.omitted.iter().filter(|column| column.kind != ColumnKind::Tag) {
+            all.push((column, self.target.default_values(column, rows)?));
+        }
+        let (mut times, mut fields) = (None, Vec::with_capacity(all.len()));
+        for (column, values) in all {
+            match column.kind {
+                ColumnKind::Field(value_type) => {
+                    fields.push(PointsColumn { id: column.id, value_type, values });
+                }
+                ColumnKind::Time | ColumnKind::Tag => times = Some(values),
+            }
+        }
+        let series = self.rows.series.finish();
+        let times = times.ok_or_else(|| Error::internal("a target names its time"))?;
+        let times = self.target.times(times.as_primitive(), now_ns)?;
+        let (series, row_series) =
+            series.map_err(|tag| null_value(tag, &self.target.table.name))?;
+        let (table, keyless) = (self.target.table.id, self.target.table.keyless);
+        let points = Points { table, keyless, series, row_series, times, fields };
+        self.target.admitted(points.split(POINTS_ROWS_MAX))
+    }
+}
+
+/// Stores points; every row is durable and visible when this returns. Where a later batch fails, the
+/// error says that earlier ones are kept. In a transaction they are held instead.
+pub async fn store(database: &Database, target: &Target, points: Vec<Points>) -> Result<()> {
+    if target.intake.holder.is_some() || needs_commit(database, target, &points) {
+        return store_atomically(database, target, points).await;
+    }
+    for (number, points) in points.into_iter().enumerate() {
+        let size = size(&points);
+        let stored = store_one(database, target, points, size).await;
+        if let Err(error) = stored {
+            if number == 0 {
+                return Err(error);
+            }
+            let message = format!("the first {number} batches of rows are kept: {}", error.message);
+            let hint = match target.table.keyless {
+                false => "repeating the statement is harmless",
+                true => "the table has no key: repeating the statement stores these rows again",
+            };
+            return Err(Error::new("40003", message).hint(hint));
+        }
+        count(&target.intake.usage, size);
+    }
+    Ok(())
+}
+
+/// Returns whether rows without a key take several commands. A client that repeated a part would store it twice.
+fn needs_commit(database: &Database, target: &Target, points: &[Points]) -> bool {
+    match points {
+        _ if !target.table.keyless => false,
+        [] => false,
+        [only] if only.rows() <= 1 => false,
+        [only] => {
+            let times = only.time_range();
+            let buckets = database.catalog().buckets(target.database.id, times);
+            !buckets.iter().any(|bucket| bucket.times.covers(&times))
+        }
+        several => several.iter().map(points_bytes).sum::<usize>() <= LOAD_BYTES_MAX,
+    }
+}
+
+fn store_atomically<'a>(
+    database: &'a Database,
+    target: &'a Target,
+    points: Vec<Points>,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let consistency = consistency_of(&target.table, target.intake.consistency)?;
+        target.intake.account(points.iter().map(size).collect()).await?;
+        let mut changes = writes(target.database.id, points);
+        if let Some(holder) = &target.intake.holder {
+            changes = holder.add(changes, &database.catalog(), consistency)?;
+        }
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let transaction = Transaction { changes, consistency, ..Transaction::default() };
+        database.cluster().commit(transaction).await.map_err(storage_error)
+    })
+}
+
+/// Returns what a write of a table waits for.
+pub(crate) fn consistency_of(table: &TableSchema, wanted: Consistency) -> Result<Consistency> {
+    if !table.keyless || matches!(wanted, Consistency::Quorum | Consistency::All) {
+        return Ok(wanted);
+    }
+    // What is handed off may be delivered twice, which only rows with a key bear.
+    let hint = "SET consistency = 'quorum', or give the table a PRIMARY KEY";
+    let message =
+        format!("consistency \"any\" or \"one\" for \"{}\", which has no key", table.name);
+    Err(Error::unsupported(message).hint(hint))
+}
+
+async fn store_one(
+    database: &Database,
+    target: &Target,
+    points: Points,
+    (_, bytes): (u64, u64),
+) -> Result<()> {
+    if let Some(admission) = &target.intake.admission {
+        admission.take(RateGroup::CoordDataIn, bytes).await?;
+    }
+    let consistency = consistency_of(&target.table, target.intake.consistency)?;
+    let written = database.cluster().write(target.database.id, points, consistency).await;
+    written.map_err(storage_error)
+}

@@ -1,0 +1,225 @@
+//! RETURNING: expressions over the rows that a statement changes.
+//!
+//! The rows are not stored yet when the expressions are evaluated, so that a statement whose RETURNING fails changes
+//! nothing. They are kept under names that no table can have, where an ordinary query reads them.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{
+    Array, ArrayRef, StringBuilder, TimestampNanosecondArray, new_null_array,
+};
+use datafusion::arrow::compute::{concat, concat_batches};
+use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion::common::ScalarValue;
+use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::sql::sqlparser::ast::{self, Visitor};
+use futures::StreamExt;
+use model::points::array_bytes;
+use model::schema::TIME_ZONE;
+use model::{Column, ColumnId, ColumnKind, Points, TableSchema, series_key};
+use sql::ast::{joined, quoted, select_from_all};
+use sql::visit::visit;
+use values::error::{Error, Result};
+
+use crate::planning;
+use crate::state::Session;
+use instance::catalog::temporary::table::{Constraints, NUMBER, TemporaryTable};
+use instance::catalog::temporary::{HIDDEN, NUMBERED, qualified};
+
+/// The most bytes that RETURNING gives. All of them are in memory before the first row is changed.
+const RETURNED_BYTES_MAX: usize = 256 << 20;
+
+/// What a statement did.
+pub struct ChangedRows {
+    /// How many rows it changed.
+    pub count: u64,
+    /// What RETURNING makes of them.
+    pub returned: Option<RecordBatch>,
+}
+
+impl ChangedRows {
+    /// Returns what a statement without RETURNING did.
+    pub fn counted(count: u64) -> Self {
+        Self { count, returned: None }
+    }
+}
+
+/// Rows by the name that a statement gives their table.
+pub struct NamedRows {
+    pub name: ast::Ident,
+    pub rows: RecordBatch,
+}
+
+/// What is asked of rows.
+pub(crate) struct Asked<'a> {
+    pub(crate) items: &'a [ast::SelectItem],
+    pub selection: Option<&'a ast::Expr>,
+    pub params: &'a [ScalarValue],
+}
+
+impl Session {
+    /// Evaluates RETURNING.
+    pub async fn returned(
+        self: &Arc<Self>,
+        rows: Vec<NamedRows>,
+        items: &[ast::SelectItem],
+        params: &[ScalarValue],
+    ) -> Result<RecordBatch> {
+        items.iter().try_for_each(|item| self.refuse_aggregates(item, "RETURNING"))?;
+        self.ask(rows, &Asked { items, selection: None, params }).await
+    }
+
+    /// Refuses aggregate and window functions outside of subqueries.
+    pub(crate) fn refuse_aggregates(&self, node: &impl ast::Visit, clause: &str) -> Result<()> {
+        let aggregates = self.database().template().aggregate_functions();
+        let is_aggregate = |name: &str| aggregates.contains_key(name);
+        visit(node, &mut OfRows { is_aggregate, clause, queries: 0 })
+            .break_value()
+            .map_or(Ok(()), Err)
+    }
+
+    /// Evaluates expressions over rows. Those of several relations stand side by side.
+    pub(crate) async fn ask(
+        self: &Arc<Self>,
+        relations: Vec<NamedRows>,
+        asked: &Asked<'_>,
+    ) -> Result<RecordBatch> {
+        let pool = Arc::clone(&self.runtime().memory_pool);
+        let is_alone = relations.len() == 1;
+        let items = if is_alone { asked.items.to_vec() } else { spelt(asked.items, &relations)? };
+        let (mut held, mut from) = (Vec::new(), Vec::new());
+        for (at, NamedRows { name, rows }) in relations.into_iter().enumerate() {
+            let hidden = format!("{HIDDEN}{at}");
+            let table =
+                TemporaryTable::new(hidden.clone(), rows.schema(), Constraints::default(), &pool);
+            table.append(vec![rows])?;
+            held.push(self.temporary.hold(&hidden, table));
+            let hidden = if is_alone { hidden } else { format!("{hidden}{NUMBERED}") };
+            from.push((qualified(&hidden), name));
+        }
+        let query = select_from_all(joined(from, NUMBER), asked.selection.cloned(), items);
+        let mut stream = planning::query(self, &query, asked.params).await?;
+        let (schema, mut batches) = (stream.schema(), Vec::new());
+        let memory = MemoryConsumer::new("RETURNING").register(&pool);
+        while let Some(batch) = stream.next().await {
+            let batch = batch?;
+            let bytes: usize = batch.columns().iter().map(array_bytes).sum();
+            if memory.size() + bytes > RETURNED_BYTES_MAX {
+                let message = "RETURNING or ON CONFLICT computes more than 256 MiB of values";
+                return Err(Error::new("54000", message).hint("change fewer rows at once"));
+            }
+            memory.try_grow(bytes)?;
+            batches.push(batch);
+        }
+        Ok(concat_batches(&schema, &batches)?)
+    }
+}
+
+/// Refuses functions of several rows; subqueries may have them.
+struct OfRows<'a, F> {
+    is_aggregate: F,
+    clause: &'a str,
+    /// How many queries are around the place that the walk is at.
+    queries: usize,
+}
+
+impl<F: Fn(&str) -> bool> Visitor for OfRows<'_, F> {
+    type Break = Error;
+
+    fn pre_visit_query(&mut self, _: &ast::Query) -> ControlFlow<Error> {
+        self.queries += 1;
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &ast::Query) -> ControlFlow<Error> {
+        self.queries -= 1;
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expression: &ast::Expr) -> ControlFlow<Error> {
+        let ast::Expr::Function(function) = expression else { return ControlFlow::Continue(()) };
+        let name = function.name.to_string().to_lowercase();
+        let refused = |sqlstate, what| {
+            Error::new(sqlstate, format!("{what} functions are not allowed in {}", self.clause))
+        };
+        match self.queries {
+            0 if function.over.is_some() => ControlFlow::Break(refused("42P20", "window")),
+            0 if (self.is_aggregate)(&name) => ControlFlow::Break(refused("42803", "aggregate")),
+            _ => ControlFlow::Continue(()),
+        }
+    }
+}
+
+/// Writes out the columns that wildcards mean, as each relation has its rows' numbers beside them.
+fn spelt(items: &[ast::SelectItem], relations: &[NamedRows]) -> Result<Vec<ast::SelectItem>> {
+    let columns = |relation: &NamedRows| {
+        let (name, schema) = (relation.name.clone(), relation.rows.schema());
+        let column = |field: &Arc<datafusion::arrow::datatypes::Field>| {
+            let column = vec![name.clone(), quoted(field.name())];
+            ast::SelectItem::UnnamedExpr(ast::Expr::CompoundIdentifier(column))
+        };
+        schema.fields().iter().map(column).collect::<Vec<_>>()
+    };
+    let mut all = Vec::with_capacity(items.len());
+    for item in items {
+        match item {
+            ast::SelectItem::Wildcard(_) => all.extend(relations.iter().flat_map(columns)),
+            ast::SelectItem::QualifiedWildcard(
+                ast::SelectItemQualifiedWildcardKind::ObjectName(name),
+                _,
+            ) => {
+                let name = sql::ast::parts(name)?.pop().unwrap_or_default();
+                let named = relations.iter().find(|one| sql::parser::fold(&one.name) == name);
+                let missing = || {
+                    let message = format!("missing FROM-clause entry for table \"{name}\"");
+                    Error::new("42P01", message)
+                };
+                all.extend(columns(named.ok_or_else(missing)?));
+            }
+            other => all.push(other.clone()),
+        }
+    }
+    Ok(all)
+}
+
+/// Returns points as rows with all columns of their table; a column that they do not name is NULL.
+pub fn rows_of(table: &TableSchema, points: &[Points]) -> Result<RecordBatch> {
+    let rows = points.iter().map(Points::rows).sum();
+    let columns = table.columns.iter().map(|column| match column.kind {
+        ColumnKind::Time => {
+            let times = points.iter().flat_map(|points| points.times.iter().copied());
+            let times = TimestampNanosecondArray::from_iter_values(times);
+            Ok(Arc::new(times.with_timezone(TIME_ZONE)) as ArrayRef)
+        }
+        ColumnKind::Tag => Ok(tag_values(column.id, points)),
+        ColumnKind::Field(_) => field_values(column, points),
+    });
+    let options = RecordBatchOptions::new().with_row_count(Some(rows));
+    let columns = columns.collect::<Result<Vec<_>>>()?;
+    Ok(RecordBatch::try_new_with_options(table.arrow(), columns, &options)?)
+}
+
+fn tag_values(tag: ColumnId, points: &[Points]) -> ArrayRef {
+    let mut texts = StringBuilder::new();
+    for points in points {
+        let of_series: Vec<Option<&str>> =
+            points.series.iter().map(|key| series_key::tag(key, tag)).collect();
+        points.row_series.iter().for_each(|at| texts.append_option(of_series[*at as usize]));
+    }
+    Arc::new(texts.finish())
+}
+
+fn field_values(column: &Column, points: &[Points]) -> Result<ArrayRef> {
+    let values = points.iter().map(|points| {
+        let named = points.fields.iter().find(|field| field.id == column.id);
+        let nulls = || new_null_array(column.arrow().data_type(), points.rows());
+        named.map_or_else(nulls, |field| Arc::clone(&field.values))
+    });
+    let values: Vec<ArrayRef> = values.collect();
+    let values: Vec<&dyn Array> = values.iter().map(AsRef::as_ref).collect();
+    if values.is_empty() {
+        return Ok(new_null_array(column.arrow().data_type(), 0));
+    }
+    Ok(concat(&values)?)
+}
