@@ -8,6 +8,7 @@ mod nodes;
 mod policies;
 mod relations;
 mod roles;
+mod schedules;
 mod tables;
 mod tenants;
 mod transactions;
@@ -44,6 +45,9 @@ pub const FIRST_TENANT: &str = "cnosdb";
 /// The database that every tenant begins with.
 pub const FIRST_DATABASE: &str = "public";
 const FIRST_USER: &str = "root";
+
+/// The kinds of objects whose names may contain a slash.
+const NAMES_WITH_SLASHES: [&str; 5] = ["table", "column", "index", "constraint", "schedule"];
 
 const MINUTE_NS: i64 = 60_000_000_000;
 
@@ -152,6 +156,9 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::CreatePolicy { .. } | Command::AlterPolicy { .. } | Command::DropPolicy { .. } => {
             define_policy(catalog, command, changes)?;
         }
+        Command::CreateSchedule { .. }
+        | Command::DropSchedule { .. }
+        | Command::RecordProgress(_) => schedules::define_schedule(catalog, command, changes)?,
         Command::GiveUpVnode { .. }
         | Command::RegisterNode(_)
         | Command::AlterNode { .. }
@@ -235,7 +242,7 @@ fn check_limit(limit: &str, most: Option<u32>, wanted: usize) -> Result<()> {
 fn check_name(what: &str, name: &str) -> Result<()> {
     let wrong = if name.trim().is_empty() {
         "must not be blank"
-    } else if name.contains('/') && !["table", "column", "index", "constraint"].contains(&what) {
+    } else if name.contains('/') && !NAMES_WITH_SLASHES.contains(&what) {
         "must not contain \"/\""
     } else if name.contains('\0') {
         "must not contain a zero byte"

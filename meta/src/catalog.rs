@@ -3,14 +3,15 @@
 mod nodes;
 mod retention;
 mod rows;
+mod schedules;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::time::Span;
 use model::{
-    BucketId, DatabaseId, NodeId, PolicyId, ReplicaSetId, TableId, TableSchema, TenantId,
-    TimeRange, UserId, VnodeId,
+    BucketId, DatabaseId, NodeId, PolicyId, ReplicaSetId, ScheduleId, TableId, TableSchema,
+    TenantId, TimeRange, UserId, VnodeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +19,7 @@ use crate::limits::{ObjectLimits, Rates};
 pub use nodes::{Node, NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms};
 pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
 pub(crate) use rows::{Change, Entity, Key};
+pub use schedules::{Progress, Schedule, ScheduleDefinition, ScheduleKind};
 
 /// A tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -376,6 +378,8 @@ pub(crate) struct Counters {
     pub(crate) cluster: u64,
     #[serde(default)]
     pub(crate) policy: u32,
+    #[serde(default)]
+    pub(crate) schedule: u32,
     /// Ids of vnodes, from before the first to the last, that a restored catalog leaves out: others may have been given them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) vnodes_skipped: Option<(u64, u64)>,
@@ -403,6 +407,7 @@ impl Counters {
             cluster: self.cluster,
             transactions: self.transactions,
             policy: one(self.policy),
+            schedule: one(self.schedule),
             vnodes_skipped: Some((
                 self.vnodes_skipped.map_or(self.vnode, |(first, _)| first),
                 other(self.vnode),
@@ -423,6 +428,7 @@ pub struct Catalog {
     nodes: BTreeMap<NodeId, Arc<Node>>,
     views: BTreeMap<TableId, Arc<View>>,
     policies: BTreeMap<PolicyId, Arc<PlacementPolicy>>,
+    schedules: BTreeMap<ScheduleId, Arc<Schedule>>,
     database_names: BTreeMap<(TenantId, String), DatabaseId>,
     table_names: BTreeMap<(DatabaseId, String), TableId>,
     /// The table of each index.
@@ -723,6 +729,7 @@ impl Catalog {
             Entity::Policy(policy) => {
                 self.policies.insert(policy.id, Arc::new(policy));
             }
+            Entity::Schedule(one) => drop(self.schedules.insert(one.id, Arc::new(one))),
         }
     }
 
@@ -769,6 +776,7 @@ impl Catalog {
             Key::Node(id) => drop(self.nodes.remove(&id)),
             Key::View(id) => drop(self.views.remove(&id)),
             Key::Policy(id) => drop(self.policies.remove(&id)),
+            Key::Schedule(id) => drop(self.schedules.remove(&id)),
         }
     }
 }

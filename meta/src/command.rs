@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use model::ordinary::{OrdinaryTable, Relation};
 use model::{
-    BucketId, Codec, ColumnKind, DatabaseId, NodeId, PolicyId, ReplicaSetId, Shape, TableId,
-    TenantId, TransactionId, UserId, VnodeId,
+    BucketId, Codec, ColumnKind, DatabaseId, NodeId, PolicyId, ReplicaSetId, ScheduleId, Shape,
+    TableId, TenantId, TransactionId, UserId, VnodeId,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{
-    DatabaseOptions, GrantObject, Level, NodeRoles, NodeState, PlacementTerms, Role, SystemRole,
+    DatabaseOptions, GrantObject, Level, NodeRoles, NodeState, PlacementTerms, Progress, Role,
+    ScheduleDefinition, SystemRole,
 };
 use crate::commits::Commit;
 use crate::error::{Error, Result};
@@ -309,6 +310,20 @@ pub enum Command {
         /// Which.
         policy: PolicyId,
     },
+    /// Creates a schedule.
+    CreateSchedule {
+        /// What it runs, and when.
+        definition: ScheduleDefinition,
+        /// The caller's clock, nanoseconds: the first run is due after this time.
+        now: i64,
+    },
+    /// Removes a schedule.
+    DropSchedule {
+        /// Which.
+        schedule: ScheduleId,
+    },
+    /// Records how far schedules have run. Dropped schedules and older progress are ignored.
+    RecordProgress(Vec<(ScheduleId, Progress)>),
     /// Gives up that a vnode which is being filled takes the place of another, or comes at all.
     GiveUpVnode {
         /// The vnode that is being filled.
@@ -382,6 +397,7 @@ impl Command {
                 | Self::HideDatabase { .. }
                 | Self::DropHiddenDatabase { .. }
                 | Self::DropTable { .. }
+                | Self::DropSchedule { .. }
                 | Self::EnableTransactions
                 | Self::Settle(_)
                 | Self::ExpectTable { .. }
@@ -437,6 +453,8 @@ impl Formats {
     pub const SLASHES: u32 = 4;
     /// The first version with retention policies.
     pub const RETENTION_POLICIES: u32 = 4;
+    /// The first version with schedules.
+    pub const SCHEDULES: u32 = 4;
 }
 
 /// A change of a node.
@@ -655,6 +673,8 @@ impl Command {
                 | Self::RebuildVnode { .. }
                 | Self::GiveUpVnode { .. }
                 | Self::AlterPolicy { .. }
+                | Self::DropSchedule { .. }
+                | Self::RecordProgress(_)
                 | Self::PreferVnode { .. }
                 | Self::RemoveVnode { .. }
                 | Self::DropHiddenTenant { .. }

@@ -17,6 +17,7 @@
 //! | `placement` | which nodes get new vnodes                                            |
 //! | `limits`  | what a tenant may have and ask for                                      |
 //! | `rates`   | token buckets that nodes share                                          |
+//! | `timetable` | which runs of schedules start when, and what is recorded of them     |
 //!
 //! Invariant: apply asks nobody: no clock, no randomness, no IO decides what a command does.
 //! Change an entity: also touch docs/formats/meta.md.
@@ -36,14 +37,16 @@ mod rates;
 mod rocks_log;
 mod service;
 mod store;
+mod timetable;
 mod verify;
 
 pub use apply::{FIRST_DATABASE, FIRST_TENANT, cluster_number, pause_before_bucket};
 pub use backup::{dump, restore};
 pub use catalog::{
     Bucket, Catalog, CustomRole, Database, DatabaseOptions, Grant, GrantObject, Level, Node,
-    NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms, Precision, ReplicaSet,
-    Role, SystemRole, Table, Tenant, User, View, VnodePlace, VnodeState,
+    NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms, Precision, Progress,
+    ReplicaSet, Role, Schedule, ScheduleDefinition, ScheduleKind, SystemRole, Table, Tenant, User,
+    View, VnodePlace, VnodeState,
 };
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use client::MetaClient;
@@ -60,4 +63,5 @@ pub use placement::NodeLoad;
 pub use rocks_log::cut;
 pub use service::NodeReport;
 pub use store::MetaStore;
+pub use timetable::{Outcome, Run, Timetable};
 pub use verify::{Damage, read_catalog, verify};

@@ -58,6 +58,10 @@ id!(
     PolicyId(u32)
 );
 id!(
+    /// A task that runs at fixed intervals.
+    ScheduleId(u32)
+);
+id!(
     /// A machine of the cluster.
     NodeId(u64)
 );

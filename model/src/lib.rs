@@ -42,8 +42,8 @@ pub use clock::{Clock, SystemClock};
 pub use codec::Codec;
 pub use error::ErrorKind;
 pub use ids::{
-    BucketId, ColumnId, DatabaseId, NodeId, PolicyId, ReplicaSetId, SeriesId, TableId, TenantId,
-    TransactionId, UserId, VnodeId,
+    BucketId, ColumnId, DatabaseId, NodeId, PolicyId, ReplicaSetId, ScheduleId, SeriesId, TableId,
+    TenantId, TransactionId, UserId, VnodeId,
 };
 pub use points::Points;
 pub use schema::{Column, ColumnKind, TableSchema, ValueType};

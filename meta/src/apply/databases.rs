@@ -12,6 +12,7 @@ use crate::limits::ObjectLimits;
 
 use super::policies::policy_of;
 use super::roles::forget_objects;
+use super::schedules::drop_schedules;
 use super::tenants::tenant_of;
 use super::views::drop_views;
 use super::{Changes, FIRST_DATABASE, MINUTE_NS, check_free, check_limit, check_name};
@@ -246,6 +247,7 @@ pub(super) fn remove_database(catalog: &Catalog, database: &Database, changes: &
         changes.delete(Key::Table(table.id));
     }
     drop_views(catalog, database.id, changes);
+    drop_schedules(catalog, (database.tenant, Some(database.id)), changes);
     for bucket in catalog.database_buckets(database.id) {
         changes.delete(Key::Bucket(bucket.id));
     }

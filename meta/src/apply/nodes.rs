@@ -52,6 +52,10 @@ pub(super) fn register_node(
         let message = format!("node \"{name}\" is of a version without transactions: upgrade it");
         return refuse(ErrorKind::Conflict, message);
     }
+    if catalog.schedules().next().is_some() && reads.catalog < Formats::SCHEDULES {
+        let message = format!("node \"{name}\" is of a version without schedules: upgrade it");
+        return refuse(ErrorKind::Conflict, message);
+    }
     // Whoever listens there now is the node that asks: one with an empty directory, say.
     let others = catalog.nodes().filter(|node| node.identity != identity);
     for other in others.filter(|node| !addr.is_empty() && node.addr == addr) {

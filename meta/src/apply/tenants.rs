@@ -11,6 +11,7 @@ use crate::limits::{ObjectLimits, Rates};
 
 use super::databases::{new_database, options_within, remove_database};
 use super::roles::change_roles;
+use super::schedules::drop_schedules;
 use super::users::user_of;
 use super::{Changes, FIRST_DATABASE, FIRST_TENANT, check_free, check_limit, check_name};
 
@@ -144,6 +145,7 @@ fn drop_tenant(catalog: &Catalog, id: TenantId, changes: &mut Changes) -> Result
     for database in catalog.named_databases(id) {
         remove_database(catalog, database, changes);
     }
+    drop_schedules(catalog, (id, None), changes);
     changes.delete(Key::Tenant(id));
     Ok(())
 }

@@ -6,6 +6,7 @@ use crate::catalog::{Catalog, Entity, Key, Tenant, User};
 use crate::command::{NewUser, UserChange};
 use crate::error::{Error, Result};
 
+use super::schedules::check_owns_no_schedule;
 use super::{Changes, FIRST_USER, check_name};
 
 pub(super) fn create_user(catalog: &Catalog, user: NewUser, changes: &mut Changes) -> Result<()> {
@@ -65,6 +66,7 @@ pub(super) fn drop_user(catalog: &Catalog, id: UserId, changes: &mut Changes) ->
     if user_of(catalog, id)?.name == FIRST_USER {
         return Err(protected());
     }
+    check_owns_no_schedule(catalog, user_of(catalog, id)?)?;
     for tenant in catalog.tenants().filter(|tenant| tenant.members.contains_key(&id)) {
         let mut tenant = Tenant::clone(tenant);
         tenant.members.remove(&id);

@@ -1,9 +1,11 @@
 //! The stored rows of the catalog, their keys, and changes to them.
 
-use model::{BucketId, DatabaseId, NodeId, PolicyId, TableId, TenantId, UserId};
+use model::{BucketId, DatabaseId, NodeId, PolicyId, ScheduleId, TableId, TenantId, UserId};
 use serde::{Deserialize, Serialize};
 
-use super::{Bucket, Counters, Database, Node, PlacementPolicy, Table, Tenant, User, View};
+use super::{
+    Bucket, Counters, Database, Node, PlacementPolicy, Schedule, Table, Tenant, User, View,
+};
 use crate::commits::SessionCommits;
 
 /// One stored row of the catalog.
@@ -18,6 +20,7 @@ pub(crate) enum Entity {
     Node(Node),
     View(View),
     Policy(PlacementPolicy),
+    Schedule(Schedule),
     /// Stored with the catalog, but not part of `Catalog`.
     Commits(SessionCommits),
 }
@@ -35,6 +38,7 @@ pub(crate) enum Key {
     View(TableId),
     Policy(PolicyId),
     Commits(u64),
+    Schedule(ScheduleId),
 }
 
 /// A change of the catalog.
@@ -66,6 +70,7 @@ impl Entity {
             Self::Node(node) => Key::Node(node.id),
             Self::View(view) => Key::View(view.id),
             Self::Policy(policy) => Key::Policy(policy.id),
+            Self::Schedule(schedule) => Key::Schedule(schedule.id),
             Self::Commits(commits) => Key::Commits(commits.session),
         }
     }
@@ -86,6 +91,7 @@ impl Key {
             Self::View(id) => (7, id.0),
             Self::Policy(id) => (8, id.0),
             Self::Commits(session) => return [&[9][..], &session.to_be_bytes()].concat(),
+            Self::Schedule(id) => (10, id.0),
         };
         let mut bytes = vec![kind];
         bytes.extend_from_slice(&u32::to_be_bytes(id));
@@ -106,6 +112,7 @@ impl Key {
             6 => Self::Node(NodeId(u64::from(id))),
             7 => Self::View(TableId(id)),
             8 => Self::Policy(PolicyId(id)),
+            10 => Self::Schedule(ScheduleId(id)),
             _ => return None,
         })
     }

@@ -9,6 +9,8 @@
     reason = "tests say what they want, and stop where they do not get it"
 )]
 
+mod schedules;
+
 use meta::{Command, MetaMachine, MetaNode, MetaStore, Reply};
 use model::NodeId;
 use replication::suite::{self, Fresh};

@@ -1,0 +1,105 @@
+//! Creates and drops schedules, and records their progress.
+
+use model::{DatabaseId, ErrorKind, ScheduleId, TenantId};
+
+use super::databases::database_of;
+use super::tenants::tenant_of;
+use super::users::user_of;
+use super::{Changes, check_name, nested};
+use crate::catalog::{Catalog, Entity, Key, Progress, Schedule, ScheduleDefinition, User};
+use crate::command::Command;
+use crate::error::{Error, Result};
+
+/// The most schedules of a tenant.
+const SCHEDULES_MAX: usize = 1_000;
+/// The longest text of a task.
+const TEXT_BYTES_MAX: usize = 64 << 10;
+const SECOND_NS: i64 = 1_000_000_000;
+/// The longest interval and delay: ten years.
+const EVERY_NS_MAX: i64 = 3_660 * 86_400 * SECOND_NS;
+
+pub(super) fn define_schedule(
+    catalog: &Catalog,
+    command: Command,
+    changes: &mut Changes,
+) -> Result<()> {
+    match command {
+        Command::CreateSchedule { definition, now } => {
+            check(catalog, &definition)?;
+            changes.counters.schedule += 1;
+            let id = ScheduleId(changes.counters.schedule);
+            let progress = Progress { passed: now, ..Progress::default() };
+            changes.put(Entity::Schedule(Schedule { id, definition, progress }));
+        }
+        Command::DropSchedule { schedule } => changes.delete(Key::Schedule(schedule)),
+        Command::RecordProgress(records) => {
+            for (id, progress) in records {
+                // A former leader may still report what it did.
+                let Some(old) = catalog.schedule_by_id(id) else { continue };
+                if progress.passed >= old.progress.passed && progress != old.progress {
+                    let definition = old.definition.clone();
+                    changes.put(Entity::Schedule(Schedule { id, definition, progress }));
+                }
+            }
+        }
+        _ => return Err(nested()),
+    }
+    Ok(())
+}
+
+fn check(catalog: &Catalog, definition: &ScheduleDefinition) -> Result<()> {
+    let ScheduleDefinition { name, tenant, database, kind, .. } = definition;
+    check_name("schedule", name)?;
+    tenant_of(catalog, *tenant)?;
+    user_of(catalog, definition.owner)?;
+    database.map(|database| database_of(catalog, database)).transpose()?;
+    if catalog.schedule(*tenant, *database, *kind, name).is_some() {
+        return Err(Error::exists(kind.name(), name));
+    }
+    let refuse = |kind, message: &str| Err(Error::refused(kind, message));
+    if !(SECOND_NS..=EVERY_NS_MAX).contains(&definition.every_ns) {
+        let message = "the interval of a schedule must be between one second and ten years";
+        return refuse(ErrorKind::InvalidInput, message);
+    }
+    if !(0..=EVERY_NS_MAX).contains(&definition.delay_ns) {
+        let message = "the delay of a schedule must be between zero and ten years";
+        return refuse(ErrorKind::InvalidInput, message);
+    }
+    if definition.text.len() > TEXT_BYTES_MAX {
+        let message = format!("the text of a schedule has at most {TEXT_BYTES_MAX} bytes");
+        return refuse(ErrorKind::LimitReached, &message);
+    }
+    if catalog.schedules().filter(|one| one.definition.tenant == *tenant).count() >= SCHEDULES_MAX {
+        let message = format!("a tenant has at most {SCHEDULES_MAX} schedules");
+        return refuse(ErrorKind::LimitReached, &message);
+    }
+    Ok(())
+}
+
+/// Drops the schedules of a database, or those of a tenant that have no database.
+pub(super) fn drop_schedules(
+    catalog: &Catalog,
+    place: (TenantId, Option<DatabaseId>),
+    changes: &mut Changes,
+) {
+    for schedule in catalog.schedules() {
+        if (schedule.definition.tenant, schedule.definition.database) == place {
+            changes.delete(Key::Schedule(schedule.id));
+        }
+    }
+}
+
+/// Refuses to drop a user whose schedules would then stop unnoticed.
+pub(super) fn check_owns_no_schedule(catalog: &Catalog, user: &User) -> Result<()> {
+    let Some(owned) = catalog.active_schedules().find(|one| one.definition.owner == user.id) else {
+        return Ok(());
+    };
+    let ScheduleDefinition { name, kind, tenant, .. } = &owned.definition;
+    let message = format!(
+        "user \"{}\" owns the {} \"{name}\" of tenant \"{}\": drop that first",
+        user.name,
+        kind.name(),
+        tenant_of(catalog, *tenant)?.name
+    );
+    Err(Error::refused(ErrorKind::Conflict, message))
+}

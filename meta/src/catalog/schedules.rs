@@ -1,0 +1,132 @@
+//! Schedules: tasks that run at fixed intervals, and how far each has come.
+
+use std::sync::Arc;
+
+use model::{DatabaseId, ScheduleId, TenantId, UserId};
+use serde::{Deserialize, Serialize};
+
+use super::Catalog;
+
+/// A task that runs at fixed intervals.
+// FORMAT: docs/formats/meta.md, v1
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Schedule {
+    /// Its id.
+    pub id: ScheduleId,
+    /// What it runs, and when.
+    pub definition: ScheduleDefinition,
+    /// How far it has run. The node that runs it may be up to a minute ahead.
+    pub progress: Progress,
+}
+
+/// What a schedule runs, and when.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScheduleDefinition {
+    /// Its name, unique among the schedules of its tenant, database and kind.
+    pub name: String,
+    /// Its tenant.
+    pub tenant: TenantId,
+    /// Its database, if it belongs to one.
+    pub database: Option<DatabaseId>,
+    /// The user whose rights it runs with.
+    pub owner: UserId,
+    /// The kind of task.
+    pub kind: ScheduleKind,
+    /// The task, in a form that its kind defines.
+    pub text: String,
+    /// The interval, nanoseconds. Runs are due at its multiples since 1970, plus the offset.
+    pub every_ns: i64,
+    /// Shifts the times at which runs are due, nanoseconds.
+    pub offset_ns: i64,
+    /// How long after it is due a run starts, so that late rows can arrive; nanoseconds.
+    pub delay_ns: i64,
+}
+
+/// The kind of task that a schedule runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ScheduleKind {
+    /// A recording rule. Its text is a PromQL expression.
+    Rule,
+    /// A continuous query of InfluxQL.
+    ContinuousQuery,
+    /// A backup.
+    Backup,
+}
+
+/// How far a schedule has run. Times are those at which runs were due, in nanoseconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// No run that was due at or before this time is left to do.
+    pub passed: i64,
+    /// The last run that succeeded.
+    pub succeeded: Option<i64>,
+    /// Why the last run failed, if it did.
+    pub error: Option<String>,
+    /// How many runs were left out because they were too old to catch up on.
+    pub skipped: u64,
+}
+
+impl ScheduleKind {
+    /// Returns the name that people read.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Rule => "rule",
+            Self::ContinuousQuery => "continuous query",
+            Self::Backup => "backup",
+        }
+    }
+
+    /// Returns how many of the latest due runs are still done after a pause.
+    pub(crate) fn catch_up_max(self) -> i64 {
+        match self {
+            Self::Rule | Self::ContinuousQuery => 60,
+            // A backup holds the present, whenever it was due.
+            Self::Backup => 1,
+        }
+    }
+}
+
+impl ScheduleDefinition {
+    /// Returns the first time after `time` at which a run is due.
+    pub fn due_after(&self, time: i64) -> i64 {
+        let every = i128::from(self.every_ns.max(1));
+        let into_interval = (i128::from(time) - i128::from(self.offset_ns)).rem_euclid(every);
+        i64::try_from(i128::from(time) - into_interval + every).unwrap_or(i64::MAX)
+    }
+}
+
+impl Catalog {
+    /// Returns the schedules of all tenants, by id.
+    pub fn schedules(&self) -> impl Iterator<Item = &Arc<Schedule>> {
+        self.schedules.values()
+    }
+
+    /// Returns the schedules that run: those whose tenant and database do not wait to be dropped.
+    pub fn active_schedules(&self) -> impl Iterator<Item = &Arc<Schedule>> {
+        self.schedules().filter(|schedule| {
+            let ScheduleDefinition { tenant, database, .. } = schedule.definition;
+            let is_there = |id| self.database_by_id(id).is_some_and(|one| one.drop_at.is_none());
+            self.tenant_by_id(tenant).is_some_and(|tenant| tenant.drop_at.is_none())
+                && database.is_none_or(is_there)
+        })
+    }
+
+    /// Returns a schedule by id.
+    pub fn schedule_by_id(&self, id: ScheduleId) -> Option<&Arc<Schedule>> {
+        self.schedules.get(&id)
+    }
+
+    /// Returns a schedule by name.
+    pub fn schedule(
+        &self,
+        tenant: TenantId,
+        database: Option<DatabaseId>,
+        kind: ScheduleKind,
+        name: &str,
+    ) -> Option<&Arc<Schedule>> {
+        self.schedules().find(|schedule| {
+            let one = &schedule.definition;
+            (one.tenant, one.database, one.kind) == (tenant, database, kind) && one.name == name
+        })
+    }
+}

@@ -1,0 +1,223 @@
+//! Decides which runs of schedules start, and when their progress is recorded in the catalog.
+//! It has no clock and does no IO: the node of the leading meta member drives one for each term.
+//!
+//! Invariant: the runs of one schedule never overlap and start in the order in which they are due.
+//! Progress is recorded late, so the next leader repeats up to a minute of runs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::ScheduleId;
+
+use crate::catalog::{Catalog, Progress, Schedule, ScheduleKind};
+use crate::command::Command;
+
+const SECOND_NS: i64 = 1_000_000_000;
+/// The most runs at once.
+const RUNS_MAX: usize = 4;
+/// The most backups among them. Backups are long and must leave room for the others.
+const BACKUPS_MAX: usize = 1;
+/// Progress is recorded once the catalog is this far behind.
+const LAG_NS_MAX: i64 = 60 * SECOND_NS;
+/// The shortest time between two commands that record progress.
+const RECORD_PAUSE_NS: i64 = 5 * SECOND_NS;
+/// The longest pause before an interrupted run is tried again. Pauses double from one second.
+const RETRY_PAUSE_NS_MAX: i64 = 300 * SECOND_NS;
+/// The longest error message that is kept.
+const ERROR_BYTES_MAX: usize = 1_024;
+
+/// One run of a schedule.
+#[derive(Clone, Debug)]
+pub struct Run {
+    /// The schedule.
+    pub schedule: Arc<Schedule>,
+    /// When the run was due, nanoseconds: the end of the interval that it covers.
+    pub due: i64,
+}
+
+/// How a run ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// It succeeded.
+    Done,
+    /// It failed and would fail again. The schedule goes on with its next run.
+    Failed(String),
+    /// Something was unavailable. The run is tried again.
+    Interrupted(String),
+}
+
+/// The state of all schedules on the node that runs them.
+#[derive(Debug, Default)]
+pub struct Timetable {
+    entries: BTreeMap<ScheduleId, Entry>,
+    recorded_at: Option<i64>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    /// As the catalog has it.
+    schedule: Arc<Schedule>,
+    progress: Progress,
+    is_running: bool,
+    /// After an interrupted run: when it is tried again, and the pause before that.
+    retry: Option<(i64, i64)>,
+}
+
+impl Timetable {
+    /// Takes over the schedules of a catalog. Returns those that were running and are gone: their runs must be cancelled.
+    pub fn follow(&mut self, catalog: &Catalog) -> Vec<ScheduleId> {
+        let mut before = std::mem::take(&mut self.entries);
+        for schedule in catalog.active_schedules() {
+            let mut entry = before.remove(&schedule.id).unwrap_or_else(|| Entry {
+                schedule: Arc::clone(schedule),
+                progress: schedule.progress.clone(),
+                is_running: false,
+                retry: None,
+            });
+            if schedule.progress.passed > entry.progress.passed {
+                entry.progress = schedule.progress.clone();
+            }
+            entry.schedule = Arc::clone(schedule);
+            self.entries.insert(schedule.id, entry);
+        }
+        before.into_iter().filter(|(_, entry)| entry.is_running).map(|(id, _)| id).collect()
+    }
+
+    /// Returns the runs to start now, those that have waited longest first.
+    pub fn start(&mut self, now: i64) -> Vec<Run> {
+        let waiting = self.entries.iter().filter(|(_, entry)| !entry.is_running);
+        let mut waiting: Vec<_> = waiting.map(|(id, entry)| (entry.starts_at(), *id)).collect();
+        waiting.retain(|(starts_at, _)| *starts_at <= now);
+        waiting.sort_unstable();
+        let (mut load, mut runs) = (self.load(), Vec::new());
+        for (_, id) in waiting {
+            let entry = self.entries.get_mut(&id).filter(|entry| load.has_room_for(entry));
+            let Some(entry) = entry else { continue };
+            entry.skip_old_runs(now);
+            entry.is_running = true;
+            load.add(entry);
+            runs.push(Run { schedule: Arc::clone(&entry.schedule), due: entry.next_due() });
+        }
+        runs
+    }
+
+    /// Notes how a run ended.
+    pub fn finish(&mut self, run: &Run, outcome: Outcome, now: i64) {
+        let Some(entry) = self.entries.get_mut(&run.schedule.id) else { return };
+        entry.is_running = false;
+        let last_pause = entry.retry.take().map(|(_, pause)| pause);
+        let progress = &mut entry.progress;
+        if matches!(outcome, Outcome::Interrupted(_)) {
+            let longest = RETRY_PAUSE_NS_MAX.min(run.schedule.definition.every_ns);
+            let pause = last_pause.map_or(SECOND_NS, |pause| pause * 2).min(longest);
+            entry.retry = Some((now.saturating_add(pause), pause));
+        } else {
+            progress.passed = progress.passed.max(run.due);
+        }
+        progress.error = match outcome {
+            Outcome::Done => {
+                progress.succeeded = Some(run.due);
+                None
+            }
+            Outcome::Failed(mut message) | Outcome::Interrupted(mut message) => {
+                message.truncate(message.floor_char_boundary(ERROR_BYTES_MAX));
+                Some(message)
+            }
+        };
+    }
+
+    /// Returns the command that records progress, if it is time for one. If it is lost, a later call returns it again.
+    pub fn record(&mut self, now: i64) -> Option<Command> {
+        // A clock that was set back must not hold records up.
+        self.recorded_at = self.recorded_at.map(|at| at.min(now));
+        if self.records_at()? > now {
+            return None;
+        }
+        self.recorded_at = Some(now);
+        self.record_all()
+    }
+
+    /// Returns the command that records all progress that the catalog lacks, if there is any.
+    pub fn record_all(&self) -> Option<Command> {
+        let ahead = self.entries.iter().filter(|(_, one)| one.progress != one.schedule.progress);
+        let records: Vec<_> = ahead.map(|(id, entry)| (*id, entry.progress.clone())).collect();
+        (!records.is_empty()).then_some(Command::RecordProgress(records))
+    }
+
+    /// Returns when there is something to start or to record, unless a run ends or the catalog changes before.
+    pub fn wakes_at(&self) -> Option<i64> {
+        let load = self.load();
+        let waiting = self.entries.values().filter(|one| !one.is_running && load.has_room_for(one));
+        waiting.map(Entry::starts_at).chain(self.records_at()).min()
+    }
+
+    /// Returns how far a schedule has run, which may be further than the catalog says.
+    pub fn progress(&self, id: ScheduleId) -> Option<&Progress> {
+        self.entries.get(&id).map(|entry| &entry.progress)
+    }
+
+    fn records_at(&self) -> Option<i64> {
+        let earliest = self.recorded_at.map_or(i64::MIN, |at| at.saturating_add(RECORD_PAUSE_NS));
+        self.entries.values().any(Entry::needs_record).then_some(earliest)
+    }
+
+    fn load(&self) -> Load {
+        let mut load = Load::default();
+        self.entries.values().filter(|entry| entry.is_running).for_each(|entry| load.add(entry));
+        load
+    }
+}
+
+impl Entry {
+    fn next_due(&self) -> i64 {
+        self.schedule.definition.due_after(self.progress.passed)
+    }
+
+    fn starts_at(&self) -> i64 {
+        let planned = self.next_due().saturating_add(self.schedule.definition.delay_ns);
+        self.retry.map_or(planned, |(at, _)| at.max(planned))
+    }
+
+    fn skip_old_runs(&mut self, now: i64) {
+        let definition = &self.schedule.definition;
+        let next = self.next_due();
+        let late = now.saturating_sub(definition.delay_ns).saturating_sub(next);
+        let excess = late / definition.every_ns + 1 - definition.kind.catch_up_max();
+        if excess > 0 {
+            self.progress.passed = next + (excess - 1) * definition.every_ns;
+            self.progress.skipped += excess.unsigned_abs();
+        }
+    }
+
+    /// Returns whether the catalog is far behind, or lacks the first success or a new error.
+    fn needs_record(&self) -> bool {
+        let (own, recorded) = (&self.progress, &self.schedule.progress);
+        let lag_max = match self.schedule.definition.kind {
+            // Repeating one is expensive.
+            ScheduleKind::Backup => 1,
+            ScheduleKind::Rule | ScheduleKind::ContinuousQuery => LAG_NS_MAX,
+        };
+        own.passed.saturating_sub(recorded.passed) >= lag_max
+            || own.error.is_some() != recorded.error.is_some()
+            || own.succeeded.is_some() != recorded.succeeded.is_some()
+    }
+}
+
+/// What runs at the moment.
+#[derive(Clone, Copy, Debug, Default)]
+struct Load {
+    runs: usize,
+    backups: usize,
+}
+
+impl Load {
+    fn has_room_for(self, entry: &Entry) -> bool {
+        let is_backup = entry.schedule.definition.kind == ScheduleKind::Backup;
+        self.runs < RUNS_MAX && (!is_backup || self.backups < BACKUPS_MAX)
+    }
+
+    fn add(&mut self, entry: &Entry) {
+        self.runs += 1;
+        self.backups += usize::from(entry.schedule.definition.kind == ScheduleKind::Backup);
+    }
+}
