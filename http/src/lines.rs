@@ -18,7 +18,7 @@ use arrow::array::{
 };
 use foldhash::fast::RandomState;
 use memchr::{memchr, memchr_iter, memmem};
-use query::RowBatch;
+use query::{RowBatch, TagSet};
 
 use pieces::Piece;
 pub use pieces::parse;
@@ -155,7 +155,7 @@ fn quoted_end(bytes: &[u8]) -> Option<usize> {
 #[derive(Clone, Debug)]
 struct Head {
     table: String,
-    tags: Vec<(String, String)>,
+    tags: TagSet,
 }
 
 /// What the lines read so far say, and what is kept so that the next costs no allocation.
@@ -456,7 +456,7 @@ fn parse_head(head: &[u8], split: Split) -> Result<Head, String> {
         }
         tags.push((name, value));
     }
-    Ok(Head { table, tags })
+    Ok(Head { table, tags: TagSet::new(&tags) })
 }
 
 /// Reads the fields; returns what follows them.

@@ -139,6 +139,6 @@ fn datapoint(batch: &RowBatch, row: usize) -> Value {
         "metric": batch.table,
         "timestamp": batch.times[row] / 1_000_000,
         "value": batch.fields[0].1.as_primitive::<Float64Type>().value(row),
-        "tags": tags.map(|(tag, value)| (label_of(tag), value.as_str())).collect::<Value>(),
+        "tags": tags.map(|(tag, value)| (label_of(tag), value)).collect::<Value>(),
     })
 }

@@ -31,5 +31,9 @@ fn message<T: Message + Default>(call: &Call, bytes_max: usize) -> Result<T, Fai
         let message = format!("the message unpacks to more than {bytes_max} bytes");
         return Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "54000", message));
     }
-    T::decode(bytes).map_err(|error| Failure::bad_request(format!("not a remote message: {error}")))
+    T::decode(bytes).map_err(malformed)
+}
+
+fn malformed(error: impl std::fmt::Display) -> Failure {
+    Failure::bad_request(format!("not a remote message: {error}"))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Float64Array};
 use foldhash::fast::RandomState;
-use query::{Error, RowBatch, Session, Written};
+use query::{Error, RowBatch, Session, TagSet, Written};
 
 /// The field that holds a sample.
 pub(crate) const VALUE: &str = "value";
@@ -24,11 +24,9 @@ pub(crate) struct Stored {
     pub(crate) written: Written,
 }
 
-type Tags = Vec<(String, String)>;
-
 #[derive(Debug, Default)]
 struct Table {
-    numbers: HashMap<Tags, u32, RandomState>,
+    numbers: HashMap<TagSet, u32, RandomState>,
     row_series: Vec<u32>,
     times: Vec<i64>,
     /// `None` where a series ends.
@@ -36,9 +34,9 @@ struct Table {
 }
 
 /// Returns the tag a label is kept as.
-pub(crate) fn tag_of(label: String) -> String {
-    if TAKEN.contains(&label.trim_start_matches('_')) {
-        return format!("_{label}");
+pub(crate) fn tag_of<Text: AsRef<str> + From<String>>(label: Text) -> Text {
+    if TAKEN.contains(&label.as_ref().trim_start_matches('_')) {
+        return format!("_{}", label.as_ref()).into();
     }
     label
 }
@@ -56,20 +54,20 @@ impl Samples {
     pub(crate) fn add(
         &mut self,
         metric: &str,
-        mut tags: Tags,
+        mut tags: Vec<(impl AsRef<str> + Ord, impl AsRef<str> + Ord)>,
         samples: impl ExactSizeIterator<Item = (i64, Option<f64>)>,
     ) {
         if samples.len() == 0 {
             return;
         }
-        tags.retain(|(_, value)| !value.is_empty());
-        tags.sort();
+        tags.retain(|(_, value)| !value.as_ref().is_empty());
+        tags.sort_unstable();
         let table = match self.tables.get_mut(metric) {
             Some(table) => table,
             None => self.tables.entry(metric.to_owned()).or_default(),
         };
         let next = table.numbers.len() as u32;
-        let number = *table.numbers.entry(tags).or_insert(next);
+        let number = *table.numbers.entry(TagSet::new(&tags)).or_insert(next);
         for (time, value) in samples {
             table.row_series.push(number);
             table.times.push(time);
@@ -88,7 +86,7 @@ impl Samples {
 
 impl Table {
     fn finish(self, table: String) -> RowBatch {
-        let mut series = vec![Tags::new(); self.numbers.len()];
+        let mut series = vec![TagSet::default(); self.numbers.len()];
         for (tags, number) in self.numbers {
             series[number as usize] = tags;
         }

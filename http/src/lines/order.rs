@@ -75,7 +75,7 @@ fn rows_with_shared_fields(batches: &[Numbered]) -> Vec<Row> {
         }
         let mut of_series = Vec::with_capacity(rows.series.len());
         for tags in &rows.series {
-            let (mut tags, next) = (Vec::from_iter(tags), numbers.len());
+            let (mut tags, next) = (Vec::from_iter(tags.iter()), numbers.len());
             tags.sort_unstable();
             of_series.push(*numbers.entry((&rows.table, tags)).or_insert(next));
         }

@@ -26,8 +26,7 @@ fn all_types_escapes_and_times_are_read() {
     let batches = ok(text);
     let [batch] = batches.as_slice() else { panic!("{batches:?}") };
     assert_eq!(batch.table, "my table");
-    let tags = [("tag,a", "x y"), ("b", "=")].map(|(a, b)| (a.to_owned(), b.to_owned()));
-    assert_eq!(batch.series, [tags.to_vec()]);
+    assert_eq!(batch.series, [TagSet::new(&[("tag,a", "x y"), ("b", "=")])]);
     assert_eq!(batch.times, [17]);
     let field = |at: usize| &batch.fields[at].1;
     assert_eq!(field(0).as_primitive::<Float64Type>().value(0), 1.5);
@@ -187,7 +186,7 @@ fn random_line(random: &mut StdRng) -> String {
     line
 }
 
-type Row = (String, Vec<(String, String)>, Vec<(String, String)>, i64);
+type Row = (String, TagSet, Vec<(String, String)>, i64);
 
 fn ours(line: &str) -> Result<Row, String> {
     let mut parsed = parse(line.as_bytes(), Precision::Ns, 99, 1);
@@ -219,7 +218,7 @@ fn theirs(line: &str) -> Result<Row, String> {
     });
     Ok((
         line.series.measurement.to_string(),
-        tags.map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+        TagSet::new(&tags.map(|(name, value)| (name.as_str(), value.as_str())).collect::<Vec<_>>()),
         fields.collect(),
         line.timestamp.unwrap_or(99),
     ))
@@ -259,7 +258,7 @@ fn a_quote_in_the_name_of_a_field_is_a_letter() {
 
 #[test]
 fn tags_that_end_in_a_backslash_are_read_in_both_spellings() {
-    let first_tag = |line: &str| ok(line)[0].series[0][0].1.clone();
+    let first_tag = |line: &str| ok(line)[0].series[0].iter().next().unwrap().1.to_owned();
     assert_eq!(first_tag(r"m,p=C:\\,q=1 f=1"), r"C:\");
     assert_eq!(first_tag(r"m,p=C:\\ ,q=1 f=1"), r"C:\ ");
     assert_eq!(first_tag(r"m,p=a\\ b f=1"), r"a\ b");

@@ -33,7 +33,7 @@ pub(crate) fn add_line(
         _ => Err(format!("\"{word}\" is no tag=value")),
     };
     let tags: BTreeMap<_, _> = words.map(tag).collect::<Result<_, _>>()?;
-    samples.add(&metric, tags.into_iter().collect(), std::iter::once(sample));
+    samples.add(&metric, Vec::from_iter(tags), std::iter::once(sample));
     Ok(())
 }
 

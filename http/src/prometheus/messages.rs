@@ -1,11 +1,32 @@
 //! The protocol buffers of remote write 1.0 and 2.0 and of remote read, with the fields that are used here.
 
+use bytes::Bytes;
 use prost::Message;
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct WriteRequest {
+    /// Each is a [`SentSeries`]. They are decoded one after another, into the same memory.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub(super) timeseries: Vec<Bytes>,
+}
+
+/// A [`TimeSeries`] of a write. Its labels are not copied out of the request.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct SentSeries {
     #[prost(message, repeated, tag = "1")]
-    pub(super) timeseries: Vec<TimeSeries>,
+    pub(super) labels: Vec<SentLabel>,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) samples: Vec<Sample>,
+    #[prost(message, repeated, tag = "4")]
+    pub(super) histograms: Vec<Unsupported>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct SentLabel {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) name: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(super) value: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -14,8 +35,6 @@ pub(super) struct TimeSeries {
     pub(super) labels: Vec<Label>,
     #[prost(message, repeated, tag = "2")]
     pub(super) samples: Vec<Sample>,
-    #[prost(message, repeated, tag = "4")]
-    pub(super) histograms: Vec<Unsupported>,
 }
 
 /// A native histogram or an exemplar, of which only the presence is looked at.

@@ -163,7 +163,7 @@ async fn read_table(
                 let labels = labels(table, &tags, &set);
                 let bytes: usize = labels.iter().map(|one| one.name.len() + one.value.len()).sum();
                 take(left, bytes + SERIES_BYTES)?;
-                found.push(TimeSeries { labels, samples: Vec::new(), histograms: Vec::new() });
+                found.push(TimeSeries { labels, samples: Vec::new() });
                 current = Some(set);
             }
             let value =

@@ -1,11 +1,14 @@
 //! Remote write 1.0 and 2.0. A series that is refused costs no other.
 
+use std::borrow::Cow;
+
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use prost::Message;
 
-use super::messages::{Label, Sample, TimeSeries, TimeSeries2, WriteRequest, WriteRequest2};
-use super::{MS_NS, NAME, STALE, message};
+use super::messages::{Sample, SentLabel, SentSeries, WriteRequest, WriteRequest2};
+use super::{MS_NS, NAME, STALE, malformed, message};
 use crate::call::Call;
 use crate::failure::Failure;
 use crate::samples::{Samples, tag_of};
@@ -60,18 +63,13 @@ pub(crate) async fn check(call: Call) -> Result<StatusCode, Failure> {
     Ok(StatusCode::OK)
 }
 
-/// Reads the series of the message that the content type names.
-fn series_of(call: &Call, refused: &mut Refused) -> Result<Vec<TimeSeries>, Failure> {
+/// Returns the samples of the message that the content type names, and what is wrong with the others.
+fn samples_of(call: &Call) -> Result<(Samples, Refused), Failure> {
     let mut parameters = content_type(&call.headers).filter_map(|pair| pair.split_once('='));
     let proto = parameters.find(|(name, _)| name.eq_ignore_ascii_case("proto"));
     match proto.map_or(VERSION_1, |(_, name)| name.trim_matches('"')) {
-        VERSION_1 => Ok(message::<WriteRequest>(call, WRITE_BYTES_MAX)?.timeseries),
-        VERSION_2 => {
-            let request: WriteRequest2 = message(call, WRITE_BYTES_MAX)?;
-            // Version 2 forbids a success if anything was dropped; version 1 does not specify exemplars.
-            refused.exemplars = request.timeseries.iter().map(|one| one.exemplars.len()).sum();
-            with_labels(request)
-        }
+        VERSION_1 => of_version_1(message(call, WRITE_BYTES_MAX)?),
+        VERSION_2 => of_version_2(&message(call, WRITE_BYTES_MAX)?),
         other => {
             let message = format!("message \"{other}\" is neither {VERSION_1} nor {VERSION_2}");
             Err(Failure::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "0A000", message))
@@ -79,8 +77,24 @@ fn series_of(call: &Call, refused: &mut Refused) -> Result<Vec<TimeSeries>, Fail
     }
 }
 
-/// Looks up the labels of a write of version 2.
-fn with_labels(request: WriteRequest2) -> Result<Vec<TimeSeries>, Failure> {
+fn of_version_1(request: WriteRequest) -> Result<(Samples, Refused), Failure> {
+    let (mut samples, mut refused) = (Samples::default(), Refused::default());
+    let mut series = SentSeries::default();
+    for bytes in request.timeseries {
+        series.clear();
+        series.merge(bytes).map_err(malformed)?;
+        let mut labels = Vec::with_capacity(series.labels.len());
+        for SentLabel { name, value } in &series.labels {
+            let text = |bytes| str::from_utf8(bytes).map_err(malformed);
+            labels.push((text(name)?, text(value)?));
+        }
+        refused.note(add_series(&mut samples, labels, &series.samples, series.histograms.len()));
+    }
+    Ok((samples, refused))
+}
+
+fn of_version_2(request: &WriteRequest2) -> Result<(Samples, Refused), Failure> {
+    let (mut samples, mut refused) = (Samples::default(), Refused::default());
     let mut bytes = 0;
     let mut symbol = |index: Option<&u32>| {
         let text = index.and_then(|index| request.symbols.get(*index as usize));
@@ -90,15 +104,16 @@ fn with_labels(request: WriteRequest2) -> Result<Vec<TimeSeries>, Failure> {
             let message = format!("the labels take more than {LABELS_BYTES_MAX} bytes");
             return Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "54000", message));
         }
-        Ok(text.clone())
+        Ok(text.as_str())
     };
-    let series = |TimeSeries2 { labels_refs, samples, histograms, .. }| {
-        let label =
-            |pair: &[u32]| Ok(Label { name: symbol(pair.first())?, value: symbol(pair.get(1))? });
-        let labels = labels_refs.chunks(2).map(label).collect::<Result<_, Failure>>()?;
-        Ok(TimeSeries { labels, samples, histograms })
-    };
-    request.timeseries.into_iter().map(series).collect()
+    for series in &request.timeseries {
+        // Version 2 forbids a success if anything was dropped; version 1 does not specify exemplars.
+        refused.exemplars += series.exemplars.len();
+        let label = |pair: &[u32]| Ok((symbol(pair.first())?, symbol(pair.get(1))?));
+        let labels = series.labels_refs.chunks(2).map(label).collect::<Result<_, Failure>>()?;
+        refused.note(add_series(&mut samples, labels, &series.samples, series.histograms.len()));
+    }
+    Ok((samples, refused))
 }
 
 /// Series that cost no others of their request.
@@ -112,7 +127,8 @@ struct Refused {
 }
 
 impl Refused {
-    fn push(&mut self, reason: String) {
+    fn note(&mut self, added: Result<(), String>) {
+        let Err(reason) = added else { return };
         self.count += 1;
         if self.reasons.len() < REPORTED_MAX {
             self.reasons.push(reason);
@@ -134,43 +150,27 @@ impl Refused {
     }
 }
 
-/// Returns the samples of a request, and what is wrong with the others.
-fn samples_of(call: &Call) -> Result<(Samples, Refused), Failure> {
-    let (mut samples, mut refused) = (Samples::default(), Refused::default());
-    for series in series_of(call, &mut refused)? {
-        if let Err(reason) = add_series(&mut samples, series) {
-            refused.push(reason);
-        }
+fn add_series(
+    samples: &mut Samples,
+    mut labels: Vec<(&str, &str)>,
+    values: &[Sample],
+    histograms: usize,
+) -> Result<(), String> {
+    labels.sort_unstable_by_key(|(name, _)| *name);
+    if let Some(pair) = labels.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+        return Err(format!("label \"{}\" stands twice", pair[0].0));
     }
-    Ok((samples, refused))
-}
-
-fn add_series(samples: &mut Samples, series: TimeSeries) -> Result<(), String> {
-    let TimeSeries { mut labels, samples: values, histograms } = series;
-    labels.sort_by(|one, other| one.name.cmp(&other.name));
-    if let Some(pair) = labels.windows(2).find(|pair| pair[0].name == pair[1].name) {
-        return Err(format!("label \"{}\" stands twice", pair[0].name));
+    let place = labels.iter().position(|(name, value)| *name == NAME && !value.is_empty());
+    let (_, metric) = labels.remove(place.ok_or_else(|| format!("a series without {NAME}"))?);
+    if let Some(sample) = values.iter().find(|one| one.timestamp.checked_mul(MS_NS).is_none()) {
+        return Err(format!("time {} of \"{metric}\" is out of range", sample.timestamp));
     }
-    let (mut metric, mut tags) = (String::new(), Vec::with_capacity(labels.len()));
-    for label in labels {
-        if label.name == NAME {
-            metric = label.value;
-        } else {
-            tags.push((tag_of(label.name), label.value));
-        }
-    }
-    if metric.is_empty() {
-        return Err(format!("a series without {NAME}"));
-    }
-    let nanoseconds = |sample: &Sample| {
-        let time = sample.timestamp.checked_mul(MS_NS);
-        let out = || format!("time {} of \"{metric}\" is out of range", sample.timestamp);
-        let value = (sample.value.to_bits() != STALE).then_some(sample.value);
-        Ok::<_, String>((time.ok_or_else(out)?, value))
+    let tags = labels.iter().map(|(name, value)| (tag_of(Cow::Borrowed(*name)), *value)).collect();
+    let stored = |sample: &Sample| {
+        (sample.timestamp * MS_NS, (sample.value.to_bits() != STALE).then_some(sample.value))
     };
-    let all = values.iter().map(nanoseconds).collect::<Result<Vec<_>, _>>()?;
-    samples.add(&metric, tags, all.into_iter());
-    match histograms.len() {
+    samples.add(metric, tags, values.iter().map(stored));
+    match histograms {
         0 => Ok(()),
         count => Err(format!("{count} native histograms of \"{metric}\" are not supported")),
     }

@@ -3,6 +3,7 @@
 
 mod batch;
 mod columns;
+mod tag_set;
 
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ use crate::write::defaults::Defaults;
 use crate::write::points::{Target, admit, consistency_of, count, oldest_kept, size, too_old};
 pub use batch::RowBatch;
 use instance::database::usage::Counted;
+pub use tag_set::TagSet;
 
 /// How often the rows of one batch are halved, at most, to find those that are refused.
 const HALVINGS_MAX: usize = 1_000;

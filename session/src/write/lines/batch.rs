@@ -13,6 +13,7 @@ use model::{Column, ColumnKind, Points, SeriesKey, TableSchema, ValueType};
 use values::error::{Error, Result};
 
 use crate::write::defaults::Defaults;
+use crate::write::lines::TagSet;
 use crate::write::points::{Target, null_value};
 
 const TAG_SUFFIX: &str = "::tag";
@@ -23,8 +24,8 @@ const FIELD_SUFFIX: &str = "::field";
 pub struct RowBatch {
     /// The table, in the session's database.
     pub table: String,
-    /// The distinct tag sets: names and values.
-    pub series: Vec<Vec<(String, String)>>,
+    /// The distinct series.
+    pub series: Vec<TagSet>,
     /// For each row, its index in `series`.
     pub row_series: Vec<u32>,
     /// For each row, nanoseconds since the epoch.
@@ -67,7 +68,11 @@ impl RowBatch {
 
     /// Returns about how many bytes the rows take in the log.
     pub(super) fn bytes(&self) -> usize {
-        let tags = self.series.iter().flatten().map(|(_, value)| value.len() + size_of::<u32>());
+        let tags = self
+            .series
+            .iter()
+            .flat_map(TagSet::iter)
+            .map(|(_, value)| value.len() + size_of::<u32>());
         let fields = self.fields.iter().map(|(_, values)| array_bytes(values));
         tags.chain(fields).sum::<usize>() + size_of_val(self.times.as_slice())
     }
@@ -117,12 +122,13 @@ pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> 
     let mut key = Vec::new();
     let mut tags: Vec<_> = table.tags().map(|tag| (tag, sent_name(table, tag))).collect();
     tags.sort_by_key(|(tag, _)| tag.id);
+    let mut values = Vec::with_capacity(tags.len());
     for series in &batch.series {
-        let mut values = Vec::with_capacity(series.len());
+        values.clear();
         for (tag, sent) in &tags {
             let value = series.iter().find(|(name, _)| name == sent || *name == tag.name);
             let value = match value {
-                Some((_, value)) => Some(Cow::Borrowed(value.as_str())),
+                Some((_, value)) => Some(Cow::Borrowed(value)),
                 None => defaults.text(tag, target)?.map(Cow::Owned),
             };
             if value.is_none() && tag.not_null {

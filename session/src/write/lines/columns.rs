@@ -142,8 +142,14 @@ fn add_missing(
             }
         }
     };
-    for (name, _) in batch.series.iter().flatten() {
-        need(name, ColumnKind::Tag, "a tag")?;
+    // Most series have the tags of the one before.
+    let mut checked: Vec<&str> = Vec::new();
+    for (place, (name, _)) in batch.series.iter().flat_map(|tags| tags.iter().enumerate()) {
+        if checked.get(place) != Some(&name) {
+            need(name, ColumnKind::Tag, "a tag")?;
+            checked.truncate(place);
+            checked.push(name);
+        }
     }
     for (name, values) in &batch.fields {
         let value_type = value_type(values.data_type())?;
