@@ -22,7 +22,7 @@ use crate::run::{Run, RunColumn};
 use crate::sessions::{Sessions, WriteId};
 use crate::summary::{self, FileEntry, VersionEdit};
 use crate::tsm::Effort;
-use crate::tsm::encodings;
+use crate::tsm::last_rows;
 
 const ROWS: usize = 300;
 
@@ -192,8 +192,8 @@ fn pages_of_rows_under_mutation() {
         columns: columns().into_iter().zip(&types).map(of_column).collect(),
         keyless: false,
     };
-    fuzz(&[encodings::encode_run(&run)], |bytes| {
-        if let Ok(run) = encodings::decode_run(bytes, &types) {
+    fuzz(&[last_rows::encode_run(&run)], |bytes| {
+        if let Ok(run) = last_rows::decode_run(bytes, &types) {
             assert!(run.columns.iter().all(|column| column.values.len() == run.rows()));
             assert_eq!(run.series.len(), run.times.len());
         }

@@ -14,7 +14,7 @@ use crate::prepared;
 use crate::rows::files;
 use crate::summary::{self, VersionEdit};
 use crate::tombstone::{self, Deleted};
-use crate::tsm::{TsmFile, encodings};
+use crate::tsm::TsmFile;
 use crate::version::{file_path, prepared_path, row_file_path, tombstone_path};
 use crate::vnode::Progress;
 use crate::wal::{self, LogDamage};

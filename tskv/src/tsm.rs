@@ -1,10 +1,10 @@
 //! TSM files: immutable, sorted by (table, series, time), in row groups of one page per column.
 //! Invariant: every byte is covered by a checksum, and none is trusted before it was checked.
 //!
-//! `encodings` packs values, `footer` is the map of a file, `write` makes one, `read` reads it.
+//! The crate `encodings` packs values; `footer` is the map of a file, `write` makes one, `read` reads it.
 
-pub(crate) mod encodings;
 mod footer;
+pub(crate) mod last_rows;
 mod read;
 mod write;
 

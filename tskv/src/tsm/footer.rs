@@ -3,10 +3,10 @@
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{Float64Type, Int64Type, UInt64Type};
+use encodings::{PAGE_ROWS_MAX, vectors};
 use model::wire::{Decoded, Reader, Write, malformed};
 use model::{ColumnId, TableId, TimeRange, ValueType};
 
-use super::encodings::{PAGE_ROWS_MAX, vectors};
 use crate::value_test::ValueTest;
 
 /// First bytes of a file.

@@ -10,10 +10,10 @@ use model::points::decode_array;
 use model::wire::{Malformed, Reader};
 use model::{ColumnId, TableId, ValueType};
 
-use super::encodings::{self, vector_rows};
 use super::footer::{
     self, HEADER_BYTES, MAGIC, Page, RowGroup, TRAILER_BYTES, VERSION, VERSION_READ_MIN,
 };
+use super::{last_rows, vector_rows};
 use crate::decoded::FileMark;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Context, Error, Result};
@@ -165,7 +165,7 @@ impl TsmFile {
     ) -> Result<Option<Run>> {
         let Some(page) = group.last_rows else { return Ok(None) };
         let bytes = self.page(page)?;
-        let run = encodings::decode_run(&bytes, columns);
+        let run = last_rows::decode_run(&bytes, columns);
         let run = run.map_err(|error| self.malformed(page, error))?;
         Ok(Some(Run { keyless: group.keyless, ..run }))
     }

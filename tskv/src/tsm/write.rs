@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
+use encodings::{Effort, PAGE_ROWS_MAX};
 use model::TimeRange;
 use model::points::encode_array;
 use model::wire::Write;
 use model::{TableId, ValueType};
 
-use super::encodings::{self, Effort, PAGE_ROWS_MAX};
 use super::footer::{self, ColumnPages, HEADER_BYTES, MAGIC, PAGES_VERSION, Page, RowGroup};
+use super::last_rows;
 use crate::disk::{Disk, DiskFile, parent};
 use crate::error::{Context, Result};
 use crate::merge::{Columns, merge};
@@ -203,7 +204,7 @@ impl TsmWriter {
         }
         let picks: Vec<u32> = run.series_rows().map(|(_, _, end)| end as u32 - 1).collect();
         let series = picks.iter().map(|row| run.series[*row as usize]).collect();
-        let bytes = encodings::encode_run(&run.pick(&picks, series));
+        let bytes = last_rows::encode_run(&run.pick(&picks, series));
         self.write_page(&bytes).map(Some)
     }
 

@@ -14,7 +14,7 @@ use super::PAGE_ROWS_MAX;
 const LEADING_MAX: u32 = 31;
 
 /// Appends values.
-pub(super) fn pack(values: &[f64], out: &mut Vec<u8>) {
+pub(crate) fn pack(values: &[f64], out: &mut Vec<u8>) {
     let mut bits = Bits { out, held: 0, count: 0 };
     let Some(first) = values.first() else { return };
     let mut last = first.to_bits();
@@ -49,7 +49,7 @@ pub(super) fn pack(values: &[f64], out: &mut Vec<u8>) {
 }
 
 /// Reads `count` values, which end the page.
-pub(super) fn unpack(reader: &mut Reader<'_>, count: usize) -> Decoded<Vec<f64>> {
+pub(crate) fn unpack(reader: &mut Reader<'_>, count: usize) -> Decoded<Vec<f64>> {
     if count > PAGE_ROWS_MAX {
         return malformed("too many numbers");
     }

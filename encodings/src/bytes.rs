@@ -7,12 +7,12 @@ use std::io::{Read, Write as _};
 use model::wire::{Decoded, Malformed, Reader, Write, malformed};
 
 /// The most bytes one page may unpack to: as long as the longest batch of strings.
-pub(super) const PAGE_BYTES_MAX: usize = 1 << 30;
+pub(crate) const PAGE_BYTES_MAX: usize = 1 << 30;
 const ZSTD_LEVEL: i32 = 3;
 
 /// A compressor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Squeeze {
+pub(crate) enum Squeeze {
     Lz4,
     Zstd,
     Snappy,
@@ -33,7 +33,7 @@ impl Squeeze {
         }
     }
 
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Lz4 => "lz4",
             Self::Zstd => "zstd",
@@ -45,14 +45,14 @@ impl Squeeze {
     }
 
     /// Returns the compressor that an encoding's number means.
-    pub(super) fn of_code(code: u8) -> Option<Self> {
+    pub(crate) fn of_code(code: u8) -> Option<Self> {
         [Self::Lz4, Self::Zstd, Self::Snappy, Self::Gzip, Self::Zlib, Self::Bzip]
             .into_iter()
             .find(|squeeze| squeeze.code() == code)
     }
 
     /// Compresses: the code, the length unpacked, what is compressed.
-    pub(super) fn encode(self, body: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn encode(self, body: &[u8]) -> Option<Vec<u8>> {
         let mut out = vec![self.code()];
         out.put_varint(body.len() as u64);
         let packed = match self {
@@ -81,7 +81,7 @@ impl Squeeze {
     }
 
     /// Unpacks what follows the code.
-    pub(super) fn decode(self, reader: &mut Reader<'_>) -> Decoded<Vec<u8>> {
+    pub(crate) fn decode(self, reader: &mut Reader<'_>) -> Decoded<Vec<u8>> {
         let len = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
         // LZ4 cannot gain more than 255 to 1; the others stop at what they were told.
         if len > PAGE_BYTES_MAX || (self == Self::Lz4 && len / 256 > reader.remaining()) {

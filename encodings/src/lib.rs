@@ -12,7 +12,6 @@ mod bytes;
 mod gorilla;
 mod integers;
 mod keys;
-mod rows;
 mod runs;
 mod vectors;
 
@@ -33,9 +32,8 @@ use pco::standalone::{simple_compress, simple_decompress_into};
 
 use bytes::Squeeze;
 use integers::{pack, unpack};
-pub(crate) use keys::{decode_keys, encode_keys};
-pub(crate) use rows::{decode_run, encode_run};
-pub(crate) use vectors::{VECTOR_ROWS, vector_rows, vectors};
+pub use keys::{decode_keys, encode_keys};
+pub use vectors::{VECTOR_ROWS, vector_rows, vectors};
 
 /// As [`encode_array`] writes it.
 const RAW: u8 = 0;
@@ -59,14 +57,14 @@ const VECTORS: u8 = 14;
 const DECIMAL_VECTORS: u8 = 15;
 
 /// The most rows a page may have.
-pub(crate) const PAGE_ROWS_MAX: usize = 8_192;
+pub const PAGE_ROWS_MAX: usize = 8_192;
 /// Pages that are read often should not take long; above this the gain is below a per cent.
 const PCO_LEVEL: usize = 8;
 
 const POWERS: [f64; 7] = [1.0, 10.0, 100.0, 1_000.0, 10_000.0, 100_000.0, 1_000_000.0];
 
 /// Returns what an encoding is called, of keys or of values.
-pub(crate) fn name(of_keys: bool, code: u8) -> &'static str {
+pub fn name(of_keys: bool, code: u8) -> &'static str {
     if of_keys {
         return keys::name(code);
     }
@@ -87,7 +85,7 @@ pub(crate) fn name(of_keys: bool, code: u8) -> &'static str {
 
 /// What a writer takes pains for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effort {
+pub enum Effort {
     /// Speed: the rows will be merged again soon.
     Light,
     /// Size: the rows will stay.
@@ -96,12 +94,7 @@ pub(crate) enum Effort {
 
 /// Encodes the values of a page.
 // FORMAT: docs/formats/tsm.md, v4
-pub(crate) fn encode(
-    values: &ArrayRef,
-    value_type: ValueType,
-    effort: Effort,
-    codec: Codec,
-) -> Vec<u8> {
+pub fn encode(values: &ArrayRef, value_type: ValueType, effort: Effort, codec: Codec) -> Vec<u8> {
     let mut raw = vec![RAW];
     encode_array(values, value_type, &mut raw);
     let body = raw.get(1..).unwrap_or_default();
@@ -342,13 +335,13 @@ fn nearest_whole(value: f64) -> f64 {
 }
 
 /// Returns whether vectors of a page can be decoded by themselves.
-pub(crate) fn has_vectors(bytes: &[u8]) -> bool {
+pub fn has_vectors(bytes: &[u8]) -> bool {
     matches!(bytes.first(), Some(&(VECTORS | DECIMAL_VECTORS)))
 }
 
 /// Decodes some vectors of a page of `rows` values. A page that is not of vectors is decoded, and what is wanted
 /// of it copied.
-pub(crate) fn decode_vectors(
+pub fn decode_vectors(
     bytes: &[u8],
     value_type: ValueType,
     rows: usize,
@@ -367,7 +360,7 @@ pub(crate) fn decode_vectors(
 }
 
 /// Decodes a page of `rows` values.
-pub(crate) fn decode(bytes: &[u8], value_type: ValueType, rows: usize) -> Decoded<ArrayRef> {
+pub fn decode(bytes: &[u8], value_type: ValueType, rows: usize) -> Decoded<ArrayRef> {
     let mut reader = Reader::new(bytes);
     let kind = reader.u8()?;
     let values = match kind {

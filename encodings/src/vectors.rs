@@ -13,21 +13,23 @@ use pco::{ChunkConfig, PagingSpec};
 use super::PCO_LEVEL;
 
 /// Rows of a vector; the last one of a page has what is left.
-pub(crate) const VECTOR_ROWS: usize = 1_024;
+pub const VECTOR_ROWS: usize = 1_024;
 
 /// Returns how many vectors so many rows are.
-pub(crate) fn vectors(rows: usize) -> usize {
+#[inline]
+pub fn vectors(rows: usize) -> usize {
     rows.div_ceil(VECTOR_ROWS)
 }
 
 /// Returns the rows of a vector of a page.
-pub(crate) fn vector_rows(vector: usize, rows: usize) -> Range<usize> {
+#[inline]
+pub fn vector_rows(vector: usize, rows: usize) -> Range<usize> {
     let start = (vector * VECTOR_ROWS).min(rows);
     start..(start + VECTOR_ROWS).min(rows)
 }
 
 /// Returns how many values each vector has.
-pub(super) fn value_counts(nulls: Option<&NullBuffer>, rows: usize) -> Vec<usize> {
+pub(crate) fn value_counts(nulls: Option<&NullBuffer>, rows: usize) -> Vec<usize> {
     let count = |vector| {
         let rows = vector_rows(vector, rows);
         let nulls = nulls.map_or(0, |nulls| nulls.slice(rows.start, rows.len()).null_count());
@@ -37,7 +39,7 @@ pub(super) fn value_counts(nulls: Option<&NullBuffer>, rows: usize) -> Vec<usize
 }
 
 /// Appends values, so many of each vector; nothing where pco has no use for them.
-pub(super) fn press<T: Number>(values: &[T], counts: &[usize], out: &mut Vec<u8>) -> Option<()> {
+pub(crate) fn press<T: Number>(values: &[T], counts: &[usize], out: &mut Vec<u8>) -> Option<()> {
     let pages: Vec<usize> = counts.iter().copied().filter(|count| *count > 0).collect();
     let config = ChunkConfig::default().with_compression_level(PCO_LEVEL);
     let config = config.with_paging_spec(PagingSpec::Exact(pages.clone()));
@@ -60,7 +62,7 @@ pub(super) fn press<T: Number>(values: &[T], counts: &[usize], out: &mut Vec<u8>
 }
 
 /// Reads the values of some vectors; `counts` says how many each vector has.
-pub(super) fn unpress<T: Number + Default>(
+pub(crate) fn unpress<T: Number + Default>(
     reader: &mut Reader<'_>,
     counts: &[usize],
     wanted: Range<usize>,

@@ -16,7 +16,7 @@ use super::{
 };
 
 /// Encodes texts by their numbers among the distinct ones.
-pub(super) fn dictionary(values: &ArrayRef, value_type: ValueType) -> Option<Vec<u8>> {
+pub(crate) fn dictionary(values: &ArrayRef, value_type: ValueType) -> Option<Vec<u8>> {
     if value_type != ValueType::Str {
         return None;
     }
@@ -40,7 +40,7 @@ pub(super) fn dictionary(values: &ArrayRef, value_type: ValueType) -> Option<Vec
     Some(out)
 }
 
-pub(super) fn read_dictionary(
+pub(crate) fn read_dictionary(
     reader: &mut Reader<'_>,
     value_type: ValueType,
     rows: usize,
@@ -56,7 +56,7 @@ pub(super) fn read_dictionary(
 }
 
 /// Encodes runs of equal values. Floats are equal when their bits are.
-pub(super) fn lengths(values: &ArrayRef, value_type: ValueType) -> Option<Vec<u8>> {
+pub(crate) fn lengths(values: &ArrayRef, value_type: ValueType) -> Option<Vec<u8>> {
     let dense = without_nulls(values);
     let same = |a: usize, b: usize| match value_type {
         ValueType::F64 => {
@@ -87,7 +87,7 @@ pub(super) fn lengths(values: &ArrayRef, value_type: ValueType) -> Option<Vec<u8
     Some(out)
 }
 
-pub(super) fn read_lengths(
+pub(crate) fn read_lengths(
     reader: &mut Reader<'_>,
     value_type: ValueType,
     rows: usize,

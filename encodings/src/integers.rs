@@ -10,7 +10,7 @@ use super::PAGE_ROWS_MAX;
 const WINDOW_BYTES: usize = size_of::<u128>();
 
 /// Appends integers: first value, smallest delta, bit width, then (delta - smallest) in that width.
-pub(super) fn pack(values: &[i64], out: &mut Vec<u8>) {
+pub(crate) fn pack(values: &[i64], out: &mut Vec<u8>) {
     let Some(first) = values.first() else { return };
     out.put_i64(*first);
     let deltas: Vec<i64> =
@@ -37,7 +37,7 @@ pub(super) fn pack(values: &[i64], out: &mut Vec<u8>) {
 }
 
 /// Reads `count` integers that [`pack`] wrote.
-pub(super) fn unpack(reader: &mut Reader<'_>, count: usize) -> Decoded<Vec<i64>> {
+pub(crate) fn unpack(reader: &mut Reader<'_>, count: usize) -> Decoded<Vec<i64>> {
     if count == 0 {
         return Ok(Vec::new());
     }

@@ -15,7 +15,7 @@ const PCO: u8 = 2;
 const RUNS: u8 = 3;
 
 /// Returns what an encoding is called.
-pub(super) fn name(code: u8) -> &'static str {
+pub(crate) fn name(code: u8) -> &'static str {
     match code {
         PACKED => "packed",
         STRETCHES => "stretches",
@@ -27,7 +27,7 @@ pub(super) fn name(code: u8) -> &'static str {
 
 /// Encodes one half of the keys of a page's rows: series or times. `stretches` are the numbers of
 /// rows of one series each, in order.
-pub(crate) fn encode_keys(keys: &[i64], stretches: &[usize], effort: Effort) -> Vec<u8> {
+pub fn encode_keys(keys: &[i64], stretches: &[usize], effort: Effort) -> Vec<u8> {
     let mut best = vec![PACKED];
     pack(keys, &mut best);
     let mut by_stretch = vec![STRETCHES];
@@ -57,7 +57,7 @@ pub(crate) fn encode_keys(keys: &[i64], stretches: &[usize], effort: Effort) -> 
 }
 
 /// Decodes the keys of `rows` rows.
-pub(crate) fn decode_keys(bytes: &[u8], rows: usize) -> Decoded<Vec<i64>> {
+pub fn decode_keys(bytes: &[u8], rows: usize) -> Decoded<Vec<i64>> {
     let mut reader = Reader::new(bytes);
     let keys = match reader.u8()? {
         PACKED => unpack(&mut reader, rows)?,

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, BooleanArray};
+use encodings::{Effort, PAGE_ROWS_MAX, decode, decode_keys, encode, encode_keys};
 use model::points::{decode_array, encode_array};
 use model::wire::{Decoded, Reader, Write, malformed};
 use model::{Codec, ColumnId, ValueType};
 
-use super::{Effort, PAGE_ROWS_MAX, decode, decode_keys, encode, encode_keys};
 use crate::run::{Run, RunColumn};
 
 /// Encodes rows, one of each series.
