@@ -13,6 +13,7 @@
 //! | `series_key` | the canonical bytes of a series                                   |
 //! | `points`     | the columnar batch that is sent, logged and applied               |
 //! | `time`       | time ranges and durations as people write them                    |
+//! | `windows`    | windows of time, and which window states a table shall have       |
 //! | `shape`      | what a column of geometries holds                                 |
 //! | `size`       | sizes in bytes as people write them                               |
 //! | `placement`  | buckets and shards                                                |
@@ -36,6 +37,7 @@ pub mod series_key;
 pub mod shape;
 pub mod size;
 pub mod time;
+pub mod windows;
 pub mod wire;
 
 pub use clock::{Clock, SystemClock};
