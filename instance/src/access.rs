@@ -204,6 +204,9 @@ mod tests {
             Definition::AlterTenant { .. } => "alter tenant",
             Definition::DropTenant { .. } => "drop tenant",
             Definition::RecoverTenant { .. } => "recover tenant",
+            Definition::CreateRule(_) => "create rule",
+            Definition::DropRule { .. } => "drop rule",
+            Definition::DropSchedule { .. } => "drop schedule",
             Definition::CreateUser { .. } => "create user",
             Definition::AlterUser { .. } => "alter user",
             Definition::DropUser { .. } => "drop user",
@@ -226,7 +229,7 @@ mod tests {
     }
 
     /// As many as the two functions above name.
-    const KINDS: usize = 60;
+    const KINDS: usize = 63;
 
     #[test]
     fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {

@@ -151,11 +151,6 @@ impl Timetable {
         waiting.map(Entry::starts_at).chain(self.records_at()).min()
     }
 
-    /// Returns how far a schedule has run, which may be further than the catalog says.
-    pub fn progress(&self, id: ScheduleId) -> Option<&Progress> {
-        self.entries.get(&id).map(|entry| &entry.progress)
-    }
-
     fn records_at(&self) -> Option<i64> {
         let earliest = self.recorded_at.map_or(i64::MIN, |at| at.saturating_add(RECORD_PAUSE_NS));
         self.entries.values().any(Entry::needs_record).then_some(earliest)

@@ -7,6 +7,7 @@
 //!
 //! | folder        | holds                                                                          |
 //! |---------------|--------------------------------------------------------------------------------|
+//! | `schedules`   | running recording rules, continuous queries and regular backups when they are due |
 //! | `statements`  | running and preparing a statement of SQL, and a file for each that is no query |
 //! | `supervision` | listing, counting, limits and cancelling, for statements of any language       |
 //!
@@ -14,6 +15,7 @@
 //!
 //! Change a statement: also touch `instance::access`, docs/sql/statements.md and sqllogictest/cases.
 
+mod schedules;
 mod statements;
 mod supervision;
 
@@ -33,6 +35,7 @@ pub use instance::files::rows::{RowFormat, RowWriter};
 pub use intake::bytes::clean_text;
 pub use intake::encoding::{Encoding, utf8};
 pub use objects::FilesConfig;
+pub use schedules::Scheduler;
 pub use session::state::notice::Notice;
 pub use session::state::prepared::Prepared;
 pub use session::state::transaction::TransactionState;

@@ -20,6 +20,7 @@ pub(crate) mod prepared;
 pub(crate) mod returning;
 pub(crate) mod roles;
 pub(crate) mod running;
+pub(crate) mod schedules;
 pub(crate) mod series;
 pub(crate) mod show;
 pub(crate) mod temporary;

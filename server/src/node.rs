@@ -10,7 +10,7 @@ use cluster::{ClusterConfig, ClusterNode};
 use http::{HttpConfig, HttpServer, TelnetConfig, TelnetServer};
 use model::{ErrorKind, NodeId, SystemClock};
 use pg::{PgConfig, PgServer, tls_acceptor};
-use query::{Database, DatabaseConfig, FilesConfig, UsageKeeper};
+use query::{Database, DatabaseConfig, FilesConfig, Scheduler, UsageKeeper};
 use ring::rand::SecureRandom;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -29,6 +29,7 @@ pub(crate) struct Node {
     membership: Membership,
     cluster: ClusterNode,
     front: Option<FrontEnds>,
+    scheduler: Scheduler,
     /// Held while the node runs: two processes on one directory would destroy it.
     _lock: File,
 }
@@ -105,6 +106,7 @@ impl Node {
         );
         let database = database.map_err(|error| error.to_string())?;
         membership.mount_stages(&database);
+        let scheduler = Scheduler::start(Arc::clone(&database));
         let front = match listeners {
             Some(listeners) => {
                 let usage = database.keep_usage().await.map_err(|error| error.to_string())?;
@@ -112,7 +114,7 @@ impl Node {
             }
             None => None,
         };
-        Ok(Self { membership, cluster, front, _lock: lock })
+        Ok(Self { membership, cluster, front, scheduler, _lock: lock })
     }
 
     /// Says how to connect.
@@ -142,6 +144,7 @@ impl Node {
 
     /// Stops everything, last started first.
     pub(crate) async fn stop(self) {
+        self.scheduler.close().await;
         if let Some(front) = self.front {
             if let Some(telnet) = front.telnet {
                 telnet.close().await;

@@ -15,6 +15,7 @@ mod ordinary;
 mod prepared;
 mod qualified;
 mod roles;
+mod schedules;
 mod series;
 mod table_kind;
 mod tables;
@@ -378,6 +379,9 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
     let (first, second) = (word(p, 0), word(p, 1));
     match (first.as_str(), second.as_str()) {
         ("CREATE" | "ALTER" | "DROP", "PLACEMENT" | "PLACEMENT_POLICY") => nodes::policy(p),
+        ("CREATE", "RULE") => schedules::create_rule(p),
+        ("DROP", "RULE") => schedules::drop_rule(p),
+        ("DROP", "SCHEDULE") => schedules::drop_schedule(p),
         ("CREATE", _) => definition::create(p),
         ("ALTER", "NODE" | "SYSTEM") => nodes::alter(p),
         ("REMOVE", _) => nodes::remove(p),
@@ -657,6 +661,7 @@ fn show(p: &mut Parser<'_>) -> Parsed<Statement> {
         }
         "SERIES" => series::series(p)?,
         "TAG" | "FIELD" => series::keys(p, &what)?,
+        "SCHEDULES" => Show::Schedules,
         "QUERIES" => Show::Queries,
         "TENANTS" => Show::Tenants,
         "COMPACTIONS" => Show::Compactions,

@@ -353,6 +353,8 @@ pub enum Show {
     Table(Vec<String>),
     /// Statements that run.
     Queries,
+    /// Schedules of the tenant.
+    Schedules,
     /// The series of a table.
     Series(Box<SeriesShown>),
     /// The values of some tags of a table.

@@ -99,6 +99,12 @@ fn of_data(definition: &Definition) -> String {
         Definition::CreateView { name: view, query, .. } => {
             format!("CREATE VIEW {} AS {query}", dotted(view))
         }
+        Definition::CreateRule(rule) => {
+            let expression = quoting::text(&rule.expression);
+            format!("CREATE RULE {} AS PROMQL {expression}", dotted(&rule.name))
+        }
+        Definition::DropRule { name: rule, .. } => format!("DROP RULE {}", dotted(rule)),
+        Definition::DropSchedule { name: of, .. } => format!("DROP SCHEDULE {}", name(of)),
         Definition::DropView { names, .. } => format!("DROP VIEW {}", listed(names)),
         Definition::DropTable { names, .. } => format!("DROP TABLE {}", listed(names)),
         Definition::AlterTable { name: table, actions, ordinary, .. } => {

@@ -22,6 +22,7 @@ use crate::statements::external;
 use crate::statements::lock;
 use crate::statements::output::Output;
 use crate::statements::roles;
+use crate::statements::schedules;
 use crate::statements::views;
 use instance::access::public_key::PublicKey;
 use instance::access::scram::make_verifier;
@@ -56,6 +57,9 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
             views::create_view(session, (name, columns), *replace, query).await
         }
         Def::DropView { names, if_exists } => views::drop_views(session, names, *if_exists).await,
+        Def::CreateRule(_) | Def::DropRule { .. } | Def::DropSchedule { .. } => {
+            Box::pin(schedules::define(session, definition)).await
+        }
         Def::Grant(statement) => roles::grant(session, statement).await,
         Def::Membership(membership) => roles::change_membership(session, membership).await,
         Def::CreateDatabase { .. }

@@ -45,7 +45,7 @@ pub(crate) async fn ddl_lines(session: &Session, tenants: &[String]) -> Result<V
 }
 
 /// Writes a span in the one unit that says it exactly: months and years are read as others than they are told.
-fn exact(span: Span) -> String {
+pub(super) fn exact(span: Span) -> String {
     let Span::Ns(ns) = span else { return "INF".to_owned() };
     let units = [
         ("d", 86_400_000_000_000),

@@ -14,6 +14,7 @@ use crate::statements::dump::constraints;
 use crate::statements::output::Output;
 use crate::statements::policies;
 use crate::statements::running::query_lines;
+use crate::statements::schedules;
 use crate::statements::series;
 use crate::statements::{jobs, nodes};
 use instance::access::{Need, Object};
@@ -46,6 +47,7 @@ pub(crate) fn schema(shown: &Show) -> SchemaRef {
             "compactions",
             "write_amplification",
         ],
+        Show::Schedules => &schedules::COLUMNS,
         Show::Queries => &running::COLUMNS,
         Show::Series(_) => &["key"],
         Show::TagValues(..) => &["key", "value"],
@@ -106,6 +108,7 @@ pub(crate) async fn show(session: &Arc<Session>, shown: &Show) -> Result<Output>
         }
         Show::TagKeys(..) | Show::FieldKeys(..) => series::key_lines(session, shown)?,
         Show::Ddl(tenants) => dump::ddl_lines(session, tenants).await?,
+        Show::Schedules => schedules::schedule_lines(session)?,
         Show::Queries => query_lines(session)?,
         Show::Compactions => compaction_lines(session).await?,
         Show::Nodes => nodes::node_lines(session).await?,
@@ -131,6 +134,7 @@ fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
         | Show::Jobs
         | Show::Policies
         | Show::Queries
+        | Show::Schedules
         | Show::Series(_)
         | Show::TagValues(..)
         | Show::TagKeys(..)

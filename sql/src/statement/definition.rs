@@ -29,6 +29,16 @@ pub enum Definition {
         name: String,
         if_exists: bool,
     },
+    CreateRule(NewRule),
+    DropRule {
+        name: Vec<String>,
+        if_exists: bool,
+    },
+    DropSchedule {
+        database: Option<String>,
+        name: String,
+        if_exists: bool,
+    },
     CreateUser {
         name: String,
         if_not_exists: bool,
@@ -308,4 +318,16 @@ pub enum AlterTableAction {
     NotNull(String, bool),
     /// The default of a column, a SQL expression.
     Default(String, Option<String>),
+}
+
+/// A recording rule to be created.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewRule {
+    /// The metric that it writes, with or without its database.
+    pub name: Vec<String>,
+    pub if_not_exists: bool,
+    pub every_ns: i64,
+    pub delay_ns: i64,
+    /// PromQL.
+    pub expression: String,
 }

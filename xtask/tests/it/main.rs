@@ -180,7 +180,7 @@ fn folders_of_session_name_lower_folders_only() {
 
 #[test]
 fn folders_of_query_name_lower_folders_only() {
-    check_layers("query/src", &["supervision", "statements"]);
+    check_layers("query/src", &["supervision", "statements", "schedules"]);
 }
 
 /// Checks that each file names only its own folder and those before it.

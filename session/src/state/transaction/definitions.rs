@@ -67,6 +67,12 @@ impl Session {
         })
     }
 
+    /// Creates a schedule; its first run is due after now. The caller checks the rights.
+    pub async fn create_schedule(&self, definition: meta::ScheduleDefinition) -> Result<()> {
+        self.check_all_read(|reads| reads.catalog >= meta::Formats::SCHEDULES).await?;
+        self.submit_all(vec![Command::CreateSchedule { definition, now: self.now_ns() }]).await
+    }
+
     /// Refuses what a node of an older version would not read.
     pub async fn check_all_read(&self, reads: impl Fn(meta::Formats) -> bool) -> Result<()> {
         let catalog = self.catalog();

@@ -1,0 +1,70 @@
+//! One run of a schedule: a statement in a new session of its owner.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use instance::database::Database;
+use instance::database::threads::caught;
+use instance::database::usage::Counted;
+use meta::{Outcome, Run, ScheduleDefinition, ScheduleKind};
+use session::Session;
+use values::error::{Error, Result};
+
+use crate::supervision::Supervision;
+
+/// How long a run may take, unless it is a backup.
+const RUN_TIMEOUT: &str = "1h";
+
+/// Does the work of a run.
+fn task<'a>(_session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>> {
+    let kind = run.schedule.definition.kind;
+    let unsupported =
+        async move { Err(Error::unsupported(format!("a scheduled {}", kind.name()))) };
+    match kind {
+        ScheduleKind::Rule => unsupported.boxed(),
+
+        ScheduleKind::ContinuousQuery => unsupported.boxed(),
+
+        ScheduleKind::Backup => unsupported.boxed(),
+    }
+}
+
+pub(super) async fn outcome_of(database: &Arc<Database>, run: &Run) -> Outcome {
+    let Err(error) = caught(supervised(database, run)).await else { return Outcome::Done };
+    let message = format!("{}: {}", error.sqlstate, error.message);
+    // Nodes, stores and room on disks come back; a limit that a run exceeds does not pass.
+    let may_pass = ["08", "40", "55P03", "57P03", "53100", "58030"];
+    match may_pass.iter().any(|class| error.sqlstate.starts_with(class)) {
+        true => Outcome::Interrupted(message),
+        false => Outcome::Failed(message),
+    }
+}
+
+async fn supervised(database: &Arc<Database>, run: &Run) -> Result<()> {
+    let definition = &run.schedule.definition;
+    let session = Arc::new(owner_session(database, definition)?);
+    if definition.kind != ScheduleKind::Backup {
+        session.set("statement_timeout", Some(RUN_TIMEOUT))?;
+    }
+    let text = format!("{} {}", definition.kind.name(), definition.name);
+    let supervision = Supervision::begin(&session, "SCHEDULE", text)?;
+    supervision.run(Some(Counted::Queries), task(&session, run)).await
+}
+
+fn owner_session(database: &Arc<Database>, definition: &ScheduleDefinition) -> Result<Session> {
+    let catalog = database.catalog();
+    let owner = catalog.user_by_id(definition.owner);
+    let owner =
+        owner.ok_or_else(|| Error::new("28000", "the owner of the schedule was dropped"))?;
+    let dropped = || Error::new("3D000", "the tenant or database of the schedule was dropped");
+    let tenant = catalog.tenant_by_id(definition.tenant).ok_or_else(dropped)?;
+    let name = match definition.database {
+        Some(id) => &catalog.database_by_id(id).ok_or_else(dropped)?.name,
+        None => meta::FIRST_DATABASE,
+    };
+    Session::connect(database, &owner.name, name, Some(&tenant.name)).map_err(|_| {
+        let message = format!("the owner \"{}\" is not a member of the tenant", owner.name);
+        Error::new("42501", message)
+    })
+}
