@@ -50,7 +50,7 @@ pub fn split_condition(
 ) -> Result<Condition> {
     let mut times = TimeRange::ALL;
     let rest = match condition {
-        Some(condition) => split(condition, Folder { now, zone }, &mut times)?,
+        Some(condition) => split(condition, Folder { now: Some(now), zone }, &mut times)?,
         None => None,
     };
     let rest = match rest {

@@ -1,6 +1,7 @@
 //! Constant folding: arithmetic on literals, times and durations, and `now()`.
 
 use crate::expression::{Call, Expr, Operator};
+use crate::math::Math;
 use crate::operators::{calculate, compare};
 use crate::time::{Zone, parse_time};
 use crate::value::Value;
@@ -8,7 +9,8 @@ use crate::value::Value;
 /// What constants depend on.
 #[derive(Clone, Copy)]
 pub(crate) struct Folder<'a> {
-    pub(crate) now: i64,
+    /// Without it, `now()` stays a call.
+    pub(crate) now: Option<i64>,
     /// The zone of times that are written without one.
     pub(crate) zone: Option<&'a Zone>,
 }
@@ -28,12 +30,10 @@ impl Folder<'_> {
                 self.join(self.fold_within(left), *operator, self.fold_within(right))
             }
             Expr::Paren(inner) => parenthesized(self.fold_within(inner)),
-            Expr::Call(call) if call.name == "now" && call.arguments.is_empty() => {
-                Expr::Time(self.now.into())
-            }
             Expr::Call(call) => {
                 let arguments = call.arguments.iter().map(|argument| self.fold_within(argument));
-                Expr::Call(Call { name: call.name.clone(), arguments: arguments.collect() })
+                let call = Call { name: call.name.clone(), arguments: arguments.collect() };
+                self.call(&call).unwrap_or(Expr::Call(call))
             }
             other => other.clone(),
         }
@@ -52,6 +52,15 @@ impl Folder<'_> {
         (self.times(&left, operator, &right))
             .or_else(|| scalars(&left, operator, &right))
             .unwrap_or_else(|| Expr::binary(left, operator, right))
+    }
+
+    fn call(self, call: &Call) -> Option<Expr> {
+        if call.name == "now" && call.arguments.is_empty() {
+            return self.now.map(|now| Expr::Time(now.into()));
+        }
+        let math = Math::named(&call.name).filter(|math| math.arity() == call.arguments.len())?;
+        let second = call.arguments.get(1).map_or(Some(Value::Null), Expr::constant)?;
+        literal(math.apply(&call.arguments[0].constant()?, &second))
     }
 
     fn time_of(self, expr: &Expr) -> Option<i128> {
@@ -125,7 +134,7 @@ fn scalars(left: &Expr, operator: Operator, right: &Expr) -> Option<Expr> {
     literal(calculate(&left, operator, &right))
 }
 
-pub(crate) fn literal(value: Value) -> Option<Expr> {
+fn literal(value: Value) -> Option<Expr> {
     match value {
         Value::Float(value) => Some(Expr::Float(value)),
         Value::Integer(value) => Some(Expr::Integer(value)),

@@ -9,6 +9,9 @@ pub enum Error {
     /// The statement exceeds a limit.
     #[error("{0}")]
     Limit(String),
+    /// The caller has no more memory for the statement.
+    #[error("{0}")]
+    Memory(String),
     /// The caller stopped the evaluation.
     #[error("query interrupted")]
     Interrupted,

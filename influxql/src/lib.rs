@@ -5,19 +5,22 @@
 //! | `statement`, `expression`, `display` | the syntax tree and its text |
 //! | `scanner`, `parser`, `parameters` | text to statements |
 //! | `pattern`, `time` | regular expressions, durations, timestamps and zones as Go reads and writes them |
-//! | `value`, `operators` | results, and what operators make of values |
+//! | `value`, `operators`, `math` | results, and what operators and mathematical functions make of values |
 //! | `constants`, `condition` | constant folding; a condition split into its time range and the rest |
+//! | `select` | the plan of a SELECT, what it reads, and its evaluation |
 
 mod condition;
 mod constants;
 mod display;
 mod error;
 mod expression;
+mod math;
 mod operators;
 mod parameters;
 mod parser;
 mod pattern;
 mod scanner;
+mod select;
 mod statement;
 mod time;
 mod value;
@@ -29,6 +32,14 @@ pub use expression::{Call, DataType, Expr, Operator, Variable, Wildcard};
 pub use parameters::Parameters;
 pub use parser::{NESTING_MAX, TEXT_BYTES_MAX, parse};
 pub use pattern::Pattern;
+pub use select::collect::{Batch, Collector};
+pub use select::evaluate::Answer;
+pub use select::filter::{Computed, Filter, TagTest};
+pub use select::fold::Fold;
+pub use select::meter::Meter;
+pub use select::plan::Plan;
+pub use select::read::{FoldedField, Read, Shortcut, Table};
+pub use select::windows::Grid;
 pub use statement::{
     ContinuousQuery, Counted, Field, Fill, KeyFilter, Measurement, Order, PolicyOptions, Privilege,
     Select, Show, Source, Statement, Subscription,

@@ -54,6 +54,15 @@ impl Zone {
         self.offset_at_second(time.div_euclid(SECOND)) * SECOND
     }
 
+    /// Returns the zone's offsets between two times, and the times at which they change.
+    pub(crate) fn changes(&self, min: i64, max: i64) -> Vec<i64> {
+        let start = Timestamp::from_second(min.div_euclid(SECOND)).unwrap_or_default();
+        let times = self.rules.following(start).map(|change| change.timestamp().as_second());
+        let times =
+            times.take_while(|second| *second <= max / SECOND).map(|second| second * SECOND);
+        times.flat_map(|time| [time, self.offset_at(time)]).chain([self.offset_at(min)]).collect()
+    }
+
     fn offset_at_second(&self, second: i64) -> i64 {
         self.rules.to_offset(Timestamp::from_second(second).unwrap_or_default()).seconds().into()
     }

@@ -1,0 +1,10 @@
+//! InfluxQL without a server: the parser, and SELECT over points in memory.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "tests stop where they do not get what they want"
+)]
+
+mod store;
+mod suite;
