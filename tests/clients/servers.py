@@ -8,6 +8,7 @@ import re
 import socket
 import subprocess
 import tempfile
+import threading
 
 
 def url_of(port):
@@ -55,5 +56,32 @@ def cnosdb(binary):
             try:
                 ready = next(line for line in server.stdout if line.startswith("Ready"))
                 yield url_of(re.search(r" -p (\d+)", ready)[1])
+            finally:
+                server.kill()
+
+
+@contextlib.contextmanager
+def influxdb():
+    """Starts InfluxDB 1.x without usage reporting and yields its URL."""
+    with tempfile.TemporaryDirectory() as folder:
+        settings = {
+            "REPORTING_DISABLED": "true",
+            "BIND_ADDRESS": "127.0.0.1:0",
+            "HTTP_BIND_ADDRESS": "127.0.0.1:0",
+            "HTTP_LOG_ENABLED": "false",
+            "DATA_QUERY_LOG_ENABLED": "false",
+            "MONITOR_STORE_ENABLED": "false",
+            "META_DIR": f"{folder}/meta",
+            "DATA_DIR": f"{folder}/data",
+            "DATA_WAL_DIR": f"{folder}/wal",
+        }
+        environment = {**os.environ, **{f"INFLUXDB_{name}": value for name, value in settings.items()}}
+        command = ["influxd", "run", "-config", os.devnull]
+        with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as server:
+            try:
+                listening = next(line for line in server.stdout if "Listening on HTTP" in line)
+                # It would stop once nobody reads its log.
+                threading.Thread(target=server.stdout.read, daemon=True).start()
+                yield "http://" + re.search(r"127\.0\.0\.1:\d+", listening)[0]
             finally:
                 server.kill()

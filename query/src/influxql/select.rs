@@ -1,0 +1,124 @@
+//! SELECT: the crate `influxql` plans and evaluates it, and SQL reads what the plan needs.
+//!
+//! What was read is held until the last series is returned, and counts against the tenant's memory.
+
+mod batch;
+mod read;
+mod sql;
+mod tables;
+
+use std::sync::Arc;
+
+use datafusion::execution::memory_pool::MemoryConsumer;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use influxql::{Answer, Meter, Plan, Select, Series, Value};
+use instance::database::threads::{leave_connection_thread, run_inline_first};
+use session::Session;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use values::error::{Error, Result};
+
+use self::read::Reader;
+use self::tables::Tables;
+
+/// With more data than this, a statement is evaluated on the threads of queries.
+const INLINE_BYTES_MAX: usize = 1 << 20;
+/// Series are evaluated until they have this many values, and then handed on.
+const STEP_VALUES: usize = 50_000;
+
+/// Reads what a statement needs and returns its series, long ones in several pieces.
+///
+/// The sources must name their databases and retention policies.
+pub(crate) async fn run(
+    session: &Arc<Session>,
+    select: &Select,
+    now: i64,
+) -> Result<BoxStream<'static, Result<Series>>> {
+    let tables = Tables::find(session, select).await?;
+    let plan = Plan::new(select, now, &tables.schemas).map_err(error)?;
+    let abandoned = CancellationToken::new();
+    let until_dropped = abandoned.clone().drop_guard();
+    let mut meter = meter(session, abandoned);
+    let (session, threads) = (Arc::clone(session), session.database().query_threads().clone());
+    let read = async move {
+        let mut collectors = Vec::new();
+        for read in plan.reads() {
+            collectors.push(Reader::new(&session, &tables, read).collect(&mut meter).await?);
+        }
+        let is_light = meter.bytes() <= INLINE_BYTES_MAX && !plan.forecasts();
+        step(Answer::new(plan, collectors, meter), is_light).await
+    };
+    let (first, rest) = run_inline_first(&threads, read).await?;
+    let later = stream::try_unfold(rest, move |rest| {
+        let (threads, _until_dropped) = (threads.clone(), &until_dropped);
+        async move {
+            let Some(answer) = rest else { return Ok(None) };
+            run_inline_first(&threads, step(answer, false)).await.map(Some)
+        }
+    });
+    let steps = stream::once(async { Ok::<_, Error>(first) }).chain(later);
+    Ok(steps.map_ok(|series| stream::iter(series).map(Ok)).try_flatten().boxed())
+}
+
+/// Returns the SQL that a statement reads with. With `analyze` it also runs the statement.
+pub(crate) async fn explain(
+    session: &Arc<Session>,
+    select: &Select,
+    now: i64,
+    analyze: bool,
+) -> Result<Series> {
+    let tables = Tables::find(session, select).await?;
+    let plan = Plan::new(select, now, &tables.schemas).map_err(error)?;
+    let reads = plan.reads().iter();
+    let mut lines: Vec<_> =
+        reads.flat_map(|read| Reader::new(session, &tables, read).describe()).collect();
+    if analyze {
+        let start = Instant::now();
+        let count = |rows, series: Series| async move { Ok(rows + series.rows.len()) };
+        let rows = run(session, select, now).await?.try_fold(0, count).await?;
+        lines.extend([format!("ROWS: {rows}"), format!("TIME: {:?}", start.elapsed())]);
+    }
+    Ok(Series {
+        columns: vec![if analyze { "EXPLAIN ANALYZE" } else { "QUERY PLAN" }.to_owned()],
+        rows: lines.into_iter().map(|line| vec![Value::from(line)]).collect(),
+        ..Series::default()
+    })
+}
+
+/// Gives an error of the language its SQLSTATE.
+pub(crate) fn error(error: influxql::Error) -> Error {
+    let sqlstate = match error {
+        influxql::Error::Invalid(_) => "42601",
+        influxql::Error::Limit(_) => "54000",
+        influxql::Error::Memory(_) => "53200",
+        influxql::Error::Interrupted => "57014",
+    };
+    Error::new(sqlstate, error.to_string())
+}
+
+fn meter(session: &Session, abandoned: CancellationToken) -> Meter {
+    let killed = session.running.lock().clone();
+    let memory = MemoryConsumer::new("InfluxQL").register(&session.runtime().memory_pool);
+    Meter::new(move |bytes| {
+        if abandoned.is_cancelled() || killed.is_cancelled() {
+            return Err(influxql::Error::Interrupted);
+        }
+        let refused = |error| influxql::Error::Memory(Error::from(error).message);
+        memory.try_resize(bytes).map_err(refused)
+    })
+}
+
+/// Evaluates some series. Returns the answer too, unless it has no more.
+async fn step(mut answer: Answer, is_light: bool) -> Result<(Vec<Series>, Option<Answer>)> {
+    if !is_light {
+        leave_connection_thread().await;
+    }
+    let (mut all, mut values) = (Vec::new(), 0);
+    while values < STEP_VALUES {
+        let Some(series) = answer.next_series().map_err(error)? else { return Ok((all, None)) };
+        values += (series.rows.len() + 1) * series.columns.len();
+        all.push(series);
+    }
+    Ok((all, Some(answer)))
+}

@@ -1,0 +1,141 @@
+//! Finds the tables that a SELECT names, and their tags and fields by the names that writers gave them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use influxql::{DataType, Measurement, Select, Table};
+use instance::access::{Need, Object};
+use model::{Column, ColumnKind, TableSchema, ValueType};
+use session::Session;
+use values::error::Result;
+use values::quoting;
+
+use crate::influxql::policies;
+
+/// The tables of a statement.
+#[derive(Default)]
+pub(super) struct Tables {
+    /// What the planner knows of them.
+    pub(super) schemas: Vec<Table>,
+    /// The same tables as they are stored.
+    pub(super) stored: Vec<StoredTable>,
+}
+
+pub(super) struct StoredTable {
+    database: String,
+    schema: Arc<TableSchema>,
+}
+
+impl Tables {
+    /// A table that may not be read is an error if it is named, and left out if a pattern matches it.
+    pub(super) async fn find(session: &Session, select: &Select) -> Result<Self> {
+        let mut tables = Self::default();
+        let mut seen = BTreeSet::new();
+        let mut is_refreshed = false;
+        for source in select.measurements() {
+            let database = policies::resolve(session, &source.database, Some(&source.policy))?;
+            let mut found = readable(session, &database, source)?;
+            if found.is_empty() && !std::mem::replace(&mut is_refreshed, true) {
+                // Another node may just have created it.
+                session.database().meta().refresh().await;
+                found = readable(session, &database, source)?;
+            }
+            if found.is_empty() {
+                session.check(Need::Read(Object::database(database.id)))?;
+            }
+            for schema in found {
+                if seen.insert((&source.database, &source.policy, schema.id)) {
+                    tables.schemas.push(planned(source, &schema));
+                    tables.stored.push(StoredTable { database: database.name.clone(), schema });
+                }
+            }
+        }
+        Ok(tables)
+    }
+}
+
+impl StoredTable {
+    /// Returns the table's name in SQL.
+    pub(super) fn name(&self) -> String {
+        format!("{}.{}", quoting::name(&self.database), quoting::name(&self.schema.name))
+    }
+
+    /// Returns the name in SQL of the tag with a key.
+    pub(super) fn tag(&self, key: &str) -> String {
+        self.column(key, self.schema.tags())
+    }
+
+    /// Returns the name in SQL of the field with a key.
+    pub(super) fn field(&self, key: &str) -> String {
+        self.column(key, self.schema.fields().map(|(column, _)| column))
+    }
+
+    /// Returns the names in SQL of all tags.
+    pub(super) fn all_tags(&self) -> Vec<String> {
+        self.schema.tags().map(|tag| quoting::name(&tag.name)).collect()
+    }
+
+    /// Returns whether a series has at most one row for each time.
+    pub(super) fn has_key(&self) -> bool {
+        !self.schema.keyless
+    }
+
+    fn column<'a>(&self, key: &str, mut columns: impl Iterator<Item = &'a Column>) -> String {
+        let found = columns
+            .find(|column| column.name.starts_with(key) && key_of(&self.schema, column) == key);
+        quoting::name(found.map_or(key, |column| &column.name))
+    }
+}
+
+fn readable(
+    session: &Session,
+    database: &meta::Database,
+    source: &Measurement,
+) -> Result<Vec<Arc<TableSchema>>> {
+    let catalog = session.catalog();
+    let check =
+        |table: &TableSchema| session.check(Need::Read(Object::table(database.id, table.id)));
+    if source.pattern.is_none() {
+        let table = catalog.table(database.id, &source.name);
+        return table.into_iter().map(|table| check(table).map(|()| Arc::clone(table))).collect();
+    }
+    let tables = catalog.tables(database.id);
+    Ok(tables
+        .filter(|table| source.matches(&table.name) && check(table).is_ok())
+        .cloned()
+        .collect())
+}
+
+fn planned(source: &Measurement, schema: &TableSchema) -> Table {
+    let data_type = |value_type| match value_type {
+        ValueType::F64 => DataType::Float,
+        ValueType::I64 => DataType::Integer,
+        ValueType::U64 => DataType::Unsigned,
+        ValueType::Str => DataType::String,
+        ValueType::Bool => DataType::Boolean,
+    };
+    let key = |column| key_of(schema, column).to_owned();
+    let mut table = Table {
+        database: source.database.clone(),
+        policy: source.policy.clone(),
+        name: schema.name.clone(),
+        tags: schema.tags().map(key).collect(),
+        fields: schema.fields().map(|(column, stored)| (key(column), data_type(stored))).collect(),
+    };
+    table.tags.sort();
+    table.fields.sort();
+    table
+}
+
+/// Returns a column's key. Line protocol adds a suffix where a tag and a field have the same key.
+fn key_of<'a>(schema: &TableSchema, column: &'a Column) -> &'a str {
+    let is_tag = column.kind == ColumnKind::Tag;
+    let short = column.name.strip_suffix(if is_tag { "::tag" } else { "::field" });
+    let is_free = |short: &&str| match schema.column(short).map(|other| other.kind) {
+        Some(ColumnKind::Tag) => !is_tag,
+        Some(ColumnKind::Field(_)) => is_tag,
+        Some(ColumnKind::Time) => false,
+        None => true,
+    };
+    short.filter(is_free).unwrap_or(&column.name)
+}
