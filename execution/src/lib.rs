@@ -12,6 +12,7 @@
 //! | `apply`                | subqueries that run for each outer row                        |
 //! | `asof_join`            | joins by the nearest time                                     |
 //! | `first_rows`           | DISTINCT ON of the newest rows                                |
+//! | `widening`             | the first rows by time, from as few times as possible         |
 //! | `extension_planner`    | physical nodes of our own logical ones                        |
 //! | `plan_nodes`           | what our nodes of plans share                                 |
 //! | `plan_template`        | plans whose constants are put in later                        |
@@ -35,3 +36,4 @@ pub mod stages;
 pub mod statistics_aggregate;
 pub mod storage_error;
 pub mod table;
+pub mod widening;

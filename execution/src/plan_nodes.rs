@@ -2,14 +2,18 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::Expr;
+use datafusion::physical_expr::expressions::Literal;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
+use expressions::rules::timestamps::is_utc;
 use futures::future::BoxFuture;
 use values::error::Error;
 
@@ -35,6 +39,22 @@ pub fn passes_all_rows(plan: &Arc<dyn ExecutionPlan>) -> bool {
         || plan.is::<SortExec>()
         || plan.is::<SortPreservingMergeExec>();
     is_known && plan.fetch().is_none()
+}
+
+/// Returns the argument of `date_bin` or `date_trunc`, where each window is one range of times that begins at its key.
+pub(crate) fn time_of_window(key: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn PhysicalExpr>> {
+    let window = key.downcast_ref::<ScalarFunctionExpr>()?;
+    let is_window = match (window.name(), window.return_type()) {
+        ("date_bin", _) => true,
+        // Elsewhere clocks were put back across midnight.
+        ("date_trunc", DataType::Timestamp(_, Some(zone))) => {
+            window.args().len() == 2 && is_utc(zone)
+        }
+        _ => false,
+    };
+    let mut variables = window.args().iter().filter(|argument| !argument.is::<Literal>());
+    let time = window.args().get(1)?;
+    (is_window && variables.all(|argument| Arc::ptr_eq(argument, time))).then_some(time)
 }
 
 /// Returns the places of the columns that expressions name; `None` where one is not there.

@@ -35,6 +35,7 @@ use crate::apply::Apply;
 use crate::first_rows::exec::FirstRowsExec;
 use crate::run_aggregate::StretchAggregateExec;
 use crate::scan::{ScanLayout, TskvScanExec};
+use crate::widening::WideningExec;
 
 /// `slot()`: the constant with a number. It is never computed, for a constant takes its place before.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -151,6 +152,7 @@ fn is_plain(node: &Arc<dyn ExecutionPlan>) -> bool {
         || node.is::<CooperativeExec>()
         || node.is::<FirstRowsExec>()
         || node.is::<StretchAggregateExec>()
+        || node.is::<WideningExec>()
 }
 
 fn has_slots(node: &Arc<dyn ExecutionPlan>) -> Result<bool> {

@@ -5,6 +5,7 @@
 
 mod ahead;
 pub mod known;
+mod narrowed;
 mod reading;
 
 use std::collections::BTreeSet;
@@ -82,6 +83,8 @@ pub struct TskvScanExec {
     is_held: bool,
     /// Whether who polls works on rows, all partitions at once.
     is_folded: bool,
+    /// Whether the order that it declares is by the first tag, then time.
+    by_first_tag: bool,
     buckets: (usize, usize),
     /// The node that reads, where the scan is a part of one that several nodes read.
     node: Option<NodeId>,
@@ -172,7 +175,7 @@ impl TskvScanExec {
     }
 
     /// Returns how many series are read.
-    fn series(&self) -> usize {
+    pub(crate) fn series(&self) -> usize {
         self.partitions.iter().flatten().map(|scan| scan.counts().series).sum()
     }
 
@@ -199,6 +202,7 @@ impl TskvScanExec {
     /// Returns another scan, of the newest rows alone if this one is, and for who holds on to its batches.
     pub fn like(&self, other: Self) -> Option<Self> {
         let other = if self.is_held { other.held() } else { other };
+        let other = if self.by_first_tag { other.by_first_tag()? } else { other };
         if self.last_rows { other.only_last_rows() } else { Some(other) }
     }
 
@@ -334,6 +338,7 @@ impl TskvScanExec {
             has_left_out: false,
             is_held: false,
             is_folded: false,
+            by_first_tag: false,
             buckets: sent.buckets,
             node: sent.node,
             statistics: Arc::new(Statistics::new_unknown(&schema)),
@@ -372,6 +377,7 @@ impl TskvScanExec {
             has_left_out: false,
             is_held: false,
             is_folded: false,
+            by_first_tag: false,
             buckets,
             node: None,
             statistics,

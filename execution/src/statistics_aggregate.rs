@@ -17,16 +17,15 @@ use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::config::ConfigOptions;
-use datafusion::physical_expr::expressions::{Column, Literal};
-use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::union::UnionExec;
-use expressions::rules::timestamps::is_utc;
 
-use crate::plan_nodes::recomputed;
+use crate::plan_nodes::{recomputed, time_of_window};
 use crate::run_aggregate::{StretchAggregateExec, is_plain};
 use crate::scan::TskvScanExec;
 use crate::scan::known::KnownRows;
@@ -176,19 +175,7 @@ fn is_of_groups(key: &Arc<dyn PhysicalExpr>, scan: &TskvScanExec) -> bool {
     if let Some(column) = key.downcast_ref::<Column>() {
         return scan.is_tag(column.index()) || is_time(key);
     }
-    let Some(window) = key.downcast_ref::<ScalarFunctionExpr>() else { return false };
-    let (times, others): (Vec<_>, Vec<_>) = window.args().iter().partition(|arg| is_time(arg));
-    let is_window = match window.name() {
-        "date_bin" => true,
-        // Elsewhere clocks were put back across midnight.
-        "date_trunc" => others.len() == 1 && is_in_utc(window.return_type()),
-        _ => false,
-    };
-    is_window && times.len() == 1 && others.iter().all(|arg| arg.is::<Literal>())
-}
-
-fn is_in_utc(time: &DataType) -> bool {
-    matches!(time, DataType::Timestamp(_, Some(zone)) if is_utc(zone))
+    time_of_window(key).is_some_and(is_time)
 }
 
 /// Returns rows of the scan: their tags and times, all else NULL.

@@ -361,11 +361,13 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
         .with_physical_optimizer_rule(Arc::new(execution::rules::last_rows::LastRows))
         .with_physical_optimizer_rule(Arc::new(execution::rules::float_keys::FloatKeys))
         .with_physical_optimizer_rule(Arc::new(execution::rules::far_pages::FarPages))
+        .with_physical_optimizer_rule(Arc::new(execution::rules::first_tag_order::FirstTagOrder))
         .with_physical_optimizer_rule(Arc::new(execution::rules::retained_batches::RetainedBatches))
         .with_physical_optimizer_rule(Arc::new(
             execution::statistics_aggregate::StatisticsAggregation,
         ))
         .with_physical_optimizer_rule(Arc::new(execution::run_aggregate::RunAggregation))
+        .with_physical_optimizer_rule(Arc::new(execution::widening::Widening))
         .build();
     Ok::<_, DataFusionError>(state).map_err(Error::from)
 }

@@ -35,6 +35,8 @@ pub(crate) struct OrderedSeries {
     asked: Vec<u32>,
     /// In order.
     pub(crate) ids: Vec<u32>,
+    /// Whether they are in order of tags, and the first of those differs between all of them.
+    pub(crate) first_is_unique: bool,
     /// The texts of each tag wanted, by place in the order; NULL where a series has none.
     texts: Vec<Arc<StringArray>>,
 }
@@ -77,7 +79,10 @@ impl OrderedSeries {
             Arc::new(texts.collect())
         });
         let texts = texts.collect();
-        Ok(Self { ids: places.iter().map(|place| ids[*place]).collect(), texts, asked: ids })
+        let first_is_unique =
+            !order.is_empty() && places.windows(2).all(|two| of(two[0])[0] != of(two[1])[0]);
+        let in_order = places.iter().map(|place| ids[*place]).collect();
+        Ok(Self { ids: in_order, first_is_unique, texts, asked: ids })
     }
 
     /// Returns whether these series are meant.
@@ -166,7 +171,8 @@ mod tests {
     fn texts_come_as_often_as_their_series_has_rows() {
         let known = [Some("a"), None, Some(""), Some("übér")];
         let texts = vec![Arc::new(known.iter().collect())];
-        let series = OrderedSeries { asked: Vec::new(), ids: Vec::new(), texts };
+        let series =
+            OrderedSeries { asked: Vec::new(), ids: Vec::new(), first_is_unique: false, texts };
         for places in
             [vec![], vec![0, 1, 2, 3, 0], vec![3; 7], [vec![1; 5], vec![2; 3], vec![3; 9]].concat()]
         {

@@ -311,6 +311,32 @@ impl RowReader {
         self.counts.series = end - start;
     }
 
+    /// Restricts the reading to a part of its times.
+    pub(crate) fn narrow(&mut self, times: TimeRange) {
+        self.times = self.times.intersect(&times);
+        for FileSource { file, groups, .. } in &mut self.files {
+            groups.retain(|number| file.groups()[*number].times.overlaps(&times));
+        }
+        self.files.retain(|source| !source.groups.is_empty());
+    }
+
+    /// Returns times that include all rows to be read.
+    pub(crate) fn times_held(&self) -> Option<TimeRange> {
+        let in_files = self.files.iter().flat_map(|FileSource { file, groups, .. }| {
+            groups.iter().map(|number| file.groups()[*number].times)
+        });
+        let in_memory = self.runs.iter().flat_map(|RunSource { run, .. }| {
+            let times = |(_, start, end): (u32, usize, usize)| TimeRange {
+                min: run.times[start],
+                max: run.times[end - 1],
+            };
+            run.series_rows().map(times)
+        });
+        let all = in_files.chain(in_memory).filter(|times| times.overlaps(&self.times));
+        let all = all.reduce(|all, times| all.hull(&times))?;
+        Some(all.intersect(&self.times))
+    }
+
     /// Has about so many rows merged at a time, where no more are wanted.
     pub(crate) fn limit(&mut self, rows: usize) {
         self.unit_rows = rows.clamp(UNIT_ROWS_MIN, UNIT_ROWS);

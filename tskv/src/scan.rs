@@ -195,6 +195,22 @@ impl VnodeScan {
         self.ordered
     }
 
+    /// Returns whether rows come by the first tag, then time: no two series have the same value there.
+    pub fn first_tag_is_unique(&self) -> bool {
+        matches!(&self.tags, Tags::Known(series) if series.first_is_unique)
+    }
+
+    /// Returns times that include all its rows; `None` where it has none.
+    pub fn times_held(&self) -> Option<TimeRange> {
+        self.reader.times_held()
+    }
+
+    /// Leaves out the rows outside of some times. The scan must not have begun.
+    pub fn narrow(&mut self, times: TimeRange) {
+        self.request.times = self.request.times.intersect(&times);
+        self.reader.narrow(times);
+    }
+
     /// Returns what is known of the rows without reading them; `None` where only reading tells.
     pub fn exact(&self) -> Option<ExactCounts> {
         let are_all = self.request.filter.is_empty() && self.request.values.is_empty();

@@ -91,3 +91,38 @@ async fn groups_that_lie_together_are_aggregated_without_a_table_of_them() {
     let expected = [[(56 * 20).to_string(), rows.to_string(), sum.to_string()]];
     assert_eq!(lines(&client, &all).await, expected);
 }
+
+#[tokio::test]
+async fn the_newest_rows_and_windows_are_found_without_reading_old_row_groups() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    let client = connect(server.port).await.unwrap();
+    let setup = "CREATE TABLE m (n BIGINT);
+                 INSERT INTO m (time, n) SELECT to_timestamp(i), i FROM generate_series(1, 200000) AS g(i)";
+    client.batch_execute(setup).await.unwrap();
+    client.batch_execute("COMPACT DATABASE public").await.unwrap();
+    for query in [
+        "SELECT * FROM m ORDER BY time DESC LIMIT 10",
+        "SELECT date_trunc('minute', time), max(n) FROM m GROUP BY 1 ORDER BY 1 DESC LIMIT 5",
+    ] {
+        let scan = scan_of(&client, query).await;
+        let is_little = scan.contains("row_groups_read=1,") || scan.contains("row_groups_read=2,");
+        assert!(is_little, "{scan}");
+    }
+}
+
+#[tokio::test]
+async fn rows_by_a_first_tag_that_tells_series_apart_are_not_sorted() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    let client = with_rows(&server).await;
+    let plan = async || {
+        let query = "EXPLAIN SELECT * FROM m WHERE v > 1 ORDER BY host, time";
+        lines(&client, query).await[1][1].clone()
+    };
+    client.batch_execute("ALTER TABLE m ADD TAG rack").await.unwrap();
+    assert!(!plan().await.contains("SortExec"));
+    let second = "INSERT INTO m (time, host, rack, v) VALUES (to_timestamp(0), 'h1', 'r', 2)";
+    client.batch_execute(second).await.unwrap();
+    assert!(plan().await.contains("SortExec"));
+}

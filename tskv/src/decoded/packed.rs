@@ -74,7 +74,12 @@ impl PackedKeys {
         let rows = self.0.iter().map(|(.., rows)| *rows as usize).sum();
         let (mut series, mut times) = (Vec::with_capacity(rows), Vec::with_capacity(rows));
         for (id, first, step, rows) in &self.0 {
-            times.extend((0..*rows).map(|row| first.wrapping_add(step.wrapping_mul(row.into()))));
+            // Additions of 64 bits have vector instructions everywhere; multiplications have not.
+            let (mut time, step) = (first.wrapping_sub(*step), *step);
+            times.extend((0..*rows).map(move |_| {
+                time = time.wrapping_add(step);
+                time
+            }));
             series.resize(times.len(), *id);
         }
         Run { series: series.into(), times: times.into(), columns: Vec::new(), keyless }

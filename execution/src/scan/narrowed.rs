@@ -1,0 +1,53 @@
+//! What rules ask of a scan that is pinned already: a part of its times, a shorter order.
+
+use std::sync::Arc;
+
+use cluster::Scan;
+use datafusion::common::Statistics;
+use datafusion::common::stats::Precision;
+use datafusion::physical_expr::expressions::Column;
+use model::TimeRange;
+
+use super::{TskvScanExec, ascending, properties};
+
+impl TskvScanExec {
+    /// Returns times that include all its rows; `None` where other nodes read, or there are none.
+    pub(crate) fn times_held(&self) -> Option<TimeRange> {
+        let mut all: Option<TimeRange> = None;
+        for scan in self.partitions.iter().flatten() {
+            let Scan::Here(scan) = scan else { return None };
+            let Some(one) = scan.times_held() else { continue };
+            all = Some(all.unwrap_or(one).hull(&one));
+        }
+        all
+    }
+
+    /// Returns the scan of the rows within some times; `None` where it is not of all rows, or not of this node.
+    pub(crate) fn within(&self, times: TimeRange) -> Option<Self> {
+        if self.last_rows || self.limit.is_some() {
+            return None;
+        }
+        let mut narrowed = self.clone();
+        for scan in narrowed.partitions.iter_mut().flatten() {
+            let Scan::Here(scan) = scan else { return None };
+            scan.narrow(times);
+        }
+        let mut statistics = Statistics::new_unknown(&self.schema);
+        statistics.num_rows = Precision::Inexact(narrowed.rows_expected());
+        Some(Self { statistics: Arc::new(statistics), ..narrowed })
+    }
+
+    /// Returns the scan with the order (first tag, time); `None` where two of its series have the same first tag.
+    pub(crate) fn by_first_tag(&self) -> Option<Self> {
+        let is_enough =
+            |scan: &Scan| matches!(scan, Scan::Here(scan) if scan.first_tag_is_unique());
+        if !self.partitions.iter().flatten().all(is_enough) {
+            return None;
+        }
+        let [order] = &*self.orderings() else { return None };
+        let tag = order.first().expr.downcast_ref::<Column>()?;
+        let order = ascending(&self.schema, &[tag.name(), "time"]).ok()??;
+        let properties = properties(&self.schema, self.partitions.len(), vec![order]);
+        Some(Self { properties, by_first_tag: true, ..self.clone() })
+    }
+}

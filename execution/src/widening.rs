@@ -1,0 +1,263 @@
+//! A rule and its node: `ORDER BY time DESC LIMIT n` reads the newest rows first, and older ones only where those are too few.
+//!
+//! The query runs over a short range at the end of the table's times, then over wider ones, at last over all. The key may be
+//! a window of time: a window never starts after its rows, so every group that starts within the range is complete.
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::arrow::array::AsArray;
+use datafusion::arrow::datatypes::TimestampNanosecondType;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::config::ConfigOptions;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::{LexOrdering, PhysicalExpr};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
+    ReplaceChildrenOptions, collect,
+};
+use futures::{StreamExt, TryStreamExt, stream};
+use model::TimeRange;
+
+use crate::plan_nodes::{only, passes_all_rows, recomputed, time_of_window};
+use crate::plan_template::filled;
+use crate::run_aggregate::StretchAggregateExec;
+use crate::scan::TskvScanExec;
+
+/// The first range is meant to hold this many rows of each series, and of all of them.
+const FIRST_ROWS_OF_SERIES: usize = 64;
+const FIRST_ROWS_MIN: usize = 4_096;
+/// Each range is this many times as long as the one before. None is longer than this part of all times, so the attempts
+/// together read at most a seventh of an evenly filled table in vain.
+const GROWTH: u64 = 8;
+/// The highest limit: the rows of an attempt are held until it is known to be complete.
+const FETCH_MAX: usize = 10_000;
+
+/// Puts [`WideningExec`] above the first rows of an order by time.
+#[derive(Debug)]
+pub struct Widening;
+
+impl PhysicalOptimizerRule for Widening {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        _: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let rewrite = |node: Arc<dyn ExecutionPlan>| {
+            let is_worth =
+                |first: FirstByTime<'_>| !first.scan.is_small() && first.scan.rows_elsewhere() == 0;
+            Ok(match FirstByTime::of(&node).is_some_and(is_worth) {
+                true => Transformed::new(
+                    Arc::new(WideningExec { input: node }) as _,
+                    true,
+                    TreeNodeRecursion::Jump,
+                ),
+                false => Transformed::no(node),
+            })
+        };
+        plan.transform_down(rewrite).data()
+    }
+
+    fn name(&self) -> &'static str {
+        "widening"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// The first rows of an order that begins with the time of one scan, or with a window of it.
+struct FirstByTime<'a> {
+    scan: &'a TskvScanExec,
+    fetch: usize,
+    /// The column of the result that is the first key.
+    key: usize,
+    descending: bool,
+}
+
+impl<'a> FirstByTime<'a> {
+    fn of(top: &'a Arc<dyn ExecutionPlan>) -> Option<Self> {
+        let fetch = top.fetch().filter(|fetch| (1..=FETCH_MAX).contains(fetch))?;
+        let first = order_of(top)?.first();
+        let (key, descending) = (index_of(&first.expr)?, first.options.descending);
+        if top.output_partitioning().partition_count() != 1 {
+            return None;
+        }
+        let (mut node, mut at) = (top, key);
+        loop {
+            if let Some(scan) = node.downcast_ref::<TskvScanExec>() {
+                return scan.is_time(at).then_some(Self { scan, fetch, key, descending });
+            }
+            at = key_below(node, at, descending)?;
+            node = node.children().pop()?;
+        }
+    }
+
+    /// Returns the ranges to try before all rows are read.
+    fn ranges(&self) -> Vec<TimeRange> {
+        let wanted = (self.scan.series() * FIRST_ROWS_OF_SERIES).max(FIRST_ROWS_MIN);
+        let parts = (self.scan.rows_expected() / wanted.max(2 * self.fetch)) as u64;
+        let Some(all) = (parts >= GROWTH).then(|| self.scan.times_held()).flatten() else {
+            return Vec::new();
+        };
+        let parts = std::iter::successors(Some(parts), |parts| Some(parts / GROWTH));
+        let range = |parts: u64| {
+            let length = all.min.abs_diff(all.max) / parts;
+            match self.descending {
+                true => TimeRange { min: all.max.saturating_sub_unsigned(length), ..all },
+                false => TimeRange { max: all.min.saturating_add_unsigned(length), ..all },
+            }
+        };
+        parts.take_while(|parts| *parts >= GROWTH).map(range).collect()
+    }
+}
+
+fn order_of(node: &Arc<dyn ExecutionPlan>) -> Option<&LexOrdering> {
+    let merge =
+        || node.downcast_ref::<SortPreservingMergeExec>().map(SortPreservingMergeExec::expr);
+    node.downcast_ref::<SortExec>().map(SortExec::expr).or_else(merge)
+}
+
+fn index_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
+    expr.downcast_ref::<Column>().map(Column::index)
+}
+
+/// Returns the column of a node's input that its column `at` comes from. `None` where rows beyond a range could change what
+/// the node makes of those within.
+fn key_below(node: &Arc<dyn ExecutionPlan>, at: usize, descending: bool) -> Option<usize> {
+    // The first rows of an ascending order could be of a window that goes on beyond the range.
+    let column = |expr| index_of(time_of_window(expr).filter(|_| descending).unwrap_or(expr));
+    let stretches = node.downcast_ref::<StretchAggregateExec>();
+    let node = stretches.map_or(node, StretchAggregateExec::aggregation);
+    if passes_all_rows(node) {
+        Some(at)
+    } else if let Some(order) = order_of(node) {
+        let first = order.first();
+        (index_of(&first.expr)? == at && first.options.descending == descending).then_some(at)
+    } else if let Some(projection) = node.downcast_ref::<ProjectionExec>() {
+        column(&projection.expr().get(at)?.expr)
+    } else if let Some(filter) = node.downcast_ref::<FilterExec>() {
+        let kept = filter.projection().as_ref().map_or(Some(at), |kept| kept.get(at).copied());
+        kept.filter(|_| node.fetch().is_none())
+    } else {
+        let aggregate = node.downcast_ref::<AggregateExec>()?;
+        let groups = aggregate.group_expr();
+        let is_plain = groups.is_single() && aggregate.limit_options().is_none();
+        column(&groups.expr().get(at).filter(|_| is_plain)?.0)
+    }
+}
+
+/// Returns whether running a plan twice could be noticed.
+fn is_volatile(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
+    plan.exists(|node| {
+        let found = node.apply_expressions(&mut |expr| {
+            Ok(match expr.exists(|expr| Ok(expr.is_volatile_node()))? {
+                true => TreeNodeRecursion::Stop,
+                false => TreeNodeRecursion::Continue,
+            })
+        })?;
+        Ok(found == TreeNodeRecursion::Stop)
+    })
+}
+
+/// Runs its input over a part of the times, where that gives the same rows.
+#[derive(Debug)]
+pub(crate) struct WideningExec {
+    input: Arc<dyn ExecutionPlan>,
+}
+
+/// Returns the rows of a plan, if a part of the times is enough for them.
+async fn within_a_range(
+    plan: &Arc<dyn ExecutionPlan>,
+    context: &Arc<TaskContext>,
+) -> Result<Option<Vec<RecordBatch>>> {
+    // Other rules may have changed the input since.
+    let Some(first) = FirstByTime::of(plan) else { return Ok(None) };
+    if is_volatile(plan)? {
+        return Ok(None);
+    }
+    for range in first.ranges() {
+        let attempt = filled(plan, &mut first.scan.within(range).into_iter(), None)?;
+        let batches = collect(attempt, Arc::clone(context)).await?;
+        let keys = batches.iter().map(|batch| batch.column(first.key));
+        let keys = keys.filter_map(|keys| keys.as_primitive_opt::<TimestampNanosecondType>());
+        let is_complete = |key: &Option<i64>| key.is_some_and(|key| key >= range.min);
+        if keys.flatten().filter(is_complete).count() == first.fetch {
+            return Ok(Some(batches));
+        }
+    }
+    Ok(None)
+}
+
+impl DisplayAs for WideningExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.name())
+    }
+}
+
+impl ExecutionPlan for WideningExec {
+    fn name(&self) -> &'static str {
+        "WideningExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.input.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.input]
+    }
+
+    fn maintains_input_order(&self) -> Vec<bool> {
+        vec![true]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn replace_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+        _: ReplaceChildrenOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(Self { input: only(children)? }))
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        self.replace_children(children, recomputed())
+    }
+
+    fn execute(
+        &self,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
+        let plan = Arc::clone(&self.input);
+        let rows = async move {
+            match within_a_range(&plan, &context).await {
+                Ok(Some(batches)) => Ok(stream::iter(batches).map(Ok).boxed()),
+                // An incomplete group may have caused the error. Any other comes again.
+                Ok(None) | Err(_) => plan.execute(partition, context).map(StreamExt::boxed),
+            }
+        };
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::once(rows).try_flatten())))
+    }
+}
