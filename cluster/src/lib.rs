@@ -36,10 +36,12 @@
 //! | `quarantine`  | vnodes that the catalog lost, put aside                                 |
 //! | `stopped_log` | the log of a stopped node, and what can be saved of a damaged one       |
 //! | `lost_entries` | vnodes that lost a part of their log so                                |
+//! | `backup`      | files pinned for a backup, and staged for a restore                     |
 //! | `upkeep`      | flushes, expiry, removal of what was dropped                            |
 //!
 //! Invariant: it knows no SQL, and nothing above it knows where a row lies.
 
+mod backup;
 mod balance;
 mod change;
 mod commit;
@@ -96,6 +98,10 @@ use tskv::disk::Disk;
 use tskv::wal::{Wal, WalConfig};
 use tskv::{DecodedCache, MemcacheGauge, SeriesCache};
 
+pub use backup::moment::Moment;
+pub use backup::pins::{PinnedImage, PinnedSet};
+use backup::staging::Staged;
+pub use backup::staging::{StagedTable, Staging};
 pub use change::ChangeLock;
 pub use commit::Transaction;
 use coordination::Coordination;
@@ -202,6 +208,7 @@ pub struct Cluster {
     pub(crate) coordination: Coordination,
     pub(crate) known_time: KnownTime,
     pub(crate) space: DiskSpace,
+    pub(crate) staged: Arc<Staged>,
     /// Vnodes that others rebuild, as they lost entries of their log.
     pub(crate) lost_entries: BTreeSet<VnodeId>,
 }
@@ -239,7 +246,7 @@ impl ClusterNode {
                 disk_space::segment_bytes(&config.data_dir, config.wal.segment_bytes);
             let (files, now) = ((Arc::clone(&disk), config.clone()), clock.now_ns());
             let opened = tokio::task::spawn_blocking(move || open_files(files, now)).await;
-            let (known_time, wal, hand_off) = opened.map_err(Error::internal)??;
+            let (known_time, wal, hand_off, staged) = opened.map_err(Error::internal)??;
             let Reply::Session(session) = meta.submit(&Command::NewSession).await? else {
                 return Err(Error::internal("a session was asked for"));
             };
@@ -277,6 +284,7 @@ impl ClusterNode {
                 coordination,
                 known_time,
                 space,
+                staged: Arc::new(staged),
                 lost_entries,
                 signals: upkeep::Signals::default(),
                 compactions: compaction::Compactions::default(),
@@ -326,12 +334,13 @@ impl ClusterNode {
 fn open_files(
     (disk, config): (Arc<dyn Disk>, ClusterConfig),
     now: i64,
-) -> Result<(KnownTime, Arc<Wal>, HandOff)> {
+) -> Result<(KnownTime, Arc<Wal>, HandOff, Staged)> {
     // Before the log is opened, which writes to it.
     let known_time = known_time(&*disk, &config.data_dir, now)?;
     let wal = Wal::open(Arc::clone(&disk), &config.data_dir.join(tskv::wal::FOLDER), &config.wal)?;
+    let staged = Staged::open(Arc::clone(&disk), &config.data_dir)?;
     let hand_off = HandOff::open(disk, &config.data_dir, config.hand_off_bytes_max);
-    Ok((known_time, wal, hand_off.map_err(Error::internal)?))
+    Ok((known_time, wal, hand_off.map_err(Error::internal)?, staged))
 }
 
 /// Finds out which time it is, by what was noted when the node ran last.

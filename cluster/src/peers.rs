@@ -18,6 +18,7 @@ use tskv::{
     ExactCounts, ScanColumn, ScanCounts, SeenCommits, SeriesFilter, ValueTest, VnodeChecksum,
 };
 
+use crate::backup::BackupRequest;
 use crate::error::{Error, Result};
 
 /// The service's name.
@@ -109,6 +110,8 @@ pub(crate) enum Request {
     CloseScan { scan: u64 },
     /// Read ordinary tables.
     Tables(TablesRequest),
+    /// Take part in a backup or a restore.
+    Backup(BackupRequest),
     /// Flush and compact a vnode to one run.
     Compact { vnode: VnodeId },
     /// What vnodes are open, and how large are they?
@@ -179,6 +182,11 @@ pub(crate) enum Response {
     /// The payload is a list of values, or of keys and values.
     List {
         is_last: bool,
+    },
+    /// The payload is the manifest of pinned files.
+    Pinned {
+        index: u64,
+        has_prepared: bool,
     },
     Files(Vec<VnodeFiles>),
     HandedOff(Vec<HandedOff>),

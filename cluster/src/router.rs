@@ -6,7 +6,7 @@ use std::sync::Arc;
 use meta::{Bucket, Catalog, ReplicaSet};
 use model::placement::shard_of;
 use model::series_key::hash_bytes;
-use model::{DatabaseId, Points};
+use model::{DatabaseId, Points, TableId};
 
 use crate::error::{Error, Result};
 
@@ -42,9 +42,10 @@ pub(crate) fn split(catalog: &Catalog, database: DatabaseId, points: Points) -> 
         bucket.ok_or_else(|| Error::internal("a bucket was dropped during the write"))
     };
     let range = points.time_range();
+    let placed_as = catalog.table_by_id(points.table).and_then(|table| table.placed_as);
     let first = bucket_of(range.min)?;
     if first.times.contains(range.max) {
-        return Ok(split_by_shard(first, points));
+        return Ok(split_by_shard(first, points, placed_as));
     }
     let mut rows: BTreeMap<i64, (Arc<Bucket>, Vec<u32>)> = BTreeMap::new();
     let mut last = Arc::clone(first);
@@ -56,11 +57,12 @@ pub(crate) fn split(catalog: &Catalog, database: DatabaseId, points: Points) -> 
         rows.entry(last.times.min).or_insert_with(fresh).1.push(row as u32);
     }
     let parts = rows.into_values();
-    let parts = parts.flat_map(|(bucket, rows)| split_by_shard(&bucket, points.select(&rows)));
+    let parts =
+        parts.flat_map(|(bucket, rows)| split_by_shard(&bucket, points.select(&rows), placed_as));
     Ok(parts.collect())
 }
 
-fn split_by_shard(bucket: &Arc<Bucket>, points: Points) -> Vec<Part> {
+fn split_by_shard(bucket: &Arc<Bucket>, points: Points, placed_as: Option<TableId>) -> Vec<Part> {
     let shards = bucket.replica_sets.len() as u32;
     let part = |shard: u32, points| Part {
         bucket: Arc::clone(bucket),
@@ -70,8 +72,12 @@ fn split_by_shard(bucket: &Arc<Bucket>, points: Points) -> Vec<Part> {
     if shards == 1 {
         return vec![part(0, points)];
     }
-    let of_series: Vec<u32> =
-        points.series.iter().map(|key| shard_of(hash_bytes(key), shards)).collect();
+    // The series of a restored table stay in the shards that their old keys chose.
+    let hash = |key: &[u8]| match (placed_as, key.get(size_of::<TableId>()..)) {
+        (Some(table), Some(tags)) => hash_bytes(&[&table.0.to_le_bytes(), tags].concat()),
+        _ => hash_bytes(key),
+    };
+    let of_series: Vec<u32> = points.series.iter().map(|key| shard_of(hash(key), shards)).collect();
     let mut rows: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     for (row, series) in points.row_series.iter().enumerate() {
         rows.entry(of_series[*series as usize]).or_default().push(row as u32);

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use tskv::{CommitStep, Outcome, RowCommit, ScanRequest, VnodeScan, commit_step};
 
 use crate::Cluster;
+use crate::backup::pins::HeldPins;
 use crate::end::last_time;
 use crate::error::{Error, Result};
 use crate::peers::{self, LockId, PinnedScan, Request, Response, ScanInfo, WireScan, failed};
@@ -59,6 +60,7 @@ pub(crate) struct Held {
     locks: Mutex<HashMap<LockId, HeldLock>>,
     scans: Mutex<HashMap<u64, HeldScan>>,
     pub(crate) snapshots: HeldSnapshots,
+    pub(crate) pins: HeldPins,
 }
 
 #[derive(Clone, Debug)]
@@ -116,6 +118,7 @@ impl Held {
         self.locks.lock().retain(|_, lock| lock.until > now);
         self.scans.lock().retain(|_, scan| scan.until > now);
         self.snapshots.expire(now);
+        self.pins.expire(now);
     }
 
     /// Lets go of everything.
@@ -123,6 +126,7 @@ impl Held {
         self.locks.lock().clear();
         self.scans.lock().clear();
         self.snapshots.clear();
+        self.pins.clear();
     }
 
     /// Returns an id for a lock, which no other lock of any node has.
@@ -490,6 +494,10 @@ impl Cluster {
         }
     }
 
+    async fn applied_here(&self, vnode: VnodeId, index: u64) -> Result<()> {
+        Ok(self.vnode_by_id(vnode).await?.group.wait_for_applied(index, APPLY_PATIENCE).await?)
+    }
+
     fn commit_state(&self, transaction: TransactionId) -> Response {
         if self.is_committing(transaction) { Response::Busy } else { Response::Done }
     }
@@ -502,6 +510,7 @@ impl Cluster {
         let done = |result: Result<()>| result.map(|()| Response::Done);
         let response = match request {
             Request::Tables(request) => return self.answer_tables(request, &payload).await,
+            Request::Backup(request) => return self.answer_backup(request, payload).await,
             Request::Propose { vnode, bucket, lock, only_durable } => {
                 let hosted = self.vnode_by_id(vnode).await?;
                 let how = (bucket, lock, only_durable);
@@ -521,11 +530,7 @@ impl Cluster {
                 self.gate.leave(pause);
                 Response::Done
             }
-            Request::Applied { vnode, index } => {
-                let hosted = self.vnode_by_id(vnode).await?;
-                hosted.group.wait_for_applied(index, APPLY_PATIENCE).await?;
-                Response::Done
-            }
+            Request::Applied { vnode, index } => done(self.applied_here(vnode, index).await)?,
             Request::ReadIndex { vnode } => {
                 self.proposed(0, read_index(&*self.vnode_by_id(vnode).await?).await?)
             }

@@ -37,9 +37,9 @@ impl Cluster {
         })
     }
 
-    /// Returns a number that no other start of any node has.
-    pub fn session(&self) -> u64 {
-        self.vnodes.session()
+    /// Returns a number for the ids of new rows, which no other start of any node has, and no restored row.
+    pub fn row_session(&self) -> u64 {
+        self.meta.catalog().row_session(self.vnodes.session())
     }
 
     /// Holds back other writers of a database's ordinary tables, so that conditions read under the lock still hold at its

@@ -75,6 +75,9 @@ impl Chores {
         self.begin_one("deliver", cluster, |node| async move { node.deliver().await });
         self.begin_one("resolve", cluster, |node| async move { node.resolve_overdue().await });
         self.begin_one("finish", cluster, |node| async move { node.finish_abandoned().await });
+        self.begin_one("restore", cluster, |node| async move {
+            node.end_abandoned_restores().await;
+        });
         if rounds.is_multiple_of(BALANCE_ROUNDS) {
             self.begin_one("balance", cluster, |node| async move { node.balance_leaders().await });
         }

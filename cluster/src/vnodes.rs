@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use tskv::wal::VnodeLog;
 use tskv::{Schemas, TableFate, Vnode, VnodeConfig, WriteId};
 
+use crate::backup::staging::Staged;
 use crate::error::{Error, Result};
 use crate::replica_set::{VnodeLogStore, VnodeMachine};
 use crate::{Cluster, ClusterConfig};
@@ -196,7 +197,12 @@ impl Cluster {
         Ok(self.vnodes.host.get(id.0, open).await?)
     }
 
-    fn folder(&self, bucket: &Bucket, set: &ReplicaSet, vnode: VnodeId) -> Result<PathBuf> {
+    pub(crate) fn folder(
+        &self,
+        bucket: &Bucket,
+        set: &ReplicaSet,
+        vnode: VnodeId,
+    ) -> Result<PathBuf> {
         let catalog = self.meta.catalog();
         let database = catalog.database_by_id(bucket.database);
         let database = database.ok_or_else(|| Error::internal("the database was dropped"))?;
@@ -234,7 +240,14 @@ impl Cluster {
                 .map(|count| count as usize),
         };
         let (log, gives_images) = (self.wal.log(id), self.peers.is_some());
-        Ok(Opening { id, vnode, log, origin: origin(set, id), gives_images })
+        Ok(Opening {
+            id,
+            vnode,
+            log,
+            origin: origin(set, id),
+            gives_images,
+            staged: Arc::clone(&self.staged),
+        })
     }
 
     /// Returns the options of a vnode's database.
@@ -267,13 +280,15 @@ struct Opening {
     log: VnodeLog,
     origin: Origin,
     gives_images: bool,
+    staged: Arc<Staged>,
 }
 
 impl Opening {
     async fn open(self, config: GroupConfig) -> replication::Result<HostedVnode> {
-        let Self { id, vnode, log, origin, gives_images } = self;
+        let Self { id, vnode, log, origin, gives_images, staged } = self;
         let purged = log.purged().map_or(0, |(upto, _)| upto);
         let opened = tokio::task::spawn_blocking(move || {
+            staged.take_over(id, &vnode.folder)?;
             let vnode = Vnode::open(vnode, id)?;
             vnode.check_covers(purged)?;
             Ok::<_, tskv::Error>(vnode)

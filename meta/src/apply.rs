@@ -7,6 +7,7 @@ mod databases;
 mod nodes;
 mod policies;
 mod relations;
+mod restore;
 mod roles;
 mod schedules;
 mod tables;
@@ -112,10 +113,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::CopyGrants { from, to } => roles::copy_grants(catalog, (from, to), changes),
         Command::ExpectTable { table, version } => expect_table(catalog, table, version)?,
         Command::Bootstrap { verifier } => bootstrap(catalog, verifier, changes)?,
-        Command::NewSession => {
-            changes.counters.session += 1;
-            return Ok(Reply::Session(changes.counters.session));
-        }
+        Command::NewSession => return Ok(new_session(changes)),
         Command::CreateTenant { .. }
         | Command::AlterTenant { .. }
         | Command::DropTenant { .. }
@@ -132,12 +130,16 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         | Command::DropHiddenDatabase { .. }
         | Command::RecoverDatabase { .. } => define_database(catalog, command, changes)?,
         Command::ReserveIds { count } => return relations::reserve_ids(count, changes),
+        Command::ReserveForRestore { tables, vnodes } => {
+            return restore::reserve(tables, vnodes, changes);
+        }
         Command::CreateTable { .. }
         | Command::CreateRelation { .. }
         | Command::MarkUndecided { .. }
         | Command::AlterTable { .. }
         | Command::DropTable { .. }
         | Command::CreateView { .. } => define_relation(catalog, command, changes)?,
+        Command::Restore { into, excerpt } => restore::restore(catalog, into, *excerpt, changes)?,
         Command::DropView { view } => changes.delete(Key::View(view)),
         Command::CreateBucket { database, time, nodes, now } => {
             return create_bucket(catalog, database, (time, now), &nodes, changes);
@@ -171,6 +173,11 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         | Command::RemoveVnode { .. } => return change_nodes(catalog, command, changes),
     }
     Ok(Reply::Done)
+}
+
+fn new_session(changes: &mut Changes) -> Reply {
+    changes.counters.session += 1;
+    Reply::Session(changes.counters.session)
 }
 
 fn define_relation(catalog: &Catalog, command: Command, changes: &mut Changes) -> Result<()> {

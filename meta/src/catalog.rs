@@ -386,6 +386,9 @@ pub(crate) struct Counters {
     /// Whether the formats of transactions are in use.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) transactions: bool,
+    /// Added to a session in the ids of new rows of ordinary tables: restored rows may have all lower numbers.
+    #[serde(default)]
+    pub(crate) row_sessions_skipped: u64,
 }
 
 impl Counters {
@@ -406,6 +409,7 @@ impl Counters {
             version: other(self.version),
             cluster: self.cluster,
             transactions: self.transactions,
+            row_sessions_skipped: self.row_sessions_skipped,
             policy: one(self.policy),
             schedule: one(self.schedule),
             vnodes_skipped: Some((

@@ -191,6 +191,20 @@ pub enum Command {
         /// How many.
         count: u32,
     },
+    /// Hands out consecutive ids for the tables and vnodes of a restore.
+    ReserveForRestore {
+        /// How many for tables.
+        tables: u32,
+        /// How many for vnodes.
+        vnodes: u32,
+    },
+    /// Adds the rows of a backup, whose tables and vnodes have reserved ids.
+    Restore {
+        /// The tenant that gets its databases; `None`: everything is restored, into an empty cluster.
+        into: Option<TenantId>,
+        /// The rows.
+        excerpt: Box<crate::Excerpt>,
+    },
     /// Creates an ordinary table or a sequence.
     CreateRelation {
         /// A reserved id.
@@ -643,6 +657,8 @@ pub enum Reply {
     Vnode(VnodeId),
     /// A reserved id.
     Table(TableId),
+    /// The first ids that were reserved for a restore.
+    Reserved(TableId, VnodeId),
     /// The transaction is committed.
     Committed,
     /// The transaction is aborted, or finished and forgotten.
@@ -661,6 +677,7 @@ impl Command {
                 | Self::Settle(_)
                 | Self::ReserveTable
                 | Self::ReserveIds { .. }
+                | Self::ReserveForRestore { .. }
                 | Self::CreateBucket { .. }
                 | Self::CreateTableSet { .. }
                 | Self::DropBucket { .. }

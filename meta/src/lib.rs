@@ -11,6 +11,7 @@
 //! | `verify`  | checks and reads the catalog of a stopped node                          |
 //! | `machine` | the state machine over the store                                        |
 //! | `backup`  | the catalog of a stopped node as text, and back                         |
+//! | `excerpt` | the rows that a backup holds                                            |
 //! | `client`  | what the rest of the program talks to                                   |
 //! | `node`    | a node's part: a member of the group, or a follower of one              |
 //! | `service` | what members do for other nodes                                         |
@@ -29,6 +30,7 @@ mod client;
 mod command;
 mod commits;
 mod error;
+mod excerpt;
 mod limits;
 mod machine;
 mod node;
@@ -56,6 +58,7 @@ pub use command::{
 };
 pub use commits::Commit;
 pub use error::{Error, Result};
+pub use excerpt::Excerpt;
 pub use limits::{ObjectLimits, Rate, RateGroup, Rates};
 pub use machine::MetaMachine;
 pub use node::{MetaNode, fetch_catalog, register};

@@ -133,6 +133,9 @@ pub struct TableSchema {
     /// The name that `CONSTRAINT name PRIMARY KEY` gave the key. Older nodes ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_name: Option<String>,
+    /// The id under which its series are hashed to shards, if it was restored under another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placed_as: Option<TableId>,
 }
 
 impl TableSchema {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use cluster::Cluster;
 use datafusion::arrow::array::{
     Array, ArrayData, ArrayRef, AsArray, BinaryArray, BinaryBuilder, BooleanArray, ListArray,
     StringArray, make_array,
@@ -43,8 +42,9 @@ pub struct StoredRow {
 
 impl RowId {
     /// Returns an id that no other row has, higher than all that this node has made before.
-    pub fn fresh(cluster: &Cluster) -> Self {
-        let (session, count) = (cluster.session(), NEXT_ROW.fetch_add(1, Ordering::Relaxed));
+    /// `session` is [`cluster::Cluster::row_session`].
+    pub fn fresh(session: u64) -> Self {
+        let count = NEXT_ROW.fetch_add(1, Ordering::Relaxed);
         let mut id = [0; ID_BYTES];
         id[..6].copy_from_slice(&session.to_be_bytes()[2..]);
         id[6..].copy_from_slice(&count.to_be_bytes()[2..]);

@@ -145,6 +145,16 @@ pub fn begun_alone(member: u64, node: NodeId) -> BegunAlone {
     BegunAlone { last_index: last.index, last: encode_log_id(last), state, vote }
 }
 
+/// Returns the raft state of the founders of a group, which all begin with the same rows. These stand for the log up to
+/// `index`, in no term.
+pub fn begun_together(founders: &BTreeMap<u64, NodeId>, index: u64) -> Bytes {
+    let last = LogId::new(CommittedLeaderId::new(0, 0), index);
+    let nodes: BTreeMap<_, _> =
+        founders.iter().map(|(member, node)| (*member, node_entry(*node))).collect();
+    let membership = Membership::new(vec![founders.keys().copied().collect()], nodes);
+    encode_state(Some(last), &StoredMembership::new(Some(last), membership))
+}
+
 fn versioned(bytes: &[u8]) -> Decoded<Reader<'_>> {
     let mut reader = Reader::new(bytes);
     match reader.u8()? {

@@ -41,7 +41,7 @@ pub mod suite;
 pub mod transport;
 mod types;
 
-pub use codec::{BegunAlone, begun_alone, commands_of, last_entry_of};
+pub use codec::{BegunAlone, begun_alone, begun_together, commands_of, last_entry_of};
 pub use error::{Error, Result};
 pub use group::{Bounds, Group, GroupConfig, Origin, Purge};
 pub use host::{Hosted, RaftHost};

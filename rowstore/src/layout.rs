@@ -4,6 +4,8 @@
 //! table has a condition on its fence, so it cannot commit under another definition.
 // FORMAT: docs/formats/rows.md, v1
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use model::TableId;
 use model::ordinary::SpaceId;
@@ -34,6 +36,15 @@ impl KeySpace {
 /// Returns the key of a table's fence, which is absent before the table is created and after it is dropped.
 pub fn fence_key(table: TableId) -> Bytes {
     [CONTROL_TABLE.0, 0, table.0].map(u32::to_be_bytes).concat().into()
+}
+
+/// Returns a key under the new id of the table or sequence that it belongs to; `None` if `ids` has none.
+pub fn renumbered_key(key: &[u8], ids: &BTreeMap<TableId, TableId>) -> Option<Vec<u8>> {
+    let at = if KeySpace::of(key).table == CONTROL_TABLE { 8 } else { 0 };
+    let mut key = key.to_vec();
+    let id = key.get_mut(at..)?.first_chunk_mut()?;
+    *id = ids.get(&TableId(u32::from_be_bytes(*id)))?.0.to_be_bytes();
+    Some(key)
 }
 
 /// Returns the value of a fence. A later epoch sorts later.

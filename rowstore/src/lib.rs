@@ -36,7 +36,7 @@ pub use changes::{Batch, RowChanges};
 pub use condition::{Condition, Digest};
 pub use error::{Error, Result};
 pub use file::{RowFile, SpaceSize};
-pub use layout::{CONTROL_TABLE, KeySpace, fence_key, fence_value};
+pub use layout::{CONTROL_TABLE, KeySpace, fence_key, fence_value, renumbered_key};
 pub use memtable::Memtable;
 pub use range::KeyRange;
 pub use snapshot::{Deletes, Page, Snapshot};

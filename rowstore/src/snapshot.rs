@@ -1,5 +1,6 @@
 //! The map at one moment: reads by key and by range, tests of conditions, and merging into one file.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::error::Result;
 use crate::file::RowFile;
 use crate::file::write::FileWriter;
 use crate::filter::KeyHash;
-use crate::layout::KeySpace;
+use crate::layout::{KeySpace, renumbered_key};
 use crate::memtable::{Memtable, Run};
 use crate::merge::{Cursor, Merge};
 use crate::range::KeyRange;
@@ -197,6 +198,30 @@ impl Snapshot {
             return writer.abandon().map(|()| None);
         }
         writer.finish()?.then(|| RowFile::open(disk, path)).transpose()
+    }
+
+    /// Writes the values of some tables to a new, durable file, under other ids, which must be in the order of the old
+    /// ones. Returns false, and leaves no file, if there is no value.
+    ///
+    /// # Errors
+    /// A damaged source, or a failure of the disk. A part of the file may be left.
+    pub fn write_renumbered(
+        &self,
+        (disk, path): (&dyn Disk, &Path),
+        ids: &BTreeMap<TableId, TableId>,
+    ) -> Result<bool> {
+        let spaces = self.files.iter().flat_map(|file| file.spaces());
+        let mut writer =
+            FileWriter::create(disk, path, spaces.map(|size| size.entries as usize).sum())?;
+        let visited = self.visit(&KeyRange::ALL, |source, at| {
+            if let (Some(key), Some(value)) =
+                (renumbered_key(source.key(at), ids), source.value(at))
+            {
+                writer.push(&key, Some(value))?;
+            }
+            Ok(ControlFlow::Continue(()))
+        });
+        visited.and_then(|_| writer.finish())
     }
 
     /// Visits the newest entry of each key of a range, deletes included.

@@ -128,6 +128,7 @@ fn table(codec: Codec) -> TableSchema {
         columns,
         keyless: false,
         key_name: None,
+        placed_as: None,
     }
 }
 

@@ -17,7 +17,7 @@ use crate::reader::survivors;
 use crate::rows::files::NumberedFile;
 use crate::run::Run;
 use crate::sessions::Sessions;
-use crate::summary::{FileEntry, VersionEdit};
+use crate::summary::{FileEntry, Summary, VersionEdit};
 use crate::tombstone::{self, Tombstone};
 use crate::tsm::{Effort, TsmFile, TsmWriter};
 use crate::version::{Version, VersionFile, file_path, prepared_path, tombstone_path};
@@ -57,8 +57,18 @@ impl Vnode {
     /// # Errors
     /// What the disk says; the vnode must then be stopped.
     pub fn flush(&self) -> Result<Option<Progress>> {
-        let mut summary = self.summary.lock();
-        let Some(frozen) = self.freeze(summary.whole())? else {
+        self.flush_into(&mut self.summary.lock(), || {})
+    }
+
+    /// Flushes, and calls `on_frozen` as soon as it is settled which rows that takes.
+    pub(crate) fn flush_into(
+        &self,
+        summary: &mut Summary,
+        on_frozen: impl FnOnce(),
+    ) -> Result<Option<Progress>> {
+        let frozen = self.freeze(summary.whole())?;
+        on_frozen();
+        let Some(frozen) = frozen else {
             summary.confirm()?;
             let whole = summary.whole();
             return Ok((!whole.raft_state.is_empty()).then(|| Progress {

@@ -5,6 +5,8 @@
 //! with one version edit. Series ids are given in log order, so that files mean the same everywhere.
 //! Invariant: until that edit is durable the receiver is what it was before.
 
+pub(crate) mod backup;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

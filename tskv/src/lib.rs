@@ -85,6 +85,7 @@ pub use compaction::{CompactionReport, CompactionTotals, CompactionWish};
 pub use decoded::DecodedCache;
 pub use disk;
 pub use error::{Error, Result};
+pub use image::backup::{PinnedFiles, StagedImage, TableIds, image_files};
 pub use image::{MissingPiece, PIECE_BYTES_MAX};
 pub use index::{SeriesCache, SeriesCacheTotals, SeriesFilter, TagTest};
 pub use reader::known::{KnownField, KnownGroup, KnownNumbers};

@@ -6,9 +6,11 @@
 mod footer;
 pub(crate) mod last_rows;
 mod read;
+mod renumber;
 mod write;
 
 pub(crate) use encodings::{Effort, VECTOR_ROWS, vector_rows};
 pub(crate) use footer::{ColumnStatistics, Ends, Extremes, RowGroup};
 pub(crate) use read::TsmFile;
+pub(crate) use renumber::renumber;
 pub(crate) use write::TsmWriter;

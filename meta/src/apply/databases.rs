@@ -97,7 +97,7 @@ fn set_drop_at(
 const DAY_NS: i64 = 86_400 * 1_000_000_000;
 
 /// Refuses options that a tenant's limits do not allow; of a change only what it changes is looked at.
-fn check_limits(
+pub(super) fn check_limits(
     tenant: &Tenant,
     options: &DatabaseOptions,
     before: Option<&DatabaseOptions>,
@@ -147,7 +147,7 @@ pub(crate) fn default_options() -> DatabaseOptions {
     }
 }
 
-fn check_options(options: &DatabaseOptions) -> Result<()> {
+pub(super) fn check_options(options: &DatabaseOptions) -> Result<()> {
     let refuse = |message: &str| Err(Error::refused(ErrorKind::InvalidInput, message));
     if options.shards == 0 || options.shards > SHARDS_MAX {
         return refuse("SHARD must be between 1 and 1024");

@@ -53,6 +53,7 @@ pub(super) fn create_relation(
         keyless: false,
         relation: Some(relation),
         key_name: None,
+        placed_as: None,
     };
     if table.is_series() {
         return Err(other_kind(&table));

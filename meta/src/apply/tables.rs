@@ -62,6 +62,7 @@ pub(super) fn create_table(
         columns: Vec::new(),
         keyless,
         key_name,
+        placed_as: None,
     };
     for (at, column) in columns.iter().enumerate() {
         if at == time_at {

@@ -184,6 +184,7 @@ impl<'a> Draft<'a> {
             keyless: false,
             relation: Some(Box::new(relation)),
             key_name: None,
+            placed_as: None,
         };
         self.changed.insert(id, Some(schema));
         Ok(id)

@@ -180,8 +180,8 @@ impl<'a> Writer<'a> {
     pub(super) async fn insert(&mut self, table: &Table<'a>, rows: &RecordBatch) -> Result<()> {
         for start in (0..rows.num_rows()).step_by(PART_ROWS) {
             let part = rows.slice(start, PART_ROWS.min(rows.num_rows() - start));
-            let ids: Vec<RowId> =
-                (0..part.num_rows()).map(|_| RowId::fresh(self.ctx.cluster)).collect();
+            let session = self.ctx.cluster.row_session();
+            let ids: Vec<RowId> = (0..part.num_rows()).map(|_| RowId::fresh(session)).collect();
             Box::pin(self.apply(table, &ids, None, Some(&part))).await?;
         }
         Ok(())

@@ -118,6 +118,7 @@ pub async fn check_default(
         columns: vec![column.clone()],
         keyless: false,
         key_name: None,
+        placed_as: None,
     };
     let mut target = Target::whole(Arc::clone(database), Arc::new(table));
     target.intake = WriteContext::of(session);

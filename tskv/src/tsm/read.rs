@@ -244,7 +244,10 @@ fn check_version(version: u32) -> std::result::Result<(), Malformed> {
     Err(Malformed(format!("tsm version {version}; {read}")))
 }
 
-fn check_trailer(trailer: &[u8], at: u64) -> std::result::Result<(u64, usize, u32), Malformed> {
+pub(super) fn check_trailer(
+    trailer: &[u8],
+    at: u64,
+) -> std::result::Result<(u64, usize, u32), Malformed> {
     let mut reader = Reader::new(trailer);
     let (offset, len, crc) = (reader.u64()?, reader.u64()?, reader.u32()?);
     check_version(reader.u32()?)?;

@@ -287,6 +287,7 @@ fn defined(epoch: u32) -> TableFate {
         keyless: false,
         relation: Some(Box::new(Relation::Table(table))),
         key_name: None,
+        placed_as: None,
     }))
 }
 

@@ -1,0 +1,250 @@
+//! The files of a vnode, flushed and kept readable for a backup under a lease.
+//! Invariant: they hold all that the replica set had acknowledged before the pin was asked for.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, FutureExt, Shared};
+use meta::{Bucket, ReplicaSet, VnodePlace};
+use model::{ErrorKind, ReplicaSetId, VnodeId};
+use parking_lot::Mutex;
+use replication::Purge;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+use tskv::PinnedFiles;
+
+use super::{BackupRequest, LEASE, PATIENCE, RENEWAL, blocking, unavailable};
+use crate::Cluster;
+use crate::error::{Error, Result};
+use crate::peers::{LockId, Request, Response};
+use crate::vnodes::HostedVnode;
+
+/// The most vnodes of a node that are pinned at once.
+const PINS_MAX: usize = 10_000;
+/// How long a replica that does not lead may take; then the leader is pinned.
+const FOLLOWER_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a flush may take.
+const FLUSH_PATIENCE: Duration = Duration::from_secs(600);
+
+/// Files that are written by now, or will be.
+type Flush = Shared<BoxFuture<'static, std::result::Result<Arc<PinnedFiles>, (ErrorKind, String)>>>;
+
+/// The pins on this node, each with the end of its lease.
+#[derive(Debug, Default)]
+pub(crate) struct HeldPins(Mutex<HashMap<LockId, (Flush, Instant)>>);
+
+/// The pinned files of a replica set, released when it is dropped.
+#[derive(Debug)]
+pub struct PinnedSet {
+    /// The replica set.
+    pub set: ReplicaSetId,
+    /// The vnode whose files they are.
+    pub place: VnodePlace,
+    cluster: Arc<Cluster>,
+    pin: LockId,
+    renewal: JoinHandle<()>,
+}
+
+/// What is pinned.
+#[derive(Clone, Debug)]
+pub struct PinnedImage {
+    /// Names the files: see [`tskv::image_files`].
+    pub manifest: Bytes,
+    /// The log index that they stand for.
+    pub index: u64,
+    /// Whether a transaction was prepared there, whose changes they lack.
+    pub has_prepared: bool,
+}
+
+impl HeldPins {
+    pub(crate) fn expire(&self, now: Instant) {
+        self.0.lock().retain(|_, (_, until)| *until > now);
+    }
+
+    pub(crate) fn clear(&self) {
+        self.0.lock().clear();
+    }
+
+    pub(super) fn remove(&self, pin: LockId) {
+        self.0.lock().remove(&pin);
+    }
+
+    pub(super) fn renew(&self, pin: LockId) -> Result<Flush> {
+        let mut held = self.0.lock();
+        let lost = || unavailable("the node that held files for the backup has lost them");
+        let (flush, until) = held.get_mut(&pin).ok_or_else(lost)?;
+        *until = Instant::now() + LEASE;
+        Ok(flush.clone())
+    }
+
+    pub(super) async fn files(&self, pin: LockId) -> Result<Arc<PinnedFiles>> {
+        self.renew(pin)?.await.map_err(|(kind, message)| Error::Remote { kind, message })
+    }
+}
+
+impl Cluster {
+    /// Returns the log index that holds all that a replica set has acknowledged.
+    ///
+    /// # Errors
+    /// A replica set that nobody leads, or that was dropped.
+    pub fn acknowledged_index(&self, id: ReplicaSetId) -> BoxFuture<'_, Result<u64>> {
+        Box::pin(async move {
+            let (bucket, set) = self.living_set(id)?;
+            Ok(self.leader_and_index(&bucket, &set).await?.1)
+        })
+    }
+
+    /// Pins the files of a replica set: those of the `preferred` vnode if it answers, else the leader's.
+    ///
+    /// # Errors
+    /// As [`Self::acknowledged_index`]; a disk without room for the flush.
+    pub fn pin_set(
+        self: &Arc<Self>,
+        id: ReplicaSetId,
+        preferred: Option<VnodeId>,
+    ) -> BoxFuture<'_, Result<PinnedSet>> {
+        Box::pin(async move {
+            let (bucket, set) = self.living_set(id)?;
+            let (leader, index) = self.leader_and_index(&bucket, &set).await?;
+            let is_wanted = |place: &&VnodePlace| Some(place.id) == preferred && **place != leader;
+            if let Some(follower) = set.vnodes.iter().find(is_wanted) {
+                let pinned = self.pin_vnode(id, *follower, index);
+                match tokio::time::timeout(FOLLOWER_PATIENCE, pinned).await {
+                    Ok(Ok(pinned)) => return Ok(pinned),
+                    _ => tracing::debug!(replica_set = %id, "the leader is backed up instead"),
+                }
+            }
+            self.pin_vnode(id, leader, index).await
+        })
+    }
+
+    pub(super) fn living_set(&self, id: ReplicaSetId) -> Result<(Arc<Bucket>, ReplicaSet)> {
+        let catalog = self.meta.catalog();
+        let found = catalog.replica_set(id).map(|(bucket, set)| (Arc::clone(bucket), set.clone()));
+        found.ok_or_else(|| unavailable(format!("replica set {id} was dropped")))
+    }
+
+    async fn leader_and_index(
+        &self,
+        bucket: &Bucket,
+        set: &ReplicaSet,
+    ) -> Result<(VnodePlace, u64)> {
+        let here = |hosted: Arc<HostedVnode>| async move { self.index_here(&hosted).await };
+        let request = |vnode| Request::Backup(BackupRequest::Index { vnode });
+        let (node, response, _) = self.ask_leader((bucket, set), request, &[], here).await?;
+        match (set.vnodes.iter().find(|place| place.node == node), response) {
+            (Some(leader), Response::Proposed { index, .. }) => Ok((*leader, index)),
+            (_, other) => Err(other.into_error()),
+        }
+    }
+
+    /// Asks the vnode itself: what Raft reports may lag behind an acknowledgement.
+    pub(super) async fn index_here(&self, hosted: &HostedVnode) -> Result<(Response, Bytes)> {
+        hosted.group.read_barrier().await?;
+        let index = hosted.beside.vnode.progress().map_or(0, |progress| progress.applied);
+        Ok((self.proposed(0, index), Bytes::new()))
+    }
+
+    async fn pin_vnode(
+        self: &Arc<Self>,
+        set: ReplicaSetId,
+        place: VnodePlace,
+        index: u64,
+    ) -> Result<PinnedSet> {
+        let (pin, cluster) = (self.held.lock_id(self.vnodes.session()), Arc::clone(self));
+        let renewal = tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(RENEWAL).await;
+                let renew = BackupRequest::RenewPin { pin };
+                Arc::clone(&cluster).tell_for_backup(place.node, renew).await;
+            }
+        });
+        let pinned = PinnedSet { set, place, cluster: Arc::clone(self), pin, renewal };
+        pinned.ask(BackupRequest::Pin { vnode: place.id, index, pin }, PATIENCE).await?;
+        Ok(pinned)
+    }
+
+    pub(super) async fn pin_here(&self, vnode: VnodeId, index: u64, pin: LockId) -> Result<()> {
+        if self.held.pins.0.lock().len() >= PINS_MAX {
+            let message = format!("{PINS_MAX} vnodes of a node are being backed up");
+            return Err(Error::Remote { kind: ErrorKind::LimitReached, message });
+        }
+        let hosted = self.vnode_by_id(vnode).await?;
+        hosted.group.wait_for_applied(index, FOLLOWER_PATIENCE).await?;
+        self.check_room_to_flush(vnode, hosted.beside.vnode.memcache_bytes())?;
+        let (tell, frozen) = oneshot::channel();
+        let flush = tokio::spawn(flush_and_pin(hosted, tell)).map(|flushed| {
+            let flushed = flushed.map_err(Error::internal).and_then(|flushed| flushed);
+            flushed.map(Arc::new).map_err(|error| (error.kind(), error.to_string()))
+        });
+        self.held.pins.0.lock().insert(pin, (flush.boxed().shared(), Instant::now() + LEASE));
+        match frozen.await {
+            Ok(()) => Ok(()),
+            Err(_) => self.held.pins.files(pin).await.map(drop),
+        }
+    }
+}
+
+async fn flush_and_pin(
+    hosted: Arc<HostedVnode>,
+    frozen: oneshot::Sender<()>,
+) -> Result<PinnedFiles> {
+    let vnode = Arc::clone(&hosted.beside.vnode);
+    let pinned =
+        blocking(move || vnode.flush_and_pin(|| frozen.send(()).unwrap_or_default())).await;
+    // A failed flush must stop the group, which then starts again from its log.
+    if pinned.is_err()
+        && let Err(error) = hosted.group.snapshot(Purge::Replicated).await
+    {
+        tracing::error!(vnode = %hosted.beside.vnode.id(), %error, "flush failed");
+    }
+    pinned
+}
+
+impl PinnedSet {
+    /// Waits until the files are written.
+    ///
+    /// # Errors
+    /// The flush failed, or the node was lost.
+    pub async fn image(&self) -> Result<PinnedImage> {
+        match self.ask(BackupRequest::Describe { pin: self.pin }, FLUSH_PATIENCE).await? {
+            (Response::Pinned { index, has_prepared }, manifest) => {
+                Ok(PinnedImage { manifest, index, has_prepared })
+            }
+            (other, _) => Err(other.into_error()),
+        }
+    }
+
+    /// Reads `len` bytes of a file.
+    ///
+    /// # Errors
+    /// The disk failed, or the node was lost.
+    pub async fn read(&self, file: u64, offset: u64, len: usize) -> Result<Bytes> {
+        let mut bytes = Vec::with_capacity(len);
+        for done in (0..len).step_by(tskv::PIECE_BYTES_MAX as usize) {
+            let (offset, left) = (offset + done as u64, len - done);
+            let len = u32::try_from(left).unwrap_or(u32::MAX);
+            let read = BackupRequest::Read { pin: self.pin, file, offset, len };
+            bytes.extend_from_slice(&self.ask(read, PATIENCE).await?.1);
+        }
+        if bytes.len() != len {
+            return Err(Error::internal(format!("{} of {len} bytes were read", bytes.len())));
+        }
+        Ok(bytes.into())
+    }
+
+    async fn ask(&self, request: BackupRequest, patience: Duration) -> Result<(Response, Bytes)> {
+        self.cluster.ask_for_backup(self.place.node, (request, Bytes::new()), patience).await
+    }
+}
+
+impl Drop for PinnedSet {
+    fn drop(&mut self) {
+        self.renewal.abort();
+        let unpin = BackupRequest::Unpin { pin: self.pin };
+        tokio::spawn(Arc::clone(&self.cluster).tell_for_backup(self.place.node, unpin));
+    }
+}

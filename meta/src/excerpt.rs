@@ -1,0 +1,261 @@
+//! The part of the catalog that a backup holds: one database, or everything but the nodes.
+//! An excerpt that is read from a store is checked before anything relies on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use model::ordinary::{ColumnDefault, Relation};
+use model::{DatabaseId, NodeId, TableId};
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::{
+    Bucket, Catalog, Database, GrantObject, PlacementPolicy, Schedule, Table, Tenant, User, View,
+    VnodePlace, VnodeState,
+};
+use crate::error::{Error, Result};
+use crate::placement::choose;
+
+/// Rows of a catalog, under the ids that they had there.
+// FORMAT: docs/formats/backup.md, v1
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Excerpt {
+    /// Empty in the excerpt of a database.
+    pub users: Vec<User>,
+    /// Empty in the excerpt of a database.
+    pub tenants: Vec<Tenant>,
+    /// Placement policies.
+    pub policies: Vec<PlacementPolicy>,
+    /// A database comes with its retention policies.
+    pub databases: Vec<Database>,
+    /// Tables of all kinds, and sequences.
+    pub tables: Vec<Table>,
+    /// Views and external tables.
+    pub views: Vec<View>,
+    /// Buckets, with their replica sets.
+    pub buckets: Vec<Bucket>,
+    /// Schedules.
+    pub schedules: Vec<Schedule>,
+    /// The highest id of a table that was handed out.
+    pub last_table: u32,
+    /// No id of an ordinary table's row begins with a higher number.
+    pub last_row_session: u64,
+}
+
+fn cloned<'a, T: Clone + 'a>(rows: impl Iterator<Item = &'a Arc<T>>) -> Vec<T> {
+    rows.map(|row| T::clone(row)).collect()
+}
+
+impl Catalog {
+    /// Returns everything but the nodes.
+    pub fn excerpt(&self) -> Excerpt {
+        Excerpt {
+            users: cloned(self.users()),
+            tenants: cloned(self.tenants()),
+            policies: cloned(self.policies()),
+            schedules: cloned(self.schedules()),
+            ..self.excerpt_of(cloned(self.all_databases()))
+        }
+    }
+
+    /// Returns a database with all that it holds.
+    pub fn database_excerpt(&self, database: &Database) -> Excerpt {
+        let policies = self.policy_databases(database).filter(|one| one.drop_at.is_none());
+        self.excerpt_of([vec![database.clone()], cloned(policies)].concat())
+    }
+
+    /// Returns the number that the ids of new rows of ordinary tables begin with in a session. A restore raises it above
+    /// those of all restored rows.
+    pub fn row_session(&self, session: u64) -> u64 {
+        self.counters.row_sessions_skipped.saturating_add(session)
+    }
+
+    fn excerpt_of(&self, databases: Vec<Database>) -> Excerpt {
+        let ids = || databases.iter().map(|database| database.id);
+        let is_used = |policy: &&Arc<PlacementPolicy>| {
+            databases.iter().any(|database| database.options.placement == Some(policy.id))
+        };
+        let is_own = |schedule: &&Arc<Schedule>| {
+            schedule.definition.database.is_some_and(|of| ids().any(|id| id == of))
+        };
+        let buckets: Vec<_> = ids().flat_map(|id| self.database_buckets(id)).collect();
+        Excerpt {
+            policies: cloned(self.policies().filter(is_used)),
+            tables: cloned(ids().flat_map(|id| self.relations(id))),
+            views: cloned(ids().flat_map(|id| self.views(id))),
+            buckets: cloned(buckets.iter()),
+            schedules: cloned(self.schedules().filter(is_own)),
+            last_table: self.counters.table,
+            last_row_session: self.row_session(self.counters.session),
+            databases,
+            ..Excerpt::default()
+        }
+    }
+}
+
+impl Excerpt {
+    /// Keeps one database with its retention policies, and nothing that belongs to no database.
+    pub fn keep_database(&mut self, database: &Database) {
+        let prefix = database.policy_database_name("");
+        self.databases.retain(|one| {
+            one.id == database.id
+                || (one.tenant == database.tenant
+                    && one.drop_at.is_none()
+                    && one.name.starts_with(&prefix))
+        });
+        let kept: BTreeSet<DatabaseId> = self.databases.iter().map(|one| one.id).collect();
+        self.tables.retain(|table| kept.contains(&table.database));
+        self.views.retain(|view| kept.contains(&view.database));
+        self.buckets.retain(|bucket| kept.contains(&bucket.database));
+        self.schedules.retain(|one| one.definition.database.is_some_and(|id| kept.contains(&id)));
+        (self.users, self.tenants) = (Vec::new(), Vec::new());
+    }
+
+    /// Returns the ids of its tables, sequences, views, indexes and constraints.
+    pub fn table_ids(&self) -> Vec<TableId> {
+        let mut ids: Vec<TableId> = self.views.iter().map(|view| view.id).collect();
+        for table in &self.tables {
+            ids.push(table.id);
+            if let Some(defined) = table.ordinary().or(table.undecided()) {
+                ids.extend(defined.indexes.iter().map(|index| index.id));
+                ids.extend(defined.checks.iter().map(|check| check.id));
+                ids.extend(defined.foreign_keys.iter().map(|key| key.id));
+            }
+        }
+        ids.sort_unstable();
+        ids.dedup();
+        ids
+    }
+
+    /// Replaces each of [`Self::table_ids`], wherever it is named.
+    ///
+    /// # Errors
+    /// `Corrupt` if a definition names an object that the excerpt lacks.
+    pub fn renumber(&mut self, ids: &BTreeMap<TableId, TableId>) -> Result<()> {
+        let renumber = |id: &mut TableId| {
+            let missing = || Error::Corrupt(format!("relation {id} is named but not defined"));
+            *id = *ids.get(id).ok_or_else(missing)?;
+            Ok(())
+        };
+        for table in &mut self.tables {
+            let placed_as = table.placed_as.unwrap_or(table.id);
+            renumber(&mut table.id)?;
+            table.placed_as = Some(placed_as).filter(|id| table.is_series() && *id != table.id);
+            let named = table.relation.as_deref_mut().map(ids_named_by);
+            named.into_iter().flatten().try_for_each(renumber)?;
+        }
+        self.views.iter_mut().try_for_each(|view| renumber(&mut view.id))?;
+        for role in self.tenants.iter_mut().flat_map(|tenant| tenant.roles.values_mut()) {
+            role.grants.retain_mut(|grant| match &mut grant.object {
+                GrantObject::Table(id) => renumber(id).is_ok(),
+                GrantObject::Database(_) => true,
+            });
+        }
+        Ok(())
+    }
+
+    /// Chooses nodes for all replica sets. A database gives up its placement policy, then replicas, if the nodes are too
+    /// few; the returned sentences say so. The vnodes are numbered from 0.
+    ///
+    /// # Errors
+    /// There is no node.
+    pub fn place(&mut self, catalog: &Catalog, nodes: &[NodeId]) -> Result<Vec<String>> {
+        let (mut notices, mut turn, mut vnodes) = (Vec::new(), 0, 0..);
+        for Database { id, name, options, .. } in &mut self.databases {
+            let most = u32::try_from(nodes.len()).unwrap_or(u32::MAX).max(1);
+            if options.replicas > most {
+                let had = std::mem::replace(&mut options.replicas, most);
+                notices.push(format!(
+                    "database \"{name}\" gets REPLICA {most} instead of {had}: no more data nodes are ready"
+                ));
+            }
+            let replicas = options.replicas as usize;
+            let wanted = self.policies.iter().find(|one| Some(one.id) == options.placement);
+            let fits = |policy: &&PlacementPolicy| {
+                (0..nodes.len())
+                    .all(|at| choose(catalog, Some(policy), (nodes, at), replicas).is_ok())
+            };
+            // A database alone takes the cluster's policy of that name.
+            let policy = wanted.and_then(|wanted| match self.tenants.is_empty() {
+                true => catalog.policy(&wanted.name).map(AsRef::as_ref),
+                false => Some(wanted),
+            });
+            let policy = policy.filter(fits);
+            if let (Some(PlacementPolicy { name: lost, .. }), None) = (wanted, policy) {
+                notices.push(format!(
+                    "database \"{name}\" loses placement policy \"{lost}\", which this cluster cannot follow"
+                ));
+            }
+            options.placement = policy.map(|policy| policy.id);
+            let buckets = self.buckets.iter_mut().filter(|bucket| bucket.database == *id);
+            for set in buckets.flat_map(|bucket| &mut bucket.replica_sets) {
+                let chosen = choose(catalog, policy, (nodes, turn), replicas)?;
+                let founder = |(node, id)| VnodePlace {
+                    id: model::VnodeId(id),
+                    node,
+                    state: VnodeState::Founder,
+                    replaces: None,
+                };
+                set.vnodes = chosen.into_iter().zip(&mut vnodes).map(founder).collect();
+                turn += 1;
+            }
+        }
+        Ok(notices)
+    }
+
+    /// Checks that its rows fit together.
+    ///
+    /// # Errors
+    /// `Corrupt`, saying what does not.
+    pub fn check(&self) -> Result<()> {
+        let wrong = |what: &str| Err(Error::Corrupt(what.to_owned()));
+        let databases: BTreeSet<DatabaseId> = self.databases.iter().map(|one| one.id).collect();
+        let tables = self.tables.iter().map(|table| (table.id, (table.database, &table.name)));
+        let views = self.views.iter().map(|view| (view.id, (view.database, &view.name)));
+        let (ids, names): (BTreeSet<_>, BTreeSet<_>) = tables.chain(views).unzip();
+        let count = self.tables.len() + self.views.len();
+        if databases.len() < self.databases.len() || ids.len() < count || names.len() < count {
+            return wrong("an object is defined twice");
+        }
+        if self.table_ids().iter().any(|id| !(1..=self.last_table).contains(&id.0)) {
+            return wrong("the id of a relation was never handed out");
+        }
+        let of_buckets = self.buckets.iter().map(|bucket| &bucket.database);
+        if !names.iter().map(|(of, _)| of).chain(of_buckets).all(|of| databases.contains(of)) {
+            return wrong("a database is named but not defined");
+        }
+        let mut buckets: Vec<&Bucket> = self.buckets.iter().collect();
+        buckets.sort_by_key(|one| (one.database, one.holds_tables(), one.times.min));
+        let collide = |pair: &[&Bucket]| {
+            pair[0].database == pair[1].database
+                && pair[0].holds_tables() == pair[1].holds_tables()
+                && (pair[0].holds_tables() || pair[0].times.max >= pair[1].times.min)
+        };
+        if buckets.windows(2).any(collide) || buckets.iter().any(|one| one.replica_sets.is_empty())
+        {
+            return wrong("buckets overlap or have no replica set");
+        }
+        Ok(())
+    }
+}
+
+fn ids_named_by(relation: &mut Relation) -> Vec<&mut TableId> {
+    let table = match relation {
+        Relation::Table(table) | Relation::Undecided(table) => table,
+        Relation::Sequence(sequence) => {
+            return sequence.owner.iter_mut().map(|(table, _)| table).collect();
+        }
+    };
+    let sequences =
+        table.columns.iter_mut().filter_map(|column| match column.default.as_mut()? {
+            ColumnDefault::Serial(sequence) | ColumnDefault::Identity { sequence, .. } => {
+                Some(sequence)
+            }
+            ColumnDefault::Expression(_) => None,
+        });
+    let indexes = table.indexes.iter_mut().map(|index| &mut index.id);
+    let checks = table.checks.iter_mut().map(|check| &mut check.id);
+    let keys = table.foreign_keys.iter_mut();
+    let keys = keys.flat_map(|key| [&mut key.id, &mut key.parent, &mut key.parent_index]);
+    sequences.chain(indexes).chain(checks).chain(keys).collect()
+}
