@@ -9,7 +9,7 @@
 //! | `error`          | what can be wrong with all of that                    |
 //!
 //! Invariant: no file is opened and no host is called but those the node's configuration names, and no
-//! credentials of the node are used.
+//! credentials of the node are used but those of a named store.
 
 mod clouds;
 mod error;
@@ -19,5 +19,5 @@ mod upload;
 
 pub use error::{Cause, Error, Result};
 pub use filtered_store::FilteredStore;
-pub use location::{FilesConfig, Location, locate};
+pub use location::{FilesConfig, Location, NamedStore, locate};
 pub use upload::{SendError, Sent, send};

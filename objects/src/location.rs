@@ -1,5 +1,6 @@
 //! Where objects are: a URL, checked against what the node's configuration names, and the store behind it.
 
+use std::collections::BTreeMap;
 use std::path::{Component, Path as FilePath, PathBuf};
 use std::sync::Arc;
 
@@ -23,6 +24,42 @@ pub struct FilesConfig {
     pub urls: Vec<String>,
     /// Hosts other than the clouds' own that may be called, such as `http://127.0.0.1:9000`.
     pub endpoints: Vec<String>,
+    /// The stores of backups, by name.
+    pub stores: BTreeMap<String, NamedStore>,
+}
+
+/// A store that the node's settings name, with the keys that reach it.
+#[derive(Clone, Default)]
+pub struct NamedStore {
+    /// Its URL, or the absolute path of a folder.
+    pub url: String,
+    /// As the options of CONNECTION.
+    pub connection: Vec<(String, String)>,
+}
+
+impl std::fmt::Debug for NamedStore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NamedStore").field("url", &self.url).finish_non_exhaustive()
+    }
+}
+
+impl NamedStore {
+    /// Returns its place. The settings name it, so no other setting has to allow it.
+    ///
+    /// # Errors
+    /// A URL or options that make no sense; a folder that cannot be created.
+    pub async fn locate(&self) -> Result<Location> {
+        let (scheme, rest) = self.url.split_once("://").unwrap_or(("file", &self.url));
+        let is_endpoint = |name: &str| matches!(name, "endpoint_url" | "gcs_base_url");
+        let endpoints = self.connection.iter().filter(|(name, _)| is_endpoint(name));
+        let config = FilesConfig {
+            folder: rest.into(),
+            urls: vec![format!("{scheme}://")],
+            endpoints: endpoints.map(|(_, url)| url.clone()).collect(),
+            stores: BTreeMap::new(),
+        };
+        locate(&config, "", if scheme == "file" { "" } else { &self.url }, &self.connection).await
+    }
 }
 
 /// A place in a store.

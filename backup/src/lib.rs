@@ -1,0 +1,65 @@
+//! Backups in a folder or an object store, and restores from there. It knows no SQL and checks no rights.
+//!
+//! | module     | holds                                                            |
+//! |------------|------------------------------------------------------------------|
+//! | `store`    | durable objects in a folder or a cloud                           |
+//! | `chunks`   | bytes under the name of their checksum                           |
+//! | `lease`    | one backup or removal at a time in a store                       |
+//! | `list`     | the object that makes a backup; names of backups                 |
+//! | `contents` | the catalog and the files of a backup; its verification          |
+//! | `take`     | a backup of a running cluster                                    |
+//! | `remove`   | lists first, then the chunks that none names                     |
+//! | `restore`  | files taken over; `restore/table` copies rows                    |
+//! | `progress` | how far a statement is                                           |
+//!
+//! Invariants: a list is written after all that it names, and removed before. A restore changes the catalog once, at its
+//! end. Every future here may be dropped: what it leaves is unseen, and is cleaned up.
+//! Change a stored byte: also touch docs/formats/backup.md and the fixture in tests.
+
+mod chunks;
+mod contents;
+mod error;
+mod lease;
+mod list;
+mod progress;
+mod remove;
+mod restore;
+mod store;
+mod take;
+
+use std::sync::Arc;
+
+pub use contents::Backup;
+pub use error::{Error, Result};
+pub use list::{List, Scope, list_names, read_list};
+pub use progress::Progress;
+pub use remove::{Removed, remove, remove_old};
+pub use restore::Restore;
+pub use restore::table::NewTable;
+pub use store::Store;
+pub use take::{Wanted, take};
+
+/// Replica sets that are worked on at once.
+const SETS_AT_ONCE: usize = 4;
+
+/// The node that runs a statement, and where the statement says how far it is.
+#[derive(Clone, Debug)]
+pub struct Job {
+    /// The way to the data.
+    pub cluster: Arc<cluster::Cluster>,
+    /// The way to the catalog.
+    pub meta: meta::MetaClient,
+    /// How far it is.
+    pub progress: Arc<Progress>,
+}
+
+impl Job {
+    /// Refuses a cluster in which some nodes know no backups. They came with the formats of ordinary tables.
+    async fn check_upgraded(&self) -> Result<()> {
+        if self.cluster.has_ordinary_tables().await? { Ok(()) } else { Err(Error::NotUpgraded) }
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(Error::internal)
+}

@@ -1,0 +1,148 @@
+//! The list of a backup: a small object that is written last, and names all the rest.
+
+use bytes::Bytes;
+use chrono::{DateTime, NaiveDateTime};
+use serde::{Deserialize, Serialize};
+
+use crate::chunks::{Checksum, Chunk};
+use crate::error::{Error, Result};
+use crate::store::{Folder, Store};
+
+const VERSION: u32 = 1;
+const BYTES_MAX: usize = 1 << 20;
+/// A name is a time in UTC, so names sort by age.
+const NAME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
+const EXTENSION: &str = ".json";
+
+/// What a backup is of.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Scope {
+    /// The whole cluster.
+    All,
+    /// One database.
+    Database {
+        /// The name of its tenant.
+        tenant: String,
+        /// Its name.
+        name: String,
+    },
+}
+
+/// What is known of a backup without reading its chunks.
+// FORMAT: docs/formats/backup.md, v1
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct List {
+    /// Its name, unique in its store.
+    pub name: String,
+    /// What it is of.
+    pub scope: Scope,
+    /// Its moment by the clock of the node that took it, nanoseconds.
+    pub time_ns: i64,
+    /// The cluster that it is of.
+    pub cluster: u64,
+    /// The schedule that took it.
+    pub schedule: Option<String>,
+    /// The number of its files.
+    pub files: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// The bytes that it added to the store.
+    pub sent_bytes: u64,
+    pub(crate) contents: Vec<Chunk>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Versioned<T> {
+    cnosdb_backup: u32,
+    #[serde(flatten)]
+    list: T,
+}
+
+fn time_ms_of(name: &str) -> Option<i64> {
+    let time = NaiveDateTime::parse_from_str(name, NAME_FORMAT).ok()?;
+    Some(time.and_utc().timestamp_millis()).filter(|time_ms| name_of(*time_ms) == name)
+}
+
+fn name_of(time_ms: i64) -> String {
+    DateTime::from_timestamp_millis(time_ms).unwrap_or_default().format(NAME_FORMAT).to_string()
+}
+
+/// Returns the name of a new backup. It sorts after all others, even if the clock was set back.
+pub(crate) fn next_name(time_ns: i64, names: &[String]) -> String {
+    let after = names.last().and_then(|last| time_ms_of(last)).map_or(0, |last| last + 1);
+    name_of(after.max(time_ns / 1_000_000))
+}
+
+/// Returns the names of the backups in a store, the oldest first.
+///
+/// # Errors
+/// What the store says.
+pub async fn list_names(store: &Store) -> Result<Vec<String>> {
+    let parse = |file: &str| time_ms_of(file.strip_suffix(EXTENSION)?);
+    Ok(store.list(Folder::Lists, parse).await?.into_keys().map(name_of).collect())
+}
+
+/// Reads the list of a backup.
+///
+/// # Errors
+/// `NotFound`, `Damaged`, `Newer`; what the store says.
+pub async fn read_list(store: &Store, name: &str) -> Result<List> {
+    let file = format!("{name}{EXTENSION}");
+    let bytes = match time_ms_of(name) {
+        Some(_) => store.get(Folder::Lists, &file, BYTES_MAX).await?,
+        None => None,
+    };
+    let bytes = bytes.ok_or_else(|| not_found(store, name))?;
+    let damaged =
+        |what: &str| Error::damaged(name, format!("{}/{file} {what}", Folder::Lists.name()));
+    let line = bytes.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
+    if sealed(line) != bytes {
+        return Err(damaged("has another checksum"));
+    }
+    let malformed = |error: serde_json::Error| damaged(&format!("is malformed: {error}"));
+    let head: Versioned<serde::de::IgnoredAny> = serde_json::from_slice(line).map_err(malformed)?;
+    if head.cnosdb_backup != VERSION {
+        return Err(Error::Newer(name.to_owned(), head.cnosdb_backup));
+    }
+    let list: List = serde_json::from_slice(line).map_err(malformed)?;
+    if list.name == name { Ok(list) } else { Err(damaged("is the list of another backup")) }
+}
+
+pub(crate) fn not_found(store: &Store, name: &str) -> Error {
+    Error::NotFound(format!("backup \"{name}\" does not exist in store \"{}\"", store.name()))
+}
+
+pub(crate) async fn remove_list(store: &Store, name: &str) -> Result<()> {
+    store.remove(Folder::Lists, &format!("{name}{EXTENSION}")).await
+}
+
+/// Appends a second line with the checksum of the first.
+fn sealed(line: &[u8]) -> Bytes {
+    [line, format!("{}\n", Checksum::of(line)).as_bytes()].concat().into()
+}
+
+impl List {
+    /// Makes the backup exist.
+    pub(crate) async fn write(&self, store: &Store) -> Result<()> {
+        let line = serde_json::to_string(&Versioned { cnosdb_backup: VERSION, list: self });
+        let bytes = sealed(format!("{}\n", line.map_err(Error::internal)?).as_bytes());
+        if store.create(Folder::Lists, &format!("{}{EXTENSION}", self.name), bytes).await? {
+            return Ok(());
+        }
+        Err(Error::Busy(format!("store \"{}\" has a backup \"{}\"", store.name(), self.name)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_name_sorts_last_although_the_clock_went_back() {
+        let first = next_name(1_798_234_778_123_456_789, &[]);
+        assert_eq!(first, "20261225T213938.123Z");
+        assert_eq!(next_name(5, &[first]), "20261225T213938.124Z");
+        assert_eq!(time_ms_of("../20261225T213938.123Z"), None);
+    }
+}

@@ -1,0 +1,183 @@
+//! Restores a database or a cluster by taking its files over.
+//!
+//! Each replica gets the same files, unseen. Buckets keep their shards, so the number of nodes does not matter. Tables get
+//! new ids unless the cluster never had a table. One command then adds everything to the catalog.
+
+pub(crate) mod table;
+
+use cluster::Staging;
+use futures::{StreamExt, TryStreamExt, stream};
+use meta::{Command, Database, Excerpt, ReplicaSet, Reply};
+use model::{ErrorKind, TableId, TenantId};
+use tokio::sync::Semaphore;
+use tskv::TableIds;
+
+use crate::chunks::{CHUNKS_AT_ONCE, Chunk};
+use crate::contents::{Backup, SetImage, bytes_of};
+use crate::error::{Error, Result};
+use crate::{Job, SETS_AT_ONCE};
+
+/// The most bytes of catalog rows that one restore adds: they are one entry of the catalog's log.
+const CATALOG_BYTES_MAX: usize = 32 << 20;
+
+/// A restore that is ready to be committed. Dropped, it leaves nothing.
+#[derive(Debug)]
+pub struct Restore {
+    /// What differs from the backup, in sentences.
+    pub notices: Vec<String>,
+    staging: Staging,
+    commands: Vec<Command>,
+}
+
+/// Moves files from a backup to the nodes.
+struct Fetching<'a> {
+    job: &'a Job,
+    backup: &'a Backup,
+    staging: &'a Staging,
+    memory: Semaphore,
+}
+
+impl Backup {
+    /// Returns the rows of one of its databases under a name, for [`Restore::stage`]. Views are as they were.
+    pub fn database_as(&self, database: &Database, name: &str) -> Excerpt {
+        let mut excerpt = self.contents.catalog.clone();
+        excerpt.keep_database(database);
+        for one in &mut excerpt.databases {
+            one.name.replace_range(..database.name.len().min(one.name.len()), name);
+        }
+        excerpt
+    }
+}
+
+impl Restore {
+    /// Stages rows of a backup's catalog with their files: databases `into` a tenant, or else everything.
+    ///
+    /// # Errors
+    /// `Damaged`; a name that is taken, or a cluster that is not empty; what the store or a node says.
+    pub async fn stage(
+        job: &Job,
+        backup: &Backup,
+        mut excerpt: Excerpt,
+        into: Option<TenantId>,
+    ) -> Result<Self> {
+        job.check_upgraded().await?;
+        let nodes = job.cluster.ready_nodes().await?;
+        job.meta.refresh().await;
+        let catalog = job.meta.catalog();
+        let mut notices = excerpt.place(&catalog, &nodes)?;
+        notices.extend(schedule_notices(&mut excerpt, into));
+        // What the catalog would refuse at the end, it refuses before any file is read.
+        let (tables, views, buckets) = Default::default();
+        let bare = Box::new(Excerpt { tables, views, buckets, ..excerpt.clone() });
+        catalog.with(&Command::Restore { into, excerpt: bare })?;
+        if serde_json::to_vec(&excerpt).map_err(Error::internal)?.len() > CATALOG_BYTES_MAX {
+            let message = "the definitions exceed 32 MiB: restore each database";
+            return Err(Error::of_cluster(ErrorKind::LimitReached, message));
+        }
+        let keeps_ids = into.is_none() && catalog.excerpt().last_table == 0;
+        let ids = reserve(job, &mut excerpt, keeps_ids).await?;
+        if let Some(ids) = &ids {
+            excerpt.renumber(ids).map_err(|error| Error::damaged(&backup.list.name, error))?;
+        }
+        let staging = job.cluster.begin_staging().await?;
+        let fetched = Fetching::new(job, backup, &staging).fetch_all(&excerpt, ids.as_ref()).await;
+        let commands =
+            fetched.map(|()| vec![Command::Restore { into, excerpt: Box::new(excerpt) }]);
+        Self::of(staging, commands, notices).await
+    }
+
+    /// Makes everything visible at once.
+    ///
+    /// # Errors
+    /// `CommitUnknown` if the catalog does not answer. After any other error nothing was restored.
+    pub async fn commit(self) -> Result<()> {
+        let committed = self.staging.commit(self.commands).await;
+        self.staging.end().await;
+        Ok(committed?)
+    }
+
+    /// Cleans up before an error is reported.
+    async fn of(
+        staging: Staging,
+        commands: Result<Vec<Command>>,
+        notices: Vec<String>,
+    ) -> Result<Self> {
+        match commands {
+            Ok(commands) => Ok(Self { notices, staging, commands }),
+            Err(error) => {
+                staging.end().await;
+                Err(error)
+            }
+        }
+    }
+}
+
+/// A database comes without its schedules: their owners may be missing, and their texts name the original.
+fn schedule_notices(excerpt: &mut Excerpt, into: Option<TenantId>) -> Vec<String> {
+    let fate = if into.is_some() { "is not restored" } else { "runs in this cluster too" };
+    let notice = |one: &meta::Schedule| format!("schedule \"{}\" {fate}", one.definition.name);
+    let notices = excerpt.schedules.iter().map(notice).collect();
+    excerpt.schedules.retain(|_| into.is_none());
+    notices
+}
+
+/// Gives the vnodes their ids, and returns those of the tables; `None` if they stay.
+async fn reserve(job: &Job, excerpt: &mut Excerpt, keeps_ids: bool) -> Result<Option<TableIds>> {
+    let old = excerpt.table_ids();
+    let tables = if keeps_ids { excerpt.last_table } else { old.len() as u32 };
+    let sets = excerpt.buckets.iter_mut().flat_map(|bucket| &mut bucket.replica_sets);
+    let places: Vec<_> = sets.flat_map(|set| &mut set.vnodes).collect();
+    let reserve = Command::ReserveForRestore { tables, vnodes: places.len() as u32 };
+    let Reply::Reserved(table, vnode) = job.meta.submit(&reserve).await? else {
+        return Err(Error::internal("ids were asked for"));
+    };
+    places.into_iter().for_each(|place| place.id.0 += vnode.0);
+    let ids = old.into_iter().zip((table.0..).map(TableId)).collect();
+    Ok((!keeps_ids || table != TableId(1)).then_some(ids))
+}
+
+impl<'a> Fetching<'a> {
+    fn new(job: &'a Job, backup: &'a Backup, staging: &'a Staging) -> Self {
+        Self { job, backup, staging, memory: Semaphore::new(CHUNKS_AT_ONCE) }
+    }
+
+    async fn fetch_all(&self, excerpt: &Excerpt, ids: Option<&TableIds>) -> Result<()> {
+        let sets = || excerpt.buckets.iter().flat_map(|bucket| &bucket.replica_sets);
+        let images = &self.backup.contents.sets;
+        let bytes = bytes_of(sets().flat_map(|set| images[&set.id].chunks()));
+        self.job.progress.begin("restoring files", bytes);
+        let sets: Vec<ReplicaSet> = sets().cloned().collect();
+        let fetch = |set: ReplicaSet| async move { self.fetch(&images[&set.id], &set, ids).await };
+        stream::iter(sets).map(fetch).buffer_unordered(SETS_AT_ONCE).try_collect().await
+    }
+
+    /// Makes an image the vnodes of a replica set.
+    async fn fetch(
+        &self,
+        image: &SetImage,
+        set: &ReplicaSet,
+        ids: Option<&TableIds>,
+    ) -> Result<()> {
+        let mut pieces = Vec::new();
+        for file in &image.files {
+            let mut offset = 0_u64;
+            for chunk in &file.chunks {
+                pieces.push((file.number, offset, *chunk));
+                offset = offset.saturating_add(chunk.bytes);
+            }
+        }
+        let fetch = |(file, offset, chunk): (u64, u64, Chunk)| async move {
+            let _memory = self.memory.acquire().await.map_err(Error::internal)?;
+            let bytes = chunk.read(&self.backup.store, &self.backup.list.name).await?;
+            self.staging.write(set, file, offset, bytes).await?;
+            self.job.progress.add(chunk.bytes);
+            Ok::<_, Error>(())
+        };
+        stream::iter(pieces)
+            .map(fetch)
+            .buffer_unordered(CHUNKS_AT_ONCE)
+            .try_collect::<()>()
+            .await?;
+        Ok(self.staging.finish(set, image.manifest(), ids).await?)
+    }
+}

@@ -1,0 +1,216 @@
+//! Restores one table into a living database. Its buckets are not those of the backup, so the rows are copied: each vnode
+//! of the backup is opened on this node in turn.
+//!
+//! A series table is filled under a provisional name, because compaction removes rows of a table that the catalog lacks.
+
+mod ordinary;
+
+use std::sync::Arc;
+
+use arrow::array::{Array, AsArray, RecordBatch};
+use arrow::datatypes::TimestampNanosecondType;
+use cluster::{Consistency, StagedTable};
+use meta::{AlterTable, Command, NewColumn, Reply, Table};
+use model::points::{PointsColumn, SeriesDictionary, array_bytes};
+use model::time::Span;
+use model::{Column, ColumnKind, DatabaseId, ErrorKind, Points, SeriesKey, TimeRange};
+use tskv::{ScanColumn, ScanRequest, SeriesFilter, Vnode, VnodeScan};
+
+use super::{Fetching, Restore};
+use crate::contents::{Backup, SetImage, bytes_of};
+use crate::error::{Error, Result};
+use crate::{Job, blocking};
+
+/// About so many bytes of rows are written at once.
+const WRITE_BYTES: usize = 2 << 20;
+
+/// Where a table is restored.
+#[derive(Clone, Debug)]
+pub struct NewTable {
+    /// The living database.
+    pub database: DatabaseId,
+    /// A name that is free there.
+    pub name: String,
+}
+
+impl Restore {
+    /// Stages a copy of one of a backup's tables.
+    ///
+    /// # Errors
+    /// `Damaged`, before anything is written; a name that is taken; what the store or a node says.
+    pub async fn stage_table(
+        job: &Job,
+        backup: &Backup,
+        old: &Table,
+        new: &NewTable,
+    ) -> Result<Self> {
+        job.check_upgraded().await?;
+        let buckets = backup.contents.catalog.buckets.iter();
+        let buckets = buckets
+            .filter(|one| one.database == old.database && one.holds_tables() != old.is_series());
+        let sets = buckets.flat_map(|bucket| &bucket.replica_sets);
+        let images: Vec<&SetImage> = sets.map(|set| &backup.contents.sets[&set.id]).collect();
+        job.meta.refresh().await;
+        if old.is_series() {
+            job.meta.catalog().with(&create(old, new.database, new.name.clone()))?;
+        }
+        let chunks = || images.iter().flat_map(|image| image.chunks());
+        backup.verify_chunks(chunks().copied().collect(), &job.progress).await?;
+        job.progress.begin("copying rows", bytes_of(chunks()));
+        let (staging, mut notices) = (job.cluster.begin_staging().await?, Vec::new());
+        let fetching = Fetching::new(job, backup, &staging);
+        let commands = if old.is_series() {
+            Box::pin(fetching.copy_series(&images, old, new)).await
+        } else {
+            Box::pin(fetching.copy_ordinary(images.first().copied(), (old, new), &mut notices))
+                .await
+        };
+        Self::of(staging, commands, notices).await
+    }
+}
+
+fn create(old: &Table, database: DatabaseId, name: String) -> Command {
+    let column = |column: &Column| {
+        let Column { name, kind, not_null, codec, shape, default, .. } = column.clone();
+        NewColumn { name, kind, not_null, codec, shape, default }
+    };
+    let columns = old.columns.iter().map(column).collect();
+    Command::CreateTable { database, name, columns, keyless: old.keyless, key_name: None }
+}
+
+impl Fetching<'_> {
+    async fn open(&self, image: &SetImage) -> Result<Vnode> {
+        self.fetch(image, &self.staging.scratch(), None).await?;
+        Ok(self.staging.open_scratch().await?)
+    }
+
+    /// Returns the commands that give the filled table its name.
+    async fn copy_series(
+        &self,
+        images: &[&SetImage],
+        old: &Table,
+        new: &NewTable,
+    ) -> Result<Vec<Command>> {
+        let Job { meta, cluster, .. } = self.job;
+        let Reply::Table(id) = meta.submit(&Command::ReserveTable).await? else {
+            return Err(Error::internal("an id was asked for"));
+        };
+        self.staging.note_table(StagedTable::Series(id)).await?;
+        let provisional = format!("restoring_{}", self.staging.number());
+        let create = Box::new(create(old, new.database, provisional));
+        meta.submit(&Command::WithId { id, create }).await?;
+        let catalog = meta.catalog();
+        let made = catalog.table_by_id(id).zip(catalog.database_by_id(new.database));
+        let dropped = || Error::of_cluster(ErrorKind::Conflict, "the new table was dropped");
+        let (table, database) = made.ok_or_else(dropped)?;
+        let mut times = TimeRange::ALL;
+        if let Span::Ns(ttl) = database.options.ttl {
+            times.min = cluster.old_by_ns().saturating_sub(ttl);
+        }
+        for image in images {
+            let (vnode, request) = (self.open(image).await?, scan_of(old, times));
+            self.copy_rows(blocking(move || vnode.scan(request)).await??, table).await?;
+        }
+        let mut commands = vec![
+            Command::ExpectTable { table: id, version: table.version },
+            Command::AlterTable { table: id, change: AlterTable::Rename(new.name.clone()) },
+        ];
+        commands.extend(old.undecided().map(|table| Command::MarkUndecided {
+            database: new.database,
+            name: new.name.clone(),
+            table: Box::new(table.clone()),
+        }));
+        Ok(commands)
+    }
+
+    async fn copy_rows(&self, scan: VnodeScan, table: &Arc<Table>) -> Result<()> {
+        let (cluster, mut scan) = (&self.job.cluster, Box::new(scan));
+        loop {
+            let (new, batches);
+            new = Arc::clone(table);
+            (batches, scan) = blocking(move || (next_points(&mut scan, &new), scan)).await?;
+            let (batches, bytes) = batches?;
+            if batches.is_empty() {
+                return Ok(());
+            }
+            for points in &batches {
+                while let Some(pause) = cluster.make_buckets(table.database, points).await? {
+                    tokio::time::sleep(pause).await;
+                }
+            }
+            if bytes <= 4 * WRITE_BYTES {
+                cluster.write_tables(table.database, batches, Consistency::Quorum).await?;
+                continue;
+            }
+            // Long texts: a log entry must hold each part.
+            for points in batches {
+                let rows_max = (points.rows() * WRITE_BYTES / bytes).max(1);
+                for part in points.split(rows_max) {
+                    cluster.write(table.database, part, Consistency::Quorum).await?;
+                }
+            }
+        }
+    }
+}
+
+/// Asks for all columns, in their order.
+fn scan_of(table: &Table, times: TimeRange) -> ScanRequest {
+    let column = |column: &Column| match column.kind {
+        ColumnKind::Time => ScanColumn::Time,
+        ColumnKind::Tag => ScanColumn::Tag(column.id),
+        ColumnKind::Field(value_type) => ScanColumn::Field(column.id, value_type),
+    };
+    ScanRequest {
+        table: table.id,
+        columns: table.columns.iter().map(column).collect(),
+        schema: table.arrow(),
+        times,
+        filter: SeriesFilter::default(),
+        values: Vec::new(),
+        order: table.tags().map(|tag| tag.id).collect(),
+    }
+}
+
+/// Returns the next rows and about how many bytes they take. Blocks on the disk.
+fn next_points(scan: &mut VnodeScan, table: &Table) -> Result<(Vec<Points>, usize)> {
+    let (mut batches, mut bytes) = (Vec::new(), 0);
+    while bytes < WRITE_BYTES
+        && let Some(batch) = scan.next_batch()?
+    {
+        let points =
+            points_of(&batch, table).ok_or_else(|| Error::internal("a column is missing"))?;
+        bytes += points.rows() * size_of::<(u32, i64)>();
+        bytes += points.series.iter().map(|key| key.len()).sum::<usize>();
+        bytes += points.fields.iter().map(|field| array_bytes(&field.values)).sum::<usize>();
+        batches.push(points);
+    }
+    Ok((batches, bytes))
+}
+
+/// Makes rows of the new table, whose columns have the same names and other ids.
+fn points_of(batch: &RecordBatch, table: &Table) -> Option<Points> {
+    let values = |column: &Column| batch.column_by_name(&column.name);
+    let tags = table.tags().map(|tag| Some((tag.id, values(tag)?.as_string_opt::<i32>()?)));
+    let tags = tags.collect::<Option<Vec<_>>>()?;
+    let (mut series, mut key) = (SeriesDictionary::default(), Vec::new());
+    let number = |row: usize| {
+        let tags =
+            tags.iter().map(|(id, texts)| (*id, texts.is_valid(row).then(|| texts.value(row))));
+        key.clear();
+        SeriesKey::encode_into(&mut key, table.id, tags);
+        series.number(&key)
+    };
+    let row_series = (0..batch.num_rows()).map(number).collect();
+    let fields = table.fields().map(|(column, value_type)| {
+        Some(PointsColumn { id: column.id, value_type, values: Arc::clone(values(column)?) })
+    });
+    let times = batch.column_by_name("time")?.as_primitive_opt::<TimestampNanosecondType>()?;
+    Some(Points {
+        table: table.id,
+        keyless: table.keyless,
+        series: series.into_keys(),
+        row_series,
+        times: times.values().to_vec(),
+        fields: fields.collect::<Option<_>>()?,
+    })
+}
