@@ -1,7 +1,7 @@
 //! `\h`: statements and how they are written.
 
 /// Statements by their first words, sorted, and their syntax.
-pub(crate) const STATEMENTS: [(&str, &str); 51] = [
+pub(crate) const STATEMENTS: [(&str, &str); 55] = [
     (
         "ALTER DATABASE",
         "ALTER DATABASE name SET TTL | SHARD | VNODE_DURATION | REPLICA | STRICT_WRITE | MAX_MEMCACHE_SIZE | WAL_MAX_FILE_SIZE | PLACEMENT_POLICY value",
@@ -21,6 +21,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 51] = [
         "ALTER TENANT t SET option = value, … | UNSET option | ADD USER u AS role | REMOVE USER u",
     ),
     ("ALTER USER", "ALTER USER u SET option = value | RENAME TO v | PASSWORD '…'"),
+    ("BACKUP", "BACKUP ALL | DATABASE d TO 'store' [CONNECTION = (…)] [EVERY '1d' [KEEP '30d']]"),
     ("BEGIN", "BEGIN; …; COMMIT | ROLLBACK [TO SAVEPOINT s]"),
     ("CHECKSUM GROUP", "CHECKSUM GROUP replica_set"),
     ("CLOSE", "CLOSE cursor | ALL"),
@@ -71,6 +72,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 51] = [
         "DROP",
         "DROP TABLE | VIEW | INDEX | SEQUENCE | DATABASE | TENANT | USER | ROLE [IF EXISTS] name [AFTER '7d']",
     ),
+    ("DROP BACKUP", "DROP BACKUP [IF EXISTS] 'name' FROM 'store'"),
     ("DROP PLACEMENT POLICY", "DROP PLACEMENT POLICY [IF EXISTS] name"),
     ("DROP VNODE", "DROP VNODE v"),
     ("EXPLAIN", "EXPLAIN [ANALYZE] [VERBOSE] query | EXPLAIN (FORMAT JSON) query"),
@@ -89,6 +91,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 51] = [
         "REPLICA",
         "REPLICA ADD | REMOVE | PROMOTE REPLICA_ID r NODE_ID n | REPAIR | DESTROY REPLICA_ID r",
     ),
+    ("RESTORE", "RESTORE ALL | DATABASE d [AS e] | TABLE t [AS u] FROM 'store' [BACKUP 'name']"),
     ("REVOKE", "REVOKE READ | WRITE | ALL ON DATABASE d | TABLE d.t FROM role"),
     ("SAVEPOINT", "SAVEPOINT s; RELEASE SAVEPOINT s; ROLLBACK TO SAVEPOINT s"),
     (
@@ -98,12 +101,13 @@ pub(crate) const STATEMENTS: [(&str, &str); 51] = [
     ("SET", "SET name = value; SHOW name; RESET name"),
     (
         "SHOW",
-        "SHOW DATABASES | TABLES | TENANTS | USERS | QUERIES | NODES | REPLICAS | VNODES | COMPACTIONS | JOBS | PLACEMENT POLICIES | SERIES … | TAG VALUES … | TAG KEYS | FIELD KEYS | DDL | name",
+        "SHOW DATABASES | TABLES | TENANTS | USERS | QUERIES | NODES | REPLICAS | VNODES | COMPACTIONS | JOBS | BACKUPS FROM 'store' | PLACEMENT POLICIES | SERIES … | TAG VALUES … | TAG KEYS | FIELD KEYS | DDL | name",
     ),
     ("TRUNCATE", "TRUNCATE t"),
     ("TRUNCATE SHARDS", "TRUNCATE SHARDS [OF DATABASE name]"),
     ("UPDATE", "UPDATE t SET c = value, … [WHERE condition]"),
     ("USE", "USE database"),
+    ("VERIFY BACKUP", "VERIFY BACKUP ['name'] FROM 'store'"),
 ];
 
 /// Returns what `\h` prints: all statements there are, or how some are written.

@@ -165,6 +165,7 @@ mod tests {
             Statement::Delete(_) => "delete",
             Statement::Update(_) => "update",
             Statement::Truncate(_) => "truncate",
+            Statement::Backup(statement) => statement.action.tag(),
             Statement::Compact(_) => "compact",
             Statement::Lock(_) => "lock",
             Statement::Kill(_) => "kill",
@@ -229,7 +230,7 @@ mod tests {
     }
 
     /// As many as the two functions above name.
-    const KINDS: usize = 63;
+    const KINDS: usize = 68;
 
     #[test]
     fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {

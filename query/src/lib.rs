@@ -34,7 +34,7 @@ pub use instance::files::rows::text::{TextForm, TextStyle};
 pub use instance::files::rows::{RowFormat, RowWriter};
 pub use intake::bytes::clean_text;
 pub use intake::encoding::{Encoding, utf8};
-pub use objects::FilesConfig;
+pub use objects::{FilesConfig, NamedStore};
 pub use schedules::Scheduler;
 pub use session::state::notice::Notice;
 pub use session::state::prepared::Prepared;

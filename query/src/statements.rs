@@ -1,6 +1,7 @@
 //! Running a statement (`execute`), finding out its parameters before (`prepare`), and a file for each that is no query.
 
 pub(crate) mod audit;
+pub(crate) mod backups;
 pub(crate) mod channels;
 pub(crate) mod copy;
 pub(crate) mod copy_into;

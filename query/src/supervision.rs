@@ -60,6 +60,7 @@ impl Supervision {
             overdue: Notify::new(),
             waits: AtomicBool::new(false),
             copy: OnceLock::new(),
+            progress: OnceLock::new(),
             all: Arc::downgrade(all),
         });
         all.statements.lock().insert(id, Arc::downgrade(&running));

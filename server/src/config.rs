@@ -1,5 +1,7 @@
 //! Settings: flags over `CNOSDB_*` environment over file over defaults. An unknown key is an error.
 
+mod stores;
+
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
@@ -75,6 +77,7 @@ pub(crate) struct Config {
     pub(crate) cluster: Cluster,
     pub(crate) query: Query,
     pub(crate) files: Files,
+    pub(crate) stores: stores::Stores,
     pub(crate) log: Log,
 }
 
@@ -408,7 +411,8 @@ fn overlay(
             ));
         };
         match (old, value) {
-            (toml::Value::Table(old), toml::Value::Table(value)) => {
+            // People name the stores.
+            (toml::Value::Table(old), toml::Value::Table(value)) if key != "stores" => {
                 overlay(old, value, &format!("{prefix}{key}."), path)?;
             }
             (old, value) => *old = value,
@@ -456,6 +460,7 @@ impl Config {
         if self.security.certificate.is_empty() != self.security.private_key.is_empty() {
             return Err("security.certificate and security.private_key go together".to_owned());
         }
+        self.stores.read()?;
         self.log.check()?;
         self.cluster.check()?;
         self.pg_addr()?;

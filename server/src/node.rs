@@ -98,7 +98,7 @@ impl Node {
                 memory_bytes: shares.queries,
                 spill_bytes: config.query.spill_bytes,
                 spill_dir: config.data_dir.join("spill"),
-                files: files_config(&config),
+                files: files_config(&config)?,
                 audit: config.data_dir.join("audit.log"),
             },
             queries,
@@ -297,16 +297,17 @@ fn claim(disk: &dyn Disk, data_dir: &Path) -> Result<File, String> {
     }
 }
 
-fn files_config(config: &Config) -> FilesConfig {
+fn files_config(config: &Config) -> Result<FilesConfig, String> {
     let folder = match config.files.folder.as_str() {
         "" => config.data_dir.join("files"),
         named => named.into(),
     };
-    FilesConfig {
+    Ok(FilesConfig {
         folder,
         urls: config.files.urls.clone(),
         endpoints: config.files.endpoints.clone(),
-    }
+        stores: config.stores.read()?,
+    })
 }
 
 fn cluster_config(config: &Config, shares: &Shares, node: NodeId) -> ClusterConfig {

@@ -1,6 +1,7 @@
 //! Reads statements: what is ours by its first words, the rest by DataFusion's parser.
 //! Invariant: statements are measured before they are parsed, as a deep tree cannot even be dropped.
 
+mod backups;
 pub mod catalog_queries;
 mod channels;
 mod copy;
@@ -382,6 +383,8 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
         ("CREATE", "RULE") => schedules::create_rule(p),
         ("DROP", "RULE") => schedules::drop_rule(p),
         ("DROP", "SCHEDULE") => schedules::drop_schedule(p),
+        ("BACKUP" | "RESTORE" | "VERIFY", _) => backups::statement(p),
+        ("SHOW", "BACKUPS") | ("DROP", "BACKUP") => backups::statement(p),
         ("CREATE", _) => definition::create(p),
         ("ALTER", "NODE" | "SYSTEM") => nodes::alter(p),
         ("REMOVE", _) => nodes::remove(p),

@@ -1,5 +1,6 @@
 //! What can be asked for, by who answers it.
 
+pub mod backups;
 pub mod definition;
 pub mod ordinary;
 
@@ -48,6 +49,8 @@ pub enum Statement {
     Update(Box<ast::Update>),
     /// Deletes all rows of tables.
     Truncate(Box<ast::Truncate>),
+    /// Takes, lists, verifies, drops or restores backups.
+    Backup(Box<backups::BackupStatement>),
     /// Compacts files.
     Compact(Compacted),
     /// Stops a statement.

@@ -80,6 +80,7 @@ fn main() -> ExitCode {
                 && test("random_statements_are", &[("CNOSDB_COMPARED_STATEMENTS", "100000")])
                 && test("transfers_survive", &[("CNOSDB_SLOW_LINK_SECONDS", "35")])
                 && test("hostile_bodies", &[("CNOSDB_HOSTILE_BODIES", "10000")])
+                && test("backups_under_writers", &[("CNOSDB_BACKUPS", "20")])
         }
         "package" => package(std::env::args().nth(2)),
         _ => {

@@ -1,6 +1,7 @@
 //! The statements that run now: who runs what since when, and how to stop them.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::fmt::{Debug, Display};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -42,8 +43,15 @@ pub struct Running {
     pub waits: AtomicBool,
     /// How far it is, where it copies rows.
     pub copy: OnceLock<Arc<CopyProgress>>,
+    /// How far it is, where it is a backup or a restore.
+    pub progress: OnceLock<Arc<dyn Described>>,
     pub all: Weak<AllRunning>,
 }
+
+/// What says in words how far it is.
+pub trait Described: Display + Debug + Send + Sync {}
+
+impl<T: Display + Debug + Send + Sync> Described for T {}
 
 /// How far a copy is.
 #[derive(Debug)]
@@ -108,6 +116,13 @@ impl AllRunning {
     /// Returns how many there are.
     pub fn count(&self) -> usize {
         self.statements.lock().len()
+    }
+
+    /// Returns how many are backups or restores.
+    pub fn count_with_progress(&self) -> usize {
+        // One that ends here must not be dropped under the lock it then takes.
+        let all: Vec<_> = self.statements.lock().values().filter_map(Weak::upgrade).collect();
+        all.iter().filter(|one| one.progress.get().is_some()).count()
     }
 
     /// Returns how many of a statement's tenant began before it that read or write rows.
@@ -206,12 +221,12 @@ pub(crate) fn copies(database: &Database, who: Identity) -> Vec<(i32, Arc<CopyPr
 pub fn lines(database: &Database, who: Identity) -> Vec<Vec<String>> {
     let state = |one: &Running| {
         if one.token.is_cancelled() {
-            "canceled"
+            "canceled".to_owned()
         } else if one.waits.load(Ordering::Acquire) {
-            "waiting for new buckets"
+            "waiting for new buckets".to_owned()
         } else {
-            "running"
+            one.progress.get().map_or_else(|| "running".to_owned(), ToString::to_string)
         }
     };
-    visible(database, who).iter().map(|one| one.told(state(one))).collect()
+    visible(database, who).iter().map(|one| one.told(&state(one))).collect()
 }

@@ -17,7 +17,7 @@ use crate::supervision::Supervision;
 const RUN_TIMEOUT: &str = "1h";
 
 /// Does the work of a run.
-fn task<'a>(_session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>> {
+fn task<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>> {
     let kind = run.schedule.definition.kind;
     let unsupported =
         async move { Err(Error::unsupported(format!("a scheduled {}", kind.name()))) };
@@ -26,7 +26,9 @@ fn task<'a>(_session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()
 
         ScheduleKind::ContinuousQuery => unsupported.boxed(),
 
-        ScheduleKind::Backup => unsupported.boxed(),
+        ScheduleKind::Backup => {
+            crate::statements::backups::scheduled::run(session, &run.schedule).boxed()
+        }
     }
 }
 

@@ -15,6 +15,7 @@ use session::Session;
 fn told(statement: &Statement) -> Option<String> {
     let mut text = match statement {
         Statement::Definition(definition) => defined(definition),
+        Statement::Backup(statement) if !statement.action.only_reads() => statement.to_string(),
         Statement::Nodes(statement) => of_nodes(statement),
         Statement::CopyInto(copy) => match &copy.what {
             CopyIntoWhat::Table { table, .. } => {

@@ -11,6 +11,7 @@ use sql::statement::definition::{Definition, UserAction};
 use values::error::Result;
 
 use crate::statements::audit;
+use crate::statements::backups;
 use crate::statements::ddl::ordinary::truncate_tables;
 use crate::statements::ddl::undecided;
 use crate::statements::output::Output;
@@ -189,6 +190,7 @@ async fn run_by_kind(
         }
         Statement::CreateTemporary(new) => Box::pin(temporary::create(session, new)).await,
         Statement::CreateTableAs(table) => Box::pin(views::create_table_as(session, table)).await,
+        Statement::Backup(statement) => backups::run(session, statement).await,
         Statement::Compact(what) => show::compact(session, what).await,
         Statement::ExplainExecute(asked) => Box::pin(explain::explain(session, asked)).await,
         Statement::Lock(names) => lock::lock(session, names),

@@ -14,6 +14,7 @@ use sql::statement::Statement;
 use values::error::Result;
 use values::types::NUMERIC;
 
+use crate::statements::backups;
 use crate::statements::ddl::undecided;
 use crate::statements::describe_rows;
 use crate::statements::returning;
@@ -142,6 +143,7 @@ pub(crate) async fn prepare_statement(
         other => {
             let columns = match &other {
                 Statement::CopyInto(copy) => copy_into::columns(copy)?,
+                Statement::Backup(statement) => backups::columns(statement),
                 Statement::Show(shown) => Some(show::schema(shown)),
                 Statement::ExplainExecute(asked) => Some(explain::schema(asked)),
                 other => session.kept.columns(other)?,

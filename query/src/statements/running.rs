@@ -19,6 +19,7 @@ pub(crate) fn text_of(statement: &Statement) -> (&'static str, String) {
         Statement::Copy(copy) => ("COPY", copy.to_string()),
         Statement::CopyInto(_) => ("COPY", "COPY INTO …".to_owned()),
         Statement::CreateTableAs(table) => ("CREATE TABLE AS", table.query.to_string()),
+        Statement::Backup(statement) => (statement.action.tag(), statement.to_string()),
         Statement::Compact(_) => ("COMPACT", "COMPACT …".to_owned()),
         Statement::Execute(name, _) => ("EXECUTE", format!("EXECUTE {name}")),
         Statement::Definition(_) => ("DEFINITION", "…".to_owned()),

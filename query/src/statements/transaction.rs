@@ -56,6 +56,14 @@ pub(crate) fn admit<'a>(
                 }
                 return Ok(());
             }
+            Explicit
+                if let Statement::Backup(backup) = statement
+                    && !backup.action.only_reads() =>
+            {
+                let message =
+                    format!("{} cannot run inside a transaction block", backup.action.tag());
+                return Err(Error::new("25001", message).hint("run it with autocommit on"));
+            }
             Explicit if matches!(statement, Statement::Nodes(_)) => {
                 let message = "a change of nodes, replicas or placement policies cannot run inside a transaction block";
                 return Err(Error::new("25001", message).hint("run it with autocommit on"));
@@ -77,6 +85,7 @@ pub(crate) fn admit<'a>(
 fn commits_by_itself(session: &Session, statement: &Statement) -> bool {
     match statement {
         Statement::Compact(_) | Statement::Nodes(_) | Statement::DiscardAll => true,
+        Statement::Backup(backup) => !backup.action.only_reads(),
         Statement::CopyInto(copy) => matches!(copy.what, CopyIntoWhat::Location(_)),
         Statement::Definition(definition) => match definition.as_ref() {
             Definition::AlterDatabase { .. }
@@ -230,6 +239,7 @@ fn change(statement: &Statement) -> Option<&'static str> {
         Statement::Definition(_) => "a change of the catalog",
         Statement::CreateTableAs(_) => "CREATE TABLE AS",
         Statement::CreateTemporary(_) => "CREATE TABLE",
+        Statement::Backup(backup) if !backup.action.only_reads() => backup.action.tag(),
         Statement::Compact(_) => "COMPACT",
         Statement::Nodes(_) => "a change of nodes",
         _ => return None,

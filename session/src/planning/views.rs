@@ -69,7 +69,7 @@ impl Session {
 }
 
 /// Reads the query that is kept of a view.
-fn query_of(view: &View) -> Result<Box<ast::Query>> {
+pub fn query_of(view: &View) -> Result<Box<ast::Query>> {
     let broken = || Error::new("XX001", format!("view \"{}\" cannot be read", view.name));
     let Some(Statement::Query(parsed)) = parse_one(&view.definition)? else {
         return Err(broken());

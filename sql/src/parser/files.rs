@@ -59,7 +59,7 @@ fn source(p: &mut Parser<'_>) -> Parsed<Statement> {
 }
 
 /// Reads `(name = value, …)`; a name alone means true.
-fn file_options(p: &mut Parser<'_>) -> Parsed<FileOptions> {
+pub(super) fn file_options(p: &mut Parser<'_>) -> Parsed<FileOptions> {
     p.expect_token(&Token::LParen)?;
     let mut options: FileOptions = Vec::new();
     while !p.consume_token(&Token::RParen) {

@@ -49,7 +49,7 @@ pub(super) fn drop_schedule(p: &mut Parser<'_>) -> Parsed<Statement> {
     definition(Definition::DropSchedule { database, name, if_exists })
 }
 
-fn duration(p: &mut Parser<'_>, clause: &str) -> Parsed<i64> {
+pub(super) fn duration(p: &mut Parser<'_>, clause: &str) -> Parsed<i64> {
     let text = p.parse_literal_string()?;
     // Elsewhere a bare number means days, which nobody expects of a rule.
     let has_unit = text.contains(|letter: char| letter.is_ascii_alphabetic());

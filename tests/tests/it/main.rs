@@ -11,6 +11,7 @@
 
 mod access;
 mod agents;
+mod backups;
 mod bank;
 mod cancel;
 mod clients;

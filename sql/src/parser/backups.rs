@@ -1,0 +1,87 @@
+//! Reads BACKUP, SHOW BACKUPS, VERIFY BACKUP, DROP BACKUP and RESTORE.
+
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+use values::error::Error;
+
+use crate::parser::definition::if_exists;
+use crate::parser::files::file_options;
+use crate::parser::schedules::duration;
+use crate::parser::{Parsed, expect, name, object_name, skip, take, take_all, word};
+use crate::statement::Statement;
+use crate::statement::backups::{BackupAction, BackupStatement, Regularly, Restored};
+
+/// Reads the statement up to its store, then its clauses in any order.
+pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
+    let mut action = action(p)?;
+    expect(p, if matches!(action, BackupAction::Take(..)) { "TO" } else { "FROM" })?;
+    let (store, mut connection) = (quoted(p)?, None);
+    loop {
+        match (word(p, 0).as_str(), &mut action) {
+            ("CONNECTION", _) if connection.is_none() => {
+                p.advance_token();
+                skip(p, &Token::Eq);
+                connection = Some(file_options(p)?);
+            }
+            ("EVERY", BackupAction::Take(_, regularly @ None)) => {
+                p.advance_token();
+                let every_ns = duration(p, "EVERY")?;
+                let keep_ns = if take(p, "KEEP") { Some(duration(p, "KEEP")?) } else { None };
+                *regularly = Some(Regularly { every_ns, keep_ns });
+            }
+            ("BACKUP", BackupAction::Restore(_, backup @ None)) => {
+                p.advance_token();
+                *backup = Some(quoted(p)?);
+            }
+            ("LOG", BackupAction::Take(..)) | ("TO", BackupAction::Restore(..)) => {
+                let hint = "a restore goes back to the moment of a backup: SHOW BACKUPS lists them";
+                return Err(Error::unsupported("point-in-time recovery").hint(hint).into());
+            }
+            _ => break,
+        }
+    }
+    let connection = connection.unwrap_or_default();
+    Ok(Statement::Backup(Box::new(BackupStatement { action, store, connection })))
+}
+
+fn action(p: &mut Parser<'_>) -> Parsed<BackupAction> {
+    if take(p, "BACKUP") {
+        if take(p, "ALL") {
+            return Ok(BackupAction::Take(None, None));
+        }
+        expect(p, "DATABASE")?;
+        return Ok(BackupAction::Take(Some(name(p)?), None));
+    }
+    if take_all(p, &["SHOW", "BACKUPS"]) {
+        return Ok(BackupAction::Show);
+    }
+    if take_all(p, &["DROP", "BACKUP"]) {
+        return Ok(BackupAction::Drop { if_exists: if_exists(p), backup: quoted(p)? });
+    }
+    if take(p, "VERIFY") {
+        expect(p, "BACKUP")?;
+        return Ok(BackupAction::Verify((word(p, 0) != "FROM").then(|| quoted(p)).transpose()?));
+    }
+    expect(p, "RESTORE")?;
+    let what = if take(p, "ALL") {
+        Restored::All
+    } else if take(p, "TABLE") {
+        let old = object_name(p)?;
+        let new = if take(p, "AS") { object_name(p)? } else { old.clone() };
+        Restored::Table(old, new)
+    } else {
+        expect(p, "DATABASE")?;
+        let old = name(p)?;
+        let new = if take(p, "AS") { name(p)? } else { old.clone() };
+        Restored::Database(old, new)
+    };
+    Ok(BackupAction::Restore(what, None))
+}
+
+fn quoted(p: &mut Parser<'_>) -> Parsed<String> {
+    let found = p.next_token();
+    match found.token {
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => Ok(text),
+        _ => Err(p.expected::<()>("a text in single quotes", found).into()),
+    }
+}

@@ -1,0 +1,27 @@
+//! Backups and restores through the server: under writers and kills, into other clusters, in S3.
+
+use tests::binary;
+
+use crate::clients::python;
+
+fn run(script: &str, arguments: &[String]) {
+    let server = binary("cnosdb").display().to_string();
+    print!("{}", python(&format!("backups/{script}"), &[&[server], arguments].concat()));
+}
+
+/// `CNOSDB_BACKUPS` sets how many are taken, `CNOSDB_BACKUP_SEED` when which node is killed.
+#[test]
+fn backups_under_writers_and_kills_hold_what_was_acknowledged_at_their_moment() {
+    let set = |name: &str, usual: &str| std::env::var(name).unwrap_or_else(|_| usual.to_owned());
+    run("moments.py", &[set("CNOSDB_BACKUPS", "2"), set("CNOSDB_BACKUP_SEED", "1")]);
+}
+
+#[test]
+fn a_backup_of_one_node_is_restored_on_three_with_its_users_and_rights() {
+    run("whole.py", &[]);
+}
+
+#[test]
+fn a_backup_in_s3_is_whole_or_absent_whatever_the_store_does() {
+    run("s3.py", &[]);
+}
