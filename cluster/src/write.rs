@@ -376,7 +376,7 @@ pub(crate) fn applied(bucket: BucketId, response: Response) -> Result<u64> {
         Some(Outcome::Ended) => Err(Error::Ended { bucket }),
         Some(Outcome::Busy) => Err(Error::Busy),
         Some(Outcome::ConditionFailed) => Err(Error::ConditionFailed),
-        Some(Outcome::Unknown) | None => Err(Error::Partial {
+        Some(Outcome::Unknown | Outcome::Closed) | None => Err(Error::Partial {
             parts: format!("bucket {bucket}"),
             first: "the outcome is unknown".to_owned(),
             kind: ErrorKind::Unavailable,

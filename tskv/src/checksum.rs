@@ -5,10 +5,12 @@
 //! neither files nor the order of reading matter. What was dropped from the catalog is left out, for
 //! replicas forget it at different times.
 
+mod states;
+
 use std::collections::{BTreeSet, HashMap};
 
 use arrow::array::{Array, ArrayRef, AsArray};
-use arrow::datatypes::{Float64Type, Int64Type, UInt64Type};
+use arrow::datatypes::{Decimal128Type, Float64Type, Int64Type, UInt64Type};
 use model::series_key::hash_bytes;
 use model::{ColumnId, TableId, ValueType};
 use rowstore::{CONTROL_TABLE, KeyRange, KeySpace, Snapshot};
@@ -53,7 +55,7 @@ impl Vnode {
     pub(crate) fn pin_for_checksum(&self, state: &State, index: u64) {
         let in_memory = [state.frozen.as_deref(), Some(&state.mutable)];
         let in_memory = in_memory.into_iter().flatten().flat_map(|one| one.tables());
-        let in_files = state.version.files.iter().flat_map(|one| one.file.rows_by_table());
+        let in_files = state.version.files.iter().flat_map(|one| one.file.tables());
         let tables: BTreeSet<TableId> =
             in_memory.map(|(table, _)| table).chain(in_files.map(|(table, _)| table)).collect();
         let tables = tables.into_iter().map(|table| (table, state.pin(table))).collect();
@@ -75,6 +77,10 @@ impl Vnode {
             let TableFate::Live(schema) = self.schemas.table(table) else { continue };
             let fields = schema.fields().map(|(column, value_type)| (column.id, value_type));
             let fields: Vec<(ColumnId, ValueType)> = fields.collect();
+            if let Some(kept) = &pinned.closed {
+                self.add_kept_states(&mut sum, (table, &pinned), &kept.of(table), &fields)?;
+                continue;
+            }
             let series = self.series.matching(table, &SeriesFilter::default())?;
             let request = RowRequest::all(table, fields, series.clone());
             let mut reader = RowReader::new(&pinned, request);
@@ -145,6 +151,8 @@ fn put_value(values: &ArrayRef, row: usize, out: &mut Vec<u8>) -> bool {
     } else if let Some(values) = values.as_primitive_opt::<Int64Type>() {
         out.extend_from_slice(&values.value(row).to_le_bytes());
     } else if let Some(values) = values.as_primitive_opt::<UInt64Type>() {
+        out.extend_from_slice(&values.value(row).to_le_bytes());
+    } else if let Some(values) = values.as_primitive_opt::<Decimal128Type>() {
         out.extend_from_slice(&values.value(row).to_le_bytes());
     } else if let Some(values) = values.as_boolean_opt() {
         out.push(u8::from(values.value(row)));

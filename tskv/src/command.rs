@@ -7,6 +7,7 @@ mod transaction;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::windows::KeptStates;
 use model::wire::{Decoded, Reader, Write, malformed};
 use model::{ColumnId, Points, TableId, TimeRange};
 use rowstore::Batch;
@@ -23,6 +24,7 @@ const DELETE_MATCHING: u8 = 3;
 const MOVE: u8 = 4;
 const CHECKSUM: u8 = 5;
 const END: u8 = 6;
+const CLOSE: u8 = 8;
 const TRANSACTION: u8 = 11;
 const PREPARE: u8 = 12;
 const RESOLVE: u8 = 13;
@@ -58,6 +60,8 @@ pub(crate) enum Change {
     Checksum,
     /// No rows later than this are taken any more.
     End { until: i64 },
+    /// No rows are taken any more, and these states stay instead of those there are.
+    Close(KeptStates),
     /// Writes and deletes take effect together.
     Transaction { catalog_version: u64, changes: Vec<Self> },
     /// Writes and deletes are kept invisible until they are resolved.
@@ -111,6 +115,8 @@ pub enum Outcome {
     Busy,
     /// Keys that it has read have changed; nothing of it was applied.
     ConditionFailed,
+    /// The vnode is closed, and it is no delete of whole window states; nothing of it was applied.
+    Closed,
 }
 
 /// Encodes a write of rows; `time_ns` is the writer's clock.
@@ -180,6 +186,14 @@ pub fn encode_checksum(id: WriteId, time_ns: i64) -> Bytes {
 pub fn encode_end(id: WriteId, time_ns: i64, until: i64) -> Bytes {
     let mut out = begin(END, id, time_ns);
     out.put_i64(until);
+    out.into()
+}
+
+/// Encodes the closing of a vnode: from its place in the log on it takes no rows, and keeps only these states. Closing it
+/// again can only narrow them. Nodes of package version 0.1.0 do not read it.
+pub fn encode_close(id: WriteId, time_ns: i64, kept: &KeptStates) -> Bytes {
+    let mut out = begin(CLOSE, id, time_ns);
+    kept.encode(&mut out);
     out.into()
 }
 
@@ -259,6 +273,7 @@ impl Command {
             ROWS => rows::take_rows(&mut reader)?,
             CHECKSUM => Change::Checksum,
             END => Change::End { until: reader.i64()? },
+            CLOSE => Change::Close(KeptStates::decode(&mut reader)?),
             TRANSACTION => transaction::take_transaction(&mut reader)?,
             PREPARE => transaction::take_prepare(&mut reader)?,
             RESOLVE => transaction::take_resolve(&mut reader)?,
@@ -303,6 +318,7 @@ impl Change {
             | Self::Resolve(_)
             | Self::DeleteMatching { .. }
             | Self::Checksum
+            | Self::Close(_)
             | Self::End { .. } => Vec::new(),
         }
     }
@@ -336,6 +352,7 @@ impl Change {
             | Self::Rows(_)
             | Self::Checksum
             | Self::Resolve(_)
+            | Self::Close(_)
             | Self::End { .. } => Vec::new(),
         }
     }
@@ -351,12 +368,13 @@ impl Outcome {
             Self::Ended => 3,
             Self::Busy => 4,
             Self::ConditionFailed => 5,
+            Self::Closed => 6,
         }
     }
 
     /// Returns whether the command was not applied, and not noted either: a repetition may be applied.
     pub fn is_refusal(self) -> bool {
-        matches!(self, Self::Ended | Self::Busy | Self::ConditionFailed)
+        matches!(self, Self::Ended | Self::Busy | Self::ConditionFailed | Self::Closed)
     }
 
     /// Returns the outcome a byte stands for.
@@ -368,6 +386,7 @@ impl Outcome {
             Self::Ended,
             Self::Busy,
             Self::ConditionFailed,
+            Self::Closed,
         ];
         all.into_iter().find(|outcome| outcome.code() == code)
     }

@@ -1,5 +1,5 @@
 //! Compaction: neighbouring files become one, deletes are worked into them, what the catalog dropped
-//! is left out.
+//! is left out, and window states are written (`windows`). Of a closed vnode only those are written (`closed`).
 //!
 //! Files lie in order of arrival, so only neighbours are merged: size-tiered, by how often their rows
 //! were merged already. Memory is one unit of rows (`reader`), disk the size of the files merged.
@@ -17,9 +17,10 @@ use crate::index::{Segment, SeriesFilter, merge, segment_path, segments_due};
 use crate::reader::{RowReader, RowRequest};
 use crate::schemas::TableFate;
 use crate::summary::{FileEntry, VersionEdit};
-use crate::tsm::{Effort, TsmFile, TsmWriter};
+use crate::tsm::{Effort, Layer, TableStates, TsmFile, TsmWriter};
 use crate::version::{SuperVersion, Version, VersionFile, file_path, tombstone_path};
 use crate::vnode::Vnode;
+use crate::windows::{RowFolder, TableInput};
 
 /// So many fresh files are merged into one.
 const FRESH_FILES: usize = 4;
@@ -107,7 +108,9 @@ impl Vnode {
     /// Returns about how many bytes a compaction would write; 0 if it removes rows, and so may make room.
     pub fn bytes_to_rewrite(&self, wish: CompactionWish) -> u64 {
         let version = Arc::clone(&self.state.lock().version);
-        let keeps_all = version.tombstones.is_empty() && !self.holds_dropped(&version);
+        let keeps_all = version.closed.is_none()
+            && version.tombstones.is_empty()
+            && !self.holds_dropped(&version);
         let range = self.pick(&version, wish).filter(|_| keeps_all).unwrap_or_default();
         let of_rows = self.pick_row_files(&version, wish).map_or(0, |merge| merge.kept_bytes());
         version.files[range].iter().map(|one| one.file.bytes()).sum::<u64>() + of_rows
@@ -203,6 +206,7 @@ impl Vnode {
             raft_state: whole.raft_state.clone(),
             sessions: whole.sessions.clone(),
             until: whole.until,
+            closed: whole.closed.clone(),
             catalog_version: whole.catalog_version,
             prepared: whole.prepared,
             row_files: whole.row_files.clone(),
@@ -231,17 +235,27 @@ impl Vnode {
         let all = 0..version.files.len();
         let entries: Vec<(u8, u64)> =
             version.files.iter().map(|one| (one.entry.level, one.file.bytes())).collect();
+        let is_clean = || version.tombstones.is_empty() && !self.holds_dropped(version);
+        if version.closed.is_some() {
+            let is_done = version.is_thin() && is_clean();
+            return (!all.is_empty() && !is_done).then_some(all);
+        }
+        let largest_has_other_states = || {
+            let largest = version.files.iter().max_by_key(|one| one.file.bytes());
+            largest.is_some_and(|one| self.has_other_states(&one.file))
+        };
         match wish {
             CompactionWish::Cold => {
                 let bytes: u64 = entries.iter().map(|(_, bytes)| bytes).sum();
                 let largest = entries.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
                 let worth = bytes <= COLD_BYTES || (bytes - largest) * COLD_SHARE >= bytes;
+                let worth = worth || largest_has_other_states();
                 if worth { self.pick(version, CompactionWish::Whole) } else { None }
             }
             CompactionWish::Whole => {
                 let is_one_run = matches!(entries.as_slice(), [] | [(LEVEL_MAX.., _)]);
-                let clean = version.tombstones.is_empty() && !self.holds_dropped(version);
-                (!all.is_empty() && (!is_one_run || !clean)).then_some(all)
+                let is_done = is_one_run && is_clean() && !largest_has_other_states();
+                (!all.is_empty() && !is_done).then_some(all)
             }
             CompactionWish::Due => {
                 let touched = |one: &VersionFile| {
@@ -271,7 +285,7 @@ impl Vnode {
     fn dropped_rows(&self, version: &Version) -> (u64, u64) {
         let (mut dropped, mut rows) = (0, 0);
         for one in &version.files {
-            for (table, count) in one.file.rows_by_table() {
+            for (table, count) in one.file.tables() {
                 rows += count;
                 if matches!(self.schemas.table(table), TableFate::Dropped { .. }) {
                     dropped += count;
@@ -328,8 +342,9 @@ impl Vnode {
         let mut writer =
             TsmWriter::create(Arc::clone(&self.disk), &path, Effort::Dense, &self.schemas)?;
         let tables = tables(&pinned);
+        let closed = pinned.closed.clone();
         let pinned =
-            SuperVersion { version: Arc::new(pinned), runs: Vec::new(), tombstones: Vec::new() };
+            SuperVersion { version: Arc::new(pinned), runs: vec![], tombstones: vec![], closed };
         for table in tables {
             let fate = self.schemas.table_until(table, entry.seen);
             if matches!(fate, TableFate::Dropped { .. }) {
@@ -337,15 +352,15 @@ impl Vnode {
             }
             let mut fields = columns(&pinned.version, table);
             fields.retain(|(id, _)| fate.keeps(*id));
-            let series = self.series.matching(table, &SeriesFilter::default())?;
-            let request = RowRequest::all(table, fields, series.clone());
-            let mut reader = RowReader::new(&pinned, request);
-            while let Some(mut run) = reader.next_run()? {
-                if stop.load(Ordering::Acquire) {
-                    return Ok(None);
-                }
-                run.series = run.series.iter().map(|place| series[*place as usize]).collect();
-                writer.write_rows(table, run)?;
+            let series = Arc::new(self.series.matching(table, &SeriesFilter::default())?);
+            let wishes = match &pinned.closed {
+                Some(kept) => kept.of(table),
+                None => self.schemas.windows(table).unwrap_or_default(),
+            };
+            let input = TableInput { pinned: &pinned, table, fields, series, wishes, stop };
+            self.write_table(&input, &mut writer)?;
+            if input.is_stopped() {
+                return Ok(None);
             }
         }
         if !writer.finish()? {
@@ -354,6 +369,22 @@ impl Vnode {
         }
         let file = Arc::new(TsmFile::open(&*self.disk, &path)?);
         Ok(Some(Some(VersionFile { entry, file })))
+    }
+
+    /// Writes the rows of a table, unless the vnode is closed, and its window states.
+    fn write_table(&self, input: &TableInput<'_>, writer: &mut TsmWriter) -> Result<()> {
+        let (mut layers, has_rows) = match input.pinned.closed {
+            Some(_) => (self.write_thin_layers(input, writer)?, false),
+            None => write_rows(input, writer)?,
+        };
+        for set in &input.wishes.sets {
+            layers.push(self.write_set(input, set, writer)?);
+        }
+        let automatic = input.wishes.automatic;
+        if automatic && has_rows || layers.iter().any(|layer| layer.states > 0) {
+            writer.add_layers(TableStates { table: input.table, automatic, layers });
+        }
+        Ok(())
     }
 
     /// Puts the merged file in the place of the old ones, and forgets deletes that mask nothing more.
@@ -379,6 +410,22 @@ impl Vnode {
         self.remove_merged(files.chain(tombstones));
         Ok(())
     }
+}
+
+/// Writes the merged rows of a table. Returns the layers that were folded from them, and whether there was a row.
+fn write_rows(input: &TableInput<'_>, writer: &mut TsmWriter) -> Result<(Vec<Layer>, bool)> {
+    let request = RowRequest::all(input.table, input.fields.clone(), input.series.to_vec());
+    let mut reader = RowReader::new(input.pinned, request);
+    let (mut folder, mut has_rows) = (RowFolder::new(input)?, false);
+    while !input.is_stopped()
+        && let Some(mut run) = reader.next_run()?
+    {
+        run.series = run.series.iter().map(|place| input.series[*place as usize]).collect();
+        has_rows |= run.rows() > 0;
+        folder.add(&run, writer)?;
+        writer.write_rows(input.table, run)?;
+    }
+    Ok((folder.finish(writer)?, has_rows))
 }
 
 /// Returns the neighbours that levels ask to merge. `files` are (level, bytes), oldest first; a flush writes
@@ -419,7 +466,7 @@ fn unneeded_tombstones(version: &Version) -> Vec<u64> {
 fn tables(version: &Version) -> Vec<TableId> {
     let files = version.files.iter();
     let mut tables: Vec<TableId> =
-        files.flat_map(|one| one.file.rows_by_table()).map(|(table, _)| table).collect();
+        files.flat_map(|one| one.file.tables()).map(|(table, _)| table).collect();
     tables.sort_unstable();
     tables.dedup();
     tables
@@ -431,6 +478,8 @@ fn columns(version: &Version, table: TableId) -> Vec<(ColumnId, ValueType)> {
         for group in &one.file.groups()[one.file.groups_of(table)] {
             columns.extend(group.column_types());
         }
+        let of_series = one.file.layers(table).iter().filter(|layer| layer.set().is_none());
+        columns.extend(of_series.flat_map(Layer::columns));
         columns.sort_unstable_by_key(|(id, _)| *id);
         columns.dedup_by_key(|(id, _)| *id);
     }

@@ -29,6 +29,9 @@ pub enum Error {
     /// A command's bytes are not a command of a version known here.
     #[error("unreadable command: {0}")]
     Command(Malformed),
+    /// The rows are gone, and the window states that were kept cannot do what is asked.
+    #[error("{0}")]
+    Downsampled(String),
     /// The disk is full: nothing can be appended until space is freed.
     #[error("no space left for the write-ahead log in {0}")]
     NoSpace(PathBuf),
@@ -49,7 +52,7 @@ impl Error {
             }
             Self::Io { .. } => ErrorKind::Internal,
             Self::Corrupt { .. } => ErrorKind::Corrupt,
-            Self::Command(_) => ErrorKind::InvalidInput,
+            Self::Command(_) | Self::Downsampled(_) => ErrorKind::InvalidInput,
             Self::NoSpace(_) => ErrorKind::LimitReached,
             Self::Stopped(_) => ErrorKind::Unavailable,
         }

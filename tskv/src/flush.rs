@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use model::windows::KeptStates;
 
 use crate::error::{Context, Error, Result};
 use crate::index::{Segment, segment_path, write_segment};
@@ -35,6 +36,7 @@ struct Frozen {
     progress: Progress,
     sessions: Sessions,
     until: Option<i64>,
+    closed: Option<Arc<KeptStates>>,
     /// The commands of prepared transactions.
     prepared: Vec<Bytes>,
     /// The id of the first series that no segment holds, and the keys from there on.
@@ -81,6 +83,7 @@ impl Vnode {
             raft_state: frozen.progress.raft_state.clone(),
             sessions: frozen.sessions.clone(),
             until: frozen.until,
+            closed: frozen.closed.clone(),
             catalog_version: self.schemas.committed_version(),
             row_files: summary.whole().row_files.clone(),
             ..VersionEdit::default()
@@ -95,6 +98,7 @@ impl Vnode {
         version.files.extend(added.files);
         version.tombstones.extend(added.tombstones);
         version.row_files.extend(added.row_file);
+        version.closed = frozen.closed;
         state.version = Arc::new(version);
         if let Some(segment) = added.segment {
             self.series.flushed(segment);
@@ -121,9 +125,9 @@ impl Vnode {
         let memcache = Arc::new(std::mem::take(&mut state.mutable));
         state.frozen = Some(Arc::clone(&memcache));
         let version = Arc::clone(&state.version);
-        let (sessions, until) = (state.sessions.clone(), state.until);
+        let (sessions, until, closed) = (state.sessions.clone(), state.until, state.closed.clone());
         let prepared = state.prepared.commands();
-        Ok(Some(Frozen { memcache, version, progress, sessions, until, prepared, series }))
+        Ok(Some(Frozen { memcache, version, progress, sessions, until, closed, prepared, series }))
     }
 
     /// Takes a number for a file.

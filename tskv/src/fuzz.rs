@@ -280,6 +280,7 @@ fn version_edits_under_mutation() {
         raft_state: bytes::Bytes::from_static(b"state"),
         sessions,
         until: Some(8),
+        closed: None,
         catalog_version: 12,
         prepared: Some(0),
         row_files: vec![7, 8],

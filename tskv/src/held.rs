@@ -27,7 +27,12 @@ pub(crate) fn overlay(
 ) -> Result<()> {
     let mut overlay = Overlay { series, memcache: Memcache::default(), order: FIRST_ORDER };
     for command in held {
-        overlay.add(Command::decode(command).map_err(Error::Command)?.change)?;
+        let change = Command::decode(command).map_err(Error::Command)?.change;
+        if pinned.closed.as_ref().is_some_and(|kept| !change.suits(kept)) {
+            let reason = "the transaction changes rows that are downsampled by now: roll it back";
+            return Err(Error::Downsampled(reason.to_owned()));
+        }
+        overlay.add(change)?;
     }
     if let Some(rows) = overlay.memcache.table(table) {
         pinned.runs.extend_from_slice(&rows.runs);

@@ -312,6 +312,7 @@ impl Vnode {
             raft_state: raft_state.clone(),
             sessions: manifest.whole.sessions.clone(),
             until: manifest.whole.until,
+            closed: manifest.whole.closed.clone(),
             catalog_version: manifest.whole.catalog_version,
             ..VersionEdit::default()
         };
@@ -405,6 +406,7 @@ impl Vnode {
         state.version = Arc::new(version);
         state.sessions = manifest.whole.sessions.clone();
         state.until = manifest.whole.until;
+        state.closed = manifest.whole.closed.clone();
         state.prepared = prepared;
         state.commits = CommitTimes::new(&manifest.whole);
         self.schemas.note_commit(manifest.whole.catalog_version);
@@ -447,7 +449,7 @@ pub(crate) fn load(
 ) -> Result<(Version, SeriesIndex)> {
     let series = SeriesIndex::open(disk, folder, &whole.segments, Arc::clone(cache))?;
     let row_files = rows::files::load(disk, folder, &whole.row_files)?;
-    let mut version = Version { row_files, ..Version::default() };
+    let mut version = Version { row_files, closed: whole.closed.clone(), ..Version::default() };
     for entry in &whole.files {
         let file = Arc::new(TsmFile::open(disk, &file_path(folder, entry.number))?);
         version.files.push(VersionFile { entry: *entry, file });

@@ -14,7 +14,7 @@ use crate::prepared;
 use crate::rows::files;
 use crate::summary::{self, VersionEdit};
 use crate::tombstone::{self, Deleted};
-use crate::tsm::TsmFile;
+use crate::tsm::{TableStates, TsmFile};
 use crate::version::{file_path, prepared_path, row_file_path, tombstone_path};
 use crate::vnode::Progress;
 use crate::wal::{self, LogDamage};
@@ -60,7 +60,7 @@ impl From<LogDamage> for Damage {
     }
 }
 
-/// Lists the row groups of a TSM file, each column with its encoding.
+/// Lists the row groups of a TSM file, each column with its encoding; then its groups of window states.
 ///
 /// # Errors
 /// `Corrupt`, naming file and offset.
@@ -102,7 +102,33 @@ pub fn tsm(disk: &dyn Disk, path: &Path) -> Result<Table> {
             ]);
         }
     }
+    rows.extend(file.table_states().iter().flat_map(state_groups));
     Ok(Table { columns, rows })
+}
+
+/// Lists state groups in the columns of row groups; `rows` are those that the states stand for.
+fn state_groups(states: &TableStates) -> impl Iterator<Item = Vec<String>> {
+    states.layers.iter().flat_map(move |layer| {
+        let tags = layer.set().map(|set| set.tags.iter().map(ToString::to_string));
+        let by = tags.map(|tags| format!(" by tags ({})", tags.collect::<Vec<_>>().join(",")));
+        let name = format!("states of {} ns{}", layer.step_ns, by.unwrap_or_default());
+        layer.groups().iter().map(move |group| {
+            vec![
+                states.table.to_string(),
+                group.rows.to_string(),
+                String::new(),
+                group.series.0.to_string(),
+                group.series.1.to_string(),
+                group.times.min.to_string(),
+                group.times.max.to_string(),
+                name.clone(),
+                String::new(),
+                format!("{} states", group.states),
+                group.bytes().to_string(),
+                String::new(),
+            ]
+        })
+    })
 }
 
 /// Lists the spaces of a file of ordinary tables.

@@ -22,13 +22,15 @@
 //! | `summary`    | the log of version edits                                                  |
 //! | `flush`      | memcache to file                                                          |
 //! | `compaction` | files to fewer files                                                      |
+//! | `windows`    | the window states that compaction writes                                  |
+//! | `closed`     | vnodes that keep window states instead of rows                            |
 //! | `checksum`   | one number of all rows, to compare replicas by                            |
 //! | `damage`     | whether a file was found damaged                                          |
 //! | `image`      | a full copy of a vnode, given and taken                                   |
 //! | `inspect`    | what files say, for people                                                |
 //! | `repair`     | damaged files of a stopped vnode                                          |
 //! | `schemas`    | what may be asked of the catalog                                          |
-//! | `reader`     | merged rows out of files and memory                                       |
+//! | `reader`     | merged rows out of files and memory, or their window states               |
 //! | `value_test` | tests of values that are asked before other columns are read              |
 //! | `decoded`    | what was read of files and decoded, kept in memory                        |
 //! | `ordered`    | series in the order of their tags                                         |
@@ -40,6 +42,7 @@
 
 mod changed_times;
 mod checksum;
+mod closed;
 mod command;
 mod commit_times;
 mod compaction;
@@ -72,13 +75,14 @@ mod value_test;
 mod version;
 mod vnode;
 pub mod wal;
+mod windows;
 
 pub use checksum::VnodeChecksum;
 pub use command::{
     CommitStep, Move, Outcome, Prepare, Resolve, RowCommit, adds_rows, commit_step,
-    encode_checksum, encode_delete_matching, encode_delete_rows, encode_end, encode_move,
-    encode_prepare, encode_resolve, encode_rows, encode_transaction, encode_write, renumber,
-    row_commit, rows_written,
+    encode_checksum, encode_close, encode_delete_matching, encode_delete_rows, encode_end,
+    encode_move, encode_prepare, encode_resolve, encode_rows, encode_transaction, encode_write,
+    renumber, row_commit, rows_written,
 };
 pub use commit_times::SeenCommits;
 pub use compaction::{CompactionReport, CompactionTotals, CompactionWish};
@@ -94,5 +98,6 @@ pub use rows::RowSnapshot;
 pub use scan::{ScanColumn, ScanRequest, VnodeScan};
 pub use schemas::{Schemas, TableFate};
 pub use sessions::{SESSION_WINDOW, WriteId};
+pub use states::{StatePart, StateRequest};
 pub use value_test::{Comparison, Number, ValueTest};
 pub use vnode::{MemcacheGauge, Progress, Vnode, VnodeConfig, VnodeSize};

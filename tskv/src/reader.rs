@@ -7,6 +7,7 @@ mod at_hand;
 mod expected;
 pub(crate) mod known;
 mod last;
+pub(crate) mod states;
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -83,6 +84,12 @@ pub struct ScanCounts {
     pub vectors: usize,
     /// Series the filter kept.
     pub series: usize,
+    /// Stored window states that were read.
+    #[serde(default)]
+    pub states: usize,
+    /// The rows that these stand for.
+    #[serde(default)]
+    pub state_rows: usize,
 }
 
 /// What is known of the rows of a table without reading them, exactly.
@@ -337,6 +344,13 @@ impl RowReader {
         Some(all.intersect(&self.times))
     }
 
+    /// Begins anew with other series, which ascend, and with times within those it was made for.
+    fn restart(&mut self, series: Vec<u32>, times: TimeRange) {
+        assert!(self.units.is_empty() && self.ready.is_empty(), "the last reading has ended");
+        (self.next_series, self.end_series) = (0, series.len());
+        (self.series, self.rank, self.times) = (Arc::new(series), None, times);
+    }
+
     /// Has about so many rows merged at a time, where no more are wanted.
     pub(crate) fn limit(&mut self, rows: usize) {
         self.unit_rows = rows.clamp(UNIT_ROWS_MIN, UNIT_ROWS);
@@ -436,7 +450,8 @@ impl RowReader {
     fn groups_of(&self, series: u32) -> impl Iterator<Item = &RowGroup> {
         self.files.iter().flat_map(move |source| {
             let groups = groups_with(source, series, series).iter();
-            groups.map(|number| &source.file.groups()[*number])
+            let groups = groups.map(|number| &source.file.groups()[*number]);
+            groups.filter(|group| group.times.overlaps(&self.times))
         })
     }
 

@@ -90,6 +90,7 @@ fn mend(disk: &Arc<dyn Disk>, vnode: &Path, path: &Path, dry: bool) -> Result<Ac
         raft_state: whole.raft_state.clone(),
         sessions: whole.sessions.clone(),
         until: whole.until,
+        closed: whole.closed.clone(),
         catalog_version: whole.catalog_version,
         prepared: whole.prepared,
         row_files: whole.row_files.clone(),

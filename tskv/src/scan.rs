@@ -1,4 +1,4 @@
-//! Reads a table out of one vnode as Arrow batches, series in the order of their tags.
+//! Reads a table out of one vnode as Arrow batches of rows or of window states, series in the order of their tags.
 //!
 //! Order: where [`VnodeScan::is_ordered`] says so, rows come by tag values (NULLs last), then time.
 
@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, TimestampNanosecondArray};
 use arrow::buffer::ScalarBuffer;
-use arrow::datatypes::{DataType, SchemaRef};
+use arrow::datatypes::{DataType, FieldRef, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use model::{ColumnId, TableId, TimeRange, ValueType};
 use serde::{Deserialize, Serialize};
+use states::StateRequest;
 
 use crate::commit_times::{LastCommits, SeenCommits};
 use crate::damage::Damage;
@@ -18,6 +19,7 @@ use crate::error::{Error, Result};
 use crate::index::{SeriesFilter, SeriesView};
 use crate::ordered::{OrderedSeries, SeriesAsked};
 use crate::reader::known::KnownGroup;
+use crate::reader::states::{StateQuery, StateReader, rows_in_states};
 use crate::reader::{ExactCounts, RowReader, RowRequest, ScanCounts};
 use crate::run::{Run, RunColumn};
 use crate::value_test::ValueTest;
@@ -70,13 +72,31 @@ impl ScanRequest {
         });
         tags.collect()
     }
+
+    /// Returns the schema's fields of these tags.
+    fn tag_fields(&self) -> impl Iterator<Item = &FieldRef> {
+        let fields = self.columns.iter().zip(self.schema.fields());
+        fields.filter(|(column, _)| matches!(column, ScanColumn::Tag(_))).map(|(_, field)| field)
+    }
+
+    /// Returns which states answer it.
+    fn state_query(&self, request: &StateRequest) -> StateQuery {
+        let mut tags = self.tags();
+        tags.extend(self.filter.terms.iter().map(|(tag, _)| *tag));
+        tags.extend(self.filter.tests.iter().map(|(tag, _)| *tag));
+        let step_ns = request.step_ns.map(|step| step.max(1));
+        StateQuery { step_ns, layout: request.layout(), tags: Some(tags) }
+    }
 }
 
 /// A scan under way. It sees what was visible when it was opened; a clone starts where it stands.
 #[derive(Clone)]
 pub struct VnodeScan {
     request: ScanRequest,
+    pinned: Arc<SuperVersion>,
     reader: RowReader,
+    /// Reads instead of `reader` if states are asked for.
+    states: Option<Box<OpenStates>>,
     tags: Tags,
     ordered: bool,
     last_rows: bool,
@@ -112,6 +132,16 @@ struct OpenRun {
     next: usize,
 }
 
+/// States that are given out batch by batch.
+#[derive(Clone)]
+struct OpenStates {
+    request: StateRequest,
+    reader: StateReader,
+    /// What is left of the last unit: the places of the series, and the other columns.
+    series: ScalarBuffer<u32>,
+    columns: Vec<ArrayRef>,
+}
+
 impl OpenRun {
     fn new(run: Run) -> Self {
         let Run { series, times, columns, .. } = run;
@@ -123,13 +153,13 @@ impl OpenRun {
 
 impl VnodeScan {
     pub(crate) fn new(
-        pinned: &SuperVersion,
+        pinned: SuperVersion,
         (mut ids, index): (Vec<u32>, SeriesView),
         request: ScanRequest,
         (decoded, damage): (&Arc<DecodedCache>, Damage),
         commits: LastCommits,
     ) -> Result<Self> {
-        let rows_about = rows_about(pinned, &request);
+        let rows_about = rows_about(&pinned, &request);
         let keeps_keys = ids.len() <= ORDERED_SERIES_MAX || rows_about / ids.len() >= ROWS_LONG;
         // Without the first of them nobody can tell that rows come in the order of their tags.
         let first = request.order.first().map(|first| ScanColumn::Tag(*first));
@@ -155,7 +185,9 @@ impl VnodeScan {
             tests: request.values.clone(),
         };
         Ok(Self {
-            reader: RowReader::new(pinned, rows).with_cache(Arc::clone(decoded)),
+            reader: RowReader::new(&pinned, rows).with_cache(Arc::clone(decoded)),
+            pinned: Arc::new(pinned),
+            states: None,
             tags,
             ordered,
             last_rows: false,
@@ -184,7 +216,11 @@ impl VnodeScan {
         let parts = parts.clamp(1, series.max(1));
         let part = |number: usize| {
             let mut scan = self.clone();
-            scan.reader.restrict(series * number / parts, series * (number + 1) / parts);
+            let (start, end) = (series * number / parts, series * (number + 1) / parts);
+            scan.reader.restrict(start, end);
+            if let Some(states) = &mut scan.states {
+                states.reader.restrict(start, end);
+            }
             scan
         };
         (0..parts).map(part).collect()
@@ -202,19 +238,26 @@ impl VnodeScan {
 
     /// Returns times that include all its rows; `None` where it has none.
     pub fn times_held(&self) -> Option<TimeRange> {
-        self.reader.times_held()
+        match &self.pinned.closed {
+            Some(kept) => Some(kept.times.intersect(&self.request.times)).filter(|t| !t.is_empty()),
+            None => self.reader.times_held(),
+        }
     }
 
     /// Leaves out the rows outside of some times. The scan must not have begun.
     pub fn narrow(&mut self, times: TimeRange) {
         self.request.times = self.request.times.intersect(&times);
         self.reader.narrow(times);
+        if let Some(open) = &mut self.states {
+            let query = self.request.state_query(&open.request);
+            open.reader = StateReader::instead_of(&self.reader, &self.pinned, query);
+        }
     }
 
     /// Returns what is known of the rows without reading them; `None` where only reading tells.
     pub fn exact(&self) -> Option<ExactCounts> {
         let are_all = self.request.filter.is_empty() && self.request.values.is_empty();
-        are_all.then(|| self.reader.exact()).flatten()
+        (are_all && self.states.is_none()).then(|| self.reader.exact()).flatten()
     }
 
     /// Returns about how many rows lie in row groups that need perhaps not be read, of whatever series.
@@ -224,7 +267,7 @@ impl VnodeScan {
 
     fn knows_groups(&self) -> bool {
         let has_tags = matches!(self.tags, Tags::Known(_)) || self.request.tags().is_empty();
-        has_tags && self.request.values.is_empty() && !self.last_rows
+        has_tags && self.request.values.is_empty() && !self.last_rows && self.states.is_none()
     }
 
     /// Returns row groups that an aggregate need not read, `most` of them at most, in the order of their rows.
@@ -251,6 +294,32 @@ impl VnodeScan {
         self
     }
 
+    /// Makes a scan that has not begun yield window states of all its rows instead, in the schema of
+    /// [`StateRequest::schema`]: at most one for each series and window. Its fields and tests of values are ignored.
+    /// The state of a window set comes under the tags of one of its series.
+    #[must_use]
+    pub fn only_states(mut self, request: &StateRequest) -> Self {
+        let query = self.request.state_query(request);
+        self.states = Some(Box::new(OpenStates {
+            request: request.clone(),
+            reader: StateReader::instead_of(&self.reader, &self.pinned, query),
+            series: Vec::new().into(),
+            columns: Vec::new(),
+        }));
+        self
+    }
+
+    /// Returns about how many rows stored states would spare a scan of states, with those that thin files once had.
+    pub fn rows_in_states(&self, request: &StateRequest) -> usize {
+        let asked = (self.request.table, self.request.times);
+        let (rows, thin) = rows_in_states(&self.pinned, asked, &self.request.state_query(request));
+        if rows == 0 {
+            return thin;
+        }
+        let wanted = self.reader.rows_expected() as f64 / self.rows_about.max(1) as f64;
+        (rows as f64 * wanted.min(1.0)) as usize + thin
+    }
+
     /// Tells the scan that no more rows than these are wanted; it may yield more.
     pub fn limit(&mut self, rows: usize) {
         self.reader.limit(rows);
@@ -263,17 +332,22 @@ impl VnodeScan {
 
     /// Returns about how many rows will come.
     pub fn rows_expected(&self) -> usize {
-        if self.last_rows { self.counts().series } else { self.reader.rows_expected() }
+        match &self.states {
+            Some(states) => states.reader.states_expected(self.reader.rows_expected()),
+            None if self.last_rows => self.counts().series,
+            None => self.reader.rows_expected(),
+        }
     }
 
     /// Returns whether little has to be decoded for it.
     pub fn reads_little(&self) -> bool {
-        !self.last_rows && self.reader.reads_little()
+        let may_be_thin = self.states.is_some() && self.pinned.closed.is_some();
+        !self.last_rows && !may_be_thin && self.reader.reads_little()
     }
 
     /// Returns what was read so far.
     pub fn counts(&self) -> ScanCounts {
-        self.reader.counts()
+        self.states.as_ref().map_or_else(|| self.reader.counts(), |states| states.reader.counts())
     }
 
     /// Returns the next rows; `None` at the end. Blocks on the disk.
@@ -281,8 +355,29 @@ impl VnodeScan {
     /// # Errors
     /// `Corrupt`, naming file and offset; what the disk says.
     pub fn next_batch(&mut self) -> Result<Option<RecordBatch>> {
-        let next = self.read_batch();
+        let next = if self.states.is_some() { self.read_states() } else { self.read_batch() };
         self.damage.note(next)
+    }
+
+    fn read_states(&mut self) -> Result<Option<RecordBatch>> {
+        let Some(open) = &mut self.states else { return Ok(None) };
+        if open.series.is_empty() {
+            let Some(states) = open.reader.next_states()? else { return Ok(None) };
+            open.series = states.series().to_vec().into();
+            open.columns = states.into_arrays(&open.request.parts);
+        }
+        let count = BATCH_ROWS.min(open.series.len());
+        let left = open.series.len() - count;
+        let places = open.series.slice(0, count);
+        open.series = open.series.slice(count, left);
+        let cut = |column: &mut ArrayRef| {
+            std::mem::replace(column, column.slice(count, left)).slice(0, count)
+        };
+        let columns: Vec<ArrayRef> = open.columns.iter_mut().map(cut).collect();
+        let schema = open.request.schema(self.request.tag_fields().cloned());
+        let columns = self.tag_columns(&places)?.into_iter().chain(columns).collect();
+        let batch = RecordBatch::try_new(schema, columns);
+        batch.map(Some).map_err(|error| Error::Stopped(format!("scan: {error}")))
     }
 
     fn read_batch(&mut self) -> Result<Option<RecordBatch>> {
@@ -352,9 +447,8 @@ impl VnodeScan {
                 (self.series_within(index, ids, wanted)?, numbers.into())
             }
         };
-        let fields = self.request.columns.iter().zip(self.request.schema.fields());
-        let tags = fields.filter(|(column, _)| matches!(column, ScanColumn::Tag(_)));
-        let columns = tags.enumerate().map(|(number, (_, field))| match field.data_type() {
+        let tags = self.request.tag_fields().enumerate();
+        let columns = tags.map(|(number, field)| match field.data_type() {
             DataType::Dictionary(..) => series.dictionary(number, &places),
             _ => series.texts(number, &places),
         });

@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use model::windows::WindowWishes;
 use model::{Codec, ColumnId, TableId, TableSchema};
 
 /// What the catalog knows of a table.
@@ -24,11 +25,13 @@ pub enum TableFate {
 }
 
 type Lookup = dyn Fn(TableId) -> TableFate + Send + Sync;
+type WindowLookup = dyn Fn(TableId) -> Option<WindowWishes> + Send + Sync;
 
 /// Asks the catalog about tables.
 #[derive(Clone)]
 pub struct Schemas {
     lookup: Arc<Lookup>,
+    windows: Arc<WindowLookup>,
     /// The newest version of the catalog that a transaction of the vnode names; 0 without transactions.
     committed: Arc<AtomicU64>,
     /// The catalog knows the tables of all rows up to this log index.
@@ -40,9 +43,24 @@ impl Schemas {
     pub fn new(lookup: impl Fn(TableId) -> TableFate + Send + Sync + 'static) -> Self {
         Self {
             lookup: Arc::new(lookup),
+            windows: Arc::new(|_| None),
             committed: Arc::default(),
             current_until: Arc::new(u64::MAX.into()),
         }
+    }
+
+    /// Asks `lookup` which window states a table shall have. It returns `None` for an unknown table, and while some node
+    /// cannot read states: then compaction writes none, and rewrites no file because of them.
+    #[must_use]
+    pub fn with_windows(
+        self,
+        lookup: impl Fn(TableId) -> Option<WindowWishes> + Send + Sync + 'static,
+    ) -> Self {
+        Self { windows: Arc::new(lookup), ..self }
+    }
+
+    pub(crate) fn windows(&self, table: TableId) -> Option<WindowWishes> {
+        (self.windows)(table).map(WindowWishes::normalized)
     }
 
     /// Knows nothing, so that everything is kept.

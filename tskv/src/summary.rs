@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::windows::KeptStates;
 use model::wire::{Decoded, Reader, Write, malformed};
 
 use crate::disk::{Disk, DiskFile, read_file, replace_file};
@@ -20,6 +21,8 @@ const HEADER_BYTES: u64 = 16;
 const FRAME_HEADER_BYTES: usize = 16;
 /// The log is written anew, as one edit, above this size.
 const REWRITE_BYTES: u64 = 4 << 20;
+/// The edit of a closed vnode begins with these bytes, which are no count of files: older programs refuse it.
+const CLOSED_MARK: [u8; 8] = [0xff; 8];
 
 /// A TSM file, as the summary names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +54,8 @@ pub(crate) struct VersionEdit {
     pub(crate) sessions: Sessions,
     /// No row is later, where the vnode was ended.
     pub(crate) until: Option<i64>,
+    /// What stays, if the vnode was closed.
+    pub(crate) closed: Option<Arc<KeptStates>>,
     /// The newest version of the catalog that a committed transaction names; 0 without transactions.
     pub(crate) catalog_version: u64,
     /// The file of the transactions that were prepared at `applied`.
@@ -190,6 +195,7 @@ impl VersionEdit {
         self.raft_state = later.raft_state;
         self.sessions = later.sessions;
         self.until = later.until;
+        self.closed = later.closed;
         self.catalog_version = later.catalog_version;
         self.prepared = later.prepared;
         self.row_files = later.row_files;
@@ -236,6 +242,10 @@ fn frame_at(bytes: &[u8], at: usize) -> Option<(u64, &[u8], usize)> {
 
 pub(crate) fn encode(edit: &VersionEdit) -> Vec<u8> {
     let mut out = Vec::new();
+    if let Some(kept) = &edit.closed {
+        out.extend_from_slice(&CLOSED_MARK);
+        kept.encode(&mut out);
+    }
     out.put_varint(edit.files.len() as u64);
     for file in &edit.files {
         out.put_u64(file.number);
@@ -267,7 +277,9 @@ pub(crate) fn encode(edit: &VersionEdit) -> Vec<u8> {
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Decoded<VersionEdit> {
-    let mut reader = Reader::new(bytes);
+    let marked = bytes.strip_prefix(&CLOSED_MARK);
+    let mut reader = Reader::new(marked.unwrap_or(bytes));
+    let closed = marked.map(|_| KeptStates::decode(&mut reader).map(Arc::new)).transpose()?;
     let count = reader.count(17)?;
     let mut files = Vec::with_capacity(count);
     for _ in 0..count {
@@ -305,6 +317,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Decoded<VersionEdit> {
         raft_state,
         sessions,
         until,
+        closed,
         catalog_version,
         prepared,
         row_files,

@@ -70,6 +70,34 @@ impl Tombstone {
         }
     }
 
+    /// Calls `found` with what it deletes of ascending series within some times: the number of a series among them, and
+    /// times.
+    pub(crate) fn each_range(
+        &self,
+        ids: &[u32],
+        within: TimeRange,
+        mut found: impl FnMut(usize, TimeRange),
+    ) {
+        if let Deleted::All(times) | Deleted::Series(_, times) = &self.rows
+            && times.intersect(&within).is_empty()
+        {
+            return;
+        }
+        for (number, id) in ids.iter().enumerate() {
+            match &self.rows {
+                Deleted::Series(series, _) if series.binary_search(id).is_err() => {}
+                Deleted::All(times) | Deleted::Series(_, times) => {
+                    found(number, times.intersect(&within));
+                }
+                Deleted::Rows(rows) => {
+                    let first = rows.partition_point(|row| *row < (*id, within.min));
+                    let rows = rows.iter().skip(first).take_while(|row| **row <= (*id, within.max));
+                    rows.for_each(|(_, time)| found(number, TimeRange { min: *time, max: *time }));
+                }
+            }
+        }
+    }
+
     /// Clears the places of deleted rows of one series, whose times ascend.
     fn clear(&self, series: u32, times: &[i64], kept: &mut [bool]) {
         let mut clear_range = |range: &TimeRange| {

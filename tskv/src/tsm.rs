@@ -1,16 +1,19 @@
 //! TSM files: immutable, sorted by (table, series, time), in row groups of one page per column.
 //! Invariant: every byte is covered by a checksum, and none is trusted before it was checked.
 //!
-//! The crate `encodings` packs values; `footer` is the map of a file, `write` makes one, `read` reads it.
+//! The crate `encodings` packs values; `footer` is the map of a file, `layers` its part about window states;
+//! `write` makes one, `read` reads it.
 
 mod footer;
 pub(crate) mod last_rows;
+mod layers;
 mod read;
 mod renumber;
 mod write;
 
 pub(crate) use encodings::{Effort, VECTOR_ROWS, vector_rows};
 pub(crate) use footer::{ColumnStatistics, Ends, Extremes, RowGroup};
+pub(crate) use layers::{Layer, LayerKind, TableStates};
 pub(crate) use read::TsmFile;
 pub(crate) use renumber::renumber;
 pub(crate) use write::TsmWriter;

@@ -5,6 +5,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use model::windows::KeptStates;
+
 use crate::disk::Disk;
 use crate::error::{Context, Result};
 use crate::rows::files::NumberedFile;
@@ -29,6 +31,8 @@ pub(crate) struct Version {
     pub(crate) tombstones: Vec<(u64, Arc<Tombstone>)>,
     /// The files of ordinary tables, oldest first.
     pub(crate) row_files: Vec<NumberedFile>,
+    /// What stays, if a flush has recorded that the vnode is closed: then all its rows are in these files.
+    pub(crate) closed: Option<Arc<KeptStates>>,
 }
 
 /// What a reader of one table pins.
@@ -38,6 +42,8 @@ pub(crate) struct SuperVersion {
     pub(crate) runs: Vec<(u64, Arc<Run>)>,
     /// Tombstones in memory, each with the order of its arrival.
     pub(crate) tombstones: Vec<(u64, Arc<Tombstone>)>,
+    /// What stays, if the vnode is closed.
+    pub(crate) closed: Option<Arc<KeptStates>>,
 }
 
 impl Version {

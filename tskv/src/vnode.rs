@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use model::series_key::hash_bytes;
+use model::windows::KeptStates;
 use model::{Points, TableId, TimeRange, VnodeId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -38,7 +39,7 @@ use crate::schemas::Schemas;
 use crate::sessions::{Seen, Sessions};
 use crate::summary::{self, Summary, VersionEdit};
 use crate::tombstone::{Deleted, Masks, Tombstone};
-use crate::tsm::{RowGroup, TsmFile};
+use crate::tsm::{Layer, RowGroup, TsmFile};
 use crate::version::{SuperVersion, Version, remove_orphans};
 
 /// A change of rows without a key looks through so many times as many rows in memory for those that it replaces.
@@ -116,6 +117,8 @@ pub(crate) struct State {
     pub(crate) commits: CommitTimes,
     /// No row is later, where the vnode was ended.
     pub(crate) until: Option<i64>,
+    /// What stays, if the vnode was closed.
+    pub(crate) closed: Option<Arc<KeptStates>>,
     pub(crate) progress: Option<Progress>,
     /// An entry was applied in part: what is in memory is no state of the log, and never flushed.
     pub(crate) is_halfway: bool,
@@ -179,6 +182,7 @@ impl Vnode {
             prepared,
             commits,
             until: whole.until,
+            closed: whole.closed,
             progress,
             is_halfway: false,
             arrivals: 0,
@@ -291,6 +295,9 @@ impl Vnode {
         (Command { id, time_ns, change }, bytes): (Command, &Bytes),
     ) -> Result<Outcome> {
         if state.sessions.seen(id) == Seen::Never {
+            if state.closed.as_ref().is_some_and(|kept| !change.suits(kept)) {
+                return Ok(Outcome::Closed);
+            }
             if state.until.is_some_and(|until| change.is_later_than(until)) {
                 return Ok(Outcome::Ended);
             }
@@ -356,6 +363,10 @@ impl Vnode {
             }
             Change::End { until } => {
                 state.until = Some(state.until.map_or(until, |before| before.max(until)));
+            }
+            Change::Close(wanted) => {
+                let narrowed = state.closed.as_ref().map(|kept| kept.narrowed(&wanted));
+                state.closed = Some(Arc::new(narrowed.unwrap_or(wanted)));
             }
             Change::DeleteMatching { table, filter, times } => {
                 let rows = if filter.is_empty() {
@@ -440,7 +451,9 @@ impl Vnode {
     pub fn last_time(&self) -> Option<i64> {
         let state = self.state.lock();
         let in_files = state.version.files.iter().flat_map(|one| one.file.groups());
-        let in_files = in_files.map(|group| group.times.max);
+        let states = state.version.files.iter().flat_map(|one| one.file.table_states());
+        let layers = states.flat_map(|states| &states.layers).map(|layer| layer.times.max);
+        let in_files = in_files.map(|group| group.times.max).chain(layers);
         let memcaches = [state.frozen.as_deref(), Some(&state.mutable)];
         let in_memory = memcaches.into_iter().flatten().filter_map(Memcache::last_time);
         in_files.chain(in_memory).chain(state.prepared.last_time()).chain(state.until).max()
@@ -492,7 +505,8 @@ impl Vnode {
         let pinned = self.pin(table);
         let in_file = |file: &TsmFile| -> u64 {
             let groups = file.groups().get(file.groups_of(table)).unwrap_or_default();
-            groups.iter().map(RowGroup::bytes).sum()
+            let states = file.layers(table).iter().map(Layer::bytes);
+            groups.iter().map(RowGroup::bytes).chain(states).sum()
         };
         let in_files = pinned.version.files.iter().map(|one| in_file(&one.file));
         let in_memory = pinned.runs.iter().map(|(_, run)| run.bytes() as u64);
@@ -523,7 +537,7 @@ impl Vnode {
         held::overlay(&mut pinned, &mut series, request.table, held)?;
         let ids = self.damage.note(series.matching(request.table, &request.filter))?;
         let damage = self.damage.clone();
-        VnodeScan::new(&pinned, (ids, series), request, (&self.decoded, damage), commits)
+        VnodeScan::new(pinned, (ids, series), request, (&self.decoded, damage), commits)
     }
 
     pub(crate) fn pin(&self, table: TableId) -> SuperVersion {
@@ -550,6 +564,7 @@ impl State {
             version: Arc::clone(&self.version),
             runs: rows().flat_map(|rows| rows.runs.clone()).collect(),
             tombstones: rows().flat_map(|rows| rows.tombstones.clone()).collect(),
+            closed: self.closed.clone(),
         }
     }
 

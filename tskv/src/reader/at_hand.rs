@@ -52,6 +52,11 @@ impl AtHand {
         Self { cache: Some(cache), packs, cache_bytes_left: Arc::new(left), ..Self::default() }
     }
 
+    /// Returns one with the same cache and nothing at hand.
+    pub(super) fn emptied(&self) -> Self {
+        Self { parts: VecDeque::new(), bytes: 0, groups: 0, vectors: 0, ..self.clone() }
+    }
+
     /// Returns what is kept for others.
     pub(super) fn cache(&self) -> Option<&Arc<DecodedCache>> {
         self.cache.as_ref()

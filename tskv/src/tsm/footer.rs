@@ -7,6 +7,7 @@ use encodings::{PAGE_ROWS_MAX, vectors};
 use model::wire::{Decoded, Reader, Write, malformed};
 use model::{ColumnId, TableId, TimeRange, ValueType};
 
+use super::layers::{self, TableStates};
 use crate::value_test::ValueTest;
 
 /// First bytes of a file.
@@ -257,13 +258,17 @@ fn extremes_of_doubles(values: impl Iterator<Item = f64> + Clone) -> Option<Extr
 }
 
 /// Returns the version of a map: the oldest that can say what it has to, so that older programs read what they can.
-pub(super) fn version_of(groups: &[RowGroup]) -> u32 {
-    if groups.iter().any(|group| group.keyless) { VERSION } else { PAGES_VERSION }
+pub(super) fn version_of(groups: &[RowGroup], states: &[TableStates]) -> u32 {
+    if !states.is_empty() || groups.iter().any(|group| group.keyless) {
+        VERSION
+    } else {
+        PAGES_VERSION
+    }
 }
 
 /// Encodes the map.
 // FORMAT: docs/formats/tsm.md, v5
-pub(super) fn encode(groups: &[RowGroup]) -> Vec<u8> {
+pub(super) fn encode(groups: &[RowGroup], states: &[TableStates]) -> Vec<u8> {
     let mut out = Vec::new();
     out.put_varint(groups.len() as u64);
     for group in groups {
@@ -310,11 +315,14 @@ pub(super) fn encode(groups: &[RowGroup]) -> Vec<u8> {
             }
         }
     }
+    if !states.is_empty() {
+        layers::encode(states, &mut out);
+    }
     out
 }
 
 /// Decodes the map of a file whose pages end at `pages_end`.
-pub(super) fn decode(bytes: &[u8], pages_end: u64) -> Decoded<Vec<RowGroup>> {
+pub(super) fn decode(bytes: &[u8], pages_end: u64) -> Decoded<(Vec<RowGroup>, Vec<TableStates>)> {
     let mut reader = Reader::new(bytes);
     let count = reader.count(70)?;
     let mut groups = Vec::with_capacity(count);
@@ -351,8 +359,10 @@ pub(super) fn decode(bytes: &[u8], pages_end: u64) -> Decoded<Vec<RowGroup>> {
             keyless: flags & IS_KEYLESS != 0,
         });
     }
+    let states =
+        if reader.remaining() > 0 { layers::decode(&mut reader, pages_end)? } else { Vec::new() };
     reader.finish()?;
-    Ok(groups)
+    Ok((groups, states))
 }
 
 fn take_column(reader: &mut Reader<'_>, pages_end: u64) -> Decoded<ColumnPages> {
@@ -391,13 +401,13 @@ fn take_column(reader: &mut Reader<'_>, pages_end: u64) -> Decoded<ColumnPages> 
     })
 }
 
-fn put_page(page: Page, out: &mut Vec<u8>) {
+pub(super) fn put_page(page: Page, out: &mut Vec<u8>) {
     out.put_u64(page.offset);
     out.put_u32(page.len);
     out.put_u32(page.crc);
 }
 
-fn take_page(reader: &mut Reader<'_>, pages_end: u64) -> Decoded<Page> {
+pub(super) fn take_page(reader: &mut Reader<'_>, pages_end: u64) -> Decoded<Page> {
     let page = Page { offset: reader.u64()?, len: reader.u32()?, crc: reader.u32()? };
     let end = page.offset.checked_add(u64::from(page.len));
     if page.offset < HEADER_BYTES || end.is_none_or(|end| end > pages_end) {

@@ -9,10 +9,12 @@ use arrow::array::{Array, AsArray};
 use model::points::decode_array;
 use model::wire::{Malformed, Reader};
 use model::{ColumnId, TableId, ValueType};
+use states::{FieldLayout, States};
 
 use super::footer::{
     self, HEADER_BYTES, MAGIC, Page, RowGroup, TRAILER_BYTES, VERSION, VERSION_READ_MIN,
 };
+use super::layers::{Layer, StateGroup, TableStates};
 use super::{last_rows, vector_rows};
 use crate::decoded::FileMark;
 use crate::disk::{Disk, DiskFile};
@@ -27,6 +29,7 @@ pub(crate) struct TsmFile {
     file: Arc<dyn DiskFile>,
     bytes: u64,
     groups: Vec<RowGroup>,
+    states: Vec<TableStates>,
     mark: FileMark,
 }
 
@@ -59,10 +62,10 @@ impl TsmFile {
         if crc32fast::hash(&footer) != crc {
             return Err(Error::corrupt(path, offset, "footer checksum"));
         }
-        let groups =
+        let (groups, states) =
             footer::decode(&footer, offset).map_err(|error| Error::corrupt(path, offset, error))?;
         let mark = FileMark::fresh();
-        Ok(Self { path: path.to_path_buf(), file, bytes, groups, mark })
+        Ok(Self { path: path.to_path_buf(), file, bytes, groups, states, mark })
     }
 
     /// Returns the row groups, in order of table, series and time.
@@ -86,10 +89,44 @@ impl TsmFile {
         })
     }
 
-    /// Returns whether a tombstone may delete rows of the file.
+    /// Returns each table with the number of rows that it has, or had before the file became thin.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = (TableId, u64)> {
+        let thin = self.states.iter().filter(|_| self.is_thin());
+        self.rows_by_table().chain(thin.map(|one| (one.table, self.rows_of_table(one.table))))
+    }
+
+    /// Returns the number of rows that a table has, or had before the file became thin.
+    pub(crate) fn rows_of_table(&self, table: TableId) -> u64 {
+        self.layers(table).first().map(|layer| layer.rows).unwrap_or_else(|| {
+            let groups = self.groups.get(self.groups_of(table)).unwrap_or_default();
+            groups.iter().map(|group| u64::from(group.rows)).sum()
+        })
+    }
+
+    /// Returns whether it has window states only.
+    pub(crate) fn is_thin(&self) -> bool {
+        self.groups.is_empty()
+    }
+
+    /// Returns the window states of all tables, in order of table.
+    pub(crate) fn table_states(&self) -> &[TableStates] {
+        &self.states
+    }
+
+    pub(crate) fn states_of(&self, table: TableId) -> Option<&TableStates> {
+        self.states.get(self.states.binary_search_by_key(&table, |one| one.table).ok()?)
+    }
+
+    pub(crate) fn layers(&self, table: TableId) -> &[Layer] {
+        self.states_of(table).map_or(&[], |states| &states.layers)
+    }
+
+    /// Returns whether a tombstone may delete rows or states of the file.
     pub(crate) fn touched_by(&self, tombstone: &Tombstone) -> bool {
         let groups = self.groups.get(self.groups_of(tombstone.table)).unwrap_or_default();
+        let mut states = self.layers(tombstone.table).iter().flat_map(Layer::groups);
         groups.iter().any(|group| tombstone.touches(group.series, &group.times))
+            || self.is_thin() && states.any(|group| tombstone.touches(group.series, &group.times))
     }
 
     /// Returns what no other open file has.
@@ -170,6 +207,40 @@ impl TsmFile {
         Ok(Some(Run { keyless: group.keyless, ..run }))
     }
 
+    /// Reads the wanted parts of a state group; fields that its layer does not have are left out.
+    pub(crate) fn read_states(
+        &self,
+        layer: &Layer,
+        group: &StateGroup,
+        wanted: &[FieldLayout],
+    ) -> Result<States> {
+        let mut pages = group.pages.iter().copied();
+        let mut next = || pages.next().expect("the map has the pages of the layer's fields");
+        let keys = next();
+        let states = States::decode_keys(&self.page(keys)?, group.states as usize);
+        let mut states = states.map_err(|error| self.malformed(keys, error))?;
+        for field in &layer.fields {
+            let (page, wanted) = (next(), wanted.iter().find(|wanted| wanted.id == field.id));
+            if let Some(wanted) = wanted {
+                if wanted.value_type != field.value_type {
+                    let reason =
+                        format!("column {} has another type than its table says", field.id);
+                    return Err(Error::corrupt(&self.path, page.offset, reason));
+                }
+                let decoded = states.decode_field(&self.page(page)?, wanted);
+                decoded.map_err(|error| self.malformed(page, error))?;
+            }
+            for kind in field.sketches() {
+                let page = next();
+                if wanted.is_some_and(|wanted| wanted.sketches().any(|other| other == kind)) {
+                    let decoded = states.decode_sketches(&self.page(page)?, kind);
+                    decoded.map_err(|error| self.malformed(page, error))?;
+                }
+            }
+        }
+        Ok(states)
+    }
+
     /// Reads and checks every page.
     pub(crate) fn verify(&self) -> Result<()> {
         for group in &self.groups {
@@ -177,6 +248,11 @@ impl TsmFile {
                 group.columns.iter().map(|column| (column.id, column.value_type)).collect();
             self.read(group, &columns)?;
             self.read_last(group, &columns)?;
+        }
+        for layer in self.states.iter().flat_map(|states| &states.layers) {
+            for group in layer.groups() {
+                self.read_states(layer, group, &layer.fields)?;
+            }
         }
         Ok(())
     }

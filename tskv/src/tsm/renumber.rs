@@ -21,20 +21,22 @@ pub(crate) fn renumber(
     let old = TsmFile::open(disk, path)?;
     let mut groups = old.groups().to_vec();
     groups.retain_mut(|group| ids.get(&group.table).map(|id| group.table = *id).is_some());
+    let mut states = old.table_states().to_vec();
+    states.retain_mut(|one| ids.get(&one.table).map(|id| one.table = *id).is_some());
     let (file, at) = (disk.open(path).context("open", path)?, old.bytes() - TRAILER_BYTES);
     let trailer = file.read_at(at, TRAILER_BYTES as usize).context("read", path)?;
     let (offset, ..) =
         check_trailer(&trailer, at).map_err(|error| Error::corrupt(path, at, error))?;
-    let footer = footer::encode(&groups);
+    let footer = footer::encode(&groups, &states);
     let mut trailer = Vec::new();
     trailer.put_u64(offset);
     trailer.put_u64(footer.len() as u64);
     trailer.put_u32(crc32fast::hash(&footer));
-    trailer.put_u32(footer::version_of(&groups));
+    trailer.put_u32(footer::version_of(&groups, &states));
     trailer.put_u32(crc32fast::hash(&trailer));
     let end = [footer, trailer].concat();
     let written =
         file.write_at(offset, &end).and_then(|()| file.set_len(offset + end.len() as u64));
     written.and_then(|()| file.sync()).context("write", path)?;
-    Ok(!groups.is_empty())
+    Ok(!groups.is_empty() || !states.is_empty())
 }

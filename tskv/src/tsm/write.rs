@@ -10,9 +10,11 @@ use model::TimeRange;
 use model::points::encode_array;
 use model::wire::Write;
 use model::{TableId, ValueType};
+use states::States;
 
 use super::footer::{self, ColumnPages, HEADER_BYTES, MAGIC, PAGES_VERSION, Page, RowGroup};
 use super::last_rows;
+use super::layers::{StateGroup, TableStates};
 use crate::disk::{Disk, DiskFile, parent};
 use crate::error::{Context, Result};
 use crate::merge::{Columns, merge};
@@ -37,6 +39,7 @@ pub(crate) struct TsmWriter {
     /// Offset in the file of the buffer's first byte.
     flushed: u64,
     groups: Vec<RowGroup>,
+    states: Vec<TableStates>,
     effort: Effort,
     schemas: Schemas,
     table: Option<TableId>,
@@ -68,6 +71,7 @@ impl TsmWriter {
             buffer,
             flushed: 0,
             groups: Vec::new(),
+            states: Vec::new(),
             effort,
             schemas: schemas.clone(),
             table: None,
@@ -113,6 +117,27 @@ impl TsmWriter {
             self.end_table()?;
         }
         Ok(())
+    }
+
+    /// Writes the pages of sorted states, of which there must be one.
+    pub(crate) fn write_states(&mut self, states: &mut States) -> Result<StateGroup> {
+        let pages = states.encode().into_iter().map(|page| self.write_page(&page));
+        let pages = pages.collect::<Result<_>>()?;
+        let times = states.first_times().iter().zip(states.last_times());
+        let times = times.map(|(min, max)| TimeRange { min: *min, max: *max });
+        Ok(StateGroup {
+            states: states.len() as u32,
+            rows: states.rows().iter().sum(),
+            series: (states.series()[0], states.series()[states.len() - 1]),
+            times: times.fold(TimeRange::EMPTY, |all, more| all.hull(&more)),
+            pages,
+        })
+    }
+
+    /// Adds the layers of a table to the map. Tables must come in order of id.
+    pub(crate) fn add_layers(&mut self, states: TableStates) {
+        assert!(self.states.last().is_none_or(|last| last.table < states.table), "tables in order");
+        self.states.push(states);
     }
 
     /// Writes what is pending of the present table.
@@ -225,21 +250,21 @@ impl TsmWriter {
         Ok(())
     }
 
-    /// Writes the footer and makes file and name durable. Returns false where there is no row: the
+    /// Writes the footer and makes file and name durable. Returns false where there is no row and no state: the
     /// file is then of no use.
     pub(crate) fn finish(mut self) -> Result<bool> {
         self.end_table()?;
-        if self.groups.is_empty() {
+        if self.groups.is_empty() && self.states.is_empty() {
             return Ok(false);
         }
-        let footer = footer::encode(&self.groups);
+        let footer = footer::encode(&self.groups, &self.states);
         let offset = self.flushed + self.buffer.len() as u64;
         self.buffer.extend_from_slice(&footer);
         let mut trailer = Vec::new();
         trailer.put_u64(offset);
         trailer.put_u64(footer.len() as u64);
         trailer.put_u32(crc32fast::hash(&footer));
-        trailer.put_u32(footer::version_of(&self.groups));
+        trailer.put_u32(footer::version_of(&self.groups, &self.states));
         trailer.put_u32(crc32fast::hash(&trailer));
         self.buffer.extend_from_slice(&trailer);
         self.flush_buffer()?;

@@ -1,0 +1,371 @@
+//! Reads a table as window states: the stored ones where they are valid, and all other rows folded as they are read.
+//!
+//! Invariant: each row counts exactly once. `cover` chooses times for which a series is read from a layer; in these no
+//! other source has rows of it. All remaining times are read as rows.
+//! Memory: one unit of states, a few decoded state groups, and what the reading of rows takes.
+
+mod cover;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+use model::windows::{WindowSet, window_of};
+use model::{ColumnId, TableId, TimeRange};
+use states::{FieldLayout, States, Stretch, states_within};
+
+use self::cover::{Stored, gaps};
+use super::expected::Estimate;
+use super::{RowReader, RowRequest, SERIES_COUNTED_MAX, ScanCounts, UNIT_SERIES_MAX};
+use crate::error::Result;
+use crate::version::SuperVersion;
+
+/// The bytes of the states that are made at a time, and the bounds of their number.
+const UNIT_BYTES: usize = 8 << 20;
+const UNIT_STATES: Range<usize> = 256..65_536;
+/// With no more windows than this, a series is taken to have rows in each.
+const WINDOWS_FEW: usize = 16;
+/// Decoded state groups that are kept, for series that share them.
+const GROUPS_AT_HAND: usize = 8;
+
+/// Which states are wanted.
+#[derive(Clone, Debug)]
+pub(crate) struct StateQuery {
+    /// `None`: all times are one window.
+    pub(crate) step_ns: Option<i64>,
+    pub(crate) layout: Vec<FieldLayout>,
+    /// Series that agree in these tags are all read or all left out, and need not be told apart. `None`: each series
+    /// must have its own states.
+    pub(crate) tags: Option<Vec<ColumnId>>,
+}
+
+/// A reading of states under way. A clone starts where it stands.
+#[derive(Clone)]
+pub(crate) struct StateReader {
+    query: StateQuery,
+    times: TimeRange,
+    /// In the order they are to come.
+    series: Arc<Vec<u32>>,
+    /// The places of those that are not read yet.
+    unread: Range<usize>,
+    /// The times that are left of a long series, which is the one before them.
+    slices: VecDeque<TimeRange>,
+    stored: Vec<Stored>,
+    /// Reads the rest.
+    rows: RowReader,
+    /// The times of all files.
+    in_files: TimeRange,
+    /// The mean number of rows that a series has in memory.
+    in_memory: usize,
+    at_hand: VecDeque<(GroupPlace, Arc<States>)>,
+    states_read: usize,
+    state_rows: usize,
+}
+
+/// A state group: the numbers of its file among those with states, of its layer, and its own.
+type GroupPlace = (usize, usize, usize);
+
+/// The series of a unit: ascending ids, and the place of each in the order of the reading.
+struct UnitSeries {
+    ids: Vec<u32>,
+    places: Vec<u32>,
+}
+
+impl StateQuery {
+    /// Returns whether windows of a step lie within those that are wanted.
+    fn takes_step(&self, step_ns: i64) -> bool {
+        self.step_ns.is_none_or(|wanted| wanted % step_ns == 0)
+    }
+
+    /// Returns whether the states of a set, or else those of each series, have what is wanted.
+    fn takes(&self, step_ns: i64, set: Option<&WindowSet>) -> bool {
+        let has_field = |field: &FieldLayout| match set {
+            None => field.sketches().next().is_none(),
+            Some(set) => {
+                set.fields.contains(&(field.id, field.value_type))
+                    && field.sketches().all(|kind| set.sketches.contains(&(field.id, kind)))
+            }
+        };
+        let has_tags = |set: &WindowSet| {
+            self.tags.as_ref().is_some_and(|tags| tags.iter().all(|tag| set.tags.contains(tag)))
+        };
+        self.takes_step(step_ns) && set.is_none_or(has_tags) && self.layout.iter().all(has_field)
+    }
+
+    /// Returns how many windows some times touch.
+    pub(crate) fn windows(&self, times: TimeRange) -> usize {
+        match self.step_ns {
+            _ if times.is_empty() => 0,
+            None => 1,
+            Some(step) => {
+                let between = times.max.div_euclid(step).abs_diff(times.min.div_euclid(step));
+                usize::try_from(between).unwrap_or(usize::MAX).saturating_add(1)
+            }
+        }
+    }
+
+    /// Returns how many states are made at a time.
+    pub(crate) fn unit_states(&self) -> usize {
+        states_within(UNIT_BYTES, &self.layout).clamp(UNIT_STATES.start, UNIT_STATES.end)
+    }
+}
+
+impl StateReader {
+    /// Prepares to read some series of a table, in this order.
+    pub(crate) fn new(
+        pinned: &SuperVersion,
+        (table, times): (TableId, TimeRange),
+        series: Arc<Vec<u32>>,
+        query: StateQuery,
+    ) -> Self {
+        let (times, stored) = cover::stored(pinned, table, times, &query);
+        let fields = query.layout.iter().map(|field| (field.id, field.value_type)).collect();
+        let request = RowRequest { times, ..RowRequest::all(table, fields, Vec::new()) };
+        let mut rows = RowReader::new(pinned, request);
+        let mean = Estimate::mean(&rows.runs, series.len().max(1));
+        rows.in_memory = (series.len() > SERIES_COUNTED_MAX).then_some(mean);
+        let groups = rows.files.iter().flat_map(|source| {
+            source.groups.iter().map(|number| source.file.groups()[*number].times)
+        });
+        let in_files = groups.chain(stored.iter().map(|one| one.times));
+        let in_files = in_files.fold(TimeRange::EMPTY, |all, more| all.hull(&more));
+        Self {
+            query,
+            times,
+            unread: 0..series.len(),
+            series,
+            slices: VecDeque::new(),
+            stored,
+            rows,
+            in_files: in_files.intersect(&times),
+            in_memory: mean.rows,
+            at_hand: VecDeque::new(),
+            states_read: 0,
+            state_rows: 0,
+        }
+    }
+
+    /// Prepares to read what a reader of rows has not read yet, with its cache.
+    pub(crate) fn instead_of(reader: &RowReader, pinned: &SuperVersion, query: StateQuery) -> Self {
+        let series = Arc::clone(&reader.series);
+        let mut states = Self::new(pinned, (reader.table, reader.times), series, query);
+        states.restrict(reader.next_series, reader.end_series);
+        states.rows.at_hand = reader.at_hand.emptied();
+        states
+    }
+
+    /// Restricts the reading to a part of the series, by their place in the order.
+    pub(crate) fn restrict(&mut self, start: usize, end: usize) {
+        self.unread = start..end;
+        self.rows.counts.series = end - start;
+    }
+
+    /// Returns what was read so far.
+    pub(crate) fn counts(&self) -> ScanCounts {
+        ScanCounts { states: self.states_read, state_rows: self.state_rows, ..self.rows.counts() }
+    }
+
+    /// Returns the times of the files that it reads.
+    pub(crate) fn times_in_files(&self) -> TimeRange {
+        self.in_files
+    }
+
+    /// Returns about how many states will come, if so many rows would.
+    pub(crate) fn states_expected(&self, rows: usize) -> usize {
+        let thin = self.stored.iter().filter(|one| one.file.is_thin());
+        let thin = thin.filter_map(|one| one.layers().next()).map(|layer| layer.states as usize);
+        let in_memory = self.in_memory.min(self.query.windows(self.times));
+        let windows = self.query.windows(self.in_files).saturating_add(in_memory);
+        windows.saturating_mul(self.unread.len()).min(rows + thin.sum::<usize>())
+    }
+
+    /// Returns the next states, in order of (place of the series, time); `None` at the end. In the answer a series is
+    /// its place in the order. Blocks on the disk.
+    ///
+    /// # Errors
+    /// `Corrupt`, naming file and offset; what the disk says.
+    pub(crate) fn next_states(&mut self) -> Result<Option<States>> {
+        while let Some((places, times)) = self.next_unit() {
+            let states = self.read(places, times)?;
+            if !states.is_empty() {
+                return Ok(Some(states));
+            }
+        }
+        Ok(None)
+    }
+
+    fn next_unit(&mut self) -> Option<(Range<usize>, TimeRange)> {
+        let start = self.unread.start;
+        if let Some(times) = self.slices.pop_front() {
+            return Some((start - 1..start, times));
+        }
+        if self.times.is_empty() {
+            return None;
+        }
+        let (most, mut states) = (self.query.unit_states(), 0);
+        while !self.unread.is_empty() && self.unread.start - start < UNIT_SERIES_MAX {
+            let more = self.states_about(self.series[self.unread.start]);
+            if self.unread.start > start && states + more > most {
+                break;
+            }
+            states += more;
+            self.unread.start += 1;
+        }
+        if states > most {
+            self.slices = self.slices_of(&[self.series[start]]).into();
+            return self.next_unit();
+        }
+        (self.unread.start > start).then_some((start..self.unread.start, self.times))
+    }
+
+    /// Returns about how many states a series has, rather too many.
+    fn states_about(&self, id: u32) -> usize {
+        let mut in_files = self.query.windows(self.in_files);
+        if in_files > WINDOWS_FEW {
+            in_files = in_files.min(self.items_of(id).map(|(_, items)| items).sum());
+        }
+        in_files + self.in_memory.min(self.query.windows(self.times))
+    }
+
+    /// Returns where each row group or thin state group of a series ends, and about how many states it gives.
+    fn items_of(&self, id: u32) -> impl Iterator<Item = (i64, usize)> {
+        let rows = self.rows.groups_of(id);
+        let rows = rows.map(|group| (group.times, group.rows.div_ceil(group.series_count.max(1))));
+        let thin = self.stored.iter().filter(|one| one.file.is_thin());
+        let thin = thin.filter_map(|one| one.layers().next());
+        let thin = thin.flat_map(move |layer| layer.groups_with(id));
+        let all = rows.chain(thin.map(|(_, group)| (group.times, group.states)));
+        all.map(|(times, items)| (times.max, self.query.windows(times).min(items as usize)))
+    }
+
+    /// Cuts the times between windows, so that the states of some series, once merged, fit a unit in each part.
+    pub(crate) fn slices_of(&self, ids: &[u32]) -> Vec<TimeRange> {
+        let Some(step) = self.query.step_ns else { return vec![self.times] };
+        let mut ends: Vec<(i64, usize)> = ids.iter().flat_map(|id| self.items_of(*id)).collect();
+        ends.sort_unstable();
+        let most = self.query.unit_states();
+        let (mut slices, mut from, mut states) = (Vec::new(), self.times.min, 0);
+        for (end, more) in ends {
+            states += more;
+            let slice = TimeRange { min: from, max: window_of(end, step).max };
+            let is_full = states.min(self.query.windows(slice.intersect(&self.in_files))) >= most;
+            if is_full && slice.max < self.times.max {
+                slices.push(slice);
+                (from, states) = (slice.max + 1, 0);
+            }
+        }
+        slices.push(TimeRange { min: from, max: self.times.max });
+        slices
+    }
+
+    fn read(&mut self, places: Range<usize>, times: TimeRange) -> Result<States> {
+        let mut pairs: Vec<(u32, u32)> = places.map(|at| (self.series[at], at as u32)).collect();
+        pairs.sort_unstable();
+        let (ids, places) = pairs.into_iter().unzip();
+        let unit = UnitSeries { ids, places };
+        let mut states = States::new(self.query.step_ns, &self.query.layout);
+        // By the number of a series in the unit.
+        let mut covered: Vec<(usize, TimeRange)> = Vec::new();
+        for file in 0..self.stored.len() {
+            for (layer, wanted) in self.cover(file, &unit.ids, times)?.iter().enumerate() {
+                self.add_stored((file, layer), &unit, wanted, &mut states)?;
+                covered.extend(wanted);
+            }
+        }
+        covered.sort_unstable_by_key(|(number, times)| (*number, times.min));
+        // Most series have the same rest, and are read together.
+        let mut rest: BTreeMap<(i64, i64), Vec<usize>> = BTreeMap::new();
+        let mut covered = covered.as_slice();
+        for number in 0..unit.ids.len() {
+            for gap in gaps(times, cover::take_own(&mut covered, number)) {
+                rest.entry((gap.min, gap.max)).or_default().push(number);
+            }
+        }
+        for ((min, max), numbers) in rest {
+            self.rows
+                .restart(numbers.iter().map(|at| unit.ids[*at]).collect(), TimeRange { min, max });
+            while let Some(run) = self.rows.next_run()? {
+                let place = |at: u32| unit.places[numbers[at as usize]];
+                let values = |id| run.column(id).map(|column| &column.values);
+                states.add_rows((&run.series, &run.times), place, values);
+            }
+        }
+        self.rows.restart(Vec::new(), self.times);
+        states.sort();
+        Ok(states)
+    }
+
+    /// Adds the states that a layer has of some series within some times.
+    fn add_stored(
+        &mut self,
+        (file, layer): (usize, usize),
+        unit: &UnitSeries,
+        wanted: &[(usize, TimeRange)],
+        states: &mut States,
+    ) -> Result<()> {
+        let of_layer = self.stored[file].layer(layer);
+        let mut asked: Vec<(usize, usize, TimeRange)> = Vec::new();
+        for (number, times) in wanted {
+            let groups = of_layer.groups_with(unit.ids[*number]);
+            let groups = groups.filter(|(_, group)| group.times.overlaps(times));
+            asked.extend(groups.map(|(group, _)| (group, *number, *times)));
+        }
+        asked.sort_unstable_by_key(|(group, number, times)| (*group, *number, times.min));
+        for asked in asked.chunk_by(|a, b| a.0 == b.0) {
+            let group = self.group((file, layer, asked[0].0))?;
+            let stretches = asked.iter().map(|(_, number, times)| Stretch {
+                series: unit.places[*number],
+                states: states_of(&group, unit.ids[*number], *times),
+            });
+            let stretches: Vec<Stretch> = stretches.collect();
+            for stretch in &stretches {
+                self.states_read += stretch.states.len();
+                self.state_rows +=
+                    group.rows()[stretch.states.clone()].iter().sum::<u64>() as usize;
+            }
+            states.add_states(&group, &stretches);
+        }
+        Ok(())
+    }
+
+    fn group(&mut self, place: GroupPlace) -> Result<Arc<States>> {
+        if let Some((_, states)) = self.at_hand.iter().find(|(other, _)| *other == place) {
+            return Ok(Arc::clone(states));
+        }
+        let stored = &self.stored[place.0];
+        let layer = stored.layer(place.1);
+        let states =
+            stored.file.read_states(layer, &layer.groups()[place.2], &self.query.layout)?;
+        let states = Arc::new(states);
+        if self.at_hand.len() == GROUPS_AT_HAND {
+            self.at_hand.pop_front();
+        }
+        self.at_hand.push_back((place, Arc::clone(&states)));
+        Ok(states)
+    }
+}
+
+/// Returns about how many rows of all series the valid states would stand for if nothing had changed since they were
+/// written: in files with rows, and in thin ones.
+pub(crate) fn rows_in_states(
+    pinned: &SuperVersion,
+    (table, times): (TableId, TimeRange),
+    query: &StateQuery,
+) -> (usize, usize) {
+    let (times, stored) = cover::stored(pinned, table, times, query);
+    let rows = |is_thin: bool| {
+        let files = stored.iter().filter(|one| one.file.is_thin() == is_thin);
+        files.map(|one| one.rows_covered(times)).sum()
+    };
+    (rows(false), rows(true))
+}
+
+/// Returns the places of the states of a series that begin within some times.
+fn states_of(states: &States, id: u32, times: TimeRange) -> Range<usize> {
+    let start = states.series().partition_point(|series| *series < id);
+    let end = start + states.series()[start..].partition_point(|series| *series == id);
+    let first_times = &states.first_times()[start..end];
+    let from = first_times.partition_point(|time| *time < times.min);
+    let to = first_times.partition_point(|time| *time <= times.max);
+    start + from..start + to.max(from)
+}

@@ -1,0 +1,289 @@
+//! Decides for which series and times the stored states of a file are valid.
+//!
+//! A state summarizes the rows that its file has in a window. It is valid if the scan wants all of them, no newer
+//! tombstone touches the window, and no other file or run has rows of the series in it. Times where that does not hold
+//! are *dirty*. Parts of a window before the file's first row or after its last one do not matter.
+
+use std::cell::LazyCell;
+use std::sync::Arc;
+
+use model::windows::window_of;
+use model::{TableId, TimeRange};
+
+use super::{StateQuery, StateReader};
+use crate::decoded::GroupPart;
+use crate::error::{Error, Result};
+use crate::reader::expected::share;
+use crate::reader::{UNIT_SERIES_MAX, Wanted, groups_with};
+use crate::run::Run;
+use crate::tombstone::Masks;
+use crate::tsm::{Layer, TsmFile};
+use crate::version::SuperVersion;
+
+/// Times of series, each by its number in a list of ids.
+type SeriesTimes = Vec<(usize, TimeRange)>;
+
+/// A file with layers that a query can use.
+#[derive(Clone)]
+pub(super) struct Stored {
+    pub(super) file: Arc<TsmFile>,
+    table: TableId,
+    /// The times of the table's rows in the file.
+    pub(super) times: TimeRange,
+    /// The numbers of the layers, in the order they are tried.
+    layers: Vec<usize>,
+    /// How many of the first ones are window sets over rows. A window of these is valid for all series or for none.
+    shared: usize,
+    /// The times that each of those covers, once that is known.
+    shared_cover: Option<Vec<(usize, TimeRange)>>,
+    masks: Masks,
+}
+
+/// Returns the times to read and the files with usable layers.
+///
+/// A closed vnode answers the same before and after it becomes thin: in whole windows of the finest kept step that
+/// fits, and nothing if none does.
+pub(super) fn stored(
+    pinned: &SuperVersion,
+    table: TableId,
+    mut times: TimeRange,
+    query: &StateQuery,
+) -> (TimeRange, Vec<Stored>) {
+    let kept = pinned.closed.as_ref().map(|kept| kept.of(table));
+    let mut finest = 1;
+    if let Some(kept) = &kept {
+        let of_series = kept.steps_ns.iter().map(|step| (*step, None));
+        let all = of_series.chain(kept.sets.iter().map(|set| (set.step_ns, Some(set))));
+        let fitting = all.filter(|(step, set)| query.takes(*step, *set)).map(|(step, _)| step);
+        let Some(step) = fitting.min() else { return (TimeRange::EMPTY, Vec::new()) };
+        (finest, times) = (step, windows_beginning_in(times, step));
+    }
+    let is_usable = |layer: &Layer| {
+        let is_kept = |set| kept.as_ref().is_none_or(|kept| kept.sets.contains(set));
+        let nests = layer.step_ns % finest == 0 || finest % layer.step_ns == 0;
+        nests && query.takes(layer.step_ns, layer.set()) && layer.set().is_none_or(is_kept)
+    };
+    let stored = pinned.version.files.iter().filter_map(|one| {
+        let all = one.file.layers(table);
+        let mut layers: Vec<usize> = (0..all.len()).filter(|at| is_usable(&all[*at])).collect();
+        layers.sort_by_key(|at| all[*at].states);
+        let in_file = all[*layers.first()?].times;
+        let is_shared = |at: &usize| all[*at].set().is_some() && !one.file.is_thin();
+        let shared = layers.iter().take_while(|at| is_shared(at)).count();
+        let own = layers.split_off(shared);
+        layers.extend(own.into_iter().filter(|at| !is_shared(at)));
+        (!in_file.intersect(&times).is_empty()).then(|| Stored {
+            file: Arc::clone(&one.file),
+            table,
+            times: in_file,
+            layers,
+            shared,
+            shared_cover: None,
+            masks: pinned.file_masks(&one.entry, table),
+        })
+    });
+    (times, stored.collect())
+}
+
+impl Stored {
+    pub(super) fn layer(&self, number: usize) -> &Layer {
+        &self.file.layers(self.table)[self.layers[number]]
+    }
+
+    pub(super) fn layers(&self) -> impl Iterator<Item = &Layer> {
+        (0..self.layers.len()).map(|number| self.layer(number))
+    }
+
+    /// Returns about how many rows lie in whole windows within some times.
+    pub(super) fn rows_covered(&self, times: TimeRange) -> usize {
+        let (covered, _) = self.tile(vec![times.intersect(&self.times)], 0..self.layers.len());
+        let covered: f64 = covered.iter().map(|(_, part)| share(&self.times, part)).sum();
+        (self.layer(0).rows as f64 * covered) as usize
+    }
+
+    /// Covers clean times with whole windows of some layers: the longest first, finer ones at the edges. Returns the
+    /// times of each layer, and what is left.
+    fn tile(
+        &self,
+        mut clean: Vec<TimeRange>,
+        layers: std::ops::Range<usize>,
+    ) -> (Vec<(usize, TimeRange)>, Vec<TimeRange>) {
+        let mut covered = Vec::new();
+        for number in layers {
+            for times in std::mem::take(&mut clean) {
+                let whole = self.whole_windows(times, self.layer(number).step_ns);
+                covered.extend(whole.map(|whole| (number, whole)));
+                clean.extend(gaps(times, whole));
+            }
+        }
+        (covered, clean)
+    }
+
+    /// Returns the part of some times that holds all the file's rows of each window it touches.
+    fn whole_windows(&self, times: TimeRange, step: i64) -> Option<TimeRange> {
+        let (first, last) = (window_of(times.min, step), window_of(times.max, step));
+        let is_first_whole = times.min <= first.min.max(self.times.min);
+        let is_last_whole = times.max >= last.max.min(self.times.max);
+        let min = if is_first_whole { times.min } else { first.max.checked_add(1)? };
+        let max = if is_last_whole { times.max } else { last.min.checked_sub(1)? };
+        (min <= max).then_some(TimeRange { min, max })
+    }
+}
+
+impl StateReader {
+    /// Returns, for each usable layer of a file, the series and times that are read from it. `ids` ascend.
+    pub(super) fn cover(
+        &mut self,
+        file: usize,
+        ids: &[u32],
+        times: TimeRange,
+    ) -> Result<Vec<SeriesTimes>> {
+        let times = times.intersect(&self.stored[file].times);
+        if times.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut shared = self.shared_cover(file)?;
+        shared.iter_mut().for_each(|(_, part)| *part = part.intersect(&times));
+        shared.retain(|(_, part)| !part.is_empty());
+        let has_own = self.stored[file].shared < self.stored[file].layers.len();
+        let dirty = if has_own { self.dirty(file, ids, times)? } else { Vec::new() };
+        let (stored, mut dirty) = (&self.stored[file], dirty.as_slice());
+        let mut cover = vec![Vec::new(); stored.layers.len()];
+        for number in 0..ids.len() {
+            let mut taken: Vec<TimeRange> = take_own(&mut dirty, number).collect();
+            taken.extend(shared.iter().map(|(_, part)| *part));
+            taken.sort_unstable_by_key(|part| part.min);
+            let (own, left) = stored.tile(gaps(times, taken), stored.shared..stored.layers.len());
+            if stored.file.is_thin() && !left.is_empty() {
+                let reason = "only whole windows of downsampled data can be read";
+                return Err(Error::Downsampled(reason.to_owned()));
+            }
+            for (layer, part) in shared.iter().chain(&own) {
+                cover[*layer].push((number, *part));
+            }
+        }
+        Ok(cover)
+    }
+
+    /// Returns the times that the window sets of a file with rows cover. It looks at all series of the scan, so the
+    /// parts of a split scan agree.
+    fn shared_cover(&mut self, file: usize) -> Result<Vec<(usize, TimeRange)>> {
+        if self.stored[file].shared > 0 && self.stored[file].shared_cover.is_none() {
+            let times = self.times.intersect(&self.stored[file].times);
+            let mut ids = self.series.to_vec();
+            ids.sort_unstable();
+            let mut clean = vec![times];
+            for ids in ids.chunks(UNIT_SERIES_MAX) {
+                let dirty = self.dirty(file, ids, times)?.into_iter().map(|(_, part)| part);
+                let mut dirty: Vec<TimeRange> = dirty.chain(gaps(times, clean)).collect();
+                dirty.sort_unstable_by_key(|part| part.min);
+                clean = gaps(times, dirty);
+            }
+            let stored = &mut self.stored[file];
+            stored.shared_cover = Some(stored.tile(clean, 0..stored.shared).0);
+        }
+        Ok(self.stored[file].shared_cover.clone().unwrap_or_default())
+    }
+
+    /// Returns the dirty times of a file for some series, sorted by series and start. `ids` ascend.
+    fn dirty(&mut self, file: usize, ids: &[u32], times: TimeRange) -> Result<SeriesTimes> {
+        let stored = &self.stored[file];
+        let (own, own_rows) = (Arc::clone(&stored.file), stored.layer(0).rows);
+        let step = stored.layers().map(|layer| layer.step_ns).min().unwrap_or(1);
+        let mut dirty = Vec::new();
+        for tombstone in stored.masks.iter() {
+            tombstone.each_range(ids, times, |number, part| dirty.push((number, part)));
+        }
+        for source in &self.rows.runs {
+            add_windows_with_rows(&source.run, ids, (times, step), &mut dirty);
+        }
+        let (Some(lowest), Some(highest)) = (ids.first(), ids.last()) else { return Ok(dirty) };
+        for other in 0..self.rows.files.len() {
+            let other_file = Arc::clone(&self.rows.files[other].file);
+            if Arc::ptr_eq(&other_file, &own) {
+                continue;
+            }
+            // One late row stretches the times of its row group over the whole past. So the keys of a smaller file are
+            // read; those of a larger one would cost more than the states can save.
+            let table = self.rows.table;
+            let is_smaller = LazyCell::new(|| other_file.rows_of_table(table) <= own_rows);
+            for number in groups_with(&self.rows.files[other], *lowest, *highest).to_vec() {
+                let group = &other_file.groups()[number];
+                let (numbers, part) = (within(ids, group.series), group.times.intersect(&times));
+                if numbers.is_empty() || part.is_empty() {
+                    continue;
+                }
+                if *is_smaller {
+                    let all = GroupPart { group: number, vector: None };
+                    let run = self.rows.rows_of((other, all), Wanted::Keys)?;
+                    add_windows_with_rows(&run, ids, (times, step), &mut dirty);
+                } else {
+                    dirty.extend(numbers.map(|number| (number, part)));
+                }
+            }
+        }
+        dirty.sort_unstable_by_key(|(number, part)| (*number, part.min));
+        Ok(dirty)
+    }
+}
+
+/// Adds the times in which a run has rows of some series, from the first to the last row of each window.
+fn add_windows_with_rows(
+    run: &Run,
+    ids: &[u32],
+    (times, step): (TimeRange, i64),
+    dirty: &mut SeriesTimes,
+) {
+    let (Some(first), Some(last)) = (run.series.first(), run.series.last()) else { return };
+    for number in within(ids, (*first, *last)) {
+        let (start, end) = run.rows_of(ids[number], times);
+        let mut rest = &run.times[start..end];
+        while let Some(min) = rest.first().copied() {
+            let window = window_of(min, step);
+            let count = rest.partition_point(|time| *time <= window.max);
+            dirty.push((number, TimeRange { min, max: rest[count - 1] }));
+            rest = &rest[count..];
+        }
+    }
+}
+
+/// Returns the numbers of the ids from the lowest to the highest.
+fn within(ids: &[u32], (lowest, highest): (u32, u32)) -> std::ops::Range<usize> {
+    ids.partition_point(|id| *id < lowest)..ids.partition_point(|id| *id <= highest)
+}
+
+/// Takes the times of one series from the front of a sorted list.
+pub(super) fn take_own<'a>(
+    list: &mut &'a [(usize, TimeRange)],
+    number: usize,
+) -> impl Iterator<Item = TimeRange> + use<'a> {
+    let (own, rest) = list.split_at(list.iter().take_while(|(of, _)| *of == number).count());
+    *list = rest;
+    own.iter().map(|(_, times)| *times)
+}
+
+/// Returns what is left of some times without parts of them, which are sorted by their start and may overlap.
+pub(super) fn gaps(times: TimeRange, taken: impl IntoIterator<Item = TimeRange>) -> Vec<TimeRange> {
+    let (mut gaps, mut from) = (Vec::new(), times.min);
+    for part in taken {
+        if part.min > from {
+            gaps.push(TimeRange { min: from, max: part.min - 1 });
+        }
+        if part.max >= times.max {
+            return gaps;
+        }
+        from = from.max(part.max + 1);
+    }
+    gaps.push(TimeRange { min: from, max: times.max });
+    gaps
+}
+
+/// Returns the windows whose start lies within some times.
+fn windows_beginning_in(times: TimeRange, step: i64) -> TimeRange {
+    let first = window_of(times.min, step);
+    let min = if first.min == times.min { Some(times.min) } else { first.max.checked_add(1) };
+    match min {
+        Some(min) if min <= times.max => TimeRange { min, max: window_of(times.max, step).max },
+        _ => TimeRange::EMPTY,
+    }
+}
