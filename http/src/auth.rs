@@ -33,6 +33,8 @@ pub(crate) struct Parameters {
     pub(crate) db: Option<String>,
     /// InfluxDB 2's name of a database.
     pub(crate) bucket: Option<String>,
+    /// InfluxDB 1's retention policy.
+    rp: Option<String>,
     u: Option<String>,
     p: Option<String>,
     /// The unit of times written as numbers.
@@ -57,6 +59,13 @@ impl Parameters {
     /// Returns the database that is named. A bucket may be `database/retention policy`.
     fn database(&self) -> Option<&str> {
         self.db.as_deref().or_else(|| self.bucket.as_deref()?.split('/').next())
+    }
+
+    /// Returns the retention policy that is named.
+    pub(crate) fn policy(&self) -> Option<&str> {
+        let of_bucket = || Some(self.bucket.as_deref()?.split_once('/')?.1);
+        let named = if self.db.is_some() { None } else { of_bucket() };
+        named.or(self.rp.as_deref()).filter(|policy| !policy.is_empty())
     }
 
     /// Returns the unit of times, where it is said.

@@ -71,8 +71,10 @@ async fn enter(
 ) -> Result<(PeerAddr, Parameters, Arc<Session>), Failure> {
     let peer = head.extensions.get::<PeerAddr>().copied();
     let peer = peer.ok_or_else(|| Failure::bad_request("a request from nowhere"))?;
-    let Query(parameters) = Query::<Parameters>::try_from_uri(&head.uri)
+    let Query(mut parameters) = Query::<Parameters>::try_from_uri(&head.uri)
         .map_err(|error| Failure::bad_request(error.body_text()))?;
+    // Chronograf sends `db=` with statements that need no database.
+    parameters.db.take_if(|db| db.is_empty() && head.uri.path() == crate::influxql::PATH);
     let session = shared.doorkeeper.enter(&head.headers, &parameters, peer.0).await?;
     Ok((peer, parameters, session))
 }

@@ -193,13 +193,17 @@ impl Dialect {
             body["code"] = influx2_code(failure.status).into();
         }
         let mut response = failure.response(&body);
-        let printable = |letter: char| if matches!(letter, ' '..='~') { letter } else { '?' };
-        let message: String =
-            failure.message.chars().take(HEADER_BYTES_MAX).map(printable).collect();
-        if let Ok(message) = HeaderValue::try_from(message) {
-            response.headers_mut().insert("x-influxdb-error", message);
-        }
+        add_influx_error(&mut response, &failure.message);
         response
+    }
+}
+
+/// Repeats a message in the header where InfluxDB's clients look for it.
+pub(crate) fn add_influx_error(response: &mut Response, message: &str) {
+    let printable = |letter: char| if matches!(letter, ' '..='~') { letter } else { '?' };
+    let message: String = message.chars().take(HEADER_BYTES_MAX).map(printable).collect();
+    if let Ok(message) = HeaderValue::try_from(message) {
+        response.headers_mut().insert("x-influxdb-error", message);
     }
 }
 

@@ -14,7 +14,7 @@
 //! | `pack`    | answers, packed as their reader accepts                               |
 //! | `lines`   | line protocol: bytes to columns                                       |
 //! | `write`   | the write routes of line protocol                                     |
-//! | `databases` | InfluxDB's statements that list and create databases                |
+//! | `influxql` | InfluxDB's `/query`: parameters, JSON, CSV, chunks                   |
 //! | `samples` | samples of metrics, gathered into batches                             |
 //! | `prometheus` | remote write and remote read                                       |
 //! | `opentsdb` | OpenTSDB's lines and JSON                                            |
@@ -33,9 +33,9 @@ mod auth;
 mod body;
 mod call;
 mod cors;
-mod databases;
 mod failure;
 mod form;
+mod influxql;
 mod lines;
 mod metrics;
 mod opentsdb;

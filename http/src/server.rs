@@ -29,7 +29,7 @@ use crate::origin::OwnNames;
 use crate::route::{Purpose, Routes};
 use crate::sockets::{Port, accept};
 use crate::{
-    cors, databases, metrics, opentsdb, pack, ping, profile, prometheus, request_id, route, sql,
+    cors, influxql, metrics, opentsdb, pack, ping, profile, prometheus, request_id, route, sql,
     write,
 };
 
@@ -64,7 +64,7 @@ fn routes() -> Vec<(&'static str, Purpose, Dialect, MethodRouter<Arc<Shared>>)> 
         ("/write", Write, Influx1, post(write::influx)),
         ("/api/v2/write", Write, Influx2, post(write::influx)),
         ("/api/v3/write_lp", Write, Influx2, post(write::influx3)),
-        ("/query", Query, Influx1, post(databases::change).get(databases::show)),
+        (influxql::PATH, Query, Influx1, post(influxql::query).get(influxql::query)),
         ("/api/v1/prom/write", Write, Own, post(prometheus::write).get(prometheus::check)),
         ("/api/v1/prom/read", Query, Own, post(prometheus::read)),
         ("/api/v1/read", Query, Own, post(prometheus::read)),

@@ -60,7 +60,8 @@ async fn write(call: &Call, default: Precision) -> Result<Vec<RowBatch>, Failure
         return Err(partial_write(bad, bad_count, 0).with_influx_cause(unreadable));
     }
     let (batches, lines): (Vec<_>, Vec<_>) = batches.into_iter().unzip();
-    let Written { kept, refused } = call.session.write_batches(&batches).await?;
+    let database = query::influxql::write_target(&call.session, call.parameters.policy()).await?;
+    let Written { kept, refused } = call.session.write_batches_to(&database, &batches).await?;
     call.shared.metrics.rows_in("lines", kept);
     // Whoever may not write at all is told by the status.
     if let Some((_, error)) = refused.first().filter(|(_, error)| kept == 0 && !error.is_of_rows())

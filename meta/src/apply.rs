@@ -125,6 +125,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::DropUser { user } => drop_user(catalog, user, changes)?,
         Command::CreateDatabase { .. }
         | Command::AlterDatabase { .. }
+        | Command::DefineRetention { .. }
         | Command::DropDatabase { .. }
         | Command::HideDatabase { .. }
         | Command::DropHiddenDatabase { .. }

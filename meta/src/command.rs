@@ -146,6 +146,15 @@ pub enum Command {
         /// How.
         change: DatabaseChange,
     },
+    /// Sets what InfluxQL has defined for a database. It goes by name, so that it can follow `CreateDatabase`.
+    DefineRetention {
+        /// In which tenant.
+        tenant: TenantId,
+        /// The name of the database.
+        database: String,
+        /// The definitions.
+        retention: crate::Retention,
+    },
     /// Removes a database with its tables and rows.
     DropDatabase {
         /// Which.
@@ -577,8 +586,6 @@ pub enum DatabaseChange {
     WalMaxFile(u64),
     /// Another placement policy, of new vnodes, or none.
     Placement(Option<PolicyId>),
-    /// Other definitions of its retention policies.
-    Retention(crate::Retention),
 }
 
 /// A column to be made.

@@ -49,6 +49,12 @@ pub(super) fn define_database(
         Command::AlterDatabase { database, change } => {
             alter_database(catalog, database, &change, changes)?;
         }
+        Command::DefineRetention { tenant, database, retention } => {
+            let found = catalog.database(tenant, &database);
+            let found = found.ok_or_else(|| Error::not_found("database", &database))?;
+            check_retention(catalog, found, &retention)?;
+            changes.put(Entity::Database(Database { retention, ..Database::clone(found) }));
+        }
         Command::DropDatabase { database } => drop_database(catalog, database, changes)?,
         Command::HideDatabase { database, drop_at } => {
             set_drop_at(catalog, droppable_database(catalog, database)?, Some(drop_at), changes);
@@ -200,10 +206,6 @@ fn alter_database(
         DatabaseChange::MaxMemcache(bytes) => options.max_memcache_bytes = Some(*bytes),
         DatabaseChange::WalMaxFile(bytes) => options.wal_max_file_bytes = Some(*bytes),
         DatabaseChange::Placement(policy) => options.placement = *policy,
-        DatabaseChange::Retention(retention) => {
-            check_retention(catalog, database_of(catalog, id)?, retention)?;
-            database.retention = retention.clone();
-        }
     }
     check_options(options)?;
     let before = database_of(catalog, id)?.options;

@@ -1,6 +1,6 @@
 //! Definitions: checks who asks, names what is meant, and lets the catalog decide.
 
-mod databases;
+pub(crate) mod databases;
 pub(crate) mod ordinary;
 mod primary_key;
 mod restore;

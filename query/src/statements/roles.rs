@@ -25,7 +25,7 @@ pub(crate) fn role_named(tenant: &meta::Tenant, name: &str) -> Result<Role> {
     }
 }
 
-fn own_tenant(session: &Session) -> Result<std::sync::Arc<meta::Tenant>> {
+pub(crate) fn own_tenant(session: &Session) -> Result<std::sync::Arc<meta::Tenant>> {
     let catalog = session.catalog();
     let tenant = catalog.tenant_by_id(session.identity().tenant).cloned();
     tenant.ok_or_else(|| Error::new("3D000", "the tenant of this session was dropped"))

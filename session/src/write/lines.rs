@@ -51,19 +51,33 @@ impl Session {
     /// The database does not exist, or something failed that may succeed later. Some rows may be stored then.
     pub fn write_batches<'a>(&'a self, batches: &'a [RowBatch]) -> BoxFuture<'a, Result<Written>> {
         Box::pin(async move {
-            self.check_password()?;
             let database = self.user_database(&self.database_name())?;
+            self.write_batches_to(&database, batches).await
+        })
+    }
+
+    /// Like [`Session::write_batches`], into any database of the tenant.
+    ///
+    /// # Errors
+    /// Something failed that may succeed later. Some rows may be stored then.
+    pub fn write_batches_to<'a>(
+        &'a self,
+        database: &'a Arc<meta::Database>,
+        batches: &'a [RowBatch],
+    ) -> BoxFuture<'a, Result<Written>> {
+        Box::pin(async move {
+            self.check_password()?;
             let mut written = Written::default();
             if batches.is_empty() {
                 return Ok(written);
             }
             self.usage().add(Counted::Writes, 1);
             self.admission().take(RateGroup::CoordWrites, 1).await?;
-            let mut left = groups(self, &database, batches, &mut written);
+            let mut left = groups(self, database, batches, &mut written);
             left.reverse();
             let mut halvings = vec![0; batches.len()];
             while let Some(mut group) = left.pop() {
-                let Err(error) = store(self, &database, batches, &group).await else {
+                let Err(error) = store(self, database, batches, &group).await else {
                     written.kept += group.iter().map(|part| part.rows.len()).sum::<usize>();
                     continue;
                 };
@@ -78,7 +92,7 @@ impl Session {
                     let (batch, len) = (part.batch, part.rows.len());
                     // A quota can refuse one part after another was stored: that must not be written twice.
                     let could_double = ["40003", "53400"].contains(&error.sqlstate)
-                        && is_keyless(self, &database, &batches[batch]);
+                        && is_keyless(self, database, &batches[batch]);
                     if error.is_of_rows()
                         && !could_double
                         && len > 1

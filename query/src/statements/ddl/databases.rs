@@ -132,9 +132,8 @@ fn check_replicas(replicas: u32, catalog: &Catalog) -> Result<()> {
     Err(Error::new("53000", message))
 }
 
-/// Reads the options of CREATE DATABASE. Without VNODE_DURATION buckets are a year long, or a twelfth
-/// of the TTL in whole days, at least an hour.
-fn options_of(options: &[AlterDatabaseOption], catalog: &Catalog) -> Result<DatabaseOptions> {
+/// Reads the options of CREATE DATABASE.
+pub(crate) fn options_of(options: &[AlterDatabaseOption], catalog: &Catalog) -> Result<DatabaseOptions> {
     let mut read = DatabaseOptions {
         ttl: Span::Infinite,
         shards: 1,
@@ -175,13 +174,18 @@ fn options_of(options: &[AlterDatabaseOption], catalog: &Catalog) -> Result<Data
         }
     }
     if read.vnode_duration_ns == 0 {
-        read.vnode_duration_ns = match read.ttl {
-            Span::Infinite => 365 * DAY_NS,
-            Span::Ns(ttl) if ttl / 12 >= DAY_NS => ttl / 12 / DAY_NS * DAY_NS,
-            Span::Ns(ttl) => (ttl / 12).max(HOUR_NS),
-        };
+        read.vnode_duration_ns = bucket_duration_ns(read.ttl);
     }
     Ok(read)
+}
+
+/// Returns the length of buckets that suits a TTL: a year, or a twelfth of it in whole days, at least an hour.
+pub(crate) fn bucket_duration_ns(ttl: Span) -> i64 {
+    match ttl {
+        Span::Infinite => 365 * DAY_NS,
+        Span::Ns(ttl) if ttl / 12 >= DAY_NS => ttl / 12 / DAY_NS * DAY_NS,
+        Span::Ns(ttl) => (ttl / 12).max(HOUR_NS),
+    }
 }
 
 #[cfg(test)]

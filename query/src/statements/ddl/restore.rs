@@ -67,7 +67,8 @@ pub(super) fn check_restricted_drop(
         || (spelling == DropSpelling::Schema && is_restoring(session));
     let catalog = session.catalog();
     let tables = catalog.relations(database.id).map(|table| &table.name);
-    let first = tables.chain(catalog.views(database.id).map(|view| &view.name)).next();
+    let policies = catalog.policy_databases(database).map(|policy| &policy.name);
+    let first = tables.chain(catalog.views(database.id).map(|view| &view.name)).chain(policies).next();
     let Some(first) = first.filter(|_| is_restricted) else { return Ok(()) };
     let message = format!("cannot drop schema \"{}\" because it has \"{first}\"", database.name);
     Err(Error::new("2BP01", message).hint("use DROP SCHEMA … CASCADE to drop its contents too"))

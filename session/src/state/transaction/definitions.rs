@@ -54,6 +54,10 @@ impl Session {
             if commands.iter().any(gives_name_with_slash) {
                 self.check_all_read(|reads| reads.catalog >= meta::Formats::SLASHES).await?;
             }
+            if commands.iter().any(defines_retention_policy) {
+                let needed = meta::Formats::RETENTION_POLICIES;
+                self.check_all_read(|reads| reads.catalog >= needed).await?;
+            }
             match commands.as_slice() {
                 [] => Ok(()),
                 _ if self.held().is_none() => {
@@ -201,5 +205,12 @@ fn gives_name_with_slash(command: &Command) -> bool {
             ..
         } => name.contains('/'),
         _ => false,
+    }
+}
+
+fn defines_retention_policy(command: &Command) -> bool {
+    match command {
+        Command::CreateDatabase { name, .. } => name.contains('/'),
+        other => matches!(other, Command::DefineRetention { .. }),
     }
 }

@@ -1,0 +1,307 @@
+//! The tables that a statement's measurements are, and the tags of their series.
+//!
+//! Tags are read by a query for the newest row of each series, so its cost follows the number of series and
+//! not that of rows. A tag that a series lacks is the empty text.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, AsArray};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::DataType;
+use futures::StreamExt;
+use influxql::{Condition, Expr, Measurement, Operator, TimeRange, Value, Variable, format_time};
+use instance::access::{Need, Object};
+use model::{Column, TableSchema, ValueType};
+use session::{Session, planning};
+use sql::parser::parse_one;
+use sql::statement::Statement;
+use values::error::{Error, Result};
+use values::quoting;
+
+use super::{Defaults, invalid, policies, select};
+
+/// The variable that stands for the name of the measurement.
+pub(super) const NAME: &str = "_name";
+/// The most values of one IN list.
+pub(super) const LIST_VALUES_MAX: usize = 1_000;
+/// The most memory for the distinct texts that one statement collects.
+const COLLECTED_BYTES_MAX: usize = 256 << 20;
+/// What a set needs for each text, beside its bytes.
+const ENTRY_BYTES: usize = 64;
+
+/// The part of a measurement that one retention policy holds.
+pub(super) struct Table {
+    pub database: Arc<meta::Database>,
+    pub schema: Arc<TableSchema>,
+    /// Whether the statement names it, and not only a pattern that matches it.
+    is_named: bool,
+}
+
+/// Measurements by name, each with its tables.
+pub(super) type Measurements = BTreeMap<String, Vec<Table>>;
+
+/// In which retention policies a statement looks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Policies {
+    /// In all of the database, as InfluxDB's index does.
+    All,
+    /// In the one that a source names, or the default.
+    Named,
+}
+
+/// Counts the memory of what a statement collects.
+#[derive(Default)]
+pub(super) struct Budget {
+    bytes: usize,
+}
+
+/// Finds the measurements of FROM; no sources mean all.
+pub(super) fn find(
+    session: &Session,
+    sources: &[Measurement],
+    defaults: &Defaults,
+    looked_in: Policies,
+) -> Result<Measurements> {
+    let (catalog, mut found) = (session.catalog(), Measurements::new());
+    let everything = [Measurement::default()];
+    for source in if sources.is_empty() { &everything } else { sources } {
+        let mut source = source.clone();
+        defaults.qualify(session, &mut source)?;
+        let holders = if looked_in == Policies::All {
+            let all = catalog.retention_policies(&*policies::database(session, &source.database)?);
+            all.into_iter().map(|policy| Arc::clone(policy.database)).collect()
+        } else {
+            vec![policies::resolve(session, &source.database, Some(&source.policy))?]
+        };
+        let is_named = !sources.is_empty() && source.pattern.is_none();
+        for database in holders {
+            let schemas: Vec<_> = if is_named {
+                catalog.table(database.id, &source.name).into_iter().collect()
+            } else {
+                let all = catalog.tables(database.id);
+                all.filter(|table| sources.is_empty() || source.matches(&table.name)).collect()
+            };
+            for schema in schemas {
+                let tables = found.entry(schema.name.clone()).or_default();
+                if tables.iter().all(|table| table.schema.id != schema.id) {
+                    let (database, schema) = (Arc::clone(&database), Arc::clone(schema));
+                    tables.push(Table { database, schema, is_named });
+                }
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Leaves out the tables that the session may not read, unless the statement names them: that is an error.
+pub(super) fn readable(session: &Session, mut found: Measurements) -> Result<Measurements> {
+    for tables in found.values_mut() {
+        for table in tables.iter().filter(|table| table.is_named) {
+            session.check(Need::Read(table.object()))?;
+        }
+        tables.retain(|table| session.check(Need::Read(table.object())).is_ok());
+    }
+    found.retain(|_, tables| !tables.is_empty());
+    Ok(found)
+}
+
+/// Reads a WHERE clause that may compare times and tags.
+pub(super) fn condition(session: &Session, clause: Option<&Expr>) -> Result<Condition> {
+    let split = influxql::split_condition(clause, session.now_ns(), None).map_err(select::error)?;
+    let is_other = |expr: &Expr| {
+        use Operator::{And, Equal, Matches, NotEqual, NotMatches, Or};
+        match expr {
+            Expr::Binary(_, And | Or | Equal | NotEqual | Matches | NotMatches, _) => false,
+            other => matches!(other, Expr::Binary(..) | Expr::Call(_)),
+        }
+    };
+    if split.rest.as_ref().is_some_and(|rest| rest.contains(is_other)) {
+        return Err(invalid("invalid tag comparison operator"));
+    }
+    Ok(split)
+}
+
+/// Returns whether a WHERE clause names the time.
+pub(super) fn names_time(clause: Option<&Expr>) -> bool {
+    variables(clause).iter().any(|variable| variable.name.eq_ignore_ascii_case("time"))
+}
+
+/// Refuses the time in the WHERE clause of a statement.
+pub(super) fn refuse_time(statement: &str, clause: Option<&Expr>) -> Result<()> {
+    if names_time(clause) {
+        return Err(invalid(format!("{statement} doesn't support time in WHERE clause")));
+    }
+    Ok(())
+}
+
+/// Returns the variables of a WHERE clause.
+pub(super) fn variables(clause: Option<&Expr>) -> BTreeSet<&Variable> {
+    let mut found = BTreeSet::new();
+    if let Some(clause) = clause {
+        clause.walk(&mut |expr| {
+            if let Expr::Variable(variable) = expr {
+                found.insert(variable);
+            }
+        });
+    }
+    found
+}
+
+/// Returns the conditions of SQL for a range of times.
+pub(super) fn time_terms(times: TimeRange) -> Vec<String> {
+    let bounds = [(">=", times.min, TimeRange::ALL.min), ("<=", times.max, TimeRange::ALL.max)];
+    let bounds = bounds.into_iter().filter(|(_, time, open)| time != open);
+    bounds.map(|(sign, time, _)| format!("time {sign} '{}'", format_time(time, None))).collect()
+}
+
+/// Returns the condition of SQL that a tag has one of some values.
+pub(super) fn one_of(tag: &Column, values: &[impl AsRef<str>]) -> String {
+    let name = quoting::name(&tag.name);
+    let texts: Vec<_> = values.iter().map(|value| quoting::text(value.as_ref())).collect();
+    let listed = format!("{name} IN ({})", texts.join(", "));
+    if values.iter().any(|value| value.as_ref().is_empty()) {
+        return format!("({listed} OR {name} IS NULL)");
+    }
+    listed
+}
+
+/// Parses a statement of SQL that ends in a WHERE clause of some terms, and a rest.
+pub(super) fn statement(start: &str, terms: &[String], rest: &str) -> Result<Statement> {
+    let keyword = if terms.is_empty() { "" } else { "WHERE" };
+    let parsed = parse_one(&format!("{start} {keyword} {} {rest}", terms.join(" AND ")))?;
+    parsed.ok_or_else(|| Error::internal("a statement was written"))
+}
+
+impl Table {
+    pub(super) fn object(&self) -> Object {
+        Object::table(self.database.id, self.schema.id)
+    }
+
+    /// Returns its name in SQL.
+    pub(super) fn quoted(&self) -> String {
+        format!("{}.{}", quoting::name(&self.database.name), quoting::name(&self.schema.name))
+    }
+
+    /// Returns the keys of its tags as senders write them, sorted.
+    pub(super) fn tag_keys(&self) -> Vec<&str> {
+        let keys: BTreeSet<_> = self.schema.tags().map(tag_key).collect();
+        keys.into_iter().collect()
+    }
+
+    /// Returns the keys of its fields as senders write them, and their types.
+    pub(super) fn fields(&self) -> impl Iterator<Item = (&str, ValueType)> {
+        self.schema.fields().map(|(field, value_type)| {
+            (field.name.strip_suffix("::field").unwrap_or(&field.name), value_type)
+        })
+    }
+
+    pub(super) fn tag(&self, key: &str) -> Option<&Column> {
+        self.schema.tags().find(|tag| tag_key(tag) == key)
+    }
+
+    /// Calls `visit` with the values of `keys` in the series that have rows which meet a condition. The same
+    /// values may come more than once.
+    pub(super) async fn read_tags(
+        &self,
+        session: &Arc<Session>,
+        keys: &[&str],
+        condition: &Condition,
+        visit: &mut (dyn FnMut(&[&str]) -> Result<()> + Send),
+    ) -> Result<()> {
+        if condition.times.min > condition.times.max {
+            return Ok(());
+        }
+        let tested = variables(condition.rest.as_ref());
+        let wanted = keys.iter().copied().chain(tested.iter().map(|one| one.name.as_str()));
+        let read: BTreeMap<_, _> = wanted.filter_map(|key| Some((key, self.tag(key)?))).collect();
+        let place = |key: &str| read.keys().position(|other| *other == key);
+        let places: Vec<_> = keys.iter().map(|key| place(key)).collect();
+        let query = self.newest_rows(read.values().copied(), condition)?;
+        let mut batches = planning::query(session, &query, &[]).await?;
+        while let Some(batch) = batches.next().await {
+            let batch = batch?;
+            let (times, tags) = batch.columns().split_at(1);
+            let tags = tags.iter().map(|tag| cast(tag, &DataType::Utf8));
+            let tags = tags.collect::<std::result::Result<Vec<_>, _>>()?;
+            let tags: Vec<_> = tags.iter().map(AsArray::as_string::<i32>).collect();
+            let mut values = Vec::with_capacity(keys.len());
+            for row in (0..batch.num_rows()).filter(|row| times[0].is_valid(*row)) {
+                let text = |place: Option<usize>| {
+                    let tag = place.map(|place| tags[place]).filter(|tag| tag.is_valid(row));
+                    tag.map_or("", |tag| tag.value(row))
+                };
+                let value_of = |variable: &Variable| match place(&variable.name) {
+                    None if variable.name == NAME => Value::from(self.schema.name.as_str()),
+                    place => Value::from(text(place)),
+                };
+                if condition.rest.as_ref().is_none_or(|rest| rest.holds(&value_of)) {
+                    values.clear();
+                    values.extend(places.iter().map(|place| text(*place)));
+                    visit(&values)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the query for the last time and the values of some tags, in series that may meet a condition.
+    fn newest_rows<'a>(
+        &self,
+        tags: impl Iterator<Item = &'a Column>,
+        condition: &Condition,
+    ) -> Result<Statement> {
+        let tags: Vec<_> = tags.map(|tag| quoting::name(&tag.name)).collect();
+        let mut terms = time_terms(condition.times);
+        if let Some(rest) = &condition.rest {
+            self.add_index_terms(rest, &mut terms);
+        }
+        let columns: String = tags.iter().map(|tag| format!(", {tag}")).collect();
+        let groups =
+            if tags.is_empty() { String::new() } else { format!("GROUP BY {}", tags.join(", ")) };
+        statement(&format!("SELECT max(time){columns} FROM {}", self.quoted()), &terms, &groups)
+    }
+
+    /// Adds the parts of a condition that list the values of a tag: the index answers those.
+    fn add_index_terms(&self, condition: &Expr, terms: &mut Vec<String>) {
+        let (left, operator, right) = match condition {
+            Expr::Paren(inner) => return self.add_index_terms(inner, terms),
+            Expr::Binary(left, operator, right) => (&**left, *operator, &**right),
+            _ => return,
+        };
+        let (key, values) = match (left, operator, right) {
+            (_, Operator::And, _) => {
+                self.add_index_terms(left, terms);
+                return self.add_index_terms(right, terms);
+            }
+            (Expr::Variable(key), Operator::Equal, Expr::String(value)) => {
+                (key, Some(vec![value.clone()]))
+            }
+            (Expr::Variable(key), Operator::Matches, Expr::Regex(pattern)) => {
+                (key, pattern.alternatives().filter(|values| values.len() <= LIST_VALUES_MAX))
+            }
+            _ => return,
+        };
+        terms.extend(self.tag(&key.name).zip(values).map(|(tag, values)| one_of(tag, &values)));
+    }
+}
+
+impl Budget {
+    /// Adds a text to a set, unless the set has it.
+    pub(super) fn insert(&mut self, set: &mut BTreeSet<String>, text: &str) -> Result<()> {
+        if set.contains(text) {
+            return Ok(());
+        }
+        self.bytes += text.len() + ENTRY_BYTES;
+        if self.bytes > COLLECTED_BYTES_MAX {
+            let message = format!("the series of this statement exceed {COLLECTED_BYTES_MAX} bytes");
+            return Err(Error::new("54000", message).hint("narrow it with FROM or WHERE"));
+        }
+        set.insert(text.to_owned());
+        Ok(())
+    }
+}
+
+fn tag_key(tag: &Column) -> &str {
+    tag.name.strip_suffix("::tag").unwrap_or(&tag.name)
+}
