@@ -21,6 +21,11 @@ if ! command -v prometheus >/dev/null; then
   apt-get update -qq
   DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends prometheus >/dev/null
 fi
+if ! command -v influxd >/dev/null || ! command -v influx >/dev/null; then
+  echo "Installing InfluxDB, whose answers ours are compared with…"
+  apt-get update -qq
+  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends influxdb influxdb-client >/dev/null
+fi
 # Clients of Python live in a folder of their own: the machine's Python is left as it is.
 clients=$HOME/.cache/cnosdb/clients
 if [ ! -x "$clients/bin/python" ] ||

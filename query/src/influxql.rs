@@ -12,7 +12,7 @@
 //! | `delete` | DELETE, DROP SERIES, DROP MEASUREMENT |
 //! | `listings` | databases, running queries, shards, diagnostics |
 //!
-//! Change a statement: also touch docs/influxql.md and tests/clients/influxql.py.
+//! Change a statement: also touch docs/influxql.md and tests/clients/influxql_compared.py.
 
 mod cardinality;
 pub(crate) mod continuous;

@@ -168,6 +168,8 @@ fn option_name(option: &AlterDatabaseOption) -> &'static str {
         AlterDatabaseOption::WalMaxFileSize(_) => "WAL_MAX_FILE_SIZE",
         AlterDatabaseOption::MaxCacheReaders(_) => "MAX_CACHE_READERS",
         AlterDatabaseOption::Placement(_) => "PLACEMENT_POLICY",
+        AlterDatabaseOption::RetentionPolicy(_) => "RETENTION_POLICY",
+        AlterDatabaseOption::DefaultRetentionPolicy(_) => "DEFAULT_RETENTION_POLICY",
         AlterDatabaseOption::WalSync => "WAL_SYNC",
     }
 }

@@ -194,6 +194,13 @@ fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String
         ];
         lines.extend(changes.map(|change| format!("ALTER DATABASE {name} SET {change}")));
     }
+    let meta::Retention { name: own, is_dropped, default, .. } = &database.retention;
+    let policies = [
+        own.as_deref().map(|own| format!("RETENTION_POLICY {}", quoting::name(own))),
+        default.as_deref().map(|one| format!("DEFAULT_RETENTION_POLICY {}", quoting::name(one))),
+        is_dropped.then(|| "RETENTION_POLICY NULL".to_owned()),
+    ];
+    lines.extend(policies.iter().flatten().map(|set| format!("ALTER DATABASE {name} SET {set}")));
     for table in catalog.tables(database.id) {
         table_lines(&name, table, lines);
     }

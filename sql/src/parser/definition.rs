@@ -192,13 +192,15 @@ fn database_options(p: &mut Parser<'_>) -> Parsed<Vec<AlterDatabaseOption>> {
 }
 
 fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
-    const KNOWN: [&str; 11] = [
+    const KNOWN: [&str; 13] = [
         "TTL",
         "SHARD",
         "VNODE_DURATION",
         "REPLICA",
         "PRECISION",
         "STRICT_WRITE",
+        "RETENTION_POLICY",
+        "DEFAULT_RETENTION_POLICY",
         "MAX_MEMCACHE_SIZE",
         "MEMCACHE_PARTITIONS",
         "WAL_MAX_FILE_SIZE",
@@ -241,6 +243,11 @@ fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
             let policy = if take(p, "NULL") { String::new() } else { name(p)? };
             Ok(AlterDatabaseOption::Placement(policy))
         }
+        "RETENTION_POLICY" => {
+            let policy = if take(p, "NULL") { None } else { Some(name(p)?) };
+            Ok(AlterDatabaseOption::RetentionPolicy(policy))
+        }
+        "DEFAULT_RETENTION_POLICY" => Ok(AlterDatabaseOption::DefaultRetentionPolicy(name(p)?)),
         "WAL_SYNC" => {
             if boolean(p)? {
                 return Ok(AlterDatabaseOption::WalSync);

@@ -256,6 +256,10 @@ pub enum AlterDatabaseOption {
     MaxCacheReaders(u32),
     /// The name of a placement policy; empty: none.
     Placement(String),
+    /// The name of the retention policy that InfluxQL sees in the database's own tables, or none.
+    RetentionPolicy(Option<String>),
+    /// The name of the retention policy that InfluxDB's clients use if they name none.
+    DefaultRetentionPolicy(String),
     /// Writes are always synced: it may be said, not changed.
     WalSync,
 }

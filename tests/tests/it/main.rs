@@ -26,6 +26,7 @@ mod flips;
 mod full_disk;
 mod hostile;
 mod http;
+mod influxql;
 mod inserts;
 mod kill9;
 mod linear;

@@ -1,6 +1,6 @@
 //! Databases: made, changed, dropped at once or after a while, brought back.
 
-use meta::{Catalog, Command, DatabaseChange, DatabaseOptions, Precision};
+use meta::{Catalog, Command, DatabaseChange, DatabaseOptions, Precision, Retention};
 use model::PolicyId;
 use model::time::Span;
 use sql::statement::definition::{AlterDatabaseOption, Definition, DropSpelling};
@@ -84,9 +84,20 @@ async fn alter_database(
     option: &AlterDatabaseOption,
 ) -> Result<Output> {
     let catalog = session.catalog();
-    let database = session.user_database(name)?.id;
+    let found = session.user_database(name)?;
+    let database = found.id;
     session.check(Need::Define(Object::database(database)))?;
     let change = match *option {
+        AlterDatabaseOption::RetentionPolicy(ref policy) => {
+            let name = policy.as_ref().or(found.retention.name.as_ref()).cloned();
+            let is_dropped = policy.is_none();
+            let retention = Retention { name, is_dropped, ..found.retention.clone() };
+            return define_retention(session, &found, retention).await;
+        }
+        AlterDatabaseOption::DefaultRetentionPolicy(ref policy) => {
+            let retention = Retention { default: Some(policy.clone()), ..found.retention.clone() };
+            return define_retention(session, &found, retention).await;
+        }
         AlterDatabaseOption::Placement(ref policy) => {
             DatabaseChange::Placement(placement_of(&catalog, policy)?)
         }
@@ -108,6 +119,15 @@ async fn alter_database(
         AlterDatabaseOption::MaxCacheReaders(_) => return Err(fixed("MAX_CACHE_READERS")),
     };
     submit(session, Command::AlterDatabase { database, change }, "ALTER DATABASE").await
+}
+
+async fn define_retention(
+    session: &Session,
+    database: &meta::Database,
+    retention: Retention,
+) -> Result<Output> {
+    let (tenant, database) = (database.tenant, database.name.clone());
+    submit(session, Command::DefineRetention { tenant, database, retention }, "ALTER DATABASE").await
 }
 
 /// Returns the placement policy of that name; none where it is empty.
@@ -171,6 +191,10 @@ pub(crate) fn options_of(options: &[AlterDatabaseOption], catalog: &Catalog) -> 
             AlterDatabaseOption::WalMaxFileSize(bytes) => read.wal_max_file_bytes = Some(bytes),
             AlterDatabaseOption::MaxCacheReaders(count) => read.max_cache_readers = Some(count),
             AlterDatabaseOption::WalSync => {}
+            AlterDatabaseOption::RetentionPolicy(_)
+            | AlterDatabaseOption::DefaultRetentionPolicy(_) => {
+                return Err(Error::syntax("retention policies are named by ALTER DATABASE"));
+            }
         }
     }
     if read.vnode_duration_ns == 0 {
