@@ -90,7 +90,8 @@ fn read(fields: &Fields, session: &Session) -> Result<(Vec<Statement>, Defaults)
     let statements =
         parse(text, &parameters).map_err(|error| format!("error parsing query: {error}"))?;
     let (database, policy) = (fields.get("db").to_owned(), fields.get("rp").to_owned());
-    let settings = [("search_path", fields.get("db")), ("influxql.pushdown", fields.get("pushdown"))];
+    let settings =
+        [("search_path", fields.get("db")), ("influxql.pushdown", fields.get("pushdown"))];
     for (name, value) in settings.into_iter().filter(|(_, value)| !value.is_empty()) {
         session.set(name, Some(value)).map_err(|error| error.message)?;
     }
@@ -164,7 +165,9 @@ impl Run {
                     "deprecated use of '{statement}' in a read only context, please use a POST request instead"
                 )
             });
-            return self.output.end_statement(warning.as_deref().map_or(Ending::Done, Ending::Warning));
+            return self
+                .output
+                .end_statement(warning.as_deref().map_or(Ending::Done, Ending::Warning));
         };
         self.output.end_statement(Ending::Error(&message_of(error)));
         while !self.is_over() {

@@ -241,7 +241,9 @@ async fn change(session: &Arc<Session>, statement: &Statement, defaults: &Defaul
         Statement::SetPassword { name, password } => {
             users::set_password(session, name, password).await
         }
-        Statement::Grant { database: None, user, .. } => users::set_admin(session, user, true).await,
+        Statement::Grant { database: None, user, .. } => {
+            users::set_admin(session, user, true).await
+        }
         Statement::Revoke { database: None, user, .. } => {
             users::set_admin(session, user, false).await
         }

@@ -8,6 +8,7 @@
 //! | folder        | holds                                                                          |
 //! |---------------|--------------------------------------------------------------------------------|
 //! | `schedules`   | running recording rules, continuous queries and regular backups when they are due |
+//! | `influxql`    | the statements of InfluxQL                                                     |
 //! | `statements`  | running and preparing a statement of SQL, and a file for each that is no query |
 //! | `supervision` | listing, counting, limits and cancelling, for statements of any language       |
 //!
@@ -15,6 +16,7 @@
 //!
 //! Change a statement: also touch `instance::access`, docs/sql/statements.md and sqllogictest/cases.
 
+pub mod influxql;
 mod schedules;
 mod statements;
 mod supervision;

@@ -1,4 +1,4 @@
-"""Servers for a test, each on a free port and in a folder of its own. PostgreSQL and CnosDB have the user root and the database cnosdb."""
+"""Servers for a test, each on a free port and in a folder of its own. Both have the user root and the database cnosdb."""
 
 import contextlib
 import glob
@@ -44,28 +44,6 @@ def postgres(fsync="off"):
             yield url_of(port)
         finally:
             run("pg_ctl", "-D", "data", "-w", "-m", "immediate", "stop")
-
-
-@contextlib.contextmanager
-def influxdb():
-    """Starts InfluxDB 1.x and yields its URL."""
-    with tempfile.TemporaryDirectory() as folder:
-        with open(f"{folder}/settings", "w") as settings:
-            settings.write(
-                "reporting-disabled = true\nreporting-enabled = false\nbind-address = '127.0.0.1:0'\n"
-                f"[meta]\ndir = '{folder}/meta'\n[data]\ndir = '{folder}/data'\nwal-dir = '{folder}/wal'\n"
-                "query-log-enabled = false\n[monitor]\nstore-enabled = false\n"
-                "[http]\nbind-address = '127.0.0.1:0'\nlog-enabled = false\n"
-            )
-        command = ["influxd", "-config", settings.name]
-        with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as server:
-            try:
-                ready = next(line for line in server.stderr if "Listening on HTTP" in line)
-                # A full pipe would stop the server.
-                threading.Thread(target=server.stderr.read, daemon=True).start()
-                yield "http://" + re.search(r"addr=(\S+)", ready)[1]
-            finally:
-                server.kill()
 
 
 @contextlib.contextmanager

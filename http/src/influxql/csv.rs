@@ -74,7 +74,10 @@ impl Csv {
 }
 
 fn write_field(bytes: &mut Vec<u8>, text: &str) {
-    if text.contains([',', '"', '\r', '\n']) || text.starts_with(char::is_whitespace) || text == r"\." {
+    if text.contains([',', '"', '\r', '\n'])
+        || text.starts_with(char::is_whitespace)
+        || text == r"\."
+    {
         bytes.extend_from_slice(format!("\"{}\"", text.replace('"', "\"\"")).as_bytes());
     } else {
         bytes.extend_from_slice(text.as_bytes());

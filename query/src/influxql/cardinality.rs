@@ -7,7 +7,9 @@ use influxql::{Counted, Expr, Series, Show, Value};
 use session::Session;
 use values::error::Result;
 
-use super::measurements::{Budget, Measurements, Policies, Table, condition, readable, refuse_time};
+use super::measurements::{
+    Budget, Measurements, Policies, Table, condition, readable, refuse_time,
+};
 use super::show::{joined_tags, shown};
 use super::{Defaults, invalid, listing};
 

@@ -106,8 +106,11 @@ pub(crate) async fn run(session: &Arc<Session>, run: &Run) -> Result<()> {
     };
     let Some((start, end)) = Timing::of(&query)?.times(run.due) else { return Ok(()) };
     let time = |operator, time| Expr::binary(Expr::variable("time"), operator, Expr::Integer(time));
-    let times =
-        Expr::binary(time(Operator::GreaterOrEqual, start), Operator::And, time(Operator::Less, end));
+    let times = Expr::binary(
+        time(Operator::GreaterOrEqual, start),
+        Operator::And,
+        time(Operator::Less, end),
+    );
     // As in InfluxDB, the times of the run replace those of the query.
     let own = split_condition(query.select.condition.as_ref(), run.due, None);
     let condition = match own.map_err(select::error)?.rest {
@@ -126,7 +129,9 @@ impl<'a> Timing<'a> {
         }
         let offset = match query.select.time_arguments() {
             Some([_, Expr::Duration(offset)]) => offset % window,
-            Some([_, _]) => return Err(invalid("the offset of a continuous query must be a duration")),
+            Some([_, _]) => {
+                return Err(invalid("the offset of a continuous query must be a duration"));
+            }
             _ => 0,
         };
         let every = if query.resample_every > 0 { query.resample_every } else { window };

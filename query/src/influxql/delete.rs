@@ -47,8 +47,11 @@ pub(super) async fn measurement(session: &Arc<Session>, database: &str, name: &s
     let source = Measurement { name: name.to_owned(), ..Measurement::default() };
     let tables = tables(session, database, &[source])?;
     let names = tables.iter().map(|table| vec![table.database.name.clone(), name.to_owned()]);
-    define(session, Definition::DropTable { names: names.collect(), if_exists: true, cascade: false })
-        .await
+    define(
+        session,
+        Definition::DropTable { names: names.collect(), if_exists: true, cascade: false },
+    )
+    .await
 }
 
 fn tables(session: &Session, database: &str, sources: &[Measurement]) -> Result<Vec<Table>> {
@@ -64,8 +67,7 @@ fn refuse_fields(session: &Session, table: &Table, clause: Option<&Expr>) -> Res
     let is_field = |variable: &&Variable| match variable.data_type {
         DataType::Tag => false,
         DataType::Unknown => {
-            variable.name != "time"
-                && table.tag(&variable.name).is_none()
+            table.tag(&variable.name).is_none()
                 && table.fields().any(|(key, _)| key == variable.name)
         }
         _ => true,

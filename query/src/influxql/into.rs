@@ -67,7 +67,8 @@ fn gather(waiting: &mut BTreeMap<Layout, Rows>, table: &str, series: &Series, ro
         one.iter().map(stored_type).eq(other.iter().map(stored_type))
     };
     for run in rows.chunk_by(is_alike) {
-        let stored = run[0].iter().enumerate().filter_map(|(at, one)| Some((at, stored_type(one)?)));
+        let stored =
+            run[0].iter().enumerate().filter_map(|(at, one)| Some((at, stored_type(one)?)));
         let (places, fields): (Vec<_>, Vec<_>) =
             stored.map(|(at, data_type)| (at, (series.columns[at].clone(), data_type))).unzip();
         if fields.is_empty() {

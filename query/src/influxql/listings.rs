@@ -74,7 +74,8 @@ pub(super) fn shards(session: &Session) -> Result<Vec<Series>> {
                 let mut row = bucket_row(&database, policy, &bucket);
                 let group = std::mem::replace(&mut row[0], Value::Unsigned(set.id.0.into()));
                 row.insert(3, group);
-                let nodes: Vec<_> = set.vnodes.iter().map(|vnode| vnode.node.0.to_string()).collect();
+                let nodes: Vec<_> =
+                    set.vnodes.iter().map(|vnode| vnode.node.0.to_string()).collect();
                 row.push(nodes.join(",").into());
                 rows.push(row);
             }
@@ -106,7 +107,10 @@ pub(super) fn diagnostics(session: &Session, module: &str) -> Vec<Series> {
     all
 }
 
-fn buckets<'a>(catalog: &'a Catalog, database: &Database) -> Vec<(RetentionPolicy<'a>, Arc<Bucket>)> {
+fn buckets<'a>(
+    catalog: &'a Catalog,
+    database: &Database,
+) -> Vec<(RetentionPolicy<'a>, Arc<Bucket>)> {
     let of_policy = |policy: RetentionPolicy<'a>| {
         let buckets = catalog.buckets(policy.database.id, model::TimeRange::ALL);
         buckets.into_iter().map(move |bucket| (policy, bucket))
@@ -120,8 +124,11 @@ fn bucket_row(database: &Database, policy: RetentionPolicy<'_>, bucket: &Bucket)
         Span::Infinite => end,
         Span::Ns(ttl) => end.saturating_add(ttl),
     };
-    let mut row =
-        vec![Value::Unsigned(bucket.id.0.into()), database.name.as_str().into(), policy.name.into()];
+    let mut row = vec![
+        Value::Unsigned(bucket.id.0.into()),
+        database.name.as_str().into(),
+        policy.name.into(),
+    ];
     row.extend([bucket.times.min, end, expiry].map(|time| format_time(time, None).into()));
     row
 }

@@ -19,6 +19,7 @@ use sql::statement::Statement;
 use values::error::{Error, Result};
 use values::quoting;
 
+use super::select::tables::key_of;
 use super::{Defaults, invalid, policies, select};
 
 /// The variable that stands for the name of the measurement.
@@ -185,19 +186,17 @@ impl Table {
 
     /// Returns the keys of its tags as senders write them, sorted.
     pub(super) fn tag_keys(&self) -> Vec<&str> {
-        let keys: BTreeSet<_> = self.schema.tags().map(tag_key).collect();
+        let keys: BTreeSet<_> = self.schema.tags().map(|tag| key_of(&self.schema, tag)).collect();
         keys.into_iter().collect()
     }
 
     /// Returns the keys of its fields as senders write them, and their types.
     pub(super) fn fields(&self) -> impl Iterator<Item = (&str, ValueType)> {
-        self.schema.fields().map(|(field, value_type)| {
-            (field.name.strip_suffix("::field").unwrap_or(&field.name), value_type)
-        })
+        self.schema.fields().map(|(field, value_type)| (key_of(&self.schema, field), value_type))
     }
 
     pub(super) fn tag(&self, key: &str) -> Option<&Column> {
-        self.schema.tags().find(|tag| tag_key(tag) == key)
+        self.schema.tags().find(|tag| key_of(&self.schema, tag) == key)
     }
 
     /// Calls `visit` with the values of `keys` in the series that have rows which meet a condition. The same
@@ -294,14 +293,11 @@ impl Budget {
         }
         self.bytes += text.len() + ENTRY_BYTES;
         if self.bytes > COLLECTED_BYTES_MAX {
-            let message = format!("the series of this statement exceed {COLLECTED_BYTES_MAX} bytes");
+            let message =
+                format!("the series of this statement exceed {COLLECTED_BYTES_MAX} bytes");
             return Err(Error::new("54000", message).hint("narrow it with FROM or WHERE"));
         }
         set.insert(text.to_owned());
         Ok(())
     }
-}
-
-fn tag_key(tag: &Column) -> &str {
-    tag.name.strip_suffix("::tag").unwrap_or(&tag.name)
 }

@@ -34,7 +34,11 @@ pub(crate) fn database(session: &Session, name: &str) -> Result<Arc<Database>> {
 }
 
 /// Finds the database that holds the rows of a retention policy; no policy or an empty name means the default.
-pub(crate) fn resolve(session: &Session, name: &str, policy: Option<&str>) -> Result<Arc<Database>> {
+pub(crate) fn resolve(
+    session: &Session,
+    name: &str,
+    policy: Option<&str>,
+) -> Result<Arc<Database>> {
     let database = database(session, name)?;
     let found = session.catalog().retention_policy(&database, policy).cloned();
     found.ok_or_else(|| policy_not_found(&database, policy))
@@ -169,7 +173,8 @@ pub(super) async fn alter_policy(
     name: &str,
     policy: &PolicyOptions,
 ) -> Result<()> {
-    let (database, holder) = (database(session, name)?, resolve(session, name, Some(&policy.name))?);
+    let (database, holder) =
+        (database(session, name)?, resolve(session, name, Some(&policy.name))?);
     let changed = if policy.default { database.id } else { holder.id };
     session.check(Need::Define(Object::database(changed)))?;
     let before = Terms::of(&holder);
@@ -274,7 +279,8 @@ impl Terms {
             retention.replication = replication;
         }
         let database = holder.id;
-        commands.extend(changes.into_iter().map(|change| Command::AlterDatabase { database, change }));
+        commands
+            .extend(changes.into_iter().map(|change| Command::AlterDatabase { database, change }));
         retention
     }
 }

@@ -5,7 +5,7 @@
 mod batch;
 mod read;
 mod sql;
-mod tables;
+pub(super) mod tables;
 
 use std::sync::Arc;
 

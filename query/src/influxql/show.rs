@@ -135,7 +135,11 @@ pub(super) async fn tag_values(
     Ok(series)
 }
 
-pub(super) fn field_keys(session: &Session, show: &Show, defaults: &Defaults) -> Result<Vec<Series>> {
+pub(super) fn field_keys(
+    session: &Session,
+    show: &Show,
+    defaults: &Defaults,
+) -> Result<Vec<Series>> {
     let found = shown(session, show, defaults, Policies::Named)?;
     let series = found.iter().filter_map(|(name, tables)| {
         let fields = tables.iter().flat_map(Table::fields);

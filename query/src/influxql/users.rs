@@ -18,7 +18,8 @@ use super::{define, listing, policies};
 pub(super) fn list(session: &Session) -> Result<Vec<Series>> {
     session.check(Need::Administer)?;
     let catalog = session.catalog();
-    let rows = catalog.users().map(|user| vec![user.name.as_str().into(), Value::Boolean(user.admin)]);
+    let rows =
+        catalog.users().map(|user| vec![user.name.as_str().into(), Value::Boolean(user.admin)]);
     Ok(vec![listing("", &["user", "admin"], rows)])
 }
 
@@ -63,7 +64,8 @@ pub(super) async fn create(
     } else {
         let password = Some(password.to_owned());
         let options = UserOptions { password, admin: Some(admin), ..UserOptions::default() };
-        let create = Definition::CreateUser { name: name.to_owned(), if_not_exists: false, options };
+        let create =
+            Definition::CreateUser { name: name.to_owned(), if_not_exists: false, options };
         define(session, create).await?;
     }
     let (user, tenant) = (user(session, name)?, tenant(session)?);
@@ -143,7 +145,8 @@ async fn change_grants(
     changes.extend(levels.iter().map(|&(level, revoke)| {
         TenantChange::Grant(name.to_owned(), GrantChange { object, level, revoke })
     }));
-    let commands = changes.into_iter().map(|change| Command::AlterTenant { tenant: tenant.id, change });
+    let commands =
+        changes.into_iter().map(|change| Command::AlterTenant { tenant: tenant.id, change });
     session.submit_all(commands.collect()).await
 }
 

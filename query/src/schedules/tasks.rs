@@ -24,7 +24,7 @@ fn task<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>
     match kind {
         ScheduleKind::Rule => unsupported.boxed(),
 
-        ScheduleKind::ContinuousQuery => unsupported.boxed(),
+        ScheduleKind::ContinuousQuery => crate::influxql::continuous::run(session, run).boxed(),
 
         ScheduleKind::Backup => {
             crate::statements::backups::scheduled::run(session, &run.schedule).boxed()

@@ -191,22 +191,23 @@ fn database_options(p: &mut Parser<'_>) -> Parsed<Vec<AlterDatabaseOption>> {
     Ok(options)
 }
 
+const DATABASE_OPTIONS: [&str; 13] = [
+    "TTL",
+    "SHARD",
+    "VNODE_DURATION",
+    "REPLICA",
+    "PRECISION",
+    "STRICT_WRITE",
+    "RETENTION_POLICY",
+    "DEFAULT_RETENTION_POLICY",
+    "MAX_MEMCACHE_SIZE",
+    "MEMCACHE_PARTITIONS",
+    "WAL_MAX_FILE_SIZE",
+    "MAX_CACHE_READERS",
+    "PLACEMENT_POLICY",
+];
+
 fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
-    const KNOWN: [&str; 13] = [
-        "TTL",
-        "SHARD",
-        "VNODE_DURATION",
-        "REPLICA",
-        "PRECISION",
-        "STRICT_WRITE",
-        "RETENTION_POLICY",
-        "DEFAULT_RETENTION_POLICY",
-        "MAX_MEMCACHE_SIZE",
-        "MEMCACHE_PARTITIONS",
-        "WAL_MAX_FILE_SIZE",
-        "MAX_CACHE_READERS",
-        "PLACEMENT_POLICY",
-    ];
     let found = p.next_token();
     let option = found.token.to_string().to_ascii_uppercase();
     skip(p, &Token::Eq);
@@ -260,9 +261,9 @@ fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
         }
         other => {
             let error = Error::syntax(format!("unknown database option {other}"));
-            Err(match nearest(other, KNOWN.into_iter()) {
+            Err(match nearest(other, DATABASE_OPTIONS.into_iter()) {
                 Some(near) => error.hint(format!("perhaps you meant {near}")),
-                None => error.hint(format!("options are {}", KNOWN.join(", "))),
+                None => error.hint(format!("options are {}", DATABASE_OPTIONS.join(", "))),
             }
             .into())
         }

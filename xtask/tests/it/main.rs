@@ -78,6 +78,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "instance",
             "session",
             "backup",
+            "influxql",
         ],
     ),
     ("pg", &["model", "query"]),
@@ -182,7 +183,7 @@ fn folders_of_session_name_lower_folders_only() {
 
 #[test]
 fn folders_of_query_name_lower_folders_only() {
-    check_layers("query/src", &["supervision", "statements", "schedules"]);
+    check_layers("query/src", &["supervision", "statements", "influxql", "schedules"]);
 }
 
 /// Checks that each file names only its own folder and those before it.

@@ -128,7 +128,7 @@ fn planned(source: &Measurement, schema: &TableSchema) -> Table {
 }
 
 /// Returns a column's key. Line protocol adds a suffix where a tag and a field have the same key.
-fn key_of<'a>(schema: &TableSchema, column: &'a Column) -> &'a str {
+pub(crate) fn key_of<'a>(schema: &TableSchema, column: &'a Column) -> &'a str {
     let is_tag = column.kind == ColumnKind::Tag;
     let short = column.name.strip_suffix(if is_tag { "::tag" } else { "::field" });
     let is_free = |short: &&str| match schema.column(short).map(|other| other.kind) {

@@ -127,7 +127,8 @@ async fn define_retention(
     retention: Retention,
 ) -> Result<Output> {
     let (tenant, database) = (database.tenant, database.name.clone());
-    submit(session, Command::DefineRetention { tenant, database, retention }, "ALTER DATABASE").await
+    submit(session, Command::DefineRetention { tenant, database, retention }, "ALTER DATABASE")
+        .await
 }
 
 /// Returns the placement policy of that name; none where it is empty.
@@ -153,7 +154,10 @@ fn check_replicas(replicas: u32, catalog: &Catalog) -> Result<()> {
 }
 
 /// Reads the options of CREATE DATABASE.
-pub(crate) fn options_of(options: &[AlterDatabaseOption], catalog: &Catalog) -> Result<DatabaseOptions> {
+pub(crate) fn options_of(
+    options: &[AlterDatabaseOption],
+    catalog: &Catalog,
+) -> Result<DatabaseOptions> {
     let mut read = DatabaseOptions {
         ttl: Span::Infinite,
         shards: 1,

@@ -68,7 +68,8 @@ pub(super) fn check_restricted_drop(
     let catalog = session.catalog();
     let tables = catalog.relations(database.id).map(|table| &table.name);
     let policies = catalog.policy_databases(database).map(|policy| &policy.name);
-    let first = tables.chain(catalog.views(database.id).map(|view| &view.name)).chain(policies).next();
+    let first =
+        tables.chain(catalog.views(database.id).map(|view| &view.name)).chain(policies).next();
     let Some(first) = first.filter(|_| is_restricted) else { return Ok(()) };
     let message = format!("cannot drop schema \"{}\" because it has \"{first}\"", database.name);
     Err(Error::new("2BP01", message).hint("use DROP SCHEMA … CASCADE to drop its contents too"))
