@@ -179,12 +179,11 @@ impl Collector {
         meter.add(SERIES_BYTES + 2 * self.key.len() + tags * TEXT_BYTES + lists)?;
         let tags: Tags = (0..tags).map(|tag| batch.tag(tag, row).into()).collect();
         let has_all_tags = tags.len() == read.tags.len();
+        let filter =
+            if has_all_tags { read.filter.for_series(&tags) } else { Filter::constant(true) };
+        meter.add(filter.bytes())?;
         self.series.push(Stored {
-            filter: if has_all_tags {
-                read.filter.for_series(&tags)
-            } else {
-                Filter::constant(true)
-            },
+            filter,
             tags,
             times: Vec::new(),
             columns: vec![Column::default(); columns],

@@ -11,7 +11,7 @@ use crate::expression::{Call, DataType, Expr, Variable, Wildcard};
 use crate::operators::apply;
 use crate::statement::Field;
 
-/// The number of fields of a query once its wildcards are expanded.
+/// The number of fields of a statement and its subqueries once its wildcards are expanded.
 const FIELDS_MAX: usize = 10_000;
 
 /// The names that the sources of a query have.
@@ -23,8 +23,9 @@ struct Names {
     ranked: BTreeMap<String, DataType>,
 }
 
-pub(super) fn expand(query: &mut Query<'_>, tables: &[Table]) -> Result<()> {
-    query.subqueries.iter_mut().try_for_each(|subquery| expand(subquery, tables))?;
+/// `count` is the number of fields that were expanded so far.
+pub(super) fn expand(query: &mut Query<'_>, tables: &[Table], count: &mut usize) -> Result<()> {
+    query.subqueries.iter_mut().try_for_each(|subquery| expand(subquery, tables, count))?;
     let names = Names::of(query, tables);
     let fields = query.fields.iter_mut().map(|field| &mut field.expr);
     for expr in fields.chain(&mut query.condition) {
@@ -38,10 +39,11 @@ pub(super) fn expand(query: &mut Query<'_>, tables: &[Table]) -> Result<()> {
     let mut fields = Vec::new();
     for field in std::mem::take(&mut query.fields) {
         fields.extend(expand_field(field, &columns)?);
-        if fields.len() > FIELDS_MAX {
+        if *count + fields.len() > FIELDS_MAX {
             return Err(Error::Limit(format!("query selects more than {FIELDS_MAX} fields")));
         }
     }
+    *count += fields.len().max(1);
     query.fields = fields;
     let mut tags = BTreeSet::new();
     for dimension in &query.dimensions {

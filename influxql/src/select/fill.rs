@@ -40,7 +40,7 @@ impl Filler {
         let min = if min == TimeRange::ALL.min { oldest } else { min.min(oldest) };
         let max = if max == TimeRange::ALL.max { newest } else { max.max(newest) };
         let limit = self.limit.unwrap_or(usize::MAX);
-        let count = max.abs_diff(min) / windows.interval.unsigned_abs() + 1;
+        let count = (max.abs_diff(min) / windows.interval.unsigned_abs()).saturating_add(1);
         let count = usize::try_from(count).unwrap_or(usize::MAX).min(limit);
         if count > WINDOWS_MAX {
             let message = format!("max-select-buckets limit exceeded: ({count}/{WINDOWS_MAX})");
@@ -53,7 +53,8 @@ impl Filler {
         let mut points = points.into_iter().peekable();
         let mut filled: Vec<Point> = Vec::with_capacity(count + 1);
         let mut previous = None;
-        for window in all.take(limit) {
+        // Changes of the clocks make some windows shorter, but never most.
+        for window in all.take(limit.min(2 * count + 2)) {
             let is_due = |point: &Point| {
                 if ascending { point.time <= window.max } else { point.time >= window.min }
             };

@@ -125,6 +125,14 @@ impl Filter {
         }
     }
 
+    /// Returns about how much memory a copy takes.
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Self::All(parts) | Self::Any(parts) => parts.iter().map(Self::bytes).sum(),
+            _ => size_of::<Self>(),
+        }
+    }
+
     pub(super) fn tests_only_tags(&self) -> bool {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().all(Self::tests_only_tags),

@@ -16,8 +16,10 @@ use crate::expression::{DataType, Expr, Variable};
 use crate::statement::{Field, Fill, Select};
 use crate::time::Zone;
 
-/// The number of pairs of a function and a table or subquery that it reads.
-const FEEDS_MAX: usize = 200_000;
+/// The size of a plan: for each function and source, the variables and the terms of the condition.
+const TERMS_MAX: usize = 2_000_000;
+/// The number of measurements and patterns that a statement names.
+const SOURCES_MAX: usize = 1_000;
 /// The number of subqueries; one that is needed with other times or tags counts again.
 const LEVELS_MAX: usize = 1_000;
 
@@ -117,7 +119,7 @@ pub(super) struct Planner<'a> {
     queries: Vec<&'a Query<'a>>,
     /// For each table, its reads with what they were made for.
     purposes: Vec<Vec<(Purpose, usize)>>,
-    feeds: usize,
+    terms: usize,
 }
 
 /// Functions with the same purpose share a read.
@@ -132,8 +134,11 @@ struct Purpose {
 impl Plan {
     /// Plans a statement. `tables` has the measurements that its sources name; `now` is `now()`.
     pub fn new(select: &Select, now: i64, tables: &[Table]) -> Result<Self> {
+        if select.measurements().len() > SOURCES_MAX {
+            return Err(Error::Limit(format!("query names more than {SOURCES_MAX} measurements")));
+        }
         let mut query = check(select, now)?;
-        expand(&mut query, tables)?;
+        expand(&mut query, tables, &mut 0)?;
         query.fields.iter().try_for_each(|field| type_of(&field.expr).map(drop))?;
         let (mut shown, mut written_tags) = (query.columns(), Vec::new());
         if select.target.is_some() {
@@ -157,7 +162,7 @@ impl Plan {
             bounds: TimeRange::ALL,
             queries: Vec::new(),
             purposes: tables.iter().map(|_| Vec::new()).collect(),
-            feeds: 0,
+            terms: 0,
         };
         let scope = planner.scope(&query, None);
         planner.bounds = planner.widened(&scope, query.lookback).windows.times;
@@ -169,6 +174,23 @@ impl Plan {
     #[must_use]
     pub fn forecasts(&self) -> bool {
         self.levels.iter().flat_map(|level| &level.calls).any(|(node, _)| node.forecasts())
+    }
+
+    /// Returns whether the results for consecutive parts of the time range make up the whole result.
+    #[must_use]
+    pub fn is_divisible(&self, select: &Select) -> bool {
+        let is_one_series =
+            self.tags.is_empty() && self.names.iter().all(|name| *name == self.names[0]);
+        let counts = [select.limit, select.offset, select.series_limit, select.series_offset];
+        matches!(&self.levels[..], [level] if matches!(level.calls[..], [(Node::Points(_), _)]))
+            && counts == [0; 4]
+            && select.fill != Fill::Previous
+            && (is_one_series || select.target.is_some())
+    }
+
+    /// Limits a divisible plan to a part of its time range.
+    pub fn restrict(&mut self, times: TimeRange) {
+        self.reads.iter_mut().for_each(|read| read.times = read.times.intersect(times));
     }
 
     /// Returns what must be read.
@@ -208,29 +230,30 @@ impl<'a> Planner<'a> {
         wanted: Wanted<'_>,
     ) -> Result<Input> {
         let mut input = Input::default();
-        let tables = self.tables;
+        let (tables, mut terms) = (self.tables, 1 + wanted.auxiliary.len());
+        query.condition.iter().for_each(|condition| condition.walk(&mut |_| terms += 1));
         for source in &query.measurements {
             for (index, table) in
                 tables.iter().enumerate().filter(|(_, table)| table.is_named_by(source))
             {
                 if let Some(feed) = self.table_feed(query, scope, index, wanted) {
-                    self.count_feed()?;
+                    self.grow(terms)?;
                     input.tables.entry(table.name.clone()).or_default().push(feed);
                 }
             }
         }
         for subquery in &query.subqueries {
-            self.count_feed()?;
+            self.grow(terms)?;
             input.subqueries.extend(self.subquery_feed(query, subquery, scope, wanted)?);
         }
         Ok(input)
     }
 
-    fn count_feed(&mut self) -> Result<()> {
-        self.feeds += 1;
-        if self.feeds > FEEDS_MAX {
+    fn grow(&mut self, terms: usize) -> Result<()> {
+        self.terms += terms;
+        if self.terms > TERMS_MAX {
             return Err(Error::Limit(format!(
-                "query reads more than {FEEDS_MAX} fields of measurements"
+                "query has more than {TERMS_MAX} terms once it is applied to all its measurements"
             )));
         }
         Ok(())

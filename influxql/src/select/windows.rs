@@ -37,21 +37,20 @@ impl Windows {
     }
 
     fn by_clock(&self, time: i64) -> TimeRange {
-        let offset_at = |time| self.zone.as_ref().map_or(0, |zone| zone.offset_at(time));
-        let shifted = time.saturating_sub(self.offset);
+        let narrow = |wide: i128| wide.clamp(i64::MIN.into(), i64::MAX.into()) as i64;
+        let offset_at =
+            |time| i128::from(self.zone.as_ref().map_or(0, |zone| zone.offset_at(narrow(time))));
+        let (interval, offset) = (i128::from(self.interval), i128::from(self.offset));
+        let shifted = i128::from(time) - offset;
         let ahead = offset_at(shifted);
-        let local = i128::from(shifted) + i128::from(ahead);
-        let elapsed = local.rem_euclid(self.interval.into()) as i64;
+        let start = shifted - (shifted + ahead).rem_euclid(interval);
+        let end = start + interval;
         // A window in which the clocks are changed is as much longer or shorter.
-        let change = |edge| Some(ahead - offset_at(edge)).filter(|by| by.abs() < self.interval);
-        let start = shifted.saturating_sub(elapsed);
-        let start = start.saturating_add(change(start).unwrap_or(0));
-        let end = shifted.saturating_add(self.interval - elapsed);
-        let moves = |by: &i64| *by > 0 || offset_at(end.saturating_add(*by)) == offset_at(end);
-        let end = end.saturating_add(change(end).filter(moves).unwrap_or(0));
+        let change = |edge| Some(ahead - offset_at(edge)).filter(|by| by.abs() < interval);
+        let moves = |by: &i128| *by > 0 || offset_at(end + by) == offset_at(end);
         TimeRange {
-            min: start.saturating_add(self.offset).min(time),
-            max: end.saturating_add(self.offset).saturating_sub(1).max(time),
+            min: narrow(start + change(start).unwrap_or(0) + offset).min(time),
+            max: narrow(end + change(end).filter(moves).unwrap_or(0) + offset - 1).max(time),
         }
     }
 

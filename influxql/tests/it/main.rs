@@ -6,5 +6,7 @@
     reason = "tests stop where they do not get what they want"
 )]
 
+mod select;
 mod store;
 mod suite;
+mod syntax;

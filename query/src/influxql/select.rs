@@ -1,9 +1,10 @@
 //! SELECT: the crate `influxql` plans and evaluates it, and SQL reads what the plan needs.
 //!
-//! What was read is held until the last series is returned, and counts against the tenant's memory.
+//! What was read is held until its last series is returned, and counts against the tenant's memory.
 
 mod batch;
 mod read;
+mod slices;
 mod sql;
 pub(super) mod tables;
 
@@ -26,39 +27,68 @@ use self::tables::Tables;
 const INLINE_BYTES_MAX: usize = 1 << 20;
 /// Series are evaluated until they have this many values, and then handed on.
 const STEP_VALUES: usize = 50_000;
+/// Rows that take more than this are read in slices of time, where the statement allows it.
+const SLICE_BYTES_MAX: usize = 64 << 20;
+const OUT_OF_MEMORY: &str = "53200";
+
+type Pieces = BoxStream<'static, Result<Series>>;
+
+/// A statement that is being answered.
+struct Query {
+    session: Arc<Session>,
+    select: Select,
+    now: i64,
+    tables: Tables,
+}
 
 /// Reads what a statement needs and returns its series, long ones in several pieces.
 ///
 /// The sources must name their databases and retention policies.
-pub(crate) async fn run(
-    session: &Arc<Session>,
-    select: &Select,
-    now: i64,
-) -> Result<BoxStream<'static, Result<Series>>> {
+pub(crate) async fn run(session: &Arc<Session>, select: &Select, now: i64) -> Result<Pieces> {
     let tables = Tables::find(session, select).await?;
     let plan = Plan::new(select, now, &tables.schemas).map_err(error)?;
-    let abandoned = CancellationToken::new();
-    let until_dropped = abandoned.clone().drop_guard();
-    let mut meter = meter(session, abandoned);
-    let (session, threads) = (Arc::clone(session), session.database().query_threads().clone());
-    let read = async move {
-        let mut collectors = Vec::new();
-        for read in plan.reads() {
-            collectors.push(Reader::new(&session, &tables, read).collect(&mut meter).await?);
-        }
-        let is_light = meter.bytes() <= INLINE_BYTES_MAX && !plan.forecasts();
-        step(Answer::new(plan, collectors, meter), is_light).await
-    };
-    let (first, rest) = run_inline_first(&threads, read).await?;
-    let later = stream::try_unfold(rest, move |rest| {
-        let (threads, _until_dropped) = (threads.clone(), &until_dropped);
-        async move {
-            let Some(answer) = rest else { return Ok(None) };
-            run_inline_first(&threads, step(answer, false)).await.map(Some)
-        }
-    });
-    let steps = stream::once(async { Ok::<_, Error>(first) }).chain(later);
-    Ok(steps.map_ok(|series| stream::iter(series).map(Ok)).try_flatten().boxed())
+    let query =
+        Arc::new(Query { session: Arc::clone(session), select: select.clone(), now, tables });
+    if !plan.is_divisible(select) {
+        return query.answer(plan, usize::MAX).await;
+    }
+    match query.answer(plan, SLICE_BYTES_MAX).await {
+        Err(error) if error.sqlstate == OUT_OF_MEMORY => slices::answer(query).await,
+        answer => answer,
+    }
+}
+
+impl Query {
+    fn plan(&self) -> Result<Plan> {
+        Plan::new(&self.select, self.now, &self.tables.schemas).map_err(error)
+    }
+
+    /// Reads what a plan needs, unless that is more than `bytes_max`, and starts to evaluate it.
+    async fn answer(self: &Arc<Self>, plan: Plan, bytes_max: usize) -> Result<Pieces> {
+        let abandoned = CancellationToken::new();
+        let until_dropped = abandoned.clone().drop_guard();
+        let mut meter = meter(&self.session, abandoned);
+        let (query, threads) = (Arc::clone(self), self.session.database().query_threads().clone());
+        let read = async move {
+            let mut collectors = Vec::new();
+            for read in plan.reads() {
+                let reader = Reader::new(&query.session, &query.tables, read).at_most(bytes_max);
+                collectors.push(reader.collect(&mut meter).await?);
+            }
+            let is_light = meter.bytes() <= INLINE_BYTES_MAX && !plan.forecasts();
+            step(Answer::new(plan, collectors, meter), is_light).await
+        };
+        let (first, rest) = run_inline_first(&threads, read).await?;
+        let later = stream::try_unfold(rest, move |rest| {
+            let (threads, _until_dropped) = (threads.clone(), &until_dropped);
+            async move {
+                let Some(answer) = rest else { return Ok(None) };
+                run_inline_first(&threads, step(answer, false)).await.map(Some)
+            }
+        });
+        let steps = stream::once(async { Ok::<_, Error>(first) }).chain(later);
+        Ok(steps.map_ok(|series| stream::iter(series).map(Ok)).try_flatten().boxed())
+    }
 }
 
 /// Returns the SQL that a statement reads with. With `analyze` it also runs the statement.
@@ -91,7 +121,7 @@ pub(crate) fn error(error: influxql::Error) -> Error {
     let sqlstate = match error {
         influxql::Error::Invalid(_) => "42601",
         influxql::Error::Limit(_) => "54000",
-        influxql::Error::Memory(_) => "53200",
+        influxql::Error::Memory(_) => OUT_OF_MEMORY,
         influxql::Error::Interrupted => "57014",
     };
     Error::new(sqlstate, error.to_string())

@@ -14,9 +14,9 @@ use session::Session;
 use values::error::{Error, Result};
 
 use super::batch::ArrowBatch;
-use super::error;
 use super::sql::{EndTimes, Query, Writer};
 use super::tables::Tables;
+use super::{OUT_OF_MEMORY, error};
 
 /// With `off`, SQL tests only the time, and the evaluator does all else.
 const PUSHDOWN: &str = "influxql.pushdown";
@@ -30,6 +30,8 @@ pub(super) struct Reader<'a> {
     /// The intervals by which SQL aggregates, if it does.
     grid: Option<Grid>,
     shortcut: Option<Shortcut>,
+    /// Reading rows fails once the statement holds more.
+    bytes_max: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -55,7 +57,18 @@ impl<'a> Reader<'a> {
             Shortcut::LastRows => is_exact && table.has_key(),
             Shortcut::Windows { .. } => pushes_down,
         });
-        Self { session, read, sql, grid, shortcut }
+        Self { session, read, sql, grid, shortcut, bytes_max: usize::MAX }
+    }
+
+    pub(super) fn at_most(self, bytes_max: usize) -> Self {
+        Self { bytes_max, ..self }
+    }
+
+    /// Returns the times of the oldest and the newest row, if there are any.
+    pub(super) async fn span(&self) -> Result<Option<TimeRange>> {
+        let (min, max) =
+            (self.time(self.sql.edge(true)).await?, self.time(self.sql.edge(false)).await?);
+        Ok(min.zip(max).map(|(min, max)| TimeRange { min, max }))
     }
 
     /// Returns the lines that EXPLAIN shows.
@@ -151,6 +164,9 @@ impl<'a> Reader<'a> {
         while let Some(batch) = batches.try_next().await? {
             if batch.num_rows() > 0 {
                 collector.push_rows(&ArrowBatch::new(&batch, query.tags)?, meter).map_err(error)?;
+            }
+            if meter.bytes() > self.bytes_max {
+                return Err(Error::new(OUT_OF_MEMORY, "the rows do not fit into one slice"));
             }
         }
         Ok(collector)
