@@ -47,10 +47,21 @@ def postgres(fsync="off"):
 
 
 @contextlib.contextmanager
-def cnosdb(binary):
+def cnosdb_http(binary):
+    """Starts CnosDB and yields the URL of its HTTP API."""
+    with socket.socket() as reserved:
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{reserved.getsockname()[1]}"
+        with cnosdb(binary, address):
+            yield f"http://{address}"
+
+
+@contextlib.contextmanager
+def cnosdb(binary, http_address="127.0.0.1:0"):
     """Starts CnosDB and yields its URL."""
     with tempfile.TemporaryDirectory() as folder:
-        addresses = ["--pg-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"]
+        addresses = ["--pg-addr", "127.0.0.1:0", "--http-addr", http_address]
         command = [binary, "run", *addresses, "--log", "error,openraft=off", "--data-dir", folder]
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
             try:

@@ -27,6 +27,7 @@ mod full_disk;
 mod hostile;
 mod http;
 mod influxql;
+mod influxql_select;
 mod inserts;
 mod kill9;
 mod linear;
