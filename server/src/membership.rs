@@ -83,7 +83,7 @@ impl Membership {
     }
 
     async fn join(config: &Config, disk: &dyn Disk, identity: Identity) -> Result<Self, String> {
-        let secret = read_secret(disk, Path::new(&config.cluster.secret_file))?;
+        let secret = read_secret(Path::new(&config.cluster.secret_file))?;
         let addr = config.rpc_addr()?;
         check_reach(addr, config)?;
         let (listener, addr) = listen(addr).await?;
@@ -273,8 +273,9 @@ fn new_node(
     }
 }
 
-fn read_secret(disk: &dyn Disk, path: &Path) -> Result<Secret, String> {
-    let bytes = read_file(disk, path).map_err(|error| format!("{}: {error}", path.display()))?;
+/// Reads the cluster's secret. Not by [`Disk`], which opens files for writing too: containers mount secrets read-only.
+fn read_secret(path: &Path) -> Result<Secret, String> {
+    let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
     let secret = Secret::new(bytes.trim_ascii());
     secret.ok_or_else(|| {
         format!("{}: a secret has at least {SECRET_BYTES_MIN} bytes", path.display())
@@ -349,4 +350,14 @@ async fn bootstrap(client: &MetaClient) -> Result<(), String> {
     let verifier = verifier.map_err(|error| error.to_string())?;
     let made = client.submit(&Command::Bootstrap { verifier }).await;
     made.map(|_| ()).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_is_read_from_a_file_that_nobody_may_write() {
+        assert!(read_secret(Path::new("/proc/version")).is_ok());
+    }
 }
