@@ -46,6 +46,9 @@ struct ClusterFlags {
     /// Address other nodes connect to.
     #[arg(long, env = "CNOSDB_RPC_ADDR")]
     rpc_addr: Option<String>,
+    /// What other nodes are told instead, such as a name that stays when the IP address changes.
+    #[arg(long, env = "CNOSDB_ADVERTISED_ADDR")]
+    advertised_addr: Option<String>,
     /// Addresses of nodes of the cluster to join.
     #[arg(long, env = "CNOSDB_JOIN", value_delimiter = ',')]
     join: Option<Vec<String>>,
@@ -176,6 +179,7 @@ impl Cluster {
         put(&mut self.rpc_addr, flags.rpc_addr.as_ref());
         put(&mut self.join, flags.join.as_ref());
         put(&mut self.roles, flags.roles.as_ref());
+        put(&mut self.advertised_addr, flags.advertised_addr.as_ref());
         put(&mut self.secret_file, flags.cluster_secret_file.as_ref());
         put(&mut self.name, flags.node_name.as_ref());
         put(&mut self.zone, flags.zone.as_ref());
