@@ -23,6 +23,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("backup", &["model", "rowstore", "tskv", "meta", "cluster", "objects"]),
     ("intake", &["model"]),
     ("influxql", &[]),
+    ("promql", &[]),
     ("values", &["model", "intake"]),
     ("expressions", &["model", "intake", "values"]),
     ("sql", &["model", "meta", "values", "expressions"]),
@@ -60,6 +61,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "intake",
             "ordinary",
             "instance",
+            "promql",
         ],
     ),
     (
@@ -79,6 +81,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "session",
             "backup",
             "influxql",
+            "promql",
         ],
     ),
     ("pg", &["model", "query"]),
@@ -178,12 +181,12 @@ fn folders_of_instance_name_lower_folders_only() {
 
 #[test]
 fn folders_of_session_name_lower_folders_only() {
-    check_layers("session/src", &["state", "planning", "write"]);
+    check_layers("session/src", &["promql", "state", "planning", "write"]);
 }
 
 #[test]
 fn folders_of_query_name_lower_folders_only() {
-    check_layers("query/src", &["supervision", "statements", "influxql", "schedules"]);
+    check_layers("query/src", &["supervision", "statements", "promql", "influxql", "schedules"]);
 }
 
 /// Checks that each file names only its own folder and those before it.
