@@ -9,6 +9,7 @@
 //! |---------------|--------------------------------------------------------------------------------|
 //! | `schedules`   | running recording rules, continuous queries and regular backups when they are due |
 //! | `influxql`    | the statements of InfluxQL                                                     |
+//! | `promql`      | the requests of PromQL                                                         |
 //! | `statements`  | running and preparing a statement of SQL, and a file for each that is no query |
 //! | `supervision` | listing, counting, limits and cancelling, for statements of any language       |
 //!
@@ -17,6 +18,7 @@
 //! Change a statement: also touch `instance::access`, docs/sql/statements.md and sqllogictest/cases.
 
 pub mod influxql;
+pub mod promql;
 mod schedules;
 mod statements;
 mod supervision;

@@ -30,6 +30,7 @@ use values::error::{Error, Result, nearest};
 use values::named::{ObjectNames, SessionObjects};
 use values::time_zone::Zone;
 
+use crate::promql::Scope;
 use crate::state::advisory::Actor;
 use crate::state::notice::Notice;
 use crate::state::prepared::Kept;
@@ -392,6 +393,19 @@ impl Session {
         }
     }
 
+    /// Returns what a request of PromQL may read.
+    pub fn promql_scope(&self) -> Scope {
+        let from = self.settings.lock().read_from();
+        Scope {
+            instance: Arc::clone(&self.database),
+            catalog: self.catalog(),
+            identity: self.identity,
+            database_name: self.database_name(),
+            from,
+            pool: Arc::clone(&self.runtime().memory_pool),
+        }
+    }
+
     /// Makes the planner's state for one statement.
     pub fn state(&self) -> Result<SessionState> {
         self.state_with(&BoundValues::default())
@@ -456,6 +470,7 @@ impl Session {
         register_functions(&mut state, &names)?;
         advisory::register(&mut state, &self.actor)?;
         self.sequences.register(&mut state)?;
+        crate::promql::register(&mut state, self.promql_scope(), zone);
         state.config_mut().set_extension(self.row_scans());
         if self.transaction.lock().keeps_order {
             state.config_mut().options_mut().optimizer.enable_round_robin_repartition = false;

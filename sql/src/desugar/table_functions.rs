@@ -18,7 +18,7 @@ const SERIES: [&str; 2] = ["generate_series", "range"];
 const SUBSCRIPTS: &str = "generate_subscripts";
 
 /// Functions in FROM that give rows.
-const GIVE_ROWS: [&str; 3] = ["generate_series", "range", "unnest"];
+const GIVE_ROWS: [&str; 4] = ["generate_series", "promql", "range", "unnest"];
 
 /// Functions that give the rows of a table of pg_catalog, and that table.
 const TABLES: [(&str, &str); 9] = [

@@ -1,0 +1,54 @@
+//! Runs PromQL over the series tables of a database. The language itself is the crate `promql`.
+//!
+//! | module           | holds                                                      |
+//! |------------------|------------------------------------------------------------|
+//! | `metrics`        | which tables and fields a selector means, and the rights   |
+//! | `scans`          | opens the scans of those tables                            |
+//! | `cursor`         | the rows of a scan, series by series                       |
+//! | `reading`        | evaluates a query over its scans, on several threads       |
+//! | `listing`        | series, label names and label values, without samples      |
+//! | `table_function` | `promql()` in SQL                                          |
+
+mod cursor;
+mod listing;
+mod metrics;
+mod reading;
+mod scans;
+mod table_function;
+
+use std::sync::Arc;
+
+use cluster::ReadFrom;
+use datafusion::execution::memory_pool::MemoryPool;
+use instance::access::Identity;
+use instance::database::Database;
+use meta::Catalog;
+use values::error::Error;
+
+pub use listing::Listed;
+pub use metrics::{VALUE, label_of, tag_of};
+pub use reading::Evaluated;
+pub(crate) use table_function::register;
+
+/// What one request may read, and within which limits.
+#[derive(Clone, Debug)]
+pub struct Scope {
+    pub(crate) instance: Arc<Database>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) identity: Identity,
+    pub(crate) database_name: String,
+    pub(crate) from: ReadFrom,
+    /// The tenant's memory.
+    pub(crate) pool: Arc<dyn MemoryPool>,
+}
+
+/// Gives an error of the language its SQLSTATE.
+pub fn error(error: promql::Error) -> Error {
+    let sqlstate = match error {
+        promql::Error::Invalid(_) => "42601",
+        promql::Error::Execution(_) => "22000",
+        promql::Error::Limit(_) => "54000",
+        promql::Error::Stopped => "57014",
+    };
+    Error::new(sqlstate, error.to_string())
+}

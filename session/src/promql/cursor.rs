@@ -1,0 +1,192 @@
+//! Cuts the batches of a scan into series. The rows of a series are contiguous in a scan, and may span batches.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use cluster::Scan;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, Float64Type, TimestampNanosecondType, UInt32Type};
+use datafusion::arrow::record_batch::RecordBatch;
+use execution::storage_error::storage_error;
+use promql::{Budget, Labels, STALE};
+use values::error::Result;
+
+use crate::promql::error;
+use crate::promql::metrics::{Metric, Selected};
+use crate::promql::scans::{MS_NS, is_pushed};
+
+/// The values of the tags of a stored series.
+pub(super) type Key = Vec<Option<Arc<str>>>;
+
+/// A position at the start of a series.
+pub(super) struct Cursor<'a> {
+    scan: Scan,
+    budget: &'a Budget,
+    /// The batch of the next row; `None` at the end.
+    batch: Option<RecordBatch>,
+    row: usize,
+    key: Key,
+}
+
+/// The rows of one series. NULL is [`STALE`].
+#[derive(Default)]
+pub(super) struct Samples {
+    pub(super) times_ms: Vec<i64>,
+    /// A column for each metric.
+    pub(super) columns: Vec<Vec<f64>>,
+    counted_rows: usize,
+}
+
+impl<'a> Cursor<'a> {
+    /// Begins to read a scan that has so many tags.
+    pub(super) fn new(scan: Scan, tags: usize, budget: &'a Budget) -> Result<Self> {
+        let mut cursor = Self { scan, budget, batch: None, row: 0, key: vec![None; tags] };
+        cursor.next_batch()?;
+        cursor.read_key();
+        Ok(cursor)
+    }
+
+    /// Returns the tags of the next series, unless the scan has ended.
+    pub(super) fn key(&self) -> Option<&Key> {
+        self.batch.as_ref().map(|_| &self.key)
+    }
+
+    /// Moves past the next series, and appends its rows to the samples, if there are any.
+    pub(super) fn advance(&mut self, mut samples: Option<&mut Samples>) -> Result<()> {
+        while let Some(batch) = &self.batch {
+            let end = self.end_of_series(batch);
+            if let Some(samples) = &mut samples {
+                samples.append(batch, self.row..end, self.budget)?;
+            }
+            self.row = end;
+            if end == batch.num_rows() {
+                self.next_batch()?;
+            }
+            // The numbers of series may begin anew in each batch, so only the texts tell.
+            if self.read_key() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves to the next row that has other tags. Unlike [`Self::advance`] it works on a scan of only some of the tags.
+    pub(super) fn skip_equal_rows(&mut self) -> Result<()> {
+        while let Some(batch) = &self.batch {
+            self.row += 1;
+            if self.row == batch.num_rows() {
+                self.next_batch()?;
+            }
+            if self.read_key() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn next_batch(&mut self) -> Result<()> {
+        loop {
+            self.budget.check().map_err(error)?;
+            (self.batch, self.row) = (self.scan.next_batch().map_err(storage_error)?, 0);
+            if self.batch.as_ref().is_none_or(|batch| batch.num_rows() > 0) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Makes the key that of the next row. Returns whether it changed.
+    fn read_key(&mut self) -> bool {
+        let Some(batch) = &self.batch else { return true };
+        let mut has_changed = false;
+        for (value, column) in self.key.iter_mut().zip(&batch.columns()[1..]) {
+            let text = text_at(column, self.row);
+            if value.as_deref() != text {
+                (*value, has_changed) = (text.map(Arc::from), true);
+            }
+        }
+        has_changed
+    }
+
+    fn end_of_series(&self, batch: &RecordBatch) -> usize {
+        let tags = &batch.columns()[1..=self.key.len()];
+        if let Some(tag) = tags.first().and_then(|tag| tag.as_dictionary_opt::<UInt32Type>()) {
+            let numbers = &tag.keys().values()[self.row..];
+            return self.row + numbers.partition_point(|number| *number == numbers[0]);
+        }
+        // Other nodes send texts.
+        let (mut low, mut high) = (self.row + 1, batch.num_rows());
+        while low < high {
+            let middle = low.midpoint(high);
+            match tags.iter().zip(&self.key).all(|(tag, it)| text_at(tag, middle) == it.as_deref())
+            {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+        }
+        low
+    }
+}
+
+fn text_at(column: &ArrayRef, row: usize) -> Option<&str> {
+    let (texts, index) = match column.as_dictionary_opt::<UInt32Type>() {
+        Some(numbered) => (numbered.values(), numbered.key(row)?),
+        None => (column, row),
+    };
+    let texts = texts.as_string::<i32>();
+    texts.is_valid(index).then(|| texts.value(index))
+}
+
+impl Samples {
+    /// Makes room for the next series.
+    pub(super) fn reset(&mut self, metrics: usize) {
+        self.times_ms.clear();
+        self.columns.resize_with(metrics, Vec::new);
+        self.columns.iter_mut().for_each(Vec::clear);
+    }
+
+    fn append(&mut self, batch: &RecordBatch, rows: Range<usize>, budget: &Budget) -> Result<()> {
+        let more = (self.times_ms.len() + rows.len()).saturating_sub(self.counted_rows);
+        if more > 0 {
+            budget.take(more * (1 + self.columns.len()) * size_of::<f64>()).map_err(error)?;
+            self.counted_rows += more;
+        }
+        let times =
+            &batch.column(0).as_primitive::<TimestampNanosecondType>().values()[rows.clone()];
+        self.times_ms.extend(times.iter().map(|time| time.div_euclid(MS_NS)));
+        let fields = &batch.columns()[batch.num_columns() - self.columns.len()..];
+        for (column, field) in self.columns.iter_mut().zip(fields) {
+            match field.as_primitive_opt::<Float64Type>() {
+                Some(floats) if floats.null_count() == 0 => {
+                    column.extend_from_slice(&floats.values()[rows.clone()]);
+                }
+                _ => {
+                    let floats = cast(&field.slice(rows.start, rows.len()), &DataType::Float64)?;
+                    let floats = floats.as_primitive::<Float64Type>();
+                    column.extend(floats.iter().map(|value| value.unwrap_or(STALE)));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Selected {
+    /// Returns whether a series passes the matchers that storage does not answer.
+    pub(super) fn keeps(&self, key: &Key) -> bool {
+        let mut left = self.matchers.iter().filter(|(_, matcher)| !is_pushed(matcher));
+        left.all(|(id, matcher)| {
+            let found = self.tags.iter().zip(key).find(|((tag, _), _)| tag == id);
+            matcher.matches(found.and_then(|(_, value)| value.as_deref()).unwrap_or_default())
+        })
+    }
+
+    pub(super) fn labels(&self, metric: &Metric, key: &Key) -> Labels {
+        let mut pairs = Vec::with_capacity(metric.labels.len() + key.len());
+        pairs.extend_from_slice(&metric.labels);
+        for ((_, label), value) in self.tags.iter().zip(key) {
+            pairs.extend(value.clone().map(|value| (Arc::clone(label), value)));
+        }
+        Labels::new(pairs)
+    }
+}

@@ -1,0 +1,255 @@
+//! `promql(query [, time])` and `promql(query, start, end, step)` in FROM: a row for each sample of the result.
+//!
+//! The columns are `time`, one for each label that the result can have, and `value`. The scans are opened when the statement
+//! is planned, like those of tables, so they see the same data.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, Float64Array, StringArray, TimestampNanosecondArray};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::catalog::{Session, TableFunctionArgs, TableFunctionImpl, TableProvider};
+use datafusion::common::{DataFusionError, Result as PlanResult, ScalarValue};
+use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
+use datafusion::logical_expr::{Expr, TableType};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
+use execution::plan_nodes::PlannedPlan;
+use execution::scan_by;
+use execution::table::context::ScanContext;
+use futures::{StreamExt, TryStreamExt, stream};
+use promql::{Labels, Options, Query, Steps, Value, ValueType, parse_duration};
+use values::error::{Error, Result};
+use values::time_zone::{Zone, parse_instant};
+
+use crate::promql::metrics::Selected;
+use crate::promql::scans::{MS_NS, Opened};
+use crate::promql::{Scope, VALUE, error, label_of, tag_of};
+
+const USAGE: &str =
+    "write promql('query'), promql('query', time) or promql('query', start, end, step)";
+/// A batch ends with the first series that brings it to so many rows.
+const BATCH_ROWS: usize = 8_192;
+const DAY_MS: i64 = 86_400_000;
+
+/// Makes the function known to the planner of one statement.
+pub(crate) fn register(state: &mut SessionState, scope: Scope, zone: Zone) {
+    state.register_udtf("promql", Arc::new(PromqlFunction { scope, zone }));
+}
+
+#[derive(Debug)]
+struct PromqlFunction {
+    scope: Scope,
+    zone: Zone,
+}
+
+impl TableFunctionImpl for PromqlFunction {
+    fn call_with_args(
+        &self,
+        call: TableFunctionArgs<'_, '_>,
+    ) -> PlanResult<Arc<dyn TableProvider>> {
+        let began = call.session().execution_props().query_execution_start_time;
+        let now_ns = began.and_then(|began| began.timestamp_nanos_opt());
+        let query =
+            self.query(call.exprs(), now_ns.unwrap_or_else(|| self.scope.instance.now_ns()))?;
+        let selected = self.scope.select_all(&query)?;
+        let names = |tables: &Vec<Arc<Selected>>| -> BTreeSet<String> {
+            tables.iter().flat_map(|table| table.label_names()).map(str::to_owned).collect()
+        };
+        let labels = query.label_names(&selected.iter().map(names).collect::<Vec<_>>());
+        let mut fields = vec![Field::new("time", self.time_type(), false)];
+        fields.extend(labels.into_iter().map(|it| Field::new(tag_of(it), DataType::Utf8, true)));
+        fields.push(Field::new(VALUE, DataType::Float64, false));
+        let (scope, schema) = (self.scope.clone(), Arc::new(Schema::new(fields)));
+        Ok(Arc::new(PromqlTable { scope, query: Arc::new(query), selected, schema }))
+    }
+}
+
+impl PromqlFunction {
+    fn time_type(&self) -> DataType {
+        DataType::Timestamp(TimeUnit::Nanosecond, Some(self.zone.arrow().into()))
+    }
+
+    fn query(&self, arguments: &[Expr], now_ns: i64) -> Result<Query> {
+        let constant = |argument: &Expr| match argument {
+            Expr::Literal(value, _) if !value.is_null() => Ok(value.clone()),
+            _ => Err(invalid("the arguments of promql() must be constants other than NULL")),
+        };
+        let arguments = arguments.iter().map(constant).collect::<Result<Vec<_>>>()?;
+        let time_ms = |time| self.time_ms(time, now_ns);
+        let steps = match arguments.as_slice() {
+            [_] => Steps::instant(now_ns.div_euclid(MS_NS)),
+            [_, time] => Steps::instant(time_ms(time)?),
+            [_, start, end, step] => Steps::range(time_ms(start)?..=time_ms(end)?, step_ms(step)?)
+                .map_err(|problem| invalid(problem.to_string()))?,
+            _ => return Err(invalid("promql() takes 1, 2 or 4 arguments")),
+        };
+        let text = arguments[0].try_as_str().flatten();
+        let text = text.ok_or_else(|| invalid("the first argument of promql() must be text"))?;
+        let query = Query::new(text, steps, Options::default()).map_err(error)?;
+        if query.value_type() == ValueType::Text {
+            return Err(invalid("the query of promql() gives a string, which has no rows"));
+        }
+        Ok(query)
+    }
+
+    fn time_ms(&self, time: &ScalarValue, now_ns: i64) -> Result<i64> {
+        let time_ns = match (time.try_as_str().flatten(), time.data_type()) {
+            (Some(text), _) => parse_instant(text, &self.zone, now_ns),
+            (_, DataType::Timestamp(..) | DataType::Date32) => {
+                match time.cast_to(&self.time_type())? {
+                    ScalarValue::TimestampNanosecond(time_ns, _) => time_ns,
+                    _ => None,
+                }
+            }
+            _ => None,
+        };
+        let time_ns = time_ns.ok_or_else(|| invalid(format!("\"{time}\" is not a timestamp")))?;
+        Ok(time_ns.div_euclid(MS_NS))
+    }
+}
+
+fn invalid(message: impl Into<String>) -> Error {
+    Error::new("22023", message).hint(USAGE)
+}
+
+fn step_ms(step: &ScalarValue) -> Result<i64> {
+    let of_interval = |(months, days, ns): (i32, i32, i64)| {
+        (months == 0).then(|| i64::from(days) * DAY_MS + ns / MS_NS)
+    };
+    let step_ms = match (step, step.try_as_str().flatten()) {
+        (ScalarValue::IntervalMonthDayNano(Some(it)), _) => {
+            of_interval((it.months, it.days, it.nanoseconds))
+        }
+        (_, Some(text)) => {
+            parse_duration(text).or_else(|| of_interval(values::interval::parse(text)?))
+        }
+        _ => None,
+    };
+    step_ms
+        .ok_or_else(|| invalid(format!("the step \"{step}\" is not an interval of fixed length")))
+}
+
+#[derive(Debug)]
+struct PromqlTable {
+    scope: Scope,
+    query: Arc<Query>,
+    selected: Vec<Vec<Arc<Selected>>>,
+    schema: SchemaRef,
+}
+
+impl TableProvider for PromqlTable {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Temporary
+    }
+
+    scan_by!(plan_scan);
+}
+
+impl PromqlTable {
+    fn plan_scan<'a>(
+        &'a self,
+        state: &'a dyn Session,
+        projection: Option<&'a Vec<usize>>,
+        _filters: &'a [Expr],
+        limit: Option<usize>,
+    ) -> PlannedPlan<'a> {
+        Box::pin(async move {
+            let context = state.config().get_extension::<ScanContext>();
+            let context = context.unwrap_or_else(|| Arc::new(self.scope.scan_context()));
+            let opened = self.scope.open_all(&self.query, &self.selected, &context).await?.into();
+            let (scope, query, schema) =
+                (self.scope.clone(), Arc::clone(&self.query), self.schema());
+            let rows: Arc<dyn PartitionStream> =
+                Arc::new(PromqlRows { scope, query, opened, schema });
+            let plan = StreamingTableExec::try_new(
+                self.schema(),
+                vec![rows],
+                projection,
+                [],
+                false,
+                limit,
+            )?;
+            Ok(Arc::new(plan) as Arc<dyn ExecutionPlan>)
+        })
+    }
+}
+
+#[derive(Clone, Debug)]
+struct PromqlRows {
+    scope: Scope,
+    query: Arc<Query>,
+    opened: Arc<[Vec<Opened>]>,
+    schema: SchemaRef,
+}
+
+impl PartitionStream for PromqlRows {
+    fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let Self { scope, query, opened, schema } = self.clone();
+        let batches = async move {
+            let steps = query.steps();
+            let evaluated = scope.read(query, opened).await?;
+            let mut next = 0;
+            let batches = std::iter::from_fn(move || {
+                let value = &evaluated.answer().value;
+                let (mut series, mut rows) = (Vec::new(), 0);
+                while let Some(one) = series_at(value, next, steps).filter(|_| rows < BATCH_ROWS) {
+                    (rows, next) = (rows + one.1.len(), next + 1);
+                    series.push(one);
+                }
+                (rows > 0).then(|| batch(&schema, &series))
+            });
+            Ok::<_, DataFusionError>(stream::iter(batches))
+        };
+        let batches = stream::once(batches).try_flatten().boxed();
+        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), batches))
+    }
+}
+
+/// Labels, unless it is a scalar, and samples.
+type Rows<'a> = (Option<&'a Labels>, Vec<(i64, f64)>);
+
+fn series_at(value: &Value, index: usize, steps: Steps) -> Option<Rows<'_>> {
+    match value {
+        Value::Scalar(value) if index == 0 => Some((None, vec![(steps.time_ms(0), *value)])),
+        Value::Scalar(_) | Value::Text(_) => None,
+        Value::Series(all) => all.get(index).map(|series| {
+            let samples = series.points().map(|(step, value)| (steps.time_ms(step), value));
+            (Some(&series.labels), samples.collect())
+        }),
+        Value::Samples(all) => all.get(index).map(|it| (Some(&it.labels), it.samples.clone())),
+    }
+}
+
+fn batch(schema: &SchemaRef, all: &[Rows<'_>]) -> PlanResult<RecordBatch> {
+    let samples = || all.iter().flat_map(|(_, samples)| samples);
+    let column = |field: &Arc<Field>| -> ArrayRef {
+        match field.data_type() {
+            DataType::Float64 => Arc::new(Float64Array::from_iter_values(samples().map(|it| it.1))),
+            DataType::Utf8 => {
+                let texts = all.iter().flat_map(|(labels, samples)| {
+                    let text = labels.map(|labels| labels.get(label_of(field.name())));
+                    std::iter::repeat_n(text.filter(|text| !text.is_empty()), samples.len())
+                });
+                Arc::new(texts.collect::<StringArray>())
+            }
+            time => {
+                let times = samples().map(|(time_ms, _)| time_ms.saturating_mul(MS_NS));
+                Arc::new(
+                    TimestampNanosecondArray::from_iter_values(times).with_data_type(time.clone()),
+                )
+            }
+        }
+    };
+    Ok(RecordBatch::try_new(Arc::clone(schema), schema.fields().iter().map(column).collect())?)
+}
