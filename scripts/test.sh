@@ -16,10 +16,10 @@ if ! ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1; then
   apt-get update -qq
   DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends postgresql >/dev/null
 fi
-if ! command -v prometheus >/dev/null; then
-  echo "Installing Prometheus…"
+if ! command -v prometheus >/dev/null || ! command -v promtool >/dev/null || ! command -v vmalert >/dev/null; then
+  echo "Installing Prometheus and vmalert…"
   apt-get update -qq
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends prometheus >/dev/null
+  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends prometheus victoria-metrics >/dev/null
 fi
 if ! command -v influxd >/dev/null || ! command -v influx >/dev/null; then
   echo "Installing InfluxDB, whose answers ours are compared with…"

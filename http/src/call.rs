@@ -13,6 +13,7 @@ use crate::auth::{Doorkeeper, Parameters};
 use crate::body::{Bodies, Held, discard, unpacked};
 use crate::failure::Failure;
 use crate::metrics::Metrics;
+use crate::prometheus::metadata::Described;
 use crate::route::Route;
 
 /// What all requests share.
@@ -21,6 +22,7 @@ pub(crate) struct Shared {
     pub(crate) database: Arc<Database>,
     pub(crate) metrics: Metrics,
     pub(crate) bodies: Bodies,
+    pub(crate) described: Described,
 }
 
 /// Who a connection is with.

@@ -18,7 +18,10 @@ pub(crate) enum Dialect {
     Influx1,
     Influx2,
     OpenTsdb,
+    /// Remote write.
     Prometheus,
+    /// Prometheus' API for queries.
+    PromQl,
 }
 
 /// What a route failed with.
@@ -59,6 +62,10 @@ impl Failure {
     /// Returns whether who asks may not do it.
     pub(crate) fn is_denied(&self) -> bool {
         self.sqlstate == "42501"
+    }
+
+    pub(crate) fn is_missing_table(&self) -> bool {
+        self.sqlstate == "42P01"
     }
 
     /// Says why rows were refused: 400 for invalid rows. That includes series over the quota, which are not worth
@@ -161,6 +168,7 @@ impl Dialect {
             }
             (Self::Own | Self::Prometheus, _) | (_, None) => response,
             (Self::Influx1 | Self::Influx2, Some(failure)) => self.influx_failure(failure),
+            (Self::PromQl, Some(failure)) => promql_failure(failure),
             (Self::OpenTsdb, Some(failure)) => {
                 let mut body = failure.body();
                 body["error"] =
@@ -205,6 +213,22 @@ pub(crate) fn add_influx_error(response: &mut Response, message: &str) {
     if let Ok(message) = HeaderValue::try_from(message) {
         response.headers_mut().insert("x-influxdb-error", message);
     }
+}
+
+fn promql_failure(mut failure: Failure) -> Response {
+    let (status, error_type) = match failure.status.as_u16() {
+        408 if failure.message.ends_with("user request") => (499, "canceled"),
+        408 => (503, "timeout"),
+        413 | 422 => (422, "execution"),
+        404 => (404, "not_found"),
+        500 => (500, "internal"),
+        status @ (429 | 503) => (status, "unavailable"),
+        status => (status, "bad_data"),
+    };
+    failure.status = StatusCode::from_u16(status).unwrap_or(failure.status);
+    let Failure { message, sqlstate, .. } = &failure;
+    let body = json!({ "status": "error", "errorType": error_type, "error": message, "sqlstate": sqlstate });
+    failure.response(&body)
 }
 
 fn influx2_code(status: StatusCode) -> &'static str {

@@ -16,7 +16,7 @@
 //! | `write`   | the write routes of line protocol                                     |
 //! | `influxql` | InfluxDB's `/query`: parameters, JSON, CSV, chunks                   |
 //! | `samples` | samples of metrics, gathered into batches                             |
-//! | `prometheus` | remote write and remote read                                       |
+//! | `prometheus` | remote write, remote read, and the API for PromQL                  |
 //! | `opentsdb` | OpenTSDB's lines and JSON                                            |
 //! | `telnet`  | OpenTSDB's lines on a port of their own                               |
 //! | `metrics` | what was done, counted; `/metrics`                                    |

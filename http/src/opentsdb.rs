@@ -14,9 +14,10 @@ use crate::call::Call;
 use crate::failure::Failure;
 use crate::form::json_response;
 use crate::lines::Precision;
-use crate::samples::{Samples, Stored, label_of};
+use crate::samples::{Samples, Stored};
 use point::add_json;
 pub(crate) use point::add_line;
+use query::promql::label_of;
 
 /// The most points the answer names one by one.
 const REPORTED_MAX: usize = 100;

@@ -1,5 +1,7 @@
 //! Answers, packed as their reader accepts (RFC 9110, 12.5.3), while they stream.
 
+mod blocks;
+
 use std::io::{Result, Write};
 
 use axum::body::{Body, HttpBody};
@@ -21,6 +23,18 @@ const ZSTD_LEVEL: i32 = 3;
 const BROTLI_QUALITY: u32 = 4;
 const BROTLI_WINDOW: u32 = 20;
 const BROTLI_BUFFER: usize = 4 << 10;
+
+/// The most threads that write one answer, and the most that pack it.
+const THREADS_MAX: usize = 8;
+
+/// Marks a response whose body comes in pieces that are large enough to be packed apart.
+#[derive(Clone, Copy)]
+pub(crate) struct InLargePieces;
+
+/// Returns how many pieces of an answer are worked on at once.
+pub(crate) fn threads() -> usize {
+    tokio::runtime::Handle::current().metrics().num_workers().clamp(2, THREADS_MAX)
+}
 
 /// How bytes are packed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,6 +158,9 @@ pub(crate) async fn answers(request: Request, next: Next) -> Response {
     head.headers.remove(CONTENT_LENGTH);
     head.headers.insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
     head.headers.append(VARY, HeaderValue::from_static("accept-encoding"));
+    if coding == Coding::Gzip && head.extensions.get::<InLargePieces>().is_some() {
+        return Response::from_parts(head, Body::from_stream(blocks::gzip(body)));
+    }
     Response::from_parts(head, Body::from_stream(packed(body, packer)))
 }
 

@@ -1,16 +1,19 @@
-//! Prometheus' remote write and remote read: snappy around protocol buffers.
+//! Prometheus' remote write and remote read, which are snappy around protocol buffers, and its API for queries.
 //!
 //! A metric is a table, its labels are tags, its samples the field `value`. A staleness marker, a NaN of certain bits, says
 //! that a series has ended: it is kept as NULL, which aggregates leave out.
 
+pub(crate) mod api;
 mod chunks;
 mod messages;
+pub(crate) mod metadata;
 mod read;
 mod write;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_ENCODING;
 use prost::Message;
+use query::promql::NAME;
 
 use crate::body::snappy_block;
 use crate::call::Call;
@@ -18,7 +21,6 @@ use crate::failure::Failure;
 pub(crate) use read::read;
 pub(crate) use write::{check, is_remote_write, write};
 
-const NAME: &str = "__name__";
 const MS_NS: i64 = 1_000_000;
 /// The bits of a staleness marker; any other NaN is a value.
 const STALE: u64 = 0x7ff0_0000_0000_0002;

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
+use axum::http::Uri;
 use axum::middleware::Next;
 use axum::response::Response;
 use futures::StreamExt;
@@ -75,6 +76,28 @@ pub(crate) struct Routes {
     pub(crate) metrics: Metrics,
 }
 
+/// Rewrites `/db/<name>/path` to `/path?db=<name>`, for clients that can be given a URL but no parameter.
+pub(crate) fn move_database_to_query(uri: &mut Uri) {
+    let Some((name, path)) = uri.path().strip_prefix("/db/").and_then(|rest| rest.split_once('/'))
+    else {
+        return;
+    };
+    // These signs are plain in a path and not in a query.
+    let name = name.replace('&', "%26").replace('+', "%2B");
+    if let Ok(rewritten) = format!("/{path}?db={name}&{}", uri.query().unwrap_or_default()).parse()
+    {
+        *uri = rewritten;
+    }
+}
+
+/// Returns whether a path is that of a route, in which `{name}` stands for any text.
+fn fits(route: &str, path: &str) -> bool {
+    match route.split_once("{name}") {
+        Some((before, after)) => path.starts_with(before) && path.ends_with(after),
+        None => route == path,
+    }
+}
+
 /// Counts a request and its answer, which gets the dialect of its route.
 pub(crate) async fn count(
     State(routes): State<Routes>,
@@ -82,7 +105,7 @@ pub(crate) async fn count(
     next: Next,
 ) -> Response {
     let asked = request.uri().path();
-    let known = routes.known.iter().find(|(path, ..)| *path == asked);
+    let known = routes.known.iter().find(|(path, ..)| fits(path, asked));
     let (path, purpose, dialect) = known.copied().unwrap_or((OTHER, Purpose::Watch, Dialect::Own));
     let is_remote = purpose == Purpose::Write && is_remote_write(request.headers());
     let dialect = if dialect == Dialect::Own && is_remote { Dialect::Prometheus } else { dialect };

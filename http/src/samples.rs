@@ -5,12 +5,8 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Float64Array};
 use foldhash::fast::RandomState;
+use query::promql::VALUE;
 use query::{Error, RowBatch, Session, TagSet, Written};
-
-/// The field that holds a sample.
-pub(crate) const VALUE: &str = "value";
-/// Columns every table has; a label of that name gets an underscore before it.
-const TAKEN: [&str; 2] = ["time", VALUE];
 
 /// Samples of several metrics.
 #[derive(Debug, Default)]
@@ -31,22 +27,6 @@ struct Table {
     times: Vec<i64>,
     /// `None` where a series ends.
     values: Vec<Option<f64>>,
-}
-
-/// Returns the tag a label is kept as.
-pub(crate) fn tag_of<Text: AsRef<str> + From<String>>(label: Text) -> Text {
-    if TAKEN.contains(&label.as_ref().trim_start_matches('_')) {
-        return format!("_{}", label.as_ref()).into();
-    }
-    label
-}
-
-/// Returns the label a tag was.
-pub(crate) fn label_of(tag: &str) -> &str {
-    match tag.strip_prefix('_') {
-        Some(label) if TAKEN.contains(&label.trim_start_matches('_')) => label,
-        _ => tag,
-    }
 }
 
 impl Samples {
@@ -93,18 +73,5 @@ impl Table {
         let values: ArrayRef = Arc::new(Float64Array::from(self.values));
         let fields = vec![(VALUE.to_owned(), values)];
         RowBatch { table, series, row_series: self.row_series, times: self.times, fields }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn labels_that_are_columns_come_back_as_they_were() {
-        for label in ["value", "time", "_value", "le", "__name"] {
-            assert_eq!(label_of(&tag_of(label.to_owned())), label);
-            assert!(!TAKEN.contains(&tag_of(label.to_owned()).as_str()));
-        }
     }
 }

@@ -26,6 +26,8 @@ use crate::call::{PeerAddr, Shared};
 use crate::failure::Dialect;
 use crate::metrics::Metrics;
 use crate::origin::OwnNames;
+use crate::prometheus::api;
+use crate::prometheus::metadata::Described;
 use crate::route::{Purpose, Routes};
 use crate::sockets::{Port, accept};
 use crate::{
@@ -57,7 +59,7 @@ pub struct HttpConfig {
 
 /// Returns all paths that are served: what for, for whose clients, and by what.
 fn routes() -> Vec<(&'static str, Purpose, Dialect, MethodRouter<Arc<Shared>>)> {
-    use Dialect::{Influx1, Influx2, OpenTsdb, Own};
+    use Dialect::{Influx1, Influx2, OpenTsdb, Own, PromQl};
     use Purpose::{Query, Watch, Write};
     vec![
         ("/api/v1/write", Write, Own, post(write::own)),
@@ -68,6 +70,22 @@ fn routes() -> Vec<(&'static str, Purpose, Dialect, MethodRouter<Arc<Shared>>)> 
         ("/api/v1/prom/write", Write, Own, post(prometheus::write).get(prometheus::check)),
         ("/api/v1/prom/read", Query, Own, post(prometheus::read)),
         ("/api/v1/read", Query, Own, post(prometheus::read)),
+        ("/api/v1/query", Query, PromQl, get(api::query).post(api::query)),
+        ("/api/v1/query_range", Query, PromQl, get(api::query_range).post(api::query_range)),
+        ("/api/v1/query_exemplars", Query, PromQl, get(api::exemplars).post(api::exemplars)),
+        ("/api/v1/format_query", Query, PromQl, get(api::format_query).post(api::format_query)),
+        ("/api/v1/series", Query, PromQl, get(api::series).post(api::series)),
+        ("/api/v1/labels", Query, PromQl, get(api::labels).post(api::labels)),
+        (
+            "/api/v1/label/{name}/values",
+            Query,
+            PromQl,
+            get(api::label_values).post(api::label_values),
+        ),
+        ("/api/v1/metadata", Query, PromQl, get(api::metadata).post(api::metadata)),
+        ("/api/v1/rules", Query, PromQl, get(api::rules).post(api::rules)),
+        ("/api/v1/alerts", Query, PromQl, get(api::alerts).post(api::alerts)),
+        ("/api/v1/status/buildinfo", Query, PromQl, get(api::build_info).post(api::build_info)),
         ("/api/v1/opentsdb/write", Write, Own, post(opentsdb::lines)),
         ("/api/v1/opentsdb/put", Write, Own, post(opentsdb::put)),
         ("/api/put", Write, OpenTsdb, post(opentsdb::put)),
@@ -79,6 +97,8 @@ fn routes() -> Vec<(&'static str, Purpose, Dialect, MethodRouter<Arc<Shared>>)> 
         ("/api/v1/ping", Watch, Own, get(ping::ours)),
         ("/ping", Watch, Influx1, get(ping::influxdb)),
         ("/health", Watch, Influx2, get(ping::health)),
+        ("/-/healthy", Watch, Own, get(ping::ours)),
+        ("/-/ready", Watch, Own, get(ping::ours)),
         ("/ready", Watch, Influx2, get(ping::ready)),
     ]
 }
@@ -97,6 +117,7 @@ impl HttpServer {
         let doorkeeper = Doorkeeper::new(Arc::clone(&database), own_names);
         let counted = Routes { known, metrics: metrics.clone() };
         let bodies = Bodies::new(config.bodies_bytes_max);
+        let described = Described::default();
         let routes = routes
             .into_iter()
             .fold(Router::new(), |all, (path, .., route)| all.route(path, route))
@@ -104,7 +125,7 @@ impl HttpServer {
             .layer(from_fn_with_state(counted, route::count))
             .layer(from_fn_with_state(config.cors_origins.as_slice().into(), cors::allow))
             .layer(from_fn(request_id::name))
-            .with_state(Arc::new(Shared { doorkeeper, database, metrics, bodies }));
+            .with_state(Arc::new(Shared { doorkeeper, database, metrics, bodies, described }));
         Self(Port::open(|stop| serve(listener, routes, config, stop)))
     }
 
@@ -137,6 +158,7 @@ where
 {
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(PeerAddr(peer));
+        route::move_database_to_query(request.uri_mut());
         routes.clone().oneshot(request.map(Body::new))
     });
     let served = http1::Builder::new()

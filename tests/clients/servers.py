@@ -9,6 +9,7 @@ import socket
 import subprocess
 import tempfile
 import threading
+import urllib.request
 
 
 def url_of(port):
@@ -96,3 +97,34 @@ def influxdb():
                 yield "http://" + re.search(r"127\.0\.0\.1:\d+", listening)[0]
             finally:
                 server.kill()
+
+
+@contextlib.contextmanager
+def http_server(command, ready):
+    """Starts `command(folder, address)`, waits until the path `ready` answers, and yields its URL."""
+    with tempfile.TemporaryDirectory() as folder, socket.socket() as reserved:
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{reserved.getsockname()[1]}"
+        with subprocess.Popen(command(folder, address), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=folder) as server:
+            try:
+                for _ in range(1_200):
+                    with contextlib.suppress(OSError), urllib.request.urlopen(f"http://{address}{ready}"):
+                        break
+                    with contextlib.suppress(subprocess.TimeoutExpired):
+                        raise RuntimeError(f"{server.args[0]} ended with {server.wait(0.05)}")
+                yield f"http://{address}"
+            finally:
+                server.kill()
+
+
+def cnosdb_http(binary):
+    """Starts CnosDB and yields the URL of its HTTP port."""
+    binary = os.path.abspath(binary)
+    return http_server(lambda folder, address: [binary, "run", "--pg-addr", "127.0.0.1:0", "--http-addr", address, "--data-dir", folder], "/ping")
+
+
+def prometheus():
+    """Starts a Prometheus that scrapes nothing and takes remote writes, and yields its URL."""
+    options = [f"--config.file={os.devnull}", "--web.enable-remote-write-receiver"]
+    return http_server(lambda folder, address: ["prometheus", *options, f"--storage.tsdb.path={folder}", f"--web.listen-address={address}"], "/-/ready")

@@ -71,6 +71,7 @@ fn main() -> ExitCode {
                 && test("money_is_conserved", &[("CNOSDB_BANK_KILLS", "30")])
                 && test("killed_nodes_lose", &[("CNOSDB_NODE_KILLS", "60")])
                 && test("every_history_of_registers", &[("CNOSDB_HISTORIES", "200")])
+                && test("expressions_of_dashboards", &[("CNOSDB_PROMQL_EVERY", "1")])
                 && test("power_cuts_lose", &[("CNOSDB_POWER_CUTS", "100")])
                 && test("a_flipped_bit_anywhere", &[("CNOSDB_FLIPS", "5000")])
                 && test("a_server_with_a_flipped_bit", &[("CNOSDB_SERVER_FLIPS", "100")])

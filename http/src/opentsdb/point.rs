@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::lines::Precision;
-use crate::samples::{Samples, tag_of};
+use crate::samples::Samples;
+use query::promql::tag_of;
 
 /// A time of this and more is in milliseconds, unless a precision is named.
 const MILLISECONDS_FROM: i64 = 10_000_000_000;

@@ -8,6 +8,31 @@ pub(super) struct WriteRequest {
     /// Each is a [`SentSeries`]. They are decoded one after another, into the same memory.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub(super) timeseries: Vec<Bytes>,
+    #[prost(message, repeated, tag = "3")]
+    pub(super) metadata: Vec<Metadata>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Metadata {
+    #[prost(int32, tag = "1")]
+    pub(super) kind: i32,
+    #[prost(string, tag = "2")]
+    pub(super) metric: String,
+    #[prost(string, tag = "4")]
+    pub(super) help: String,
+    #[prost(string, tag = "5")]
+    pub(super) unit: String,
+}
+
+/// The metadata of a series of version 2, whose texts are indexes of symbols.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Message)]
+pub(super) struct Metadata2 {
+    #[prost(int32, tag = "1")]
+    pub(super) kind: i32,
+    #[prost(uint32, tag = "3")]
+    pub(super) help_ref: u32,
+    #[prost(uint32, tag = "4")]
+    pub(super) unit_ref: u32,
 }
 
 /// A [`TimeSeries`] of a write. Its labels are not copied out of the request.
@@ -120,6 +145,8 @@ pub(super) struct TimeSeries2 {
     pub(super) histograms: Vec<Unsupported>,
     #[prost(message, repeated, tag = "4")]
     pub(super) exemplars: Vec<Unsupported>,
+    #[prost(message, optional, tag = "5")]
+    pub(super) metadata: Option<Metadata2>,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use prost::Message;
+use query::promql::{VALUE, label_of, tag_of};
 use query::{Session, quoting};
 
 use super::messages::{
@@ -16,7 +17,6 @@ use super::messages::{
 use super::{MS_NS, NAME, STALE, chunks, message};
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::samples::{VALUE, label_of, tag_of};
 use crate::sql::{rows, texts};
 
 /// The most bytes of what a read asks, once unpacked.

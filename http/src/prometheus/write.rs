@@ -1,17 +1,20 @@
 //! Remote write 1.0 and 2.0. A series that is refused costs no other.
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use prost::Message;
+use query::promql::tag_of;
 
-use super::messages::{Sample, SentLabel, SentSeries, WriteRequest, WriteRequest2};
+use super::messages::{Metadata, Sample, SentLabel, SentSeries, WriteRequest, WriteRequest2};
+use super::metadata::Description;
 use super::{MS_NS, NAME, STALE, malformed, message};
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::samples::{Samples, tag_of};
+use crate::samples::Samples;
 
 /// The most bytes of a write once unpacked; Prometheus sends some hundred KiB.
 const WRITE_BYTES_MAX: usize = 16 << 20;
@@ -38,9 +41,10 @@ fn content_type(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 /// Takes a remote write.
 pub(crate) async fn write(call: Call) -> Result<Response, Failure> {
     // Large messages take a while: other requests of this thread go elsewhere meanwhile.
-    let (samples, refused) = tokio::task::block_in_place(|| samples_of(&call))?;
+    let (samples, refused, descriptions) = tokio::task::block_in_place(|| samples_of(&call))?;
     let written = samples.store(&call.session).await?.written;
     call.shared.metrics.rows_in("prometheus", written.kept);
+    call.shared.described.store(&call.session, descriptions).await;
     let outcome = match written.refused.first() {
         Some((_, error)) => Err(Failure::of_rows(error)),
         None if refused.count + refused.exemplars > 0 => Err(refused.failure(written.kept)),
@@ -63,8 +67,11 @@ pub(crate) async fn check(call: Call) -> Result<StatusCode, Failure> {
     Ok(StatusCode::OK)
 }
 
-/// Returns the samples of the message that the content type names, and what is wrong with the others.
-fn samples_of(call: &Call) -> Result<(Samples, Refused), Failure> {
+/// The samples of a request, what is wrong with the others, and what it says about metrics.
+type Decoded = (Samples, Refused, Vec<Description>);
+
+/// Decodes the message that the content type names.
+fn samples_of(call: &Call) -> Result<Decoded, Failure> {
     let mut parameters = content_type(&call.headers).filter_map(|pair| pair.split_once('='));
     let proto = parameters.find(|(name, _)| name.eq_ignore_ascii_case("proto"));
     match proto.map_or(VERSION_1, |(_, name)| name.trim_matches('"')) {
@@ -77,7 +84,7 @@ fn samples_of(call: &Call) -> Result<(Samples, Refused), Failure> {
     }
 }
 
-fn of_version_1(request: WriteRequest) -> Result<(Samples, Refused), Failure> {
+fn of_version_1(request: WriteRequest) -> Result<Decoded, Failure> {
     let (mut samples, mut refused) = (Samples::default(), Refused::default());
     let mut series = SentSeries::default();
     for bytes in request.timeseries {
@@ -90,12 +97,13 @@ fn of_version_1(request: WriteRequest) -> Result<(Samples, Refused), Failure> {
         }
         refused.note(add_series(&mut samples, labels, &series.samples, series.histograms.len()));
     }
-    Ok((samples, refused))
+    let described = |it: &Metadata| Description::new(&it.metric, it.kind, [&it.help, &it.unit]);
+    Ok((samples, refused, request.metadata.iter().filter_map(described).collect()))
 }
 
-fn of_version_2(request: &WriteRequest2) -> Result<(Samples, Refused), Failure> {
+fn of_version_2(request: &WriteRequest2) -> Result<Decoded, Failure> {
     let (mut samples, mut refused) = (Samples::default(), Refused::default());
-    let mut bytes = 0;
+    let (mut bytes, mut seen, mut descriptions) = (0, HashSet::new(), Vec::new());
     let mut symbol = |index: Option<&u32>| {
         let text = index.and_then(|index| request.symbols.get(*index as usize));
         let text = text.ok_or_else(|| Failure::bad_request("a label refers to no symbol"))?;
@@ -110,10 +118,16 @@ fn of_version_2(request: &WriteRequest2) -> Result<(Samples, Refused), Failure> 
         // Version 2 forbids a success if anything was dropped; version 1 does not specify exemplars.
         refused.exemplars += series.exemplars.len();
         let label = |pair: &[u32]| Ok((symbol(pair.first())?, symbol(pair.get(1))?));
-        let labels = series.labels_refs.chunks(2).map(label).collect::<Result<_, Failure>>()?;
+        let labels: Vec<_> =
+            series.labels_refs.chunks(2).map(label).collect::<Result<_, Failure>>()?;
+        let name = labels.iter().find(|(label, _)| *label == NAME).map(|(_, name)| *name);
+        if let Some((name, it)) = name.zip(series.metadata).filter(|(name, _)| seen.insert(*name)) {
+            let texts = [symbol(Some(&it.help_ref))?, symbol(Some(&it.unit_ref))?];
+            descriptions.extend(Description::new(name, it.kind, texts));
+        }
         refused.note(add_series(&mut samples, labels, &series.samples, series.histograms.len()));
     }
-    Ok((samples, refused))
+    Ok((samples, refused, descriptions))
 }
 
 /// Series that cost no others of their request.

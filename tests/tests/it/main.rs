@@ -37,6 +37,7 @@ mod nodes;
 mod power_cut;
 mod primary_key;
 mod prometheus;
+mod promql;
 mod random_queries;
 mod reads;
 mod released;
