@@ -18,13 +18,13 @@ use tskv::{adds_rows, encode_transaction, renumber};
 use crate::Cluster;
 use crate::change::ChangeLock;
 use crate::error::{Error, Result};
-use crate::held::{HeldChange, Placed, SetChanges, check_size};
+use crate::held::{HeldChange, Placed, RowChange, SetChanges, load};
 use crate::replaced::{bucket_guards, was_replaced};
 use crate::table_set::encode_rows;
 use crate::write::Consistency;
 pub(crate) use two_phase::Coordinator;
 
-/// The most changes to one replica set.
+/// The most changes to one replica set that are not spilled.
 const COMMITTED_MIB_MAX: usize = 256;
 /// Changes are packed into commands of about this size, which replicate within a heartbeat.
 pub(crate) const PART_BYTES: usize = 1 << 20;
@@ -113,7 +113,10 @@ impl Cluster {
                 // DDL relies on what was read until it is decided, and only a `prepare` outlasts a leader.
                 lock.add_unwritten(&catalog, &mut placed);
             }
-            check_size(&placed, "commit", COMMITTED_MIB_MAX)?;
+            if placed.values().any(|changes| changes.memory_bytes() > COMMITTED_MIB_MAX << 20) {
+                let (action, max_mib) = ("commit", COMMITTED_MIB_MAX);
+                return Err(Error::TransactionTooLarge { action, max_mib });
+            }
             if attempt > UNLOCKED_ATTEMPTS {
                 lock = Some(self.lock_sets(&[], &placed, None).await?);
             }
@@ -172,8 +175,9 @@ impl Cluster {
         changes: &SetChanges,
         lock: Option<&ChangeLock>,
     ) -> Result<Applied> {
+        let commands = load(&changes.commands).await?;
         let (id, version) = (self.vnodes.next_write(changes.set.id), self.meta.catalog().version());
-        let command = encode_transaction(id, self.clock.now_ns(), version, &changes.commands);
+        let command = encode_transaction(id, self.clock.now_ns(), version, &commands);
         match self.propose_under(lock, changes, command).await {
             Ok(index) => Ok(vec![(changes.set.id, index)]),
             Err(Error::Unanswered(first) | Error::Partial { first, .. }) => {
@@ -201,12 +205,15 @@ impl Cluster {
 
     /// Applies changes as ordinary commands, which older nodes read.
     async fn apply_in_turn(&self, placed: &Placed, lock: Option<&ChangeLock>) -> Result<()> {
-        let mut sets: Vec<&SetChanges> = placed.values().collect();
+        let mut sets = Vec::new();
+        for changes in placed.values() {
+            sets.push((changes, load(&changes.commands).await?));
+        }
         // Rows that move are written before they are deleted, as far as the order within each set allows.
-        sets.sort_by_key(|changes| !changes.commands.iter().any(|command| adds_rows(command)));
+        sets.sort_by_key(|(_, commands)| !commands.iter().any(|command| adds_rows(command)));
         let mut some_applied = false;
-        for changes in sets {
-            for command in &changes.commands {
+        for (changes, commands) in sets {
+            for command in &commands {
                 let id = self.vnodes.next_write(changes.set.id);
                 let command =
                     renumber(command, id, self.clock.now_ns()).map_err(Error::internal)?;
@@ -228,15 +235,12 @@ fn replaceable_tables(cluster: &Cluster, changes: &[HeldChange], ddl: &[Command]
     let is_new = |table| {
         ddl.iter().any(|command| matches!(command, Command::WithId { id, .. } if *id == table))
     };
-    let replaceable = changes.iter().filter_map(|held| match &held.change {
-        crate::RowChange::Write(points)
-            if cluster.is_replaceable(points) && !is_new(points.table) =>
-        {
-            Some(points.table)
-        }
-        _ => None,
+    let replaceable = changes.iter().filter(|held| match &held.change {
+        RowChange::Write(points) => cluster.is_replaceable(points.table, points.keyless),
+        RowChange::Spilled(rows) => cluster.is_replaceable(rows.table, rows.keyless),
+        RowChange::DeleteRows(_) | RowChange::DeleteMatching { .. } => false,
     });
-    replaceable.collect()
+    replaceable.map(HeldChange::table).filter(|table| !is_new(*table)).collect()
 }
 
 fn partial(changes: &SetChanges, first: String) -> Error {

@@ -1,5 +1,6 @@
 //! The changes that a transaction holds, split by replica set and encoded when they are read or committed.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -14,13 +15,16 @@ use tskv::{
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::router::{missing_bucket, split};
+use crate::spill::{SpilledPart, SpilledRows};
 
 /// The most held changes that a scan takes to one replica set.
 const SCANNED_MIB_MAX: usize = 32;
+/// The most that it reads back from disk, for all replica sets.
+const SCANNED_SPILLED_MIB_MAX: usize = 256;
 /// After a batch of this many rows, other tasks get their turn.
 const ROWS_MANY: usize = 1_024;
 /// The command that contains a change has the id.
-const NO_ID: WriteId = WriteId { session: 0, sequence: 0 };
+pub(crate) const NO_ID: WriteId = WriteId { session: 0, sequence: 0 };
 
 /// An uncommitted change.
 #[derive(Clone, Debug)]
@@ -36,6 +40,8 @@ pub struct HeldChange {
 pub enum RowChange {
     /// Writes rows.
     Write(Arc<Points>),
+    /// Writes rows that wait on disk.
+    Spilled(Arc<SpilledRows>),
     /// Deletes the rows that a batch without fields names by series and time.
     DeleteRows(Arc<Points>),
     /// Deletes the rows of some series within some times.
@@ -57,9 +63,37 @@ pub(crate) type Placed = BTreeMap<ReplicaSetId, SetChanges>;
 pub(crate) struct SetChanges {
     pub(crate) bucket: Arc<Bucket>,
     pub(crate) set: ReplicaSet,
-    pub(crate) commands: Vec<Bytes>,
+    pub(crate) commands: Vec<Encoded>,
     /// The rows that the last command deletes, if that is all it does.
     deleted: Option<Points>,
+}
+
+/// A command without an id.
+#[derive(Debug)]
+pub(crate) enum Encoded {
+    Memory(Bytes),
+    Spilled(SpilledPart),
+}
+
+impl Encoded {
+    pub(crate) fn len(&self) -> usize {
+        match self {
+            Self::Memory(command) => command.len(),
+            Self::Spilled(part) => part.len,
+        }
+    }
+}
+
+/// Returns the bytes of commands.
+pub(crate) async fn load(commands: &[Encoded]) -> Result<Vec<Bytes>> {
+    let mut loaded = Vec::with_capacity(commands.len());
+    for command in commands {
+        loaded.push(match command {
+            Encoded::Memory(command) => command.clone(),
+            Encoded::Spilled(part) => part.read().await?,
+        });
+    }
+    Ok(loaded)
 }
 
 impl HeldChange {
@@ -67,6 +101,7 @@ impl HeldChange {
     pub fn table(&self) -> TableId {
         match &self.change {
             RowChange::Write(points) | RowChange::DeleteRows(points) => points.table,
+            RowChange::Spilled(rows) => rows.table,
             RowChange::DeleteMatching { table, .. } => *table,
         }
     }
@@ -85,6 +120,7 @@ impl HeldChange {
                     && (points.rows() >= ROWS_MANY
                         || points.series.iter().any(|key| may_match(key)))
             }
+            RowChange::Spilled(rows) => rows.parts.iter().any(|part| part.times.overlaps(&wanted)),
             RowChange::DeleteMatching { times, .. } => times.overlaps(&wanted),
         }
     }
@@ -92,7 +128,12 @@ impl HeldChange {
 
 impl SetChanges {
     pub(crate) fn bytes(&self) -> usize {
-        self.commands.iter().map(Bytes::len).sum()
+        self.commands.iter().map(Encoded::len).sum()
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let in_memory = self.commands.iter().filter(|one| matches!(one, Encoded::Memory(_)));
+        in_memory.map(Encoded::len).sum()
     }
 
     fn write(&mut self, written: &Points) {
@@ -104,7 +145,7 @@ impl SetChanges {
             }
             None => encode_write(NO_ID, 0, std::slice::from_ref(written)),
         };
-        self.commands.push(command);
+        self.commands.push(Encoded::Memory(command));
     }
 }
 
@@ -114,8 +155,9 @@ impl Cluster {
         &self,
         changes: &[HeldChange],
     ) -> Result<(Arc<Catalog>, Placed)> {
-        let (catalog, mut placed) = (self.make_buckets_of(changes).await?, Placed::new());
-        for held in changes {
+        let mut changes = Cow::Borrowed(changes);
+        let (catalog, mut placed) = (self.make_buckets_of(&mut changes).await?, Placed::new());
+        for held in changes.iter() {
             place(&catalog, held, &mut placed)?;
             if matches!(&held.change, RowChange::Write(points) if points.rows() >= ROWS_MANY) {
                 tokio::task::yield_now().await;
@@ -125,16 +167,24 @@ impl Cluster {
     }
 
     /// Returns one catalog that has all the buckets, although some may end while others are created.
-    async fn make_buckets_of(&self, changes: &[HeldChange]) -> Result<Arc<Catalog>> {
+    async fn make_buckets_of(&self, changes: &mut Cow<'_, [HeldChange]>) -> Result<Arc<Catalog>> {
         loop {
             let (catalog, mut has_all) = (self.meta.catalog(), true);
-            for held in changes {
-                if let RowChange::Write(points) | RowChange::DeleteRows(points) = &held.change
-                    && missing_bucket(&catalog, held.database, points).is_some()
-                {
-                    self.make_missing(held.database, points).await?;
-                    has_all = false;
+            for at in 0..changes.len() {
+                let database = changes[at].database;
+                match &changes[at].change {
+                    RowChange::Write(points) | RowChange::DeleteRows(points)
+                        if missing_bucket(&catalog, database, points).is_some() =>
+                    {
+                        self.make_missing(database, points).await?;
+                    }
+                    RowChange::Spilled(rows) if !rows.is_placed_in(&catalog) => {
+                        let rows = Box::pin(self.spill_again(database, rows)).await?;
+                        changes.to_mut()[at].change = RowChange::Spilled(Arc::new(rows));
+                    }
+                    _ => continue,
                 }
+                has_all = false;
             }
             if has_all {
                 return Ok(catalog);
@@ -147,20 +197,31 @@ impl Cluster {
         &self,
         held: &[HeldChange],
         request: &ScanRequest,
-    ) -> Result<(Arc<Catalog>, Placed)> {
+    ) -> Result<(Arc<Catalog>, BTreeMap<ReplicaSetId, Vec<Bytes>>)> {
         let is_seen = |held: &&HeldChange| held.table() == request.table && held.touches(request);
         let seen: Vec<HeldChange> = held.iter().filter(is_seen).cloned().collect();
         let (catalog, placed) = self.place_changes(&seen).await?;
-        check_size(&placed, "read", SCANNED_MIB_MAX)?;
-        Ok((catalog, placed))
+        let (mut loaded, mut spilled_bytes) = (BTreeMap::new(), 0);
+        for (set, mut changes) in placed {
+            changes.commands.retain(|command| match command {
+                Encoded::Memory(_) => true,
+                Encoded::Spilled(part) => part.times.overlaps(&request.times),
+            });
+            spilled_bytes += changes.bytes() - changes.memory_bytes();
+            if changes.bytes() > SCANNED_MIB_MAX << 20 {
+                return Err(Error::TransactionTooLarge {
+                    action: "read",
+                    max_mib: SCANNED_MIB_MAX,
+                });
+            }
+            if spilled_bytes > SCANNED_SPILLED_MIB_MAX << 20 {
+                let (action, max_mib) = ("read", SCANNED_SPILLED_MIB_MAX);
+                return Err(Error::TransactionTooLarge { action, max_mib });
+            }
+            loaded.insert(set, load(&changes.commands).await?);
+        }
+        Ok((catalog, loaded))
     }
-}
-
-pub(crate) fn check_size(placed: &Placed, action: &'static str, max_mib: usize) -> Result<()> {
-    if placed.values().any(|changes| changes.bytes() > max_mib << 20) {
-        return Err(Error::TransactionTooLarge { action, max_mib });
-    }
-    Ok(())
 }
 
 fn place(catalog: &Catalog, held: &HeldChange, placed: &mut Placed) -> Result<()> {
@@ -171,10 +232,20 @@ fn place(catalog: &Catalog, held: &HeldChange, placed: &mut Placed) -> Result<()
                 changes_of(placed, &part.bucket, &part.replica_set).write(&part.points);
             }
         }
+        RowChange::Spilled(rows) => {
+            for part in &rows.parts {
+                let found = catalog.replica_set(part.set);
+                let (bucket, set) =
+                    found.ok_or_else(|| Error::internal("rows without a bucket"))?;
+                let changes = changes_of(placed, bucket, set);
+                changes.commands.push(Encoded::Spilled(part.clone()));
+                changes.deleted = None;
+            }
+        }
         RowChange::DeleteRows(points) => {
             for part in split(catalog, held.database, Points::clone(points))? {
                 let changes = changes_of(placed, &part.bucket, &part.replica_set);
-                changes.commands.push(encode_delete_rows(NO_ID, 0, &part.points));
+                changes.commands.push(Encoded::Memory(encode_delete_rows(NO_ID, 0, &part.points)));
                 changes.deleted = Some(part.points);
             }
         }
@@ -183,7 +254,7 @@ fn place(catalog: &Catalog, held: &HeldChange, placed: &mut Placed) -> Result<()
             for bucket in catalog.buckets(held.database, *times) {
                 for set in &bucket.replica_sets {
                     let changes = changes_of(placed, &bucket, set);
-                    changes.commands.push(command.clone());
+                    changes.commands.push(Encoded::Memory(command.clone()));
                     changes.deleted = None;
                 }
             }

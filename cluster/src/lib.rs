@@ -73,6 +73,7 @@ mod router;
 mod series_limit;
 mod service;
 mod sleep;
+mod spill;
 mod stopped_log;
 mod table_set;
 mod table_snapshot;
@@ -128,6 +129,7 @@ pub use replica_set::{VnodeLogStore, VnodeMachine};
 pub use rowstore::{Condition, Digest, KeyRange, Page, RowChanges, fence_key, fence_value};
 use series_limit::KnownSeries;
 use service::{Held, RowsService, VnodeMembers};
+pub use spill::{SpillFile, SpilledRows};
 pub use stopped_log::StoppedLog;
 pub use table_snapshot::TableSnapshot;
 pub use tskv::wal::WalTotals;
@@ -200,6 +202,10 @@ pub struct Cluster {
     pub(crate) gate: commit_gate::CommitGate,
     /// The newest version of the catalog that a transaction is known to name.
     pub(crate) committed_catalog: AtomicU64,
+    /// Held while a large step of a commit is applied.
+    pub(crate) resolving: tokio::sync::Mutex<()>,
+    /// Numbers the files of transactions.
+    pub(crate) spill_files: AtomicU64,
     pub(crate) this: Weak<Self>,
     pub(crate) known_series: KnownSeries,
     pub(crate) compared: repair::Compared,
@@ -272,6 +278,8 @@ impl ClusterNode {
             let cluster = Arc::new_cyclic(|this| Cluster {
                 this: Weak::clone(this),
                 committed_catalog: AtomicU64::new(0),
+                resolving: tokio::sync::Mutex::default(),
+                spill_files: AtomicU64::new(0),
                 coordinator: commit::Coordinator::default(),
                 gate: commit_gate::CommitGate::default(),
                 vnodes: Vnodes::new(session, groups),

@@ -17,7 +17,7 @@ use tskv::{ExactCounts, KnownGroup, ScanCounts, ScanRequest, SeenCommits, VnodeS
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::held::{HeldChange, Placed};
+use crate::held::HeldChange;
 use crate::leader::{Leader, Search};
 use crate::peers::{PinnedScan, Request, Response, WireScan};
 use crate::read_mark::{MarkedSet, ReadMark};
@@ -294,7 +294,7 @@ impl Cluster {
         view: &ReadView,
     ) -> Result<Scans> {
         let (catalog, held) = match held {
-            [] => (self.meta.catalog(), Placed::new()),
+            [] => (self.meta.catalog(), Default::default()),
             held => Box::pin(self.place_for_scan(held, request)).await?,
         };
         let buckets = catalog.buckets(database, request.times);
@@ -305,7 +305,7 @@ impl Cluster {
         let held = &held;
 
         let scans = sets.map(|(bucket, replica_set)| async move {
-            let held = held.get(&replica_set.id).map_or(&[][..], |changes| &changes.commands);
+            let held = held.get(&replica_set.id).map_or(&[][..], Vec::as_slice);
             let scan =
                 self.open_scan((bucket, replica_set), SetScan { request, held }, from).await?;
             // A replica that may lag cannot be waited for.

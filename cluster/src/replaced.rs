@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use meta::{AlterTable, Catalog, Command};
-use model::{ErrorKind, Points, TableId, TimeRange};
+use model::{ErrorKind, TableId, TimeRange};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -43,13 +43,8 @@ pub(crate) fn was_replaced(catalog: &Catalog, table: TableId) -> bool {
 
 impl Cluster {
     /// Returns whether the table of some rows can be replaced while they are written.
-    pub(crate) fn is_replaceable(&self, points: &Points) -> bool {
-        points.keyless
-            || self
-                .meta
-                .catalog()
-                .table_by_id(points.table)
-                .is_some_and(|one| one.relation.is_some())
+    pub(crate) fn is_replaceable(&self, table: TableId, keyless: bool) -> bool {
+        keyless || self.meta.catalog().table_by_id(table).is_some_and(|one| one.relation.is_some())
     }
 
     /// Returns the answer to a proposal. It tells the writer whether its catalog may be too old.

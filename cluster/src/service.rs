@@ -210,8 +210,12 @@ impl Cluster {
         };
         self.wal.admit()?;
         let step = commit_step(&command);
-        // Readers and writers wait for a `resolve`, so it waits for nothing. Its rows are in memory already.
+        // Readers and writers wait for a `resolve`, so it waits for no lock, and for memory only if it has much to apply.
         if step == Some(CommitStep::Resolve) {
+            let _turn = match hosted.beside.vnode.resolves_much(&command) {
+                true => Some(Box::pin(self.turn_to_resolve()).await?),
+                false => None,
+            };
             return self.propose_bounded(hosted, (bucket, false), Bounds::default(), command).await;
         }
         self.wait_for_memory().await?;
@@ -263,6 +267,12 @@ impl Cluster {
         let bounds =
             Bounds { term: Some(term), guard: Some(Box::new((guard, series))), durable: None };
         self.propose_bounded(hosted, (bucket, false), bounds, command).await
+    }
+
+    /// Lets the replica sets of a large transaction fill the memcaches one at a time.
+    async fn turn_to_resolve(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
+        let turn = self.resolving.lock().await;
+        self.wait_for_memory().await.map(|()| turn)
     }
 
     /// Proposes without the change lock, whose holder may be waiting for this command to advance a sequence. Conditions
@@ -652,8 +662,16 @@ pub(crate) async fn wait_for_resolved(
     if transactions.is_empty() {
         return Ok(());
     }
-    let resolved = hosted.beside.vnode.wait_for_resolved(transactions);
-    tokio::time::timeout(LOCK_PATIENCE, resolved).await.map_err(|_| Error::Busy)
+    let vnode = &hosted.beside.vnode;
+    loop {
+        let applied = vnode.applied_parts(transactions);
+        match tokio::time::timeout(LOCK_PATIENCE, vnode.wait_for_resolved(transactions)).await {
+            Ok(()) => return Ok(()),
+            // A large transaction is being applied.
+            Err(_) if vnode.applied_parts(transactions) > applied => {}
+            Err(_) => return Err(Error::Busy),
+        }
+    }
 }
 
 /// Returns a request and its held changes.

@@ -13,7 +13,7 @@ use crate::Cluster;
 use crate::change::ChangeLock;
 use crate::commit::PART_BYTES;
 use crate::error::{Error, Result};
-use crate::held::{Placed, changes_of};
+use crate::held::{Encoded, Placed, changes_of};
 
 /// The most changes to the ordinary tables of one database, before compression.
 const CHANGED_MIB_MAX: usize = 1_024;
@@ -64,7 +64,9 @@ impl Cluster {
     pub(crate) async fn place_rows(&self, rows: &EncodedRows, placed: &mut Placed) -> Result<()> {
         for (database, parts) in rows {
             let (bucket, set) = Box::pin(self.make_table_set(*database)).await?;
-            changes_of(placed, &bucket, &set).commands.extend_from_slice(parts);
+            changes_of(placed, &bucket, &set)
+                .commands
+                .extend(parts.iter().cloned().map(Encoded::Memory));
         }
         Ok(())
     }

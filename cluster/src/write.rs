@@ -74,7 +74,8 @@ impl Cluster {
         consistency: Consistency,
     ) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let replaceable = batches.iter().filter(|points| self.is_replaceable(points));
+            let replaceable =
+                batches.iter().filter(|rows| self.is_replaceable(rows.table, rows.keyless));
             let replaceable: Vec<_> = replaceable.map(|points| points.table).collect();
             let parts = self.place_all(database, batches).await?;
             let count = parts.len();

@@ -208,7 +208,7 @@ impl Vnode {
             until: whole.until,
             closed: whole.closed.clone(),
             catalog_version: whole.catalog_version,
-            prepared: whole.prepared,
+            prepared: whole.prepared.clone(),
             row_files: whole.row_files.clone(),
             ..VersionEdit::default()
         }

@@ -6,14 +6,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use model::windows::KeptStates;
 
 use crate::error::{Context, Error, Result};
 use crate::index::{Segment, segment_path, write_segment};
 use crate::memcache::{Memcache, TableRows};
 use crate::merge::{Columns, merge};
-use crate::prepared;
+use crate::prepared::Unflushed;
+use crate::prepared::file::{self as prepared, Stored};
 use crate::reader::survivors;
 use crate::rows::files::NumberedFile;
 use crate::run::Run;
@@ -37,8 +37,7 @@ struct Frozen {
     sessions: Sessions,
     until: Option<i64>,
     closed: Option<Arc<KeptStates>>,
-    /// The commands of prepared transactions.
-    prepared: Vec<Bytes>,
+    prepared: Vec<Unflushed>,
     /// The id of the first series that no segment holds, and the keys from there on.
     series: (u32, Vec<Arc<[u8]>>),
 }
@@ -50,6 +49,8 @@ struct Added {
     tombstones: Vec<(u64, Arc<Tombstone>)>,
     segment: Option<Arc<Segment>>,
     row_file: Option<NumberedFile>,
+    /// Where the commands of each prepared transaction lie now.
+    prepared: Vec<Vec<Stored>>,
 }
 
 impl Vnode {
@@ -90,7 +91,8 @@ impl Vnode {
         };
         let added = self.write_files(&frozen, &mut edit)?;
         edit.next_file = self.next_file.load(Ordering::Acquire);
-        let replaced = summary.whole().prepared;
+        let mut replaced = summary.whole().prepared.clone();
+        replaced.retain(|number| !edit.prepared.contains(number));
         summary.append(edit)?;
         self.remove_merged(replaced.iter().map(|number| prepared_path(&self.folder, *number)));
         let mut state = self.state.lock();
@@ -102,6 +104,9 @@ impl Vnode {
         state.version = Arc::new(version);
         if let Some(segment) = added.segment {
             self.series.flushed(segment);
+        }
+        for (transaction, stored) in frozen.prepared.iter().zip(&added.prepared) {
+            state.prepared.flushed(transaction, stored);
         }
         state.frozen = None;
         self.gauge.0.fetch_sub(frozen.memcache.bytes(), Ordering::AcqRel);
@@ -126,7 +131,7 @@ impl Vnode {
         state.frozen = Some(Arc::clone(&memcache));
         let version = Arc::clone(&state.version);
         let (sessions, until, closed) = (state.sessions.clone(), state.until, state.closed.clone());
-        let prepared = state.prepared.commands();
+        let prepared = state.prepared.unflushed();
         Ok(Some(Frozen { memcache, version, progress, sessions, until, closed, prepared, series }))
     }
 
@@ -158,10 +163,15 @@ impl Vnode {
             edit.tombstones.push(number);
             added.tombstones = kept.into_iter().map(|one| (number, Arc::new(one))).collect();
         }
-        if !frozen.prepared.is_empty() {
-            let number = self.file_number();
-            prepared::write(&*self.disk, &prepared_path(&self.folder, number), &frozen.prepared)?;
-            edit.prepared = Some(number);
+        for Unflushed { files, commands, .. } in &frozen.prepared {
+            edit.prepared.extend(files);
+            let mut stored = Vec::new();
+            if !commands.is_empty() {
+                let number = self.file_number();
+                stored = prepared::write(&*self.disk, &self.folder, number, commands)?;
+                edit.prepared.push(number);
+            }
+            added.prepared.push(stored);
         }
         Ok(added)
     }

@@ -260,7 +260,7 @@ fn transactions_under_mutation() {
     });
     let file = include_bytes!("../tests/fixtures/one.prepared");
     fuzz(&[file[..file.len() - 4].to_vec()], |body| {
-        drop(crate::prepared::decode(&crate::sealed::seal(body.to_vec())));
+        drop(crate::prepared::file::decode(&crate::sealed::seal(body.to_vec()), 0, |_, _, _| {}));
     });
 }
 
@@ -282,7 +282,7 @@ fn version_edits_under_mutation() {
         until: Some(8),
         closed: None,
         catalog_version: 12,
-        prepared: Some(0),
+        prepared: vec![0, 9],
         row_files: vec![7, 8],
     };
     let bytes = summary::encode(&edit);

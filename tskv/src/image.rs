@@ -325,8 +325,8 @@ impl Vnode {
         for number in &manifest.whole.segments {
             edit.segments.push(number_of(Kind::Series, *number)?);
         }
-        if let Some(number) = manifest.whole.prepared {
-            edit.prepared = Some(number_of(Kind::Prepared, number)?);
+        for number in &manifest.whole.prepared {
+            edit.prepared.push(number_of(Kind::Prepared, *number)?);
         }
         for number in &manifest.whole.row_files {
             edit.row_files.push(number_of(Kind::Ordinary, *number)?);
@@ -354,7 +354,7 @@ impl Vnode {
             let checked = match file.kind {
                 Kind::Rows => TsmFile::open(&*self.disk, &path).and_then(|file| file.verify()),
                 Kind::Tombstones => tombstone::read(&*self.disk, &path).map(|_| ()),
-                Kind::Prepared => prepared::read(&*self.disk, &path).map(drop),
+                Kind::Prepared => prepared::file::verify(&*self.disk, &path),
                 Kind::Ordinary => rows::files::verify(&*self.disk, &path),
                 Kind::Series => Segment::open(&*self.disk, &path, file.number)
                     .and_then(|segment| segment.verify()),
@@ -430,7 +430,7 @@ fn files_of(whole: &VersionEdit) -> impl Iterator<Item = (Kind, u64)> {
     let rows = whole.files.iter().map(|entry| (Kind::Rows, entry.number));
     let tombstones = whole.tombstones.iter().map(|number| (Kind::Tombstones, *number));
     let series = whole.segments.iter().map(|number| (Kind::Series, *number));
-    let prepared = whole.prepared.map(|number| (Kind::Prepared, number));
+    let prepared = whole.prepared.iter().map(|number| (Kind::Prepared, *number));
     let ordinary = whole.row_files.iter().map(|number| (Kind::Ordinary, *number));
     rows.chain(tombstones).chain(series).chain(prepared).chain(ordinary)
 }

@@ -385,9 +385,9 @@ pub(crate) fn damages_of(disk: &dyn Disk, vnode: &Path) -> Result<Vec<Damage>> {
         let path = row_file_path(vnode, *number);
         check(&path, files::verify(disk, &path))?;
     }
-    if let Some(number) = whole.prepared {
-        let path = prepared_path(vnode, number);
-        check(&path, prepared::read(disk, &path).map(drop))?;
+    for number in &whole.prepared {
+        let path = prepared_path(vnode, *number);
+        check(&path, prepared::file::verify(disk, &path))?;
     }
     for number in &whole.tombstones {
         let path = tombstone_path(vnode, *number);

@@ -1,8 +1,11 @@
 //! Prepared transactions: replicated and durable, but invisible until they are resolved.
 //!
-//! A flush writes them to a file, so that the log can be purged and an image has them.
+//! Their commands count as memcache until a flush moves them to files (`file`). A large transaction is applied in steps,
+//! between which the memcache can be flushed; it stays prepared, and its readers wait, until the last step.
 //! Invariant: nothing that conflicts with a prepared transaction is applied or prepared, so the order in which
 //! transactions are resolved does not change any value.
+
+pub(crate) mod file;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::Path;
@@ -11,23 +14,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::series_key::hash_bytes;
-use model::wire::{Decoded, Write, malformed};
 use model::{Points, TableId, TimeRange, TransactionId};
 use rowstore::{Batch, CONTROL_TABLE};
 use tokio::time::Instant;
 
 use crate::command::{Change, Command, Prepare};
-use crate::disk::{Disk, read_file, write_new_file};
-use crate::error::{Context, Error, Result};
-use crate::sealed;
+use crate::disk::Disk;
+use crate::error::{Error, Result};
 use crate::summary::VersionEdit;
 use crate::version::prepared_path;
 use crate::vnode::Vnode;
+use file::Stored;
 
-const MAGIC: &[u8; 8] = b"CNOSPRE\0";
-const VERSION: u32 = 1;
-/// With this many bytes prepared by others, a further part is refused as busy. Replicas must agree on it.
+/// With this many bytes of ordinary tables prepared by others, a further part is refused as busy: they stay in memory.
+/// Replicas must agree on it.
 const PREPARED_BYTES_MAX: usize = 256 << 20;
+/// One `resolve` applies parts until they have this many bytes. Replicas must agree on it.
+const STEP_BYTES: usize = 8 << 20;
+/// A transaction up to this size is applied even if the memcaches are full.
+const SMALL_BYTES_MAX: usize = 256 << 10;
 
 /// The prepared transactions of a vnode.
 #[derive(Debug, Default)]
@@ -35,14 +40,39 @@ pub(crate) struct Prepared(BTreeMap<TransactionId, Parts>);
 
 #[derive(Debug)]
 struct Parts {
-    /// The `prepare` commands, as they were logged.
-    commands: Vec<Bytes>,
+    /// The `prepare` commands, then the `resolve` commands of the steps so far. Applied parts stay: a replica that loads
+    /// them must arrive at the same footprint.
+    commands: Vec<Logged>,
+    /// How many of the commands are applied.
+    applied: usize,
     newest: Prepare,
     footprint: Footprint,
     /// Hashes of the series that it will create, for limits only. A file does not keep them.
     new_series: HashSet<u64>,
     /// Only tells recovery when to ask for the outcome.
     since: Instant,
+}
+
+/// A command of a prepared transaction.
+#[derive(Clone, Debug)]
+pub(crate) struct Logged {
+    place: Place,
+    /// The length of a `prepare`; 0 for a `resolve`.
+    part_bytes: usize,
+}
+
+#[derive(Clone, Debug)]
+enum Place {
+    Memory(Bytes),
+    File(Stored),
+}
+
+/// What a flush keeps of a transaction.
+pub(crate) struct Unflushed {
+    transaction: TransactionId,
+    /// The files that have its earlier commands.
+    pub(crate) files: Vec<u64>,
+    pub(crate) commands: Vec<Bytes>,
 }
 
 /// Which rows some changes may touch.
@@ -80,6 +110,34 @@ impl Vnode {
         self.state.lock().prepared.0.values().map(|parts| parts.new_series.len()).sum()
     }
 
+    /// Returns a number that grows with each step in which a large transaction is applied.
+    pub fn applied_parts(&self, transactions: &[TransactionId]) -> usize {
+        let state = self.state.lock();
+        transactions.iter().filter_map(|id| state.prepared.0.get(id)).map(|one| one.applied).sum()
+    }
+
+    /// Returns whether a command is a `resolve` that puts more than a small transaction into the memcache.
+    pub fn resolves_much(&self, command: &[u8]) -> bool {
+        let Ok(Command { change: Change::Resolve(resolve), .. }) = Command::decode(command) else {
+            return false;
+        };
+        let state = self.state.lock();
+        let parts = state.prepared.0.get(&resolve.transaction).filter(|_| resolve.is_committed);
+        parts.is_some_and(|parts| parts.unapplied_bytes() > SMALL_BYTES_MAX)
+    }
+
+    /// Returns the changes of a `prepare`; none for a `resolve`.
+    pub(crate) fn changes_of_part(&self, logged: &Logged) -> Result<Vec<Change>> {
+        let command = match &logged.place {
+            Place::Memory(command) => command.clone(),
+            Place::File(stored) => stored.read(&*self.disk, &self.folder)?,
+        };
+        match Command::decode(&command).map_err(Error::Command)?.change {
+            Change::Prepare { changes, .. } => Ok(changes),
+            _ => Ok(Vec::new()),
+        }
+    }
+
     /// Waits until none of these transactions is prepared here.
     pub async fn wait_for_resolved(&self, transactions: &[TransactionId]) {
         loop {
@@ -95,10 +153,21 @@ impl Vnode {
 impl Prepared {
     /// Reads what was prepared at the last flush.
     pub(crate) fn load(disk: &dyn Disk, folder: &Path, whole: &VersionEdit) -> Result<Self> {
-        match whole.prepared {
-            Some(number) => read(disk, &prepared_path(folder, number)),
-            None => Ok(Self::default()),
+        let mut prepared = Self::default();
+        for number in &whole.prepared {
+            let path = prepared_path(folder, *number);
+            file::read(disk, &path, *number, |stored, len, change| {
+                let place = Place::File(stored);
+                match change {
+                    Change::Prepare { part, changes } => {
+                        prepared.push(part, &changes, Logged { place, part_bytes: len });
+                    }
+                    Change::Resolve(resolve) => drop(prepared.step(resolve.transaction, place)),
+                    _ => {}
+                }
+            })?;
         }
+        Ok(prepared)
     }
 
     /// Returns whether a change has to wait for a prepared transaction.
@@ -114,7 +183,8 @@ impl Prepared {
         if others.clone().next().is_none() {
             return false;
         }
-        let bytes: usize = others.clone().flat_map(|parts| &parts.commands).map(Bytes::len).sum();
+        let in_memory = others.clone().filter(|parts| !parts.footprint.rows.is_empty());
+        let bytes: usize = in_memory.map(Parts::unapplied_bytes).sum();
         if part.is_some_and(|part| part.is_exclusive || bytes >= PREPARED_BYTES_MAX) {
             return true;
         }
@@ -125,15 +195,21 @@ impl Prepared {
 
     /// Keeps a part; `changes` are those of `command`.
     pub(crate) fn add(&mut self, part: Prepare, changes: &[Change], command: &[u8]) {
+        let place = Place::Memory(Bytes::copy_from_slice(command));
+        self.push(part, changes, Logged { place, part_bytes: command.len() });
+    }
+
+    fn push(&mut self, part: Prepare, changes: &[Change], logged: Logged) {
         let parts = self.0.entry(part.transaction).or_insert_with(|| Parts {
             commands: Vec::new(),
+            applied: 0,
             newest: part,
             footprint: Footprint::default(),
             new_series: HashSet::new(),
             since: Instant::now(),
         });
         parts.newest = part;
-        parts.commands.push(Bytes::copy_from_slice(command));
+        parts.commands.push(logged);
         changes.iter().for_each(|change| parts.footprint.add(change));
     }
 
@@ -147,13 +223,61 @@ impl Prepared {
         self.0.values().any(|parts| parts.new_series.contains(&hash))
     }
 
-    /// Removes a transaction and returns its commands.
-    pub(crate) fn take(&mut self, transaction: TransactionId) -> Vec<Bytes> {
-        self.0.remove(&transaction).map(|parts| parts.commands).unwrap_or_default()
+    /// Returns the parts that a `resolve` applies, if they are not the last ones. The transaction stays prepared.
+    pub(crate) fn take_step(&mut self, id: TransactionId, resolve: &[u8]) -> Option<Vec<Logged>> {
+        let parts = self.0.get(&id)?;
+        // A flush must not divide the writes to ordinary tables from their fences.
+        if parts.unapplied_bytes() <= STEP_BYTES || !parts.footprint.rows.is_empty() {
+            return None;
+        }
+        self.step(id, Place::Memory(Bytes::copy_from_slice(resolve)))
     }
 
-    pub(crate) fn commands(&self) -> Vec<Bytes> {
-        self.0.values().flat_map(|parts| parts.commands.clone()).collect()
+    fn step(&mut self, id: TransactionId, resolve: Place) -> Option<Vec<Logged>> {
+        let (parts, mut bytes) = (self.0.get_mut(&id)?, 0);
+        let next = parts.commands[parts.applied..].iter().take_while(|logged| {
+            let has_room = bytes < STEP_BYTES;
+            bytes += logged.part_bytes;
+            has_room
+        });
+        let next: Vec<Logged> = next.cloned().collect();
+        parts.applied += next.len();
+        parts.commands.push(Logged { place: resolve, part_bytes: 0 });
+        Some(next)
+    }
+
+    /// Removes a transaction and returns the parts that are not applied yet.
+    pub(crate) fn take(&mut self, transaction: TransactionId) -> Vec<Logged> {
+        let Some(mut parts) = self.0.remove(&transaction) else { return Vec::new() };
+        parts.commands.drain(parts.applied..).filter(|logged| logged.part_bytes > 0).collect()
+    }
+
+    pub(crate) fn unflushed(&self) -> Vec<Unflushed> {
+        let of = |(id, parts): (&TransactionId, &Parts)| {
+            let mut one = Unflushed { transaction: *id, files: Vec::new(), commands: Vec::new() };
+            for logged in &parts.commands {
+                match &logged.place {
+                    Place::Memory(command) => one.commands.push(command.clone()),
+                    Place::File(stored) => one.files.push(stored.file),
+                }
+            }
+            one.files.dedup();
+            one
+        };
+        self.0.iter().map(of).collect()
+    }
+
+    /// Lets go of the commands that a flush has stored.
+    pub(crate) fn flushed(&mut self, written: &Unflushed, stored: &[Stored]) {
+        let Some(parts) = self.0.get_mut(&written.transaction) else { return };
+        let in_memory = |logged: &&mut Logged| matches!(logged.place, Place::Memory(_));
+        let unflushed = parts.commands.iter_mut().filter(in_memory);
+        for (logged, (command, stored)) in unflushed.zip(written.commands.iter().zip(stored)) {
+            // After an abort, a late part can begin the same transaction again.
+            if matches!(&logged.place, Place::Memory(own) if own.as_ptr() == command.as_ptr()) {
+                logged.place = Place::File(*stored);
+            }
+        }
     }
 
     /// Returns the latest time of a row that may yet be written.
@@ -163,6 +287,12 @@ impl Prepared {
 
     fn ids(&self, keep: impl Fn(&Parts) -> bool) -> Vec<TransactionId> {
         self.0.iter().filter(|(_, parts)| keep(parts)).map(|(id, _)| *id).collect()
+    }
+}
+
+impl Parts {
+    fn unapplied_bytes(&self) -> usize {
+        self.commands[self.applied..].iter().map(|logged| logged.part_bytes).sum()
     }
 }
 
@@ -212,38 +342,5 @@ impl Footprint {
                 let found = other.series.get(hash);
                 found.is_some_and(|(others, too)| times.overlaps(others) && !(*appends && *too))
             })
-    }
-}
-
-/// Writes `prepare` commands to a new, durable file.
-// FORMAT: docs/formats/prepared.md, v1
-pub(crate) fn write(disk: &dyn Disk, path: &Path, commands: &[Bytes]) -> Result<()> {
-    let mut out = sealed::begin(MAGIC, VERSION);
-    out.put_varint(commands.len() as u64);
-    commands.iter().for_each(|command| out.put_bytes(command));
-    write_new_file(disk, path, &sealed::seal(out)).context("write", path)
-}
-
-pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Prepared> {
-    let bytes = read_file(disk, path).context("read", path)?;
-    decode(&bytes).map_err(|error| Error::corrupt(path, 0, error))
-}
-
-pub(crate) fn decode(bytes: &[u8]) -> Decoded<Prepared> {
-    let mut reader = sealed::open(bytes, MAGIC, VERSION)?;
-    let mut prepared = Prepared::default();
-    for _ in 0..reader.count(1)? {
-        let command = reader.bytes()?;
-        let (part, changes) = decode_part(command)?;
-        prepared.add(part, &changes, command);
-    }
-    reader.finish()?;
-    Ok(prepared)
-}
-
-pub(crate) fn decode_part(command: &[u8]) -> Decoded<(Prepare, Vec<Change>)> {
-    match Command::decode(command)?.change {
-        Change::Prepare { part, changes } => Ok((part, changes)),
-        _ => malformed("not a prepare command"),
     }
 }

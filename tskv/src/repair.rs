@@ -92,7 +92,7 @@ fn mend(disk: &Arc<dyn Disk>, vnode: &Path, path: &Path, dry: bool) -> Result<Ac
         until: whole.until,
         closed: whole.closed.clone(),
         catalog_version: whole.catalog_version,
-        prepared: whole.prepared,
+        prepared: whole.prepared.clone(),
         row_files: whole.row_files.clone(),
         next_file: whole.next_file,
         ..VersionEdit::default()

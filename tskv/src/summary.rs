@@ -58,8 +58,8 @@ pub(crate) struct VersionEdit {
     pub(crate) closed: Option<Arc<KeptStates>>,
     /// The newest version of the catalog that a committed transaction names; 0 without transactions.
     pub(crate) catalog_version: u64,
-    /// The file of the transactions that were prepared at `applied`.
-    pub(crate) prepared: Option<u64>,
+    /// All files of the transactions that were prepared at `applied`; those of one transaction oldest first.
+    pub(crate) prepared: Vec<u64>,
     /// All files of ordinary tables, oldest first.
     pub(crate) row_files: Vec<u64>,
 }
@@ -262,13 +262,18 @@ pub(crate) fn encode(edit: &VersionEdit) -> Vec<u8> {
     out.put_u64(edit.applied);
     out.put_bytes(&edit.raft_state);
     edit.sessions.encode(&mut out);
-    if edit.catalog_version > 0 || edit.prepared.is_some() || !edit.row_files.is_empty() {
+    if edit.catalog_version > 0 || !edit.prepared.is_empty() || !edit.row_files.is_empty() {
         out.put_u64(edit.catalog_version);
-        out.put_u64(edit.prepared.map_or(0, |number| number + 1));
+        out.put_u64(edit.prepared.first().map_or(0, |number| number + 1));
     }
-    if !edit.row_files.is_empty() {
+    let further = edit.prepared.get(1..).unwrap_or_default();
+    if !edit.row_files.is_empty() || !further.is_empty() {
         out.put_varint(edit.row_files.len() as u64);
         edit.row_files.iter().for_each(|number| out.put_u64(*number));
+    }
+    if !further.is_empty() {
+        out.put_varint(further.len() as u64);
+        further.iter().for_each(|number| out.put_u64(*number));
     }
     if let Some(until) = edit.until {
         out.put_i64(until);
@@ -303,6 +308,10 @@ pub(crate) fn decode(bytes: &[u8]) -> Decoded<VersionEdit> {
     };
     let count = if reader.remaining() > size_of::<i64>() { reader.count(8)? } else { 0 };
     let row_files = (0..count).map(|_| reader.u64()).collect::<Decoded<_>>()?;
+    let mut prepared = Vec::from_iter(prepared);
+    for _ in 0..if reader.remaining() > size_of::<i64>() { reader.count(8)? } else { 0 } {
+        prepared.push(reader.u64()?);
+    }
     let until = (reader.remaining() > 0).then(|| reader.i64()).transpose()?;
     if reader.remaining() > 0 {
         return malformed("edit too long");

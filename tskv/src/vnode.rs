@@ -30,7 +30,7 @@ use crate::held;
 use crate::image::{self, PinnedImage};
 use crate::index::{SeriesCache, SeriesIndex, SeriesView};
 use crate::memcache::Memcache;
-use crate::prepared::{self, Prepared};
+use crate::prepared::{Logged, Prepared};
 use crate::reader::survivors;
 use crate::rows;
 use crate::run::Run;
@@ -307,6 +307,12 @@ impl Vnode {
             if !self.conditions_hold(state, &change)? {
                 return Ok(Outcome::ConditionFailed);
             }
+            if let Change::Resolve(resolve @ Resolve { is_committed: true, .. }) = &change
+                && let Some(parts) = state.prepared.take_step(resolve.transaction, bytes)
+            {
+                // Busy: the coordinator sends it again, for the next step.
+                return self.commit_parts(state, index, &parts, resolve).map(|()| Outcome::Busy);
+            }
         }
         match state.sessions.note(id, time_ns) {
             Seen::Before => return Ok(Outcome::AppliedBefore),
@@ -315,6 +321,7 @@ impl Vnode {
         }
         if let Change::Prepare { part, changes } = &change {
             state.prepared.add(*part, changes, bytes);
+            state.mutable.hold(bytes.len());
         }
         self.apply_change(state, index, change)?;
         rows::merge_runs(state);
@@ -399,12 +406,23 @@ impl Vnode {
     fn resolve(&self, state: &mut State, index: u64, resolve: Resolve) -> Result<()> {
         let parts = state.prepared.take(resolve.transaction);
         if resolve.is_committed {
-            for part in parts {
-                let (_, changes) = prepared::decode_part(&part).map_err(Error::Command)?;
-                self.commit(state, index, changes, (CommitStep::Resolve, resolve.catalog_version))?;
-            }
+            self.commit_parts(state, index, &parts, &resolve)?;
         }
         self.resolved.notify_waiters();
+        Ok(())
+    }
+
+    fn commit_parts(
+        &self,
+        state: &mut State,
+        index: u64,
+        parts: &[Logged],
+        resolve: &Resolve,
+    ) -> Result<()> {
+        for part in parts {
+            let changes = self.damage.note(self.changes_of_part(part))?;
+            self.commit(state, index, changes, (CommitStep::Resolve, resolve.catalog_version))?;
+        }
         Ok(())
     }
 

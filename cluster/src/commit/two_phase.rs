@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use meta::{Command, Commit, Reply};
 use model::{ErrorKind, ReplicaSetId, TransactionId};
@@ -18,7 +17,7 @@ use super::{Applied, PART_BYTES};
 use crate::Cluster;
 use crate::change::ChangeLock;
 use crate::error::{Error, Result};
-use crate::held::{Placed, SetChanges};
+use crate::held::{Encoded, Placed, SetChanges, load};
 
 /// The most unfinished transactions of one coordinator.
 const UNFINISHED_MAX: usize = 4_096;
@@ -180,8 +179,10 @@ impl Cluster {
         let parts = pack(&changes.commands);
         let (early, last) = parts.split_at(parts.len().saturating_sub(1));
         for commands in if part.is_last { last } else { early } {
+            let commands = load(commands).await?;
             let id = self.vnodes.next_write(changes.set.id);
-            let command = encode_prepare(id, self.clock.now_ns(), part, commands);
+            let command = encode_prepare(id, self.clock.now_ns(), part, &commands);
+            drop(commands);
             self.propose_under(lock, changes, command).await.map_err(|error| match error {
                 // Whether or not it is prepared, it will be aborted and can be tried again.
                 Error::Partial { .. } => Error::Busy,
@@ -219,12 +220,16 @@ impl Cluster {
         let resolve = Resolve { transaction, is_committed, catalog_version: catalog.version() };
         let told = sets.iter().copied().map(|id| async move {
             let Some((bucket, set)) = catalog.replica_set(id) else { return Some((id, 0)) };
-            let command = encode_resolve(self.vnodes.next_write(id), self.clock.now_ns(), resolve);
-            match self.propose((bucket, set), command).await {
-                Ok(index) => Some((id, index)),
-                Err(error) => {
-                    tracing::warn!(replica_set = %id, %error, "a transaction is not resolved yet");
-                    None
+            loop {
+                let (write, now) = (self.vnodes.next_write(id), self.clock.now_ns());
+                match self.propose((bucket, set), encode_resolve(write, now, resolve)).await {
+                    Ok(index) => return Some((id, index)),
+                    // One step of a large transaction is applied, so this ends.
+                    Err(Error::Busy) => {}
+                    Err(error) => {
+                        tracing::warn!(replica_set = %id, %error, "a transaction is not resolved yet");
+                        return None;
+                    }
                 }
             }
         });
@@ -241,7 +246,7 @@ enum Parts {
 }
 
 /// Groups commands into parts of at most [`PART_BYTES`]; a larger one is a part by itself. There is always a part.
-fn pack(mut commands: &[Bytes]) -> Vec<&[Bytes]> {
+fn pack(mut commands: &[Encoded]) -> Vec<&[Encoded]> {
     let mut parts = Vec::new();
     while !commands.is_empty() || parts.is_empty() {
         let mut bytes = 0;

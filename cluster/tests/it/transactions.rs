@@ -188,3 +188,26 @@ async fn an_outcome_stays_the_same_under_late_and_repeated_commands_and_restarts
     }
     assert_eq!(node.tables(), ["t1", "t2", "t3"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn spilled_rows_are_read_and_committed_in_order_also_after_their_bucket_has_ended() {
+    let (_folder, node) = start().await;
+    let (cluster, database) = (node.cluster(), node.database());
+    let file = cluster.spill_file().await.unwrap();
+    let mut changes = writing(&node, 0..10, 1).changes;
+    for (times, value) in [([5, i64::MAX / 2], 2), ([7, i64::MAX / 2], 3)] {
+        let rows = points(&times.map(|time| (time as u32 % 20, time, value)));
+        let rows = cluster.spill(&file, database, rows).await.unwrap();
+        changes.push(HeldChange { database, change: RowChange::Spilled(rows.into()) });
+    }
+    changes.extend(writing(&node, 7..8, 4).changes);
+    let own = node.scans(ReadOptions { held: &changes, ..ReadOptions::default() }).await.unwrap();
+    assert_eq!(count_rows(own).unwrap().len(), 11);
+    let catalog = node.client().catalog();
+    let bucket = catalog.bucket_of(database, i64::MAX / 2).unwrap().id;
+    node.client().submit(&Command::DropBucket { bucket }).await.unwrap();
+    cluster.commit(Transaction { changes, ..Transaction::default() }).await.unwrap();
+    let rows = node.rows().await.unwrap();
+    let count = |value| rows.keys().filter(|row| row.1 == value).count();
+    assert_eq!([1, 2, 3, 4].map(count), [8, 1, 1, 1], "{rows:?}");
+}

@@ -498,6 +498,7 @@ fn store_atomically<'a>(
         let mut changes = writes(target.database.id, points);
         if let Some(holder) = &target.intake.holder {
             changes = holder.add(changes, &database.catalog(), consistency)?;
+            holder.spill(database.cluster()).await?;
         }
         if changes.is_empty() {
             return Ok(());

@@ -5,9 +5,13 @@ use std::fmt::Write;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::SinkExt;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tests::{Server, http};
+
+use crate::nodes::lines;
+use crate::writers::connect;
 
 /// Writers at once.
 const WRITERS: u64 = 6;
@@ -149,4 +153,38 @@ fn queries_beyond_the_budget_of_memory_spill_or_are_refused() {
         mib(peak)
     );
     assert!(peak <= begun + BUDGET / 2 * 3, "{} MiB, then {} MiB", mib(begun), mib(peak));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_three_times_the_budget_is_committed_whole_or_not_at_all() {
+    const MIB: u64 = 3 * (BUDGET >> 20);
+    let folder = tempfile::tempdir().unwrap();
+    let server = start(folder.path(), BUDGET);
+    let begun = server.peak_bytes();
+    let (client, other) =
+        (connect(server.port).await.unwrap(), connect(server.port).await.unwrap());
+    let copy = async |mib: std::ops::Range<u64>| {
+        let sink = client.copy_in::<_, bytes::Bytes>("COPY m (time, s, t) FROM STDIN").await;
+        let (mut sink, text) = (Box::pin(sink.unwrap()), "x".repeat(64 << 10));
+        for time in mib.start * 16..mib.end * 16 {
+            sink.send(format!("{time}\ts{}\t{text}\n", time % 7).into()).await.unwrap();
+        }
+        sink.as_mut().finish().await.unwrap();
+    };
+    let count = async || lines(&other, "SELECT count(*) FROM m").await.concat();
+    client.batch_execute("CREATE TABLE m (t STRING, TAGS(s))").await.unwrap();
+    client.batch_execute("BEGIN").await.unwrap();
+    copy(0..MIB).await;
+    client.batch_execute("SAVEPOINT loaded").await.unwrap();
+    copy(MIB..MIB + 40).await;
+    client.batch_execute("ROLLBACK TO loaded").await.unwrap();
+    assert_eq!(
+        lines(&client, "SELECT count(*) FROM m WHERE time < '1970-01-01T00:00:00.00000005Z'").await,
+        [["50"]]
+    );
+    assert_eq!(count().await, ["0"]);
+    client.batch_execute("COMMIT").await.unwrap();
+    let peak = server.peak_bytes();
+    assert_eq!(count().await, [(MIB * 16).to_string()]);
+    assert!(peak <= begun + 2 * BUDGET, "{} MiB, then {} MiB", begun >> 20, peak >> 20);
 }

@@ -305,3 +305,41 @@ fn the_formats_of_transactions_are_those_of_the_fixtures() {
     let file = read_file(&disk, &prepared_files(&disk)[0]).unwrap();
     assert_eq!(file[..], include_bytes!("../fixtures/one.prepared")[..]);
 }
+
+#[test]
+fn a_large_transaction_waits_on_disk_and_is_applied_once_in_steps_through_restarts() {
+    const PARTS: u64 = 20;
+    let large = |number: u64| {
+        let rows = vec![(Some(format!("s{number}")), 5, vec![Some(number as i64)])];
+        let mut points = Points { keyless: true, ..TestWrite { columns: vec![2], rows }.points() };
+        let values = Arc::new(arrow::array::StringArray::from(vec!["x".repeat(1 << 20)]));
+        let (id, value_type) = (model::ColumnId(900), model::ValueType::Str);
+        points.fields.push(model::points::PointsColumn { id, value_type, values });
+        points
+    };
+    let (disk, other_disk) = (SimDisk::default(), SimDisk::default());
+    let mut store = TestVnode::open(&disk).unwrap();
+    for number in 1..=PARTS {
+        let changes = [encode_write(id(0), 0, &[large(number)])];
+        let part = Prepare { is_last: number == PARTS, ..part(1) };
+        store.propose(encode_prepare(id(number), 0, part, &changes)).unwrap();
+        if number % 6 == 0 {
+            assert!(store.vnode().memcache_bytes() > 6 << 20);
+            store.flush().unwrap();
+            assert_eq!(store.vnode().memcache_bytes(), 0);
+        }
+    }
+    assert_eq!(store.propose(resolve(50, 1, true)).unwrap(), Outcome::Busy);
+    store.flush().unwrap();
+    TestVnode::open(&other_disk).unwrap().take_image(&store).unwrap();
+    drop(store);
+    for disk in [disk, other_disk] {
+        let mut store = TestVnode::open(&disk).unwrap();
+        assert_eq!((all(&store).len(), store.vnode().in_doubt(TABLE).len()), (8, 1));
+        assert_eq!(store.propose(row(51, "s1", 5)).unwrap(), Outcome::Busy, "an applied part");
+        assert_eq!(store.propose(resolve(50, 1, true)).unwrap(), Outcome::Busy);
+        assert_eq!(store.propose(resolve(52, 1, true)).unwrap(), Outcome::Applied);
+        store.flush().unwrap();
+        assert_eq!((all(&store).len() as u64, prepared_files(&disk).len()), (PARTS, 0));
+    }
+}

@@ -223,6 +223,7 @@ impl<'a> Reading<'a> {
         let start = position();
         if let Some(holder) = session.holder() {
             holder.add(changes, &session.database.catalog(), session.consistency())?;
+            holder.held.keep_in_memory();
         }
         let (changes, scope) = (start..position(), session.scope());
         let pool = Arc::clone(&session.runtime().memory_pool);

@@ -1,21 +1,27 @@
-//! The changes of rows that a transaction holds until COMMIT, in the memory of queries.
+//! The changes of rows that a transaction holds until COMMIT: in the memory of queries, and large loads on disk.
 //!
 //! Invariant: changes of one table keep their order, and those before a [`Position`] never move.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 
-use cluster::{Consistency, HeldChange, RowChange};
+use cluster::{Cluster, Consistency, HeldChange, RowChange, SpillFile};
 use datafusion::arrow::array::Array;
 use datafusion::arrow::compute::concat;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
+use execution::storage_error::storage_error;
 use model::points::{POINTS_ROWS_MAX, PointsColumn, SeriesDictionary, array_bytes};
 use model::{DatabaseId, Points, TableId, TableSchema};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use values::error::{Error, Result};
 
-/// The most bytes that a transaction holds.
+/// The most bytes that a transaction holds in memory.
 const HELD_BYTES_MAX: usize = 1 << 30;
+/// Above this, inserted rows go to disk.
+const UNSPILLED_BYTES_MAX: usize = 16 << 20;
+/// They go in portions of at least this size.
+const SPILLED_BYTES_MIN: usize = 1 << 20;
 /// An INSERT or COPY into a table without a key is atomic up to this size, also outside of a transaction.
 pub(crate) const LOAD_BYTES_MAX: usize = 128 << 20;
 /// Small batches are merged whenever so many have come.
@@ -39,6 +45,10 @@ struct State {
     /// Changes from here on may be merged.
     sealed: Position,
     memory: MemoryReservation,
+    /// Changes from this index on may be spilled: no check at COMMIT looks at them.
+    spillable_from: usize,
+    spillable_bytes: usize,
+    spill_file: Option<Arc<SpillFile>>,
     /// How often changes were added.
     additions: u64,
     /// Counts the rollbacks.
@@ -57,7 +67,6 @@ struct State {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Position {
     pub count: usize,
-    bytes: usize,
 }
 
 /// A statement's right to add changes. It ends with a rollback, which a task of a failed COPY may outlive.
@@ -73,6 +82,9 @@ impl Held {
             changes: Arc::default(),
             sealed: Position::default(),
             memory: MemoryConsumer::new("transaction").register(pool),
+            spillable_from: 0,
+            spillable_bytes: 0,
+            spill_file: None,
             additions: 0,
             epoch: 0,
             tables: HashMap::new(),
@@ -111,7 +123,17 @@ impl Held {
     }
 
     pub(super) fn rows(&self) -> usize {
-        self.changes().iter().filter_map(points_of).map(Points::rows).sum()
+        let rows = |change: &HeldChange| match &change.change {
+            RowChange::Spilled(rows) => rows.rows(),
+            _ => points_of(change).map_or(0, Points::rows),
+        };
+        self.changes().iter().map(rows).sum()
+    }
+
+    /// Keeps the changes so far from being spilled.
+    pub(super) fn keep_in_memory(&self) {
+        let mut state = self.0.lock();
+        (state.spillable_from, state.spillable_bytes) = (state.changes.len(), 0);
     }
 
     pub(super) fn truncate(&self, position: Position) {
@@ -123,14 +145,36 @@ impl Held {
 
 impl State {
     fn seal(&mut self) -> Position {
-        self.sealed = Position { count: self.changes.len(), bytes: self.memory.size() };
+        self.sealed = Position { count: self.changes.len() };
         self.sealed
     }
 
     fn truncate(&mut self, position: Position) -> Vec<HeldChange> {
-        self.memory.resize(position.bytes);
+        let tail = Arc::make_mut(&mut self.changes).split_off(position.count);
+        let bytes = tail.iter().map(bytes_of).sum();
+        self.memory.shrink(bytes);
         self.sealed = position;
-        Arc::make_mut(&mut self.changes).split_off(position.count)
+        self.spillable_from = self.spillable_from.min(position.count);
+        self.spillable_bytes = self.spillable_bytes.saturating_sub(bytes);
+        tail
+    }
+
+    fn push(&mut self, new: Vec<HeldChange>) {
+        self.spillable_bytes += new.iter().map(bytes_of).sum::<usize>();
+        Arc::make_mut(&mut self.changes).extend(new);
+    }
+
+    /// Returns the indexes of the changes that are due to be spilled.
+    fn take_spillable(&mut self) -> Range<usize> {
+        if self.is_load
+            || self.memory.size() <= UNSPILLED_BYTES_MAX
+            || self.spillable_bytes < SPILLED_BYTES_MIN
+        {
+            return 0..0;
+        }
+        let end = self.seal().count;
+        self.spillable_bytes = 0;
+        std::mem::replace(&mut self.spillable_from, end)..end
     }
 
     fn reserve(&self, bytes: usize) -> Result<()> {
@@ -159,11 +203,7 @@ impl Holder {
         shared: &meta::Catalog,
         consistency: Consistency,
     ) -> Result<Vec<HeldChange>> {
-        let mut guard = self.held.0.lock();
-        let state = &mut *guard;
-        if state.epoch != self.epoch {
-            return Err(Error::new("57014", "the statement was rolled back"));
-        }
+        let state = &mut *self.state()?;
         state.additions += 1;
         match state.reserve(new.iter().map(bytes_of).sum()) {
             Err(_) if state.is_load => {
@@ -180,14 +220,47 @@ impl Holder {
         if state.changes.is_empty() || strength(consistency) > strength(state.consistency) {
             state.consistency = consistency;
         }
-        Arc::make_mut(&mut state.changes).extend(new);
+        state.push(new);
         if state.changes.len() - state.sealed.count >= UNMERGED_MAX {
             let tail = merged(state.truncate(state.sealed))?;
             state.memory.grow(tail.iter().map(bytes_of).sum());
-            Arc::make_mut(&mut state.changes).extend(tail);
+            state.push(tail);
             state.seal();
         }
         Ok(Vec::new())
+    }
+
+    /// Moves inserted rows to disk if the transaction takes much memory. Each change keeps its index.
+    pub(crate) async fn spill(&self, cluster: &Cluster) -> Result<()> {
+        let due = self.state()?.take_spillable();
+        for at in due {
+            let (held, file) = {
+                let state = self.state()?;
+                (state.changes[at].clone(), state.spill_file.clone())
+            };
+            let RowChange::Write(points) = &held.change else { continue };
+            let file = match file {
+                Some(file) => file,
+                None => cluster.spill_file().await.map_err(storage_error)?,
+            };
+            let rows = cluster.spill(&file, held.database, Points::clone(points)).await;
+            let change = RowChange::Spilled(Arc::new(rows.map_err(storage_error)?));
+            let spilled = HeldChange { database: held.database, change };
+            let mut state = self.state()?;
+            state.memory.shrink(bytes_of(&held));
+            state.memory.grow(bytes_of(&spilled));
+            Arc::make_mut(&mut state.changes)[at] = spilled;
+            state.spill_file = Some(file);
+        }
+        Ok(())
+    }
+
+    fn state(&self) -> Result<MutexGuard<'_, State>> {
+        let state = self.held.0.lock();
+        if state.epoch != self.epoch {
+            return Err(Error::new("57014", "the statement was rolled back"));
+        }
+        Ok(state)
     }
 }
 
@@ -237,7 +310,7 @@ pub(crate) fn shrunk(points: Points) -> Points {
 pub(crate) fn points_of(change: &HeldChange) -> Option<&Points> {
     match &change.change {
         RowChange::Write(points) | RowChange::DeleteRows(points) => Some(points),
-        RowChange::DeleteMatching { .. } => None,
+        RowChange::Spilled(_) | RowChange::DeleteMatching { .. } => None,
     }
 }
 
@@ -252,7 +325,10 @@ pub(crate) fn is_write(change: &HeldChange) -> bool {
 }
 
 fn bytes_of(change: &HeldChange) -> usize {
-    points_of(change).map_or(ARRAY_BYTES, points_bytes)
+    match &change.change {
+        RowChange::Spilled(rows) => ARRAY_BYTES + rows.memory_bytes(),
+        _ => points_of(change).map_or(ARRAY_BYTES, points_bytes),
+    }
 }
 
 /// Returns about how much memory a batch takes.
