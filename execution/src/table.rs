@@ -1,6 +1,7 @@
 //! User tables: their schema, what of a filter storage can answer, and the scans of a query.
 
 pub mod context;
+pub(crate) mod declared;
 pub mod tag_tests;
 mod value_tests;
 
@@ -21,7 +22,7 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use model::time::Span;
-use model::{ColumnId, ColumnKind, TableSchema, TimeRange};
+use model::{ColumnId, ColumnKind, DeclaredType, TableSchema, TimeRange};
 use values::error::Error;
 use values::parameter::placeholder;
 
@@ -179,19 +180,20 @@ impl TskvTable {
         limit: Option<usize>,
     ) -> PlannedPlan<'a> {
         Box::pin(async move {
+            let shown = project_schema(&self.table.schema, projection)?;
             let (table, projection, filters) =
                 (self.table.clone(), projection.cloned(), filters.to_vec());
             let read = TableRead { table, projection, filters, limit };
             let options = &ReadOptions::of(state.config());
             if let Some(outer) = &self.outer {
                 let scan = read.open_for(&outer.get(), &self.cluster, options).await?;
-                return Ok(Arc::new(scan) as Arc<dyn ExecutionPlan>);
+                return declared::typed(Arc::new(scan), &shown);
             }
             let values = self.bound.known();
             let scan = read.open(&self.cluster, options, values.unwrap_or_default()).await?;
             let scan = scan.ok_or_else(|| Error::internal("a filter was said to be answered"))?;
             let scan = if values.is_some() { scan.reopened_by(read) } else { scan };
-            Ok(Arc::new(scan) as Arc<dyn ExecutionPlan>)
+            declared::typed(Arc::new(scan), &shown)
         })
     }
 
@@ -314,7 +316,7 @@ impl TableRead {
         let tags: Vec<String> = table.tags().map(|tag| tag.name.clone()).collect();
         let options = ScanOptions {
             tags: &tags,
-            schema: project_schema(schema, projection)?,
+            schema: project_schema(&declared::scanned(table, schema), projection)?,
             keyless: table.keyless,
             limit: self.limit,
             partitions_wanted: options.partitions_wanted,
@@ -383,8 +385,9 @@ impl ReadTable {
                 }
             }
             Expr::InList(InList { expr, list, negated }) => {
+                let tag = self.table.column(expr.try_as_col()?.name())?;
                 let values = list.iter().map(|value| match value {
-                    Expr::Literal(literal, _) => text(literal),
+                    Expr::Literal(literal, _) => declared::spelling(tag, literal),
                     _ => None,
                 });
                 let (tag, values) = (self.tag(expr)?, values.collect::<Option<Vec<String>>>()?);
@@ -425,10 +428,16 @@ impl ReadTable {
                 Some(PushedFilter { times: Some(range(op, literal)?), ..PushedFilter::default() })
             }
             (ColumnKind::Tag, None) if op == Operator::Eq => {
-                Some(PushedFilter::term(column.id, vec![Some(text(literal)?)]))
+                Some(PushedFilter::term(column.id, vec![Some(declared::spelling(column, literal)?)]))
+            }
+            // The texts of whole numbers sort otherwise than their values.
+            (ColumnKind::Tag, None)
+                if column.declared == Some(DeclaredType::Integer) && op != Operator::NotEq =>
+            {
+                None
             }
             (ColumnKind::Tag, None) => {
-                let test = tag_tests::compared(op, text(literal)?)?;
+                let test = tag_tests::compared(op, declared::spelling(column, literal)?)?;
                 Some(PushedFilter::tests(column.id, vec![test]))
             }
             (ColumnKind::Field(field), _) => {

@@ -67,6 +67,7 @@ mod format;
 mod geometry;
 mod guarded;
 mod hashes;
+pub(crate) mod uuids;
 mod histogram;
 mod interval_sums;
 pub mod intervals;
@@ -128,6 +129,7 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(objects::scalar());
     all.extend(texts::scalar());
     all.extend(hashes::scalar());
+    all.push(uuids::scalar());
     all.extend(degrees::scalar());
     all.extend(made_times::scalar());
     all.extend(percentiles::scalar());

@@ -383,6 +383,8 @@ impl Decoder {
                 let text =
                     read(bytes).ok_or_else(|| Error::new("22P03", "incorrect binary data format"));
                 text.and_then(|text| push(Cell::Text(&text)))
+            } else if let Some(declared) = column.declared {
+                crate::declared::binary(declared, bytes).and_then(|text| push(Cell::Text(&text)))
             } else if binary::is_text(column) {
                 self.report.options.encoding.decode(bytes).and_then(|text| push(Cell::Text(&text)))
             } else {

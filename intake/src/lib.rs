@@ -10,6 +10,7 @@
 //! | `records`, `json`, `binary` | text to fields                                               |
 //! | `sample`, `examine`, `names` | the first rows; delimiter and header; fields to columns     |
 //! | `numbers`, `times`, `cells` | fields to values                                             |
+//! | `declared`                  | whole numbers, dates and UUIDs that are stored as texts      |
 //! | `rows`, `series`            | rows of a table, by column                                   |
 //! | `decoder`, `objects`        | delimited text and JSON to such rows                         |
 //! | `types`, `batches`          | columns and rows of external tables                          |
@@ -20,6 +21,7 @@ pub mod batches;
 mod binary;
 pub mod bytes;
 pub mod cells;
+pub mod declared;
 pub mod decoder;
 pub mod encoding;
 mod error;

@@ -1,10 +1,11 @@
 //! Rows of a table, gathered by column. Tags make the row's series at once, so they have no column.
 
 use arrow::array::ArrayRef;
-use model::{Column, ColumnKind, TableId};
+use model::{Column, ColumnKind, DeclaredType, TableId};
 
 use crate::cells::{Cell, CellBuilder, CellReader, text};
 use crate::error::Result;
+use crate::numbers::integer;
 use crate::series::RowSeries;
 
 /// Gathers rows.
@@ -21,6 +22,8 @@ pub struct Rows {
 enum ColumnBuilder {
     /// A tag, by its place in the series.
     Tag(usize),
+    /// The same, read as a field of whole numbers is.
+    IntegerTag(usize),
     Values(CellBuilder),
 }
 
@@ -29,6 +32,9 @@ impl Rows {
     pub fn new(table: TableId, columns: &[Column], omitted: &[Column]) -> Self {
         let series = RowSeries::new(table, columns.iter().chain(omitted));
         let builders = columns.iter().map(|column| match column.kind {
+            ColumnKind::Tag if column.declared == Some(DeclaredType::Integer) => {
+                ColumnBuilder::IntegerTag(series.place(column))
+            }
             ColumnKind::Tag => ColumnBuilder::Tag(series.place(column)),
             _ => ColumnBuilder::Values(CellBuilder::of_column(column)),
         });
@@ -56,7 +62,10 @@ impl Rows {
             _ => 8,
         };
         match (&mut self.builders[at], cell) {
-            (ColumnBuilder::Tag(_), Cell::Null) => Ok(()),
+            (ColumnBuilder::Tag(_) | ColumnBuilder::IntegerTag(_), Cell::Null) => Ok(()),
+            (ColumnBuilder::IntegerTag(place), _) => {
+                self.series.push(*place, &reader.whole(cell, "bigint", integer)?.to_string())
+            }
             (ColumnBuilder::Tag(place), _) => self.series.push(*place, &text(cell)?),
             (ColumnBuilder::Values(builder), _) => builder.push(cell, reader),
         }
@@ -92,7 +101,7 @@ impl Rows {
     fn values(&mut self) -> impl Iterator<Item = &mut CellBuilder> {
         self.builders.iter_mut().filter_map(|builder| match builder {
             ColumnBuilder::Values(builder) => Some(builder),
-            ColumnBuilder::Tag(_) => None,
+            ColumnBuilder::Tag(_) | ColumnBuilder::IntegerTag(_) => None,
         })
     }
 }

@@ -8,6 +8,7 @@ use model::points::SeriesDictionary;
 use model::series_key::TAG_VALUE_BYTES_MAX;
 use model::{Column, ColumnKind, SeriesKey, TableId};
 
+use crate::declared::spelling;
 use crate::error::{Error, Result};
 
 /// The distinct series of a batch.
@@ -93,13 +94,14 @@ impl RowSeries {
     /// Takes the text of a tag of the present row.
     pub fn push(&mut self, place: usize, text: &str) -> Result<()> {
         let tag = &mut self.tags[place];
+        let text = spelling(tag.column.declared, text)?;
         if text.len() > TAG_VALUE_BYTES_MAX {
             let name = &tag.column.name;
             let message = format!("a value of tag \"{name}\" is longer than 16 KiB");
             return Err(Error::new("22001", message));
         }
         let start = self.text.len();
-        self.text.push_str(text);
+        self.text.push_str(&text);
         tag.text = Some((start, self.text.len()));
         Ok(())
     }
@@ -181,7 +183,7 @@ mod tests {
             kind: ColumnKind::Tag,
             not_null,
             codec: Codec::Default,
-            shape: None,
+            shape: None, declared: None,
             default: None,
         }
     }

@@ -343,7 +343,7 @@ mod tests {
             kind,
             not_null: false,
             codec: Codec::Default,
-            shape: None,
+            shape: None, declared: None,
             default: None,
         }
     }

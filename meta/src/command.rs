@@ -470,6 +470,8 @@ impl Formats {
     pub const KEYLESS: u32 = 2;
     /// Since which version of the catalog columns have defaults and fields refuse NULL.
     pub const CONSTRAINTS: u32 = 3;
+    /// The first version in which tags and text fields may have another SQL type.
+    pub const DECLARED_TYPES: u32 = 4;
     /// The first version with transactions.
     pub const TRANSACTIONS: u32 = 4;
     /// The first version in which names of tables and columns may contain a slash.
@@ -603,6 +605,9 @@ pub struct NewColumn {
     /// What shapes its texts are.
     #[serde(default)]
     pub shape: Option<Shape>,
+    /// The type that its texts stand for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declared: Option<model::DeclaredType>,
     /// The SQL expression that fills it where a new row leaves it out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,

@@ -48,7 +48,7 @@ pub use ids::{
     TenantId, TransactionId, UserId, VnodeId,
 };
 pub use points::Points;
-pub use schema::{Column, ColumnKind, TableSchema, ValueType};
+pub use schema::{Column, ColumnKind, DeclaredType, TableSchema, ValueType};
 pub use series_key::SeriesKey;
 pub use shape::Shape;
 pub use time::TimeRange;

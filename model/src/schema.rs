@@ -86,6 +86,17 @@ pub enum ColumnKind {
     Field(ValueType),
 }
 
+/// The SQL type of a tag or a text field. Its values are stored as texts, one spelling for each value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DeclaredType {
+    /// `BIGINT`, as `-12`. Only tags have it.
+    Integer,
+    /// `DATE`, as `2026-01-31`.
+    Date,
+    /// `UUID`, in lower case with four hyphens.
+    Uuid,
+}
+
 /// A column of a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Column {
@@ -104,6 +115,9 @@ pub struct Column {
     /// What shapes its texts are; `None`: texts of any kind.
     #[serde(default)]
     pub shape: Option<Shape>,
+    /// The type that its texts stand for; `None`: they are texts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declared: Option<DeclaredType>,
     /// The SQL expression that fills the column where a new row leaves it out; `None`: NULL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
@@ -208,7 +222,7 @@ impl TableSchema {
         })
     }
 
-    /// Returns the Arrow schema of `SELECT *`.
+    /// Returns the Arrow schema that rows are stored in.
     pub fn arrow(&self) -> SchemaRef {
         let fields: Vec<Field> = self.columns.iter().map(Column::arrow).collect();
         SchemaRef::new(Schema::new(fields))
@@ -219,6 +233,9 @@ impl Column {
     /// Returns the type as SQL spells it.
     pub fn sql(&self) -> String {
         match (self.kind, self.shape) {
+            _ if self.declared == Some(DeclaredType::Integer) => "BIGINT".to_owned(),
+            _ if self.declared == Some(DeclaredType::Date) => "DATE".to_owned(),
+            _ if self.declared == Some(DeclaredType::Uuid) => "UUID".to_owned(),
             (_, Some(shape)) => format!("GEOMETRY({}, 0)", shape.name()),
             (ColumnKind::Time, None) => "TIMESTAMP".to_owned(),
             (ColumnKind::Tag, None) => "STRING".to_owned(),

@@ -72,7 +72,7 @@ use crate::column_names::each_select;
 use crate::parser::fold;
 use crate::visit::visit_mut;
 
-pub use casts::{element_type, uuid};
+pub use casts::element_type;
 
 /// Functions that make rows of a whole series.
 const REPAIRS: [&str; 3] = ["timestamp_repair", "value_fill", "value_repair"];

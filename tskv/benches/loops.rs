@@ -109,7 +109,7 @@ fn table(codec: Codec) -> TableSchema {
         kind,
         not_null: false,
         codec,
-        shape: None,
+        shape: None, declared: None,
         default: None,
     };
     let columns = vec![

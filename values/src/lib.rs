@@ -15,6 +15,7 @@ pub mod array;
 pub mod bytes;
 pub mod date_style;
 pub mod date_time;
+pub mod declared;
 pub mod error;
 pub mod geometry;
 pub mod infinity;

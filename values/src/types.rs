@@ -46,10 +46,16 @@ pub fn column_type(data_type: &ast::DataType) -> Result<ColumnType> {
             shape(arguments).map(ColumnType::Shape)
         }
         other => {
-            let hint = "use BIGINT, BIGINT UNSIGNED, DOUBLE, BOOLEAN, STRING or GEOMETRY";
+            let hint = "use BIGINT, BIGINT UNSIGNED, DOUBLE, BOOLEAN, STRING, DATE, UUID or GEOMETRY";
             Err(Error::unsupported(format!("type {other}")).hint(hint))
         }
     }
+}
+
+/// Returns the error for a key column whose type tags cannot have.
+pub fn no_tag_type(name: &str) -> Error {
+    let message = format!("key column \"{name}\" must be a text, a whole number, a date or a UUID");
+    Error::new("42804", message).hint(format!("declare {name} as TEXT, BIGINT, DATE or UUID"))
 }
 
 /// Reads the shape and the reference system of `GEOMETRY(shape, 0)`: shapes lie in a plane.

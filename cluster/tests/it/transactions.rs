@@ -35,7 +35,7 @@ pub(crate) fn create(node: &TestNode, name: &str) -> Command {
         kind,
         not_null: false,
         codec: Codec::Default,
-        shape: None,
+        shape: None, declared: None,
         default: None,
     };
     let columns =

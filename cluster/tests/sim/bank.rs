@@ -55,7 +55,7 @@ fn create(name: String) -> Command {
         kind,
         not_null: false,
         codec: Codec::Default,
-        shape: None,
+        shape: None, declared: None,
         default: None,
     };
     let columns =

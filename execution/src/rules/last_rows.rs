@@ -20,6 +20,7 @@ use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 use crate::first_rows::exec::FirstRowsExec;
 use crate::plan_nodes::{passes_all_rows, recomputed};
 use crate::scan::TskvScanExec;
+use crate::table::declared::only_casts;
 
 /// Reads only the newest rows where the plan shows that no other can matter.
 #[derive(Debug)]
@@ -64,7 +65,7 @@ fn with_last_rows(plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionPlan
         return scan.only_last_rows().map(|scan| Arc::new(scan) as _);
     }
     match plan.children().as_slice() {
-        [child] if passes_all_rows(plan) => {
+        [child] if passes_all_rows(plan) || only_casts(plan) => {
             let child = with_last_rows(child)?;
             Arc::clone(plan).replace_children(vec![child], recomputed()).ok()
         }

@@ -79,6 +79,13 @@ pub(crate) fn as_value(document: Expr) -> Expr {
     function(found.expect("a function of this module")).call(vec![document])
 }
 
+/// Returns `document[key]`. Unlike with `->`, a number also finds a field and a text of digits an element.
+pub(crate) fn subscript(document: Expr, key: Expr) -> Expr {
+    let found = all().find(|definition| definition.name == "jsonb_extract_path");
+    let key = datafusion::logical_expr::cast(key, datafusion::arrow::datatypes::DataType::Utf8);
+    function(found.expect("a function of this module")).call(vec![document, key])
+}
+
 /// Returns whether a function of this name gives JSON.
 pub fn gives_json(name: &str) -> bool {
     const AGGREGATES: [&str; 4] = ["json_agg", "jsonb_agg", "json_object_agg", "jsonb_object_agg"];

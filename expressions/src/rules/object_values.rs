@@ -1,5 +1,5 @@
 //! An analyzer rule: OIDs, `regclass` and the like mean what PostgreSQL has them mean beside texts, and read as names where
-//! they are cast to text. It runs before and after types are coerced: casts may come of that.
+//! they are cast to text. A constant beside a UUID is read as one. It runs before and after types are coerced: casts may come of that.
 
 use std::sync::Arc;
 
@@ -15,7 +15,9 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
+use crate::functions::json;
 use crate::functions::objects::{TextOfObject, is_vector, reads};
+use crate::functions::uuids::as_uuid;
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use values::named::{is_reg, reads_otherwise};
 use values::pg_type::{self as pg, PG_TYPE, type_oid};
@@ -105,7 +107,9 @@ fn makes_object(expr: &Expr) -> bool {
 fn object_type(expr: &Expr, schema: &DFSchema) -> Option<i32> {
     let (_, field) = expr.to_field(schema).ok()?;
     match type_oid(&field) {
-        pg::XID => Some(pg::XID),
+        // Its field may have kept the mark of a UUID.
+        pg::UUID if matches!(expr, Expr::Cast(_)) => None,
+        found @ (pg::XID | pg::UUID) => Some(found),
         found if found == pg::OID || is_reg(found) => Some(pg::OID),
         _ => None,
     }
@@ -114,7 +118,7 @@ fn object_type(expr: &Expr, schema: &DFSchema) -> Option<i32> {
 fn rewrite(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
     match expr {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) if is_comparison(op) => {
-            let (reads_right, reads_left) = (is_text(&right), is_text(&left));
+            let (reads_right, reads_left) = (is_constant(&right), is_constant(&left));
             let of_left = object_type(&left, schema).filter(|_| reads_right);
             let of_right = object_type(&right, schema).filter(|_| reads_left);
             let changes = of_left.is_some() || of_right.is_some();
@@ -122,12 +126,12 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
             let made = Expr::BinaryExpr(BinaryExpr::new(Box::new(left), op, Box::new(right)));
             if changes { Transformed::yes(made) } else { Transformed::no(made) }
         }
-        Expr::InList(InList { expr, list, negated }) if list.iter().any(is_text) => {
+        Expr::InList(InList { expr, list, negated }) if list.iter().any(is_constant) => {
             let of = object_type(&expr, schema);
             let list = list.into_iter().map(|one| read_as(of, one)).collect();
             Transformed::yes(Expr::InList(InList { expr, list, negated }))
         }
-        Expr::Between(Between { expr, negated, low, high }) if is_text(&low) || is_text(&high) => {
+        Expr::Between(Between { expr, negated, low, high }) if is_constant(&low) || is_constant(&high) => {
             let of = object_type(&expr, schema);
             let (low, high) = (Box::new(read_as(of, *low)), Box::new(read_as(of, *high)));
             Transformed::yes(Expr::Between(Between { expr, negated, low, high }))
@@ -167,9 +171,21 @@ fn is_text(expr: &Expr) -> bool {
     matches!(expr, Expr::Literal(ScalarValue::Utf8(Some(_)), _))
 }
 
-/// Reads a literal as an OID of a type.
+/// Returns whether an expression is a text in quotes, or a parameter that may be one.
+fn is_constant(expr: &Expr) -> bool {
+    match expr {
+        Expr::Cast(Cast { expr, field }) => *field.data_type() == DataType::Utf8 && is_constant(expr),
+        Expr::Placeholder(one) => {
+            one.field.as_ref().is_some_and(|field| *field.data_type() == DataType::Utf8)
+        }
+        _ => is_text(expr),
+    }
+}
+
+/// Reads a constant as a UUID, or a literal as an OID of a type.
 fn read_as(of: Option<i32>, literal: Expr) -> Expr {
     match of.and_then(reads) {
+        _ if of == Some(pg::UUID) && is_constant(&literal) => as_uuid(literal),
         Some(func) if is_text(&literal) => {
             Expr::ScalarFunction(ScalarFunction { func, args: vec![literal] })
         }
@@ -192,7 +208,8 @@ fn cast_of(expr: Box<Expr>, field: FieldRef, schema: &DFSchema) -> Transformed<E
     }
 }
 
-/// Counts the subscripts of `int2vector`, `oidvector` and `name` from 0, as PostgreSQL does.
+/// Counts the subscripts of `int2vector`, `oidvector` and `name` from 0, as PostgreSQL does. Other texts with a subscript
+/// are `jsonb`.
 #[derive(Debug)]
 pub struct VectorSubscripts;
 
@@ -204,7 +221,14 @@ impl ExprPlanner for VectorSubscripts {
     ) -> Result<PlannerResult<RawFieldAccessExpr>> {
         let RawFieldAccessExpr { field_access, expr } = access;
         let found = expr.to_field(schema).map(|(_, field)| type_oid(&field)).unwrap_or_default();
+        let is_document = expr.get_type(schema).is_ok_and(|found| found == DataType::Utf8);
         let field_access = match field_access {
+            GetFieldAccess::NamedStructField { name } if is_document => {
+                return Ok(PlannerResult::Planned(json::subscript(expr, lit(name))));
+            }
+            GetFieldAccess::ListIndex { key } if is_document && found != pg::NAME => {
+                return Ok(PlannerResult::Planned(json::subscript(expr, *key)));
+            }
             GetFieldAccess::ListIndex { key } if found == pg::NAME => {
                 return Ok(PlannerResult::Planned(substring(expr, *key + lit(1_i64), lit(1_i64))));
             }

@@ -40,7 +40,7 @@ impl SchemaProvider for DatabaseSchema {
         if let Some(table) = catalog.table(self.database.id, name) {
             let object = Object::table(self.database.id, table.id);
             check(&catalog, self.catalogs.identity, Need::Read(object))?;
-            let schema = in_zone(&table.arrow(), &self.catalogs.zone);
+            let schema = in_zone(&values::declared::schema(table), &self.catalogs.zone);
             let cluster = Arc::clone(self.catalogs.database.cluster());
             return Ok(Some(Arc::new(TskvTable::new(
                 (Arc::clone(&self.database), Arc::clone(table)),

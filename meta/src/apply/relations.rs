@@ -130,7 +130,12 @@ fn ordinary_column(id: ColumnId, column: &NewColumn) -> Option<OrdinaryColumn> {
         (ColumnKind::Field(ValueType::I64), Codec::Default, None) => ColumnType::I64,
         (ColumnKind::Field(ValueType::F64), Codec::Default, None) => ColumnType::F64,
         (ColumnKind::Field(ValueType::Bool), Codec::Default, None) => ColumnType::Bool,
-        (ColumnKind::Field(ValueType::Str), Codec::Default, None) => ColumnType::Text,
+        (ColumnKind::Field(ValueType::Str), Codec::Default, None) => match column.declared {
+            None => ColumnType::Text,
+            Some(model::DeclaredType::Integer) => ColumnType::I64,
+            Some(model::DeclaredType::Date) => ColumnType::Date,
+            Some(model::DeclaredType::Uuid) => ColumnType::Uuid,
+        },
         _ => return None,
     };
     let default = column.default.clone().map(ColumnDefault::Expression);
@@ -214,7 +219,7 @@ mod tests {
 
     fn field(name: &str, kind: ColumnKind) -> NewColumn {
         let (name, codec) = (name.to_owned(), Codec::Default);
-        NewColumn { name, kind, not_null: false, codec, shape: None, default: None }
+        NewColumn { name, kind, not_null: false, codec, shape: None, declared: None, default: None }
     }
 
     fn series(name: &str) -> Command {

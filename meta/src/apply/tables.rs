@@ -46,7 +46,7 @@ pub(super) fn create_table(
         kind: ColumnKind::Time,
         not_null: true,
         codec: Codec::Default,
-        shape: None,
+        shape: None, declared: None,
         default: columns
             .get(time_at)
             .filter(|column| is_time(column))
@@ -99,6 +99,11 @@ fn add_column(table: &mut TableSchema, column: &NewColumn) -> Result<()> {
         let message = format!("column \"{}\": only texts are shapes", column.name);
         return Err(Error::refused(ErrorKind::InvalidInput, message));
     }
+    let is_text = matches!(column.kind, ColumnKind::Tag | ColumnKind::Field(ValueType::Str));
+    if column.declared.is_some() && (!is_text || column.shape.is_some()) {
+        let message = format!("column \"{}\": only texts stand for another type", column.name);
+        return Err(Error::refused(ErrorKind::InvalidInput, message));
+    }
     if table.columns.len() >= COLUMNS_MAX {
         return limit(format!("table \"{}\" has {COLUMNS_MAX} columns", table.name));
     }
@@ -111,7 +116,7 @@ fn add_column(table: &mut TableSchema, column: &NewColumn) -> Result<()> {
         kind: column.kind,
         not_null: column.not_null,
         codec: column.codec,
-        shape: column.shape,
+        shape: column.shape, declared: column.declared,
         default: column.default.clone(),
     });
     table.next_column += 1;

@@ -222,9 +222,9 @@ fn table_lines(database: &str, table: &TableSchema, lines: &mut Vec<String>) {
     let is_usual = table.columns.is_sorted_by_key(rank);
     let is_more = |column: &&Column| match column.kind {
         ColumnKind::Time => column.default.is_some(),
-        ColumnKind::Tag => column.not_null || column.default.is_some(),
+        ColumnKind::Tag => column.not_null || column.default.is_some() || column.declared.is_some(),
         // Without a tag or a key, such a field would make an ordinary table.
-        ColumnKind::Field(_) => tags.is_empty() && (column.not_null || column.default.is_some()),
+        ColumnKind::Field(_) => tags.is_empty() && (column.not_null || column.default.is_some() || column.declared.is_some()),
     };
     if table.keyless {
         parts.extend(table.columns.iter().map(field_text));

@@ -161,7 +161,7 @@ async fn insert_parameters(
     let target = insert::target(session, insert)?;
     let mut types: Vec<Option<DataType>> = parameter_columns(insert, &target)
         .into_iter()
-        .map(|column| column.map(|column| column.arrow().data_type().clone()))
+        .map(|column| column.map(|column| values::declared::field(column).data_type().clone()))
         .collect();
     let places = places(insert);
     types.resize(types.len().max(declared.len()).max(places.len()), None);

@@ -22,7 +22,7 @@ use session::planning;
 /// Returns the expression that writes a column as line protocol has it in a series' key.
 fn escaped(column: &str) -> String {
     let column = quoting::name(column);
-    format!("replace(replace(replace({column}, ',', '\\,'), '=', '\\='), ' ', '\\ ')")
+    format!("replace(replace(replace(CAST({column} AS TEXT), ',', '\\,'), '=', '\\='), ' ', '\\ ')")
 }
 
 /// Puts a condition where the table is read.
@@ -116,7 +116,7 @@ pub(crate) async fn show_tag_values(
         .map(|tag| {
             let (name, column) = (quoting::text(&tag.name), quoting::name(&tag.name));
             format!(
-                "SELECT {name} AS key, {column} AS value FROM (SELECT {column}, max(time) \
+                "SELECT {name} AS key, CAST({column} AS TEXT) AS value FROM (SELECT {column}, max(time) \
                  FROM {from} GROUP BY {column}) AS t WHERE {column} IS NOT NULL"
             )
         })

@@ -15,6 +15,8 @@ use sql::relations::each_table;
 use sql::statement::ordinary::{Ddl, NewTable, TableKind};
 use sql::statement::{Statement, TableAs};
 use sql::written::written;
+use model::DeclaredType;
+use values::pg_type::{UUID, type_oid};
 use values::error::{Error, Result};
 use values::quoting;
 
@@ -222,8 +224,9 @@ pub(crate) async fn drop_views(
 fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
     for tag in tags {
         match schema.field_with_name(tag).map(Field::data_type) {
-            Ok(DataType::Utf8) => {}
-            Ok(_) => return Err(Error::new("42804", format!("tag \"{tag}\" must be a STRING"))),
+            Ok(found) if found.is_signed_integer() => {}
+            Ok(DataType::Utf8 | DataType::Date32) => {}
+            Ok(_) => return Err(values::types::no_tag_type(tag)),
             Err(_) => return Err(Error::new("42703", format!("column \"{tag}\" does not exist"))),
         }
     }
@@ -243,7 +246,7 @@ fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
             whole if whole.is_integer() => ValueType::I64,
             DataType::Float32 | DataType::Float64 | DataType::Decimal128(..) => ValueType::F64,
             DataType::Boolean => ValueType::Bool,
-            DataType::Utf8 => ValueType::Str,
+            DataType::Utf8 | DataType::Date32 => ValueType::Str,
             other => {
                 let message = format!(
                     "column \"{}\" of type {}",
@@ -263,7 +266,11 @@ fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
             kind: kind(field)?,
             not_null: false,
             codec: Codec::Default,
-            shape: None,
+            shape: None, declared: match field.data_type() {
+                found if found.is_integer() && tags.contains(field.name()) => Some(DeclaredType::Integer),
+                DataType::Date32 => Some(DeclaredType::Date),
+                _ => (type_oid(field) == UUID).then_some(DeclaredType::Uuid),
+            },
             default: None,
         })
     };

@@ -266,7 +266,7 @@ impl Session {
             for points in &mut moved {
                 stored_part(changed, points, &assigned)?;
             }
-            moves.extend(key.points(old, i64::MIN)?.into_iter().zip(moved));
+            moves.extend(key.points(&converted(&key, old)?, i64::MIN)?.into_iter().zip(moved));
         }
         self.check_free(changed, &moves).await?;
         let (old, moved): (Vec<Points>, Vec<Points>) = moves.into_iter().unzip();

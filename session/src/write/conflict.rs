@@ -404,8 +404,11 @@ fn condition(
         let series = points.iter().flat_map(|points| &points.series);
         let texts: Option<HashSet<&str>> = series.map(|key| series_key::tag(key, tag.id)).collect();
         let Some(texts) = texts.filter(|texts| texts.len() <= TAG_VALUES_MAX) else { continue };
-        let list = texts.into_iter().map(|text| {
-            params.push(ScalarValue::Utf8(Some(text.to_owned())));
+        let shown = values::declared::field(tag);
+        let typed = texts.into_iter().map(|text| ScalarValue::from(text).cast_to(shown.data_type()));
+        let Ok(typed) = typed.collect::<std::result::Result<Vec<_>, _>>() else { continue };
+        let list = typed.into_iter().map(|value| {
+            params.push(value);
             parameter(params.len())
         });
         let is_one = ast::Expr::InList {

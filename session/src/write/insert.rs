@@ -19,7 +19,9 @@ use model::points::array_bytes;
 use model::schema::TIME_ZONE;
 use model::{Column, ColumnKind};
 use sql::ast::{cast_to, quoted};
+use values::declared;
 use values::error::{Error, Result};
+use values::interval::DAY_NS;
 use values::time_zone::parse_instant;
 use values::types::sql_type;
 
@@ -168,18 +170,23 @@ impl Session {
             check_width(row.len(), target)?;
             for (at, expression) in row.iter().enumerate() {
                 let Some(literal) = literal(expression, params)? else { return Ok(None) };
+                let date;
                 let cell = match literal {
                     Literal::Default => {
                         builder.push_default(at)?;
                         continue;
                     }
-                    Literal::Wall(ns) => {
-                        let wall = DateTime::from_timestamp_nanos(ns).naive_utc();
-                        let instant = target.intake.zone.instant(&wall);
-                        Cell::Time(
-                            instant.ok_or_else(|| Error::new("22008", "timestamp out of range"))?,
-                        )
+                    // The planner finds the date of a timestamp.
+                    Literal::Wall(_) | Literal::Time(_) if target.columns[at].declared.is_some() => {
+                        return Ok(None);
                     }
+                    Literal::Date(days) if target.columns[at].declared.is_some() => {
+                        let out_of_range = || Error::new("22008", "date out of range");
+                        date = declared::date_of_days(days).ok_or_else(out_of_range)?;
+                        Cell::Text(&date)
+                    }
+                    Literal::Date(days) => of_wall(i64::from(days).checked_mul(DAY_NS), target)?,
+                    Literal::Wall(ns) => of_wall(Some(ns), target)?,
                     ref other => other.cell(),
                 };
                 let pushed = builder.push(at, cell);
@@ -242,6 +249,13 @@ impl Session {
     }
 }
 
+/// Returns the instant at which the session's clocks show a time.
+fn of_wall(wall_ns: Option<i64>, target: &Target) -> Result<Cell<'static>> {
+    let wall = wall_ns.map(|ns| DateTime::from_timestamp_nanos(ns).naive_utc());
+    let instant = wall.and_then(|wall| target.intake.zone.instant(&wall));
+    instant.map(Cell::Time).ok_or_else(|| Error::new("22008", "timestamp out of range"))
+}
+
 fn is_default(expression: &ast::Expr) -> bool {
     matches!(expression, ast::Expr::Identifier(name)
         if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default"))
@@ -274,7 +288,7 @@ fn with_types(source: &mut ast::Query, target: &Target) {
         if cells.iter().all(|cell| is_text(cell)) {
             continue;
         }
-        let Some(data_type) = sql_type(column.arrow().data_type()) else { continue };
+        let Some(data_type) = sql_type(declared::field(column).data_type()) else { continue };
         // Numbers are texts to a column of texts, and would be numbers to the planner.
         let is_read = |cell: &ast::Expr| {
             is_text(cell)
@@ -314,7 +328,19 @@ pub(crate) fn in_column(mut error: Error, column: &Column) -> Error {
 
 /// Casts an array to the type rows of a column are held in; integers are times in the precision.
 pub fn convert(array: &ArrayRef, column: &Column, target: &Target) -> Result<ArrayRef> {
-    let wanted = column.arrow().data_type().clone();
+    if column.declared.is_none() || *array.data_type() == DataType::Utf8 {
+        return converted_to(array, column, column.arrow().data_type().clone(), target);
+    }
+    let typed = converted_to(array, column, declared::field(column).data_type().clone(), target)?;
+    converted_to(&typed, column, DataType::Utf8, target)
+}
+
+fn converted_to(
+    array: &ArrayRef,
+    column: &Column,
+    wanted: DataType,
+    target: &Target,
+) -> Result<ArrayRef> {
     if array.data_type() == &wanted {
         return Ok(Arc::clone(array));
     }
@@ -399,6 +425,8 @@ pub(crate) enum Literal<'a> {
     Time(i64),
     /// What clocks show, nanoseconds since they showed the epoch.
     Wall(i64),
+    /// Days since 1970.
+    Date(i32),
 }
 
 impl Literal<'_> {
@@ -411,6 +439,7 @@ impl Literal<'_> {
             Self::I64(value) => Cell::I64(*value),
             Self::F64(value) => Cell::F64(*value),
             Self::Time(ns) | Self::Wall(ns) => Cell::Time(*ns),
+            Self::Date(days) => Cell::Time(i64::from(*days).saturating_mul(DAY_NS)),
         }
     }
 }
@@ -466,7 +495,7 @@ fn parameter<'a>(name: &str, params: &'a [ScalarValue]) -> Result<Literal<'a>> {
         ScalarValue::Float64(Some(value)) => Literal::F64(*value),
         ScalarValue::TimestampNanosecond(Some(ns), Some(_)) => Literal::Time(*ns),
         ScalarValue::TimestampNanosecond(Some(ns), None) => Literal::Wall(*ns),
-        ScalarValue::Date32(Some(days)) => Literal::Wall(i64::from(*days) * 86_400_000_000_000),
+        ScalarValue::Date32(Some(days)) => Literal::Date(*days),
         other => Literal::Number(other.to_string().into()),
     })
 }

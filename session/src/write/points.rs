@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use cluster::{Consistency, Transaction};
 use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, TimestampNanosecondArray, new_null_array,
+    Array, ArrayRef, AsArray, StringArray, TimestampNanosecondArray, new_null_array,
 };
 use datafusion::arrow::datatypes::{
     DataType, Float64Type, Int64Type, TimestampNanosecondType, UInt64Type,
@@ -12,6 +12,7 @@ use datafusion::arrow::datatypes::{
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use intake::cells::{Cell, CellBuilder, CellReader};
+use intake::declared::spelling;
 use intake::rows::Rows;
 use intake::series::{RowSeries, SeriesKeys};
 use intake::times::Calendar;
@@ -26,6 +27,7 @@ use values::time_zone::Zone;
 use crate::state::Session;
 use crate::state::transaction::held::{Holder, LOAD_BYTES_MAX, points_bytes, writes};
 use crate::write::defaults::Defaults;
+use crate::write::insert::in_column;
 use instance::access::Object;
 use instance::database::Database;
 use instance::database::quotas::Admission;
@@ -275,13 +277,21 @@ pub(crate) fn check_nulls(table: &TableSchema, points: &Points) -> Result<()> {
 }
 
 /// Makes values ready that were not stored before: refuses NULL where a column does, looks whether shapes are what
-/// their columns hold, and applies lossy codecs.
+/// their columns hold, gives dates and UUIDs their stored spelling, and applies lossy codecs.
 pub fn admit(table: &TableSchema, points: &mut Points) -> Result<()> {
     check_nulls(table, points)?;
-    for column in table.columns.iter().filter(|one| one.codec.is_lossy() || one.shape.is_some()) {
+    let is_special =
+        |one: &&Column| one.codec.is_lossy() || one.shape.is_some() || one.declared.is_some();
+    for column in table.columns.iter().filter(is_special) {
         let Some(at) = points.fields.iter().position(|field| field.id == column.id) else {
             continue;
         };
+        if column.declared.is_some() {
+            let texts = points.fields[at].values.as_string::<i32>().iter();
+            let spelt = texts.map(|text| text.map(|text| spelling(column.declared, text)).transpose());
+            let spelt = spelt.collect::<intake::Result<StringArray>>();
+            points.fields[at].values = Arc::new(spelt.map_err(|error| in_column(error.into(), column))?);
+        }
         if let Some(shape) = column.shape {
             let texts = points.fields[at].values.as_string::<i32>();
             let check = || {
@@ -338,6 +348,9 @@ pub(crate) fn null_value(column: &str, table: &str) -> Error {
 pub(crate) fn one_value(column: &Column, cell: Cell<'_>, target: &Target) -> Result<ArrayRef> {
     let mut builder = CellBuilder::of_column(column);
     builder.push(cell, &mut CellReader::of_sql(target.calendar()))?;
+    if let Cell::Text(text) | Cell::Number(text) = cell {
+        spelling(column.declared, text)?;
+    }
     Ok(builder.finish())
 }
 

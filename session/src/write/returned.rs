@@ -9,7 +9,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::{
     Array, ArrayRef, StringBuilder, TimestampNanosecondArray, new_null_array,
 };
-use datafusion::arrow::compute::{concat, concat_batches};
+use datafusion::arrow::compute::{cast, concat, concat_batches};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::MemoryConsumer;
@@ -196,8 +196,10 @@ pub fn rows_of(table: &TableSchema, points: &[Points]) -> Result<RecordBatch> {
         ColumnKind::Field(_) => field_values(column, points),
     });
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
-    let columns = columns.collect::<Result<Vec<_>>>()?;
-    Ok(RecordBatch::try_new_with_options(table.arrow(), columns, &options)?)
+    let schema = values::declared::schema(table);
+    let typed = columns.zip(schema.fields()).map(|(stored, field)| Ok(cast(&stored?, field.data_type())?));
+    let columns = typed.collect::<Result<Vec<_>>>()?;
+    Ok(RecordBatch::try_new_with_options(schema, columns, &options)?)
 }
 
 fn tag_values(tag: ColumnId, points: &[Points]) -> ArrayRef {

@@ -14,6 +14,7 @@
 use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Value};
 use expressions::functions::{json, objects};
 use values::array::parse_nested;
+use values::declared::uuid;
 use values::error::{Error, Result};
 
 use crate::ast::cast_to;
@@ -34,7 +35,7 @@ pub(super) fn cast(expr: &mut Expr) -> Result<()> {
             array(literal, element)?
         }
         DataType::Bytea => match literal_text(inner).and_then(|text| text.strip_prefix("\\x")) {
-            Some(hex) if hex.len().is_multiple_of(2) && hex.bytes().all(is_hex) => {
+            Some(hex) if hex.len().is_multiple_of(2) && hex.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
                 function("decode", vec![text(hex), text("hex")])
             }
             Some(hex) => {
@@ -90,10 +91,6 @@ pub(super) fn cast(expr: &mut Expr) -> Result<()> {
     };
     *expr = rewritten;
     Ok(())
-}
-
-fn is_hex(byte: u8) -> bool {
-    byte.is_ascii_hexdigit()
 }
 
 /// Returns the type of the elements that an array is declared of.
@@ -152,20 +149,6 @@ fn bytes_of(literal: &str) -> Result<Expr> {
         hex.push_str(&format!("{byte:02x}"));
     }
     Ok(function("decode", vec![text(&hex), text("hex")]))
-}
-
-/// Returns a UUID as PostgreSQL writes it: small letters, five groups.
-///
-/// # Errors
-/// A text that is none.
-pub fn uuid(literal: &str) -> Result<String> {
-    let bare = literal.trim().trim_start_matches('{').trim_end_matches('}').replace('-', "");
-    if bare.len() != 32 || !bare.bytes().all(is_hex) {
-        let message = format!("invalid input syntax for type uuid: \"{literal}\"");
-        return Err(Error::new("22P02", message));
-    }
-    let bare = bare.to_ascii_lowercase();
-    Ok([&bare[..8], &bare[8..12], &bare[12..16], &bare[16..20], &bare[20..]].join("-"))
 }
 
 /// Makes a text of a number with a fraction, or of more digits than a whole number has.

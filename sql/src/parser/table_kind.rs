@@ -12,6 +12,7 @@ use crate::parser::definition::{definition, ordinary};
 use crate::parser::ordinary::{elements, refused};
 use crate::parser::tables::series_columns;
 use crate::parser::{Failure, Parsed, count, name, take, word};
+use crate::statement::definition::ColumnDefinition;
 use crate::statement::ordinary::{Ddl, NewColumn, NewTable, TableKind};
 use crate::statement::{Definition, Statement};
 
@@ -110,7 +111,10 @@ pub(super) fn create(
     let kind = match (asked, &table.result) {
         (Some(kind), _) => Some(kind),
         _ if has_series_words => Some(TableKind::Series),
-        (None, Ok(table)) => kind_of(table, series.result.is_ok()),
+        (None, Ok(table)) => {
+            let is_plain = |column: &ColumnDefinition| column.declared.is_none();
+            kind_of(table, series.result.as_ref().is_ok_and(|(all, ..)| all.iter().all(is_plain)))
+        }
         (None, Err(_)) if series.result.is_ok() => Some(TableKind::Series),
         (None, Err(_)) => Some(TableKind::Ordinary),
     };
@@ -229,6 +233,8 @@ mod tests {
             ("(a bigint DEFAULT 1)", "ordinary"),
             ("(a bigint CHECK (a > 0))", "ordinary"),
             ("(a bigint, made timestamp)", "ordinary"),
+            ("(a bigint, day date)", "ordinary"),
+            ("(time timestamptz, a uuid, v real, PRIMARY KEY (time, a))", "series"),
             ("(a bigint unsigned)", "series"),
             ("(a bigint NOT NULL)", "ordinary"),
             ("(a bigint NULL, b varchar(9))", "undecided"),

@@ -4,9 +4,9 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use model::{Codec, ValueType};
+use model::{Codec, DeclaredType, ValueType};
 use values::error::Error;
-use values::types::{ColumnType, column_type};
+use values::types::{ColumnType, column_type, no_tag_type};
 
 use crate::ast::{all_rows, parts};
 use crate::parser::definition::{cascade, definition, if_exists, if_not_exists, names, owner};
@@ -150,7 +150,12 @@ fn elements(p: &mut Parser<'_>) -> Parsed<Elements> {
         if first == "TAGS" && second == Token::LParen {
             p.advance_token();
             found.has_tags = true;
-            found.columns.extend(names(p)?.into_iter().map(tag_column));
+            p.expect_token(&Token::LParen)?;
+            found.columns.push(tag_column(p)?);
+            while p.consume_token(&Token::Comma) {
+                found.columns.push(tag_column(p)?);
+            }
+            p.expect_token(&Token::RParen)?;
         } else if let Some(KeyClause { name }) = key_clause(p)? {
             only_key(found.key.replace(names(p)?))?;
             found.key_name = name;
@@ -182,12 +187,11 @@ fn sole_key(column: &ColumnDefinition) -> Parsed<String> {
     if column.kind == NewColumnKind::Time {
         return Ok(name.clone());
     }
-    let is_text = column.kind == NewColumnKind::Field(ValueType::Str, false);
-    let hint = if is_text && column.shape.is_none() {
+    let hint = if as_tag(column.clone()).is_some() {
         format!("write PRIMARY KEY (time, {name}) after the columns")
     } else {
         format!(
-            "rows are identified by their time and by texts: declare {name} as TEXT, and write \
+            "rows are identified by their time and their tags: declare {name} as TEXT, and write \
              PRIMARY KEY (time, {name}) after the columns"
         )
     };
@@ -226,9 +230,21 @@ fn column(p: &mut Parser<'_>) -> Parsed<(ColumnDefinition, Option<KeyClause>)> {
         let what = if first == "LIKE" { "LIKE beside columns" } else { "a constraint of a table" };
         return Err(Error::unsupported(what).into());
     }
-    let name = name(p)?;
-    let data_type = p.parse_data_type()?;
-    let column_type = column_type(&data_type)?;
+    let mut column = typed_column(name(p)?, &p.parse_data_type()?)?;
+    let key = column_constraints(p, &mut column)?;
+    Ok((column, key))
+}
+
+fn typed_column(name: String, data_type: &ast::DataType) -> Parsed<ColumnDefinition> {
+    let declared = match data_type {
+        ast::DataType::Date => Some(DeclaredType::Date),
+        ast::DataType::Uuid => Some(DeclaredType::Uuid),
+        _ => None,
+    };
+    let column_type = match declared {
+        Some(_) => ColumnType::Value(ValueType::Str, false),
+        None => column_type(data_type)?,
+    };
     let shape = match column_type {
         ColumnType::Shape(shape) => Some(shape),
         ColumnType::Time | ColumnType::Value(..) => None,
@@ -247,14 +263,29 @@ fn column(p: &mut Parser<'_>) -> Parsed<(ColumnDefinition, Option<KeyClause>)> {
         ColumnType::Shape(_) => NewColumnKind::Field(ValueType::Str, false),
     };
     let (not_null, codec, default) = (kind == NewColumnKind::Time, Codec::Default, None);
-    let mut column = ColumnDefinition { name, kind, not_null, codec, shape, default };
-    let key = column_constraints(p, &mut column)?;
-    Ok((column, key))
+    Ok(ColumnDefinition { name, kind, not_null, codec, shape, declared, default })
 }
 
-fn tag_column(name: String) -> ColumnDefinition {
-    let (kind, codec) = (NewColumnKind::Tag, Codec::Default);
-    ColumnDefinition { name, kind, not_null: false, codec, shape: None, default: None }
+/// Reads `name [type]`.
+fn tag_column(p: &mut Parser<'_>) -> Parsed<ColumnDefinition> {
+    let name = name(p)?;
+    if word(p, 0).is_empty() {
+        let (kind, codec, shape, declared) = (NewColumnKind::Tag, Codec::Default, None, None);
+        return Ok(ColumnDefinition { name, kind, not_null: false, codec, shape, declared, default: None });
+    }
+    let column = typed_column(name.clone(), &p.parse_data_type()?)?;
+    as_tag(column).ok_or_else(|| no_tag_type(&name).into())
+}
+
+/// Returns a column as a tag; `None` if tags cannot have its type.
+fn as_tag(column: ColumnDefinition) -> Option<ColumnDefinition> {
+    let declared = match column.kind {
+        NewColumnKind::Tag => column.declared,
+        NewColumnKind::Field(ValueType::Str, _) if column.shape.is_none() => column.declared,
+        NewColumnKind::Field(ValueType::I64, _) => Some(DeclaredType::Integer),
+        _ => return None,
+    };
+    Some(ColumnDefinition { kind: NewColumnKind::Tag, declared, ..column })
 }
 
 /// Reads `(name)` or `(name(number))`.
@@ -344,17 +375,7 @@ fn apply_key(mut columns: Vec<ColumnDefinition>, key: &[String]) -> Parsed<Vec<C
             let message = format!("column \"{name}\" named in key does not exist");
             return Err(Error::new("42703", message).into());
         };
-        match column.kind {
-            NewColumnKind::Field(ValueType::Str, _) if column.shape.is_none() => {
-                column.kind = NewColumnKind::Tag;
-            }
-            NewColumnKind::Tag => {}
-            _ => {
-                let message = format!("key column \"{name}\" must be a STRING, as tags are");
-                let hint = format!("declare {name} as TEXT");
-                return Err(Error::new("42804", message).hint(hint).into());
-            }
-        }
+        *column = as_tag(column.clone()).ok_or_else(|| no_tag_type(name))?;
     }
     Ok(columns)
 }
@@ -409,7 +430,7 @@ fn actions(p: &mut Parser<'_>) -> Parsed<Vec<AlterTableAction>> {
 fn action(p: &mut Parser<'_>) -> Parsed<AlterTableAction> {
     if take_all(p, &["ADD", "TAG"]) {
         let if_not_exists = if_not_exists(p);
-        return Ok(AlterTableAction::Add { column: tag_column(name(p)?), if_not_exists });
+        return Ok(AlterTableAction::Add { column: tag_column(p)?, if_not_exists });
     }
     if take_all(p, &["ADD", "FIELD"]) || take_all(p, &["ADD", "COLUMN"]) || take(p, "ADD") {
         if let Some(KeyClause { name }) = key_clause(p)? {

@@ -272,6 +272,7 @@ pub struct ColumnDefinition {
     pub not_null: bool,
     pub codec: model::Codec,
     pub shape: Option<model::Shape>,
+    pub declared: Option<model::DeclaredType>,
     /// A SQL expression.
     pub default: Option<String>,
 }

@@ -300,7 +300,7 @@ fn of_table(
     });
     let key: Vec<i16> = in_key.map(|(at, _)| place(at)).collect();
     let columns = table.columns.iter().map(|column| {
-        let field = column.arrow();
+        let field = values::declared::field(column);
         let kind = match column.kind {
             ColumnKind::Time => "TIME",
             ColumnKind::Tag => "TAG",

@@ -219,11 +219,12 @@ fn keyed_columns(table: &TableSchema, key: &[String]) -> Result<Vec<NewColumn>> 
         let missing =
             || Error::new("42703", format!("column \"{name}\" named in key does not exist"));
         let column = table.column(name).ok_or_else(missing)?;
-        if !matches!(column.kind, ColumnKind::Time | ColumnKind::Field(ValueType::Str))
-            || column.shape.is_some()
-        {
-            let message = format!("key column \"{name}\" must be a STRING, as tags are");
-            return Err(Error::new("42804", message).hint(format!("declare {name} as TEXT")));
+        let fits = matches!(
+            column.kind,
+            ColumnKind::Time | ColumnKind::Field(ValueType::Str | ValueType::I64)
+        );
+        if !fits || column.shape.is_some() {
+            return Err(values::types::no_tag_type(name));
         }
     }
     if !key.iter().any(|name| name == "time") {
@@ -236,11 +237,13 @@ fn keyed_columns(table: &TableSchema, key: &[String]) -> Result<Vec<NewColumn>> 
             .hint("a table needs one field: add a column"));
     }
     let columns = table.columns.iter().cloned().map(
-        |Column { name, kind, not_null, codec, shape, default, .. }| {
+        |Column { name, kind, not_null, codec, shape, declared, default, .. }| {
             let is_tag = kind != ColumnKind::Time && key.contains(&name);
+            let is_integer = is_tag && kind == ColumnKind::Field(ValueType::I64);
+            let declared = declared.or(is_integer.then_some(model::DeclaredType::Integer));
             let (kind, codec) =
                 if is_tag { (ColumnKind::Tag, Codec::Default) } else { (kind, codec) };
-            NewColumn { name, kind, not_null, codec, shape, default }
+            NewColumn { name, kind, not_null, codec, shape, declared, default }
         },
     );
     Ok(columns.collect())

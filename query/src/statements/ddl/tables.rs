@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use meta::{AlterTable, Command, Formats, NewColumn, View};
-use model::{Column, ColumnId, ColumnKind, TableSchema, TimeRange, ValueType};
+use model::{Column, ColumnId, ColumnKind, DeclaredType, TableSchema, TimeRange, ValueType};
 use ordinary::define::undecided;
 use sql::parser::parse_one;
 use sql::statement::definition::{AlterTableAction, ColumnDefinition, NewColumnKind, TableLike};
@@ -49,6 +49,7 @@ pub(super) async fn create_table(
     let key_name = primary_key::checked_key_name(session, (&database, table), key_name, None)?;
     let has_time = columns.iter().any(|column| column.kind == ColumnKind::Time);
     let wanted = match keyless {
+        _ if columns.iter().any(|column| column.declared.is_some()) => Formats::DECLARED_TYPES,
         _ if columns.iter().any(has_constraint) => Formats::CONSTRAINTS,
         true => Formats::KEYLESS,
         false => u32::from(has_time),
@@ -90,16 +91,18 @@ pub(super) async fn create_table_like(
     let is_written = |(at, column): &(usize, &Column)| {
         keyless || *at > 0 || column.kind != ColumnKind::Time || column.default.is_some()
     };
+    let is_integer = |column: &Column| column.declared == Some(DeclaredType::Integer);
     let columns = table.columns.iter().enumerate().filter(is_written);
     let columns = columns.map(|(_, column)| NewColumn {
         name: column.name.clone(),
         kind: match column.kind {
+            ColumnKind::Tag if keyless && is_integer(column) => ColumnKind::Field(ValueType::I64),
             ColumnKind::Tag if keyless => ColumnKind::Field(ValueType::Str),
             kind => kind,
         },
         not_null: column.not_null,
         codec: column.codec,
-        shape: column.shape,
+        shape: column.shape, declared: column.declared.filter(|_| !(keyless && is_integer(column))),
         default: column.default.clone().filter(|_| like.defaults),
     });
     create_table(session, name, columns.collect(), (keyless, None), None).await
@@ -201,6 +204,9 @@ pub(super) async fn alter_table(
         AlterTable::Default { default, .. } => default.is_some(),
         _ => false,
     };
+    if changes.iter().any(|change| matches!(change, AlterTable::Add(new) if new.declared.is_some())) {
+        session.check_all_read(|reads| reads.catalog >= Formats::DECLARED_TYPES).await?;
+    }
     if changes.iter().any(constrains) {
         session.check_all_read(|reads| reads.catalog >= Formats::CONSTRAINTS).await?;
     }
@@ -406,8 +412,8 @@ fn has_constraint(column: &NewColumn) -> bool {
 
 /// Returns a column that is not made yet.
 fn column_of(new: &NewColumn) -> Column {
-    let NewColumn { name, kind, not_null, codec, shape, default } = new.clone();
-    Column { id: ColumnId(u32::MAX), name, kind, not_null, codec, shape, default }
+    let NewColumn { name, kind, not_null, codec, shape, declared, default } = new.clone();
+    Column { id: ColumnId(u32::MAX), name, kind, not_null, codec, shape, declared, default }
 }
 
 pub(super) fn new_column(column: &ColumnDefinition) -> NewColumn {
@@ -416,6 +422,6 @@ pub(super) fn new_column(column: &ColumnDefinition) -> NewColumn {
         NewColumnKind::Tag => ColumnKind::Tag,
         NewColumnKind::Field(value_type, _) => ColumnKind::Field(value_type),
     };
-    let ColumnDefinition { name, not_null, codec, shape, default, .. } = column.clone();
-    NewColumn { name, kind, not_null, codec, shape, default }
+    let ColumnDefinition { name, not_null, codec, shape, declared, default, .. } = column.clone();
+    NewColumn { name, kind, not_null, codec, shape, declared, default }
 }

@@ -160,9 +160,14 @@ pub(super) async fn alter_any_table(
     series: &Result<Vec<AlterTableAction>>,
     actions: &Result<Vec<TableAction>>,
 ) -> Result<Output> {
+    let is_declared = |action: &AlterTableAction| {
+        matches!(action, AlterTableAction::Add { column, .. } if column.declared.is_some())
+    };
+    // A date or a UUID suggests an ordinary table, although series can have one.
+    let series_can = series.as_ref().is_ok_and(|actions| !actions.iter().any(is_declared));
     let decides = &|table: &TableSchema| {
         let mut actions = actions.iter().flatten();
-        actions.any(|action| undecided::is_decided_by(table, action, series.is_ok()))
+        actions.any(|action| undecided::is_decided_by(table, action, series_can))
     };
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async move {

@@ -286,7 +286,7 @@ fn pairs(assignments: &[ast::Assignment]) -> Result<Vec<(String, &ast::Expr)>> {
 fn assigned(value: &ast::Expr, column: &Column) -> Result<ast::Expr> {
     let is_parameter = matches!(value, ast::Expr::Value(value)
         if matches!(value.value, ast::Value::Placeholder(_)));
-    let data_type = column.arrow().data_type().clone();
+    let data_type = values::declared::field(column).data_type().clone();
     match value {
         ast::Expr::Identifier(name) if name.quote_style.is_none() && fold(name) == "default" => {
             defaults::expression(column)

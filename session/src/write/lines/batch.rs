@@ -7,6 +7,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::{Array, ArrayRef, UInt32Array};
 use datafusion::arrow::compute::take;
 use datafusion::arrow::datatypes::DataType;
+use intake::declared::spelling;
 use model::points::{PointsColumn, SeriesDictionary, array_bytes};
 use model::series_key::TAG_VALUE_BYTES_MAX;
 use model::{Column, ColumnKind, Points, SeriesKey, TableSchema, ValueType};
@@ -128,8 +129,11 @@ pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> 
         for (tag, sent) in &tags {
             let value = series.iter().find(|(name, _)| name == sent || *name == tag.name);
             let value = match value {
-                Some((_, value)) => Some(Cow::Borrowed(value)),
-                None => defaults.text(tag, target)?.map(Cow::Owned),
+                Some((_, value)) => Some(spelling(tag.declared, value)?),
+                None => match defaults.text(tag, target)? {
+                    Some(text) => Some(Cow::Owned(spelling(tag.declared, &text)?.into_owned())),
+                    None => None,
+                },
             };
             if value.is_none() && tag.not_null {
                 return Err(null_value(&tag.name, &table.name));

@@ -135,7 +135,7 @@ fn add_missing(
                     kind,
                     not_null: false,
                     codec,
-                    shape: None,
+                    shape: None, declared: None,
                     default: None,
                 });
                 Ok(())

@@ -1,0 +1,35 @@
+//! Columns of series tables as SQL sees them. Storage has texts where a column is declared as another type.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use model::{Column, DeclaredType, TableSchema};
+
+use crate::error::Result;
+use crate::pg_type::{UUID, pg_metadata};
+
+/// Returns the columns of `SELECT *`.
+pub fn schema(table: &TableSchema) -> SchemaRef {
+    Arc::new(Schema::new(table.columns.iter().map(field).collect::<Vec<_>>()))
+}
+
+/// Returns the field that queries give for a column.
+pub fn field(column: &Column) -> Field {
+    let stored = column.arrow();
+    match column.declared {
+        None => stored,
+        Some(DeclaredType::Integer) => stored.with_data_type(DataType::Int64),
+        Some(DeclaredType::Date) => stored.with_data_type(DataType::Date32),
+        Some(DeclaredType::Uuid) => stored.with_metadata(pg_metadata(UUID)),
+    }
+}
+
+/// Returns a UUID as PostgreSQL writes it.
+///
+/// # Errors
+/// 22P02 for a text that is none.
+pub fn uuid(text: &str) -> Result<String> {
+    Ok(intake::declared::uuid(text)?)
+}
+
+pub use intake::declared::date_of_days;
