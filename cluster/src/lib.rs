@@ -126,7 +126,9 @@ pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
 pub use read_mark::ReadMark;
 pub use read_view::ReadView;
 pub use replica_set::{VnodeLogStore, VnodeMachine};
-pub use rowstore::{Condition, Digest, KeyRange, Page, RowChanges, fence_key, fence_value};
+pub use rowstore::{
+    Condition, Digest, Direction, KeyRange, Page, RowChanges, fence_key, fence_value,
+};
 use series_limit::KnownSeries;
 use service::{Held, RowsService, VnodeMembers};
 pub use spill::{SpillFile, SpilledRows};

@@ -137,8 +137,8 @@ pub(crate) enum TablesRequest {
     Open { vnode: VnodeId },
     /// The values of the first keys of the payload. Like `Scan`, it renews the lease.
     Get { snapshot: u64 },
-    /// The first keys and values of the range whose start and end are the payload.
-    Scan { snapshot: u64, entries_max: usize },
+    /// The first, or last, keys and values of the range whose start and end are the payload.
+    Scan { snapshot: u64, entries_max: usize, is_backward: bool },
     /// Drop it.
     Close { snapshot: u64 },
 }

@@ -13,7 +13,7 @@ use meta::{Bucket, ReplicaSet};
 use model::{DatabaseId, NodeId};
 use parking_lot::Mutex;
 use rowstore::wire::{decode_list, encode_list};
-use rowstore::{KeyRange, Page};
+use rowstore::{Direction, KeyRange, Page};
 use tokio::sync::oneshot;
 use tskv::{RowSnapshot, SeenCommits};
 
@@ -139,6 +139,18 @@ impl TableSnapshot {
         range: &'a KeyRange,
         entries_max: usize,
     ) -> BoxFuture<'a, Result<Page>> {
+        self.scan_in((range, Direction::Forward), entries_max)
+    }
+
+    /// Like [`Self::scan`], from either end.
+    ///
+    /// # Errors
+    /// A damaged file; a node that is gone.
+    pub fn scan_in<'a>(
+        &'a self,
+        range: (&'a KeyRange, Direction),
+        entries_max: usize,
+    ) -> BoxFuture<'a, Result<Page>> {
         Box::pin(async move {
             match &*self.0 {
                 Source::Here(snapshot) => host::scan(snapshot, range, entries_max).await,
@@ -162,8 +174,13 @@ impl Remote {
         Ok(values)
     }
 
-    async fn scan(&self, range: &KeyRange, entries_max: usize) -> Result<Page> {
-        let request = TablesRequest::Scan { snapshot: self.snapshot, entries_max };
+    async fn scan(
+        &self,
+        (range, direction): (&KeyRange, Direction),
+        entries_max: usize,
+    ) -> Result<Page> {
+        let is_backward = direction == Direction::Backward;
+        let request = TablesRequest::Scan { snapshot: self.snapshot, entries_max, is_backward };
         let bounds = encode_list([Some(&range.start), Some(&range.end)]);
         let (is_last, list) = self.ask(request, &bounds).await?;
         let entries = list.chunks(2).map(|entry| match entry {

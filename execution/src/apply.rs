@@ -19,7 +19,7 @@ mod joined;
 mod lateral;
 pub mod lower;
 mod newest;
-pub(crate) mod parameters;
+pub mod parameters;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -34,6 +34,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNodeCore};
 use crate::plan_nodes::{each_once, only, places_of};
 
 pub use exec::plan;
+pub use inner::TakesParameters;
 
 /// Adds to each row of `input` what `inner` returns for the values of that row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

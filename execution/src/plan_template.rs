@@ -118,7 +118,11 @@ fn slot(expr: Expr) -> Result<Transformed<Expr>> {
 }
 
 /// Returns the layouts of a plan's scans, in the order they stand; `None` where the plan cannot be kept.
-pub fn layouts(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Vec<ScanLayout>>> {
+/// `is_reopened` tells other leaves that the caller opens for each use.
+pub fn layouts(
+    plan: &Arc<dyn ExecutionPlan>,
+    is_reopened: impl Fn(&Arc<dyn ExecutionPlan>) -> bool,
+) -> Result<Option<Vec<ScanLayout>>> {
     let mut layouts = Vec::new();
     let mut fits = true;
     plan.apply(|node| {
@@ -130,7 +134,7 @@ pub fn layouts(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Vec<ScanLayout>>>
             fits &=
                 !filter.predicate().exists(|expr| Ok(expr.is::<DynamicFilterPhysicalExpr>()))?;
         } else {
-            fits &= is_plain(node) && !has_slots(node)?;
+            fits &= (is_plain(node) || is_reopened(node)) && !has_slots(node)?;
         }
         Ok(if fits { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
     })?;

@@ -19,7 +19,6 @@ use datafusion::logical_expr::{
     BinaryExpr, Expr, Operator, TableProviderFilterPushDown, TableType,
 };
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
-use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use model::time::Span;
 use model::{ColumnId, ColumnKind, DeclaredType, TableSchema, TimeRange};
@@ -97,7 +96,8 @@ impl BoundValues {
         self.0.get_or_init(|| values);
     }
 
-    fn known(&self) -> Option<&[ScalarValue]> {
+    /// Returns them, if they are known.
+    pub fn known(&self) -> Option<&[ScalarValue]> {
         self.0.get().map(Vec::as_slice)
     }
 }
@@ -344,7 +344,10 @@ pub fn bound<'a>(filter: &'a Expr, values: &[ScalarValue]) -> Result<Cow<'a, Exp
 }
 
 /// Computes what is constant in a filter.
-fn computed(filter: Expr) -> Result<Expr> {
+///
+/// # Errors
+/// A constant that cannot be computed.
+pub fn computed(filter: Expr) -> Result<Expr> {
     let simplifier = ExprSimplifier::new(SimplifyContext::default());
     let compute = |expr: Expr| {
         if matches!(expr, Expr::Literal(..)) || expr.any_column_refs() {
@@ -427,9 +430,10 @@ impl ReadTable {
             (ColumnKind::Time, None) => {
                 Some(PushedFilter { times: Some(range(op, literal)?), ..PushedFilter::default() })
             }
-            (ColumnKind::Tag, None) if op == Operator::Eq => {
-                Some(PushedFilter::term(column.id, vec![Some(declared::spelling(column, literal)?)]))
-            }
+            (ColumnKind::Tag, None) if op == Operator::Eq => Some(PushedFilter::term(
+                column.id,
+                vec![Some(declared::spelling(column, literal)?)],
+            )),
             // The texts of whole numbers sort otherwise than their values.
             (ColumnKind::Tag, None)
                 if column.declared == Some(DeclaredType::Integer) && op != Operator::NotEq =>

@@ -67,7 +67,6 @@ mod format;
 mod geometry;
 mod guarded;
 mod hashes;
-pub(crate) mod uuids;
 mod histogram;
 mod interval_sums;
 pub mod intervals;
@@ -94,6 +93,7 @@ pub mod texts;
 mod time_bucket;
 pub mod time_ordered;
 pub mod time_window;
+pub(crate) mod uuids;
 
 use std::sync::Arc;
 

@@ -27,12 +27,14 @@ use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefau
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
+use execution::apply::TakesParameters;
 use execution::stages::worker::StageService;
 use execution::stages::{StageNetwork, Stages};
 use meta::{Catalog, MetaClient};
 use model::Clock;
 use model::schema::TIME_ZONE;
 use objects::FilesConfig;
+use ordinary::read::{FirstRowsByIndex, OrdinaryRows};
 use ordinary::sequences::Sequences;
 use tokio::runtime::Handle;
 use values::error::{Error, Result};
@@ -317,6 +319,7 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
         .with_create_default_catalog_and_schema(false)
         .with_information_schema(false)
         .with_collect_statistics(false)
+        .with_extension(Arc::new(TakesParameters(|table| table.is::<OrdinaryRows>())))
         .with_prefer_existing_sort(true);
     let options = session.options_mut();
     options.sql_parser.dialect = datafusion::config::Dialect::PostgreSQL;
@@ -357,6 +360,7 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
         .with_analyzer_rule(Arc::new(execution::apply::lower::LowerSubqueries))
         .with_optimizer_rule(Arc::new(expressions::rules::float_join_keys::FloatJoinKeys))
         .with_optimizer_rule(Arc::new(expressions::rules::opaque_casts::OpaqueCasts))
+        .with_optimizer_rule(Arc::new(FirstRowsByIndex))
         .with_query_planner(Arc::new(execution::extension_planner::Planner))
         .with_physical_optimizer_rule(Arc::new(execution::rules::last_rows::LastRows))
         .with_physical_optimizer_rule(Arc::new(execution::rules::float_keys::FloatKeys))

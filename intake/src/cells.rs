@@ -105,7 +105,12 @@ impl CellReader {
 
     /// Reads a whole number. SQL rounds a fraction; in a file it is an error.
     #[inline]
-    pub(crate) fn whole<T>(&self, cell: Cell<'_>, name: &str, read: fn(Cell<'_>) -> Result<T>) -> Result<T> {
+    pub(crate) fn whole<T>(
+        &self,
+        cell: Cell<'_>,
+        name: &str,
+        read: fn(Cell<'_>) -> Result<T>,
+    ) -> Result<T> {
         match cell {
             Cell::Number(text) if self.source != Source::Sql && text.contains(['.', 'e', 'E']) => {
                 if text.parse().is_ok_and(|number: f64| number.fract() != 0.0) {

@@ -183,7 +183,8 @@ mod tests {
             kind: ColumnKind::Tag,
             not_null,
             codec: Codec::Default,
-            shape: None, declared: None,
+            shape: None,
+            declared: None,
             default: None,
         }
     }

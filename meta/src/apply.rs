@@ -343,7 +343,8 @@ mod tests {
             kind,
             not_null: false,
             codec: Codec::Default,
-            shape: None, declared: None,
+            shape: None,
+            declared: None,
             default: None,
         }
     }

@@ -6,7 +6,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{Cluster, Condition, Digest, KeyRange, TableSnapshot, fence_key, fence_value};
+use cluster::{
+    Cluster, Condition, Digest, Direction, KeyRange, TableSnapshot, fence_key, fence_value,
+};
 use execution::storage_error::storage_error;
 use model::{DatabaseId, TableId, TableSchema};
 use values::error::{Error, Result};
@@ -34,6 +36,7 @@ pub(crate) struct Cursor {
     access: Access,
     /// `None` at the end.
     rest: Option<KeyRange>,
+    direction: Direction,
     own: VecDeque<Written>,
 }
 
@@ -130,6 +133,7 @@ impl Access {
         Cursor {
             access: self.clone(),
             rest: (range.start < range.end).then(|| range.clone()),
+            direction: Direction::Forward,
             own: self.changes.written_in(self.database, range).into(),
         }
     }
@@ -160,31 +164,55 @@ impl Access {
 }
 
 impl Cursor {
+    /// Turns a cursor that has read nothing around, so that it begins at the end.
+    pub(crate) fn backward(self) -> Self {
+        Self { direction: Direction::Backward, own: self.own.into_iter().rev().collect(), ..self }
+    }
+
     pub(crate) fn is_at_end(&self) -> bool {
         self.rest.is_none()
     }
 
     /// Returns the next entries, perhaps none; `None` at the end.
     pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<(Bytes, Bytes)>>> {
+        self.next_entries(PAGE_ENTRIES).await
+    }
+
+    /// Like [`Self::next_page`], with at most so many committed entries.
+    pub(crate) async fn next_entries(
+        &mut self,
+        most: usize,
+    ) -> Result<Option<Vec<(Bytes, Bytes)>>> {
         let Some(rest) = self.rest.take() else { return Ok(None) };
         let Access { database, snapshot, changes, is_checked } = &self.access;
-        let page = snapshot.scan(&rest, PAGE_ENTRIES).await.map_err(storage_error)?;
+        let direction = self.direction;
+        let page = snapshot.scan_in((&rest, direction), most).await.map_err(storage_error)?;
         let last = page.entries.last().filter(|_| !page.is_last);
-        self.rest = last.map(|(key, _)| rest.after(key));
+        self.rest = last.map(|(key, _)| match direction {
+            Direction::Forward => rest.after(key),
+            Direction::Backward => rest.before(key),
+        });
         if *is_checked {
             let mut digest = Digest::default();
-            page.entries.iter().for_each(|(key, value)| digest.add(key, value));
+            let add = |(key, value): &(Bytes, Bytes)| digest.add(key, value);
+            match direction {
+                Direction::Forward => page.entries.iter().for_each(add),
+                Direction::Backward => page.entries.iter().rev().for_each(add),
+            }
             // A condition for each page: a query with LIMIT reads no further.
-            let end = self.rest.as_ref().map_or(rest.end, |next| next.start.clone());
-            changes.depend_on(
-                *database,
-                Condition { range: KeyRange { start: rest.start, end }, digest },
-            )?;
+            let range = match (&self.rest, direction) {
+                (None, _) => rest,
+                (Some(next), Direction::Forward) => KeyRange { end: next.start.clone(), ..rest },
+                (Some(next), Direction::Backward) => KeyRange { start: next.end.clone(), ..rest },
+            };
+            changes.depend_on(*database, Condition { range, digest })?;
         }
         let mut entries = Vec::with_capacity(page.entries.len());
         for (key, value) in page.entries {
             let mut value = Some(value);
-            while let Some((own, new)) = self.own.pop_front_if(|(own, _)| *own <= key) {
+            while let Some((own, new)) =
+                self.own.pop_front_if(|(own, _)| direction.compare(own, &key).is_le())
+            {
                 if own == key { value = new } else { entries.extend(new.map(|new| (own, new))) }
             }
             entries.extend(value.map(|value| (key, value)));

@@ -3,8 +3,10 @@
 //! A scan takes its snapshot when the query is planned. Rows that an index finds, and small tables, are read at once,
 //! so that the planner knows how many they are. Larger tables are read page by page. Filters stay above the scan.
 
+mod first_rows;
 pub mod join_keys;
 mod lookup;
+mod scan;
 pub mod sequence;
 
 use std::collections::HashMap;
@@ -18,31 +20,37 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{DFSchema, Result as PlanResult, project_schema};
-use datafusion::datasource::memory::MemorySourceConfig;
+use datafusion::execution::config::SessionConfig;
 use datafusion::execution::memory_pool::UnboundedMemoryPool;
-use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
+use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
-use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
+use execution::apply::parameters::{OuterValues, reads_parameters};
 use execution::plan_nodes::PlannedPlan;
 use execution::scan_by;
 use execution::storage_error::storage_error;
+use execution::table::BoundValues;
 use execution::table::context::ScanContext;
 use futures::future::BoxFuture;
-use futures::{StreamExt, TryStreamExt, stream};
 use model::ordinary::OrdinaryTable;
 use model::{DatabaseId, TableSchema};
+use parking_lot::Mutex;
 use values::error::{Error, Result};
 
-use crate::access::{Access, Cursor, PAGE_ENTRIES};
+use crate::access::{Access, Cursor};
 use crate::changes::Changes;
 use crate::key::{row_key, space_prefix};
+use crate::read::first_rows::FirstRows;
+use crate::read::scan::{Request, Rows, with_outer, with_parameters};
 use crate::row::{STORED, StoredRow, decode_columns};
 use crate::write::LOCKED_KEYS_MAX;
+
+pub use first_rows::FirstRowsByIndex;
+pub use scan::RowScanExec;
 
 /// The schema in which each table is found by its id, with the column [`STORED`] behind its own.
 pub const STORED_SCHEMA: &str = "?stored?";
@@ -75,12 +83,38 @@ pub struct RowScans {
     protects: Protects,
     locker: Option<Locker>,
     snapshots: tokio::sync::Mutex<HashMap<DatabaseId, Access>>,
+    /// Scans that were opened for the keys of a join, until its plan is made: they need not be opened again.
+    opened: Mutex<Vec<RowScanExec>>,
 }
 
 impl RowScans {
     /// Starts the scans of a query that sees these changes.
     pub fn new(changes: Option<Arc<Changes>>, protects: Protects) -> Self {
-        Self { changes, protects, locker: None, snapshots: tokio::sync::Mutex::default() }
+        let snapshots = tokio::sync::Mutex::default();
+        Self { changes, protects, locker: None, snapshots, opened: Mutex::default() }
+    }
+
+    /// Returns whether no commit depends on what the scans read.
+    pub fn are_unchecked(&self) -> bool {
+        self.protects == Protects::Nothing
+    }
+
+    fn of(config: &SessionConfig) -> Result<Arc<Self>> {
+        config.get_extension().ok_or_else(|| Error::internal("a query has the scans of its rows"))
+    }
+
+    /// Checks a table's definition in the snapshot. Returns where to read, and where locked rows are noted.
+    async fn enter(
+        &self,
+        table: &OrdinaryRows,
+        config: &SessionConfig,
+    ) -> Result<(Access, Access)> {
+        let context = config.get_extension::<ScanContext>();
+        let view = context.as_ref().map(|context| &context.view);
+        let checked = self.access(&table.cluster, table.table.database, view).await?;
+        let unchecked = checked.unchecked();
+        if self.are_unchecked() { &unchecked } else { &checked }.enter(&table.table).await?;
+        Ok((if self.protects == Protects::Ranges { checked.clone() } else { unchecked }, checked))
     }
 
     /// Has each scan lock its rows before it reads them, if they are few.
@@ -112,12 +146,20 @@ pub struct OrdinaryRows {
     table: Arc<TableSchema>,
     schema: SchemaRef,
     cluster: Arc<Cluster>,
+    bound: BoundValues,
+    /// Set if the query wants only the first rows of an order.
+    first: Option<FirstRows>,
 }
 
 impl OrdinaryRows {
     /// Makes a table whose rows are given in a schema: the table's own, but for the zone of times.
-    pub fn new(table: Arc<TableSchema>, schema: SchemaRef, cluster: Arc<Cluster>) -> Self {
-        Self { table, schema, cluster }
+    pub fn new(
+        table: Arc<TableSchema>,
+        schema: SchemaRef,
+        cluster: Arc<Cluster>,
+        bound: BoundValues,
+    ) -> Self {
+        Self { table, schema, cluster, bound, first: None }
     }
 
     /// Adds the column [`STORED`].
@@ -139,6 +181,23 @@ impl OrdinaryRows {
         self.table.ordinary().expect("only ordinary tables are given to `new`")
     }
 
+    fn all_rows(&self) -> KeyRange {
+        KeyRange::prefix(&space_prefix(self.table.id, self.definition().rows))
+    }
+
+    /// Returns how well the best index serves filters; 0 if none does.
+    fn worth(&self, filters: &[Expr]) -> usize {
+        lookup::choose(self.table.id, self.definition(), filters).map_or(0, |choice| choice.worth)
+    }
+
+    /// Returns whether an index makes a read for each outer row better than one with the `own` filters alone.
+    fn gains_per_run(&self, filters: &[Expr], own: &[Expr]) -> bool {
+        own.len() < filters.len() && {
+            let all = with_outer(filters, None);
+            self.walk(&all).is_some() || self.worth(&all) > self.worth(own)
+        }
+    }
+
     fn plan_scan<'a>(
         &'a self,
         state: &'a dyn Session,
@@ -147,61 +206,37 @@ impl OrdinaryRows {
         _limit: Option<usize>,
     ) -> PlannedPlan<'a> {
         Box::pin(async move {
-            let scans = state.config().get_extension::<RowScans>();
-            let scans =
-                scans.ok_or_else(|| Error::internal("a query has the scans of its rows"))?;
-            if let (Some(locker), Some(changes)) = (&scans.locker, &scans.changes) {
-                let condition = self.condition(state, filters)?;
-                locker.0(Box::pin(self.keys_to_lock(changes, filters, condition)).await?).await?;
-            }
-            let context = state.config().get_extension::<ScanContext>();
-            let view = context.as_ref().map(|context| &context.view);
-            let checked = scans.access(&self.cluster, self.table.database, view).await?;
-            let unchecked = checked.unchecked();
-            if scans.protects == Protects::Nothing { &unchecked } else { &checked }
-                .enter(&self.table)
-                .await?;
-            let access = if scans.protects == Protects::Ranges { &checked } else { &unchecked };
-            let decoder = Arc::new(Decoder {
+            let (config, values) = (state.config(), self.bound.known().unwrap_or_default());
+            let scans = RowScans::of(config)?;
+            let all = 0..self.schema.fields().len();
+            let mut request = Request {
                 table: self.clone(),
-                positions: projection
-                    .cloned()
-                    .unwrap_or_else(|| (0..self.schema.fields().len()).collect()),
+                positions: projection.cloned().unwrap_or_else(|| all.collect()),
                 schema: project_schema(&self.schema, projection)?,
-                locking: match scans.protects {
-                    Protects::Rows => Some((checked.clone(), self.condition(state, filters)?)),
-                    _ => None,
-                },
-            });
-            let (rows, cursor) = match lookup::rows(access, &self.table, filters).await? {
-                Some(rows) => (rows, None),
-                None => {
-                    let all =
-                        KeyRange::prefix(&space_prefix(self.table.id, self.definition().rows));
-                    let mut cursor = access.cursor(&all);
-                    (next_rows(&mut cursor).await?.unwrap_or_default(), Some(cursor))
-                }
+                filters: filters.to_vec(),
+                locking: None,
             };
-            let first = rows
-                .chunks(PAGE_ENTRIES)
-                .map(|rows| decoder.batch(rows))
-                .collect::<Result<Vec<_>>>()?;
-            let schema = Arc::clone(&decoder.schema);
-            Ok(match cursor.filter(|cursor| !cursor.is_at_end()) {
-                None => MemorySourceConfig::try_new_exec(&[first], schema, None)?
-                    as Arc<dyn ExecutionPlan>,
-                Some(cursor) => {
-                    let pages = Arc::new(Pages { first, cursor, decoder });
-                    Arc::new(StreamingTableExec::try_new(
-                        schema,
-                        vec![pages],
-                        None,
-                        [],
-                        false,
-                        None,
-                    )?)
+            let opened = scans.opened.lock().iter().find(|scan| scan.answers(&request)).cloned();
+            if let Some(opened) = opened {
+                return Ok(Arc::new(opened) as Arc<dyn ExecutionPlan>);
+            }
+            let mut own = with_parameters(filters, values)?;
+            own.retain(|filter| !reads_parameters(filter));
+            if let (Some(locker), Some(changes)) = (&scans.locker, &scans.changes) {
+                let condition = self.condition(&own)?;
+                locker.0(Box::pin(self.keys_to_lock(changes, &own, condition)).await?).await?;
+            }
+            let (access, checked) = scans.enter(self, config).await?;
+            if scans.protects == Protects::Rows {
+                request.locking = Some((checked, self.condition(&own)?));
+            }
+            let rows = match config.get_extension::<OuterValues>() {
+                Some(values) if self.gains_per_run(filters, &own) => {
+                    Rows::PerRun { access, values: OuterValues::clone(&values) }
                 }
-            })
+                _ => Rows::Opened(request.open(&access, &own).await?),
+            };
+            Ok(Arc::new(RowScanExec::new(request, rows)) as Arc<dyn ExecutionPlan>)
         })
     }
 
@@ -216,10 +251,9 @@ impl OrdinaryRows {
             .await?
             .unchecked();
         access.enter(&self.table).await?;
-        let all = KeyRange::prefix(&space_prefix(self.table.id, self.definition().rows));
         let rows = match lookup::rows(&access, &self.table, filters).await? {
-            Some(rows) => rows,
-            None => next_rows(&mut access.cursor(&all)).await?.unwrap_or_default(),
+            Some(found) => found.rows,
+            None => next_rows(&mut access.cursor(&self.all_rows())).await?.unwrap_or_default(),
         };
         let passing = self.passing(&rows, condition.as_ref())?;
         Ok(if passing.len() > LOCKED_KEYS_MAX {
@@ -235,11 +269,12 @@ impl OrdinaryRows {
         rows: &'a [StoredRow],
         condition: Option<&Arc<dyn PhysicalExpr>>,
     ) -> Result<Vec<(Bytes, &'a StoredRow)>> {
-        let all =
-            self.batch(&(0..self.schema.fields().len()).collect::<Vec<_>>(), &self.schema, rows)?;
-        let passes = condition
-            .map(|condition| condition.evaluate(&all)?.into_array(rows.len()))
-            .transpose()?;
+        let passes = condition.map(|condition| {
+            let positions: Vec<_> = (0..self.schema.fields().len()).collect();
+            let all = self.batch(&positions, &self.schema, rows)?;
+            Ok::<_, Error>(condition.evaluate(&all)?.into_array(rows.len())?)
+        });
+        let passes = passes.transpose()?;
         let passes = passes.as_ref().and_then(|passes| passes.as_boolean_opt());
         let rows = rows.iter().enumerate().filter(|(at, _)| {
             passes.is_none_or(|passes| passes.is_valid(*at) && passes.value(*at))
@@ -250,14 +285,18 @@ impl OrdinaryRows {
     }
 
     /// Returns the filters as one expression over all columns.
-    fn condition(
-        &self,
-        state: &dyn Session,
-        filters: &[Expr],
-    ) -> PlanResult<Option<Arc<dyn PhysicalExpr>>> {
+    fn condition(&self, filters: &[Expr]) -> PlanResult<Option<Arc<dyn PhysicalExpr>>> {
         let schema = DFSchema::try_from(Arc::clone(&self.schema))?;
         let all = conjunction(filters.iter().cloned().map(unnormalize_col));
-        all.map(|all| state.create_physical_expr(all, &schema)).transpose()
+        all.map(|all| {
+            create_physical_expr(
+                &all,
+                &schema,
+                &ExecutionProps::new(),
+                &PhysicalPlanningContext::default(),
+            )
+        })
+        .transpose()
     }
 
     fn batch(
@@ -307,51 +346,4 @@ async fn next_rows(cursor: &mut Cursor) -> Result<Option<Vec<StoredRow>>> {
         .await?
         .map(|page| page.into_iter().map(StoredRow::of_entry).collect())
         .transpose()
-}
-
-/// Turns stored rows into the batches of one scan.
-#[derive(Debug)]
-struct Decoder {
-    table: OrdinaryRows,
-    positions: Vec<usize>,
-    schema: SchemaRef,
-    /// Where the rows are noted that a query locks, and which they are.
-    locking: Option<(Access, Option<Arc<dyn PhysicalExpr>>)>,
-}
-
-impl Decoder {
-    fn batch(&self, rows: &[StoredRow]) -> Result<RecordBatch> {
-        if let Some((access, condition)) = &self.locking {
-            for (key, row) in self.table.passing(rows, condition.as_ref())? {
-                access.expect(&key, &row.value)?;
-            }
-        }
-        self.table.batch(&self.positions, &self.schema, rows)
-    }
-}
-
-/// A table of more than a page.
-#[derive(Debug)]
-struct Pages {
-    first: Vec<RecordBatch>,
-    cursor: Cursor,
-    decoder: Arc<Decoder>,
-}
-
-impl PartitionStream for Pages {
-    fn schema(&self) -> &SchemaRef {
-        &self.decoder.schema
-    }
-
-    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let rest = stream::try_unfold(
-            (self.cursor.clone(), Arc::clone(&self.decoder)),
-            |(mut cursor, decoder)| async move {
-                let Some(rows) = next_rows(&mut cursor).await? else { return Ok::<_, Error>(None) };
-                Ok(Some((decoder.batch(&rows)?, (cursor, decoder))))
-            },
-        );
-        let all = stream::iter(self.first.clone()).map(Ok).chain(rest).map_err(Into::into);
-        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(self.schema()), all))
-    }
 }

@@ -38,5 +38,5 @@ pub use error::{Error, Result};
 pub use file::{RowFile, SpaceSize};
 pub use layout::{CONTROL_TABLE, KeySpace, fence_key, fence_value, renumbered_key};
 pub use memtable::Memtable;
-pub use range::KeyRange;
+pub use range::{Direction, KeyRange};
 pub use snapshot::{Deletes, Page, Snapshot};

@@ -7,6 +7,7 @@ use crate::changes::Batch;
 use crate::entries::{Entries, EntriesWriter};
 use crate::filter::{Filter, KeyHash};
 use crate::merge::{Cursor, Merge};
+use crate::range::{Direction, KeyRange};
 
 /// Runs are not merged beyond this size, which bounds the time that one merge takes.
 const RUN_BYTES_MAX: usize = 16 << 20;
@@ -69,7 +70,10 @@ fn merge(runs: &[Arc<Run>]) -> Arc<Run> {
         return Arc::clone(only);
     }
     let mut out = EntriesWriter::sized_for(runs.iter().map(|run| &*run.entries));
-    let mut merge = Merge::new(runs.iter().map(|run| Cursor::in_memory(&run.entries, &[])));
+    let whole = |run: &Arc<Run>| {
+        Cursor::in_memory(Arc::clone(&run.entries), &KeyRange::ALL, Direction::Forward)
+    };
+    let mut merge = Merge::new(runs.iter().map(whole));
     while let Some((entries, at)) = merge.current() {
         out.push(entries.key(at), entries.value(at));
         merge.advance().expect("runs in memory read no file");

@@ -1,54 +1,85 @@
 //! Merges sorted sources. Of entries with the same key, only that of the newest source is seen; it may be a delete.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
 use crate::entries::Entries;
 use crate::error::Result;
 use crate::file::RowFile;
-use crate::range::KeyRange;
+use crate::range::{Direction, KeyRange};
 
 /// A position in a run or a file.
 pub(crate) struct Cursor<'a> {
     entries: Arc<Entries>,
+    /// Beyond the entries at the end, in both directions.
     at: usize,
+    direction: Direction,
     /// The blocks that follow.
     rest: Option<(&'a RowFile, Range<usize>)>,
 }
 
-/// Cursors that have not ended, each with its age: by key, then newest first.
+/// Cursors of one direction that have not ended, each with its age: by key, then newest first.
 pub(crate) struct Merge<'a>(Vec<(Cursor<'a>, usize)>);
 
 impl<'a> Cursor<'a> {
-    pub(crate) fn in_memory(entries: &Arc<Entries>, start: &[u8]) -> Self {
-        Self { entries: Arc::clone(entries), at: entries.seek(start), rest: None }
+    /// Begins at the first key of a range, but does not stop at its last.
+    pub(crate) fn in_memory(entries: Arc<Entries>, range: &KeyRange, direction: Direction) -> Self {
+        let at = match direction {
+            Direction::Forward => entries.seek(&range.start),
+            Direction::Backward if range.end.is_empty() => entries.len().wrapping_sub(1),
+            Direction::Backward => entries.seek(&range.end).wrapping_sub(1),
+        };
+        Self { entries, at, direction, rest: None }
     }
 
-    /// Reads only blocks that may have keys of the range, but does not stop at its end.
-    pub(crate) fn in_file(file: &'a RowFile, range: &KeyRange) -> Result<Option<Self>> {
+    /// Reads only blocks that may have keys of the range, but does not stop at its last key.
+    pub(crate) fn in_file(
+        file: &'a RowFile,
+        range: &KeyRange,
+        direction: Direction,
+    ) -> Result<Option<Self>> {
         let mut blocks = file.blocks_of(range);
-        let Some(first) = blocks.next() else { return Ok(None) };
-        let entries = Arc::new(file.read_block(first)?);
-        Ok(Some(Self { at: entries.seek(&range.start), entries, rest: Some((file, blocks)) }))
+        let Some(first) = next_block(&mut blocks, direction) else { return Ok(None) };
+        let cursor = Self::in_memory(Arc::new(file.read_block(first)?), range, direction);
+        Ok(Some(Self { rest: Some((file, blocks)), ..cursor }))
     }
 
     fn has_ended(&self) -> bool {
-        self.at == self.entries.len()
+        self.at >= self.entries.len()
     }
 
     fn key(&self) -> &[u8] {
         self.entries.key(self.at)
     }
 
+    fn order(&self, other: &Self) -> Ordering {
+        self.direction.compare(self.key(), other.key())
+    }
+
     fn advance(&mut self) -> Result<()> {
-        self.at += 1;
+        self.at = match self.direction {
+            Direction::Forward => self.at + 1,
+            Direction::Backward => self.at.wrapping_sub(1),
+        };
         if self.has_ended()
             && let Some((file, blocks)) = &mut self.rest
-            && let Some(block) = blocks.next()
+            && let Some(block) = next_block(blocks, self.direction)
         {
-            (self.entries, self.at) = (Arc::new(file.read_block(block)?), 0);
+            self.entries = Arc::new(file.read_block(block)?);
+            self.at = match self.direction {
+                Direction::Forward => 0,
+                Direction::Backward => self.entries.len() - 1,
+            };
         }
         Ok(())
+    }
+}
+
+fn next_block(blocks: &mut Range<usize>, direction: Direction) -> Option<usize> {
+    match direction {
+        Direction::Forward => blocks.next(),
+        Direction::Backward => blocks.next_back(),
     }
 }
 
@@ -56,11 +87,11 @@ impl<'a> Merge<'a> {
     /// Takes cursors, oldest first.
     pub(crate) fn new(cursors: impl DoubleEndedIterator<Item = Cursor<'a>>) -> Self {
         let mut cursors: Vec<_> = cursors.rev().filter(|one| !one.has_ended()).zip(0..).collect();
-        cursors.sort_by(|(one, _), (other, _)| one.key().cmp(other.key()));
+        cursors.sort_by(|(one, _), (other, _)| one.order(other));
         Self(cursors)
     }
 
-    /// Returns where the entry with the lowest key is.
+    /// Returns where the next entry is.
     pub(crate) fn current(&self) -> Option<(&Entries, usize)> {
         self.0.first().map(|(cursor, _)| (&*cursor.entries, cursor.at))
     }
@@ -80,7 +111,7 @@ impl<'a> Merge<'a> {
             return Ok(());
         }
         while let [(moved, age), (next, next_age), ..] = &self.0[at..]
-            && (next.key(), next_age) < (moved.key(), age)
+            && next.order(moved).then(next_age.cmp(age)).is_lt()
         {
             self.0.swap(at, at + 1);
             at += 1;

@@ -1,5 +1,7 @@
 //! Ranges of keys, in the order of their bytes.
 
+use std::cmp::Ordering;
+
 use bytes::Bytes;
 
 /// The keys from `start` on and below `end`.
@@ -9,6 +11,25 @@ pub struct KeyRange {
     pub start: Bytes,
     /// The first key beyond the range. Empty if the range has no end.
     pub end: Bytes,
+}
+
+/// The order in which the keys of a range are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// Ascending.
+    Forward,
+    /// Descending.
+    Backward,
+}
+
+impl Direction {
+    /// Returns `Less` if `one` is read before `other`.
+    pub fn compare(self, one: &[u8], other: &[u8]) -> Ordering {
+        match self {
+            Self::Forward => one.cmp(other),
+            Self::Backward => other.cmp(one),
+        }
+    }
 }
 
 impl KeyRange {
@@ -39,6 +60,11 @@ impl KeyRange {
     /// Returns the rest of the range after one of its keys: where the next page begins.
     pub fn after(&self, key: &[u8]) -> Self {
         Self { start: [key, &[0]].concat().into(), end: self.end.clone() }
+    }
+
+    /// Returns the rest of the range before one of its keys, which is not empty: the next page of a backward scan.
+    pub fn before(&self, key: &[u8]) -> Self {
+        Self { start: self.start.clone(), end: Bytes::copy_from_slice(key) }
     }
 
     pub(crate) fn ends_after(&self, key: &[u8]) -> bool {

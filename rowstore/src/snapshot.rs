@@ -20,7 +20,7 @@ use crate::filter::KeyHash;
 use crate::layout::{KeySpace, renumbered_key};
 use crate::memtable::{Memtable, Run};
 use crate::merge::{Cursor, Merge};
-use crate::range::KeyRange;
+use crate::range::{Direction, KeyRange};
 
 /// A page ends with the entry that takes it to this size.
 const PAGE_BYTES: usize = 4 << 20;
@@ -36,7 +36,7 @@ pub struct Snapshot {
 /// The first entries of a range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
-    /// Keys with their values, ascending. Empty only in the last page.
+    /// Keys with their values, in the direction of the scan. Empty only in the last page.
     pub entries: Vec<(Bytes, Bytes)>,
     /// Whether the range is known to have no more entries.
     pub is_last: bool,
@@ -90,16 +90,18 @@ impl Snapshot {
     /// # Errors
     /// A damaged file, or a failed read.
     pub fn scan(&self, range: &KeyRange, entries_max: usize) -> Result<Page> {
-        Ok(self.scan_within(range, entries_max, usize::MAX)?.unwrap_or_default())
+        Ok(self
+            .scan_within((range, Direction::Forward), entries_max, usize::MAX)?
+            .unwrap_or_default())
     }
 
-    /// Like [`Self::scan`], but gives up after `steps_max` entries and deletes.
+    /// Like [`Self::scan`], but in either direction, and gives up after `steps_max` entries and deletes.
     ///
     /// # Errors
     /// A damaged file, or a failed read.
     pub fn scan_within(
         &self,
-        range: &KeyRange,
+        (range, direction): (&KeyRange, Direction),
         entries_max: usize,
         steps_max: usize,
     ) -> Result<Option<Page>> {
@@ -109,7 +111,7 @@ impl Snapshot {
             return Ok(Some(Page { entries, is_last: true }));
         }
         let (mut entries, mut bytes, mut steps) = (Vec::new(), 0, 0);
-        let visited = self.visit(range, |source, at| {
+        let visited = self.visit(range, direction, |source, at| {
             steps += 1;
             if entries.len() >= entries_max.max(1) || bytes >= PAGE_BYTES || steps > steps_max {
                 return Ok(ControlFlow::Break(()));
@@ -128,7 +130,7 @@ impl Snapshot {
     /// # Errors
     /// A damaged file, or a failed read.
     pub fn for_each(&self, range: &KeyRange, mut each: impl FnMut(&[u8], &[u8])) -> Result<()> {
-        let visited = self.visit(range, |source, at| {
+        let visited = self.visit(range, Direction::Forward, |source, at| {
             if let Some(value) = source.value(at) {
                 each(source.key(at), value);
             }
@@ -181,7 +183,7 @@ impl Snapshot {
         let keys_max = in_files.chain(self.runs.iter().map(|run| run.entries.len())).sum();
         let mut writer = FileWriter::create(disk, path, keys_max)?;
         let mut last = None;
-        let visited = self.visit(&KeyRange::ALL, |source, at| {
+        let visited = self.visit(&KeyRange::ALL, Direction::Forward, |source, at| {
             if stop.load(Ordering::Acquire) {
                 return Ok(ControlFlow::Break(()));
             }
@@ -228,16 +230,22 @@ impl Snapshot {
     fn visit(
         &self,
         range: &KeyRange,
+        direction: Direction,
         mut each: impl FnMut(&Entries, usize) -> Result<ControlFlow<()>>,
     ) -> Result<ControlFlow<()>> {
         let mut cursors = Vec::with_capacity(self.files.len() + self.runs.len());
         for file in &self.files {
-            cursors.extend(Cursor::in_file(file, range)?);
+            cursors.extend(Cursor::in_file(file, range, direction)?);
         }
-        cursors.extend(self.runs.iter().map(|run| Cursor::in_memory(&run.entries, &range.start)));
+        let in_run = |run: &Arc<Run>| Cursor::in_memory(Arc::clone(&run.entries), range, direction);
+        cursors.extend(self.runs.iter().map(in_run));
+        let is_within = |key: &[u8]| match direction {
+            Direction::Forward => range.ends_after(key),
+            Direction::Backward => *range.start <= *key,
+        };
         let mut merge = Merge::new(cursors.into_iter());
         while let Some((source, at)) = merge.current()
-            && range.ends_after(source.key(at))
+            && is_within(source.key(at))
         {
             if each(source, at)?.is_break() {
                 return Ok(ControlFlow::Break(()));

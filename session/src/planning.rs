@@ -252,14 +252,15 @@ impl Session {
     ) -> Result<SendableRecordBatchStream> {
         let transaction = self.transaction_scans();
         let scans = self.scan_context(transaction.clone());
-        while let Some((plan, context)) = self.kept_plan(query, &params, &scans).await {
+        while let Some((plan, kept_modifiers)) = self.kept_plan(query, &params, &scans).await {
             if !scans.view.confirm().await.map_err(storage_error)? {
                 continue;
             }
             if !plan_cache::reads_little(&plan) {
                 leave_connection_thread().await;
             }
-            return Ok(execute_stream(interruptible(plan, interrupt)?, context)?);
+            *modifiers = kept_modifiers;
+            return Ok(execute_stream(interruptible(plan, interrupt)?, self.context_to_run())?);
         }
         let mut state = self.state_to_run(&BoundValues::default())?;
         let plan = self.consistent_plan(&mut state, (query, &params), scans, modifiers).await?;

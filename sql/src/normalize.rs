@@ -36,6 +36,8 @@ impl Constant {
             ScalarValue::TimestampNanosecond(Some(ns), Some(Arc::clone(zone)))
         };
         match (self, data_type) {
+            (Self::Number(number), DataType::Int16) => Some(number.parse::<i16>().ok()?.into()),
+            (Self::Number(number), DataType::Int32) => Some(number.parse::<i32>().ok()?.into()),
             (Self::Number(number), DataType::Int64) => Some(number.parse::<i64>().ok()?.into()),
             (Self::Number(number), DataType::UInt64) => Some(number.parse::<u64>().ok()?.into()),
             (Self::Number(number), DataType::Float64) => {

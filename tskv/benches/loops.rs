@@ -109,7 +109,8 @@ fn table(codec: Codec) -> TableSchema {
         kind,
         not_null: false,
         codec,
-        shape: None, declared: None,
+        shape: None,
+        declared: None,
         default: None,
     };
     let columns = vec![

@@ -7,7 +7,7 @@ pub(crate) mod files;
 use bytes::Bytes;
 use model::{TimeRange, TransactionId};
 use parking_lot::MutexGuard;
-use rowstore::{CONTROL_TABLE, KeyRange, Page, Snapshot};
+use rowstore::{CONTROL_TABLE, Direction, KeyRange, Page, Snapshot};
 
 use crate::command::Change;
 use crate::commit_times::SeenCommits;
@@ -45,7 +45,7 @@ impl RowSnapshot {
     /// A damaged file, or a failed read.
     pub fn scan_within(
         &self,
-        range: &KeyRange,
+        range: (&KeyRange, Direction),
         entries_max: usize,
         steps_max: usize,
     ) -> Result<Option<Page>> {

@@ -46,7 +46,8 @@ pub fn column_type(data_type: &ast::DataType) -> Result<ColumnType> {
             shape(arguments).map(ColumnType::Shape)
         }
         other => {
-            let hint = "use BIGINT, BIGINT UNSIGNED, DOUBLE, BOOLEAN, STRING, DATE, UUID or GEOMETRY";
+            let hint =
+                "use BIGINT, BIGINT UNSIGNED, DOUBLE, BOOLEAN, STRING, DATE, UUID or GEOMETRY";
             Err(Error::unsupported(format!("type {other}")).hint(hint))
         }
     }

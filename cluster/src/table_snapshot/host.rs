@@ -8,7 +8,7 @@ use bytes::Bytes;
 use model::ErrorKind;
 use parking_lot::Mutex;
 use rowstore::wire::{decode_list, encode_list};
-use rowstore::{KeyRange, Page};
+use rowstore::{Direction, KeyRange, Page};
 use tokio::time::Instant;
 use tskv::{RowSnapshot, SeenCommits};
 
@@ -81,9 +81,10 @@ impl Cluster {
                 let values = get(&held.renew(snapshot)?, keys).await?;
                 (values.len() == keys.len(), encode_list(values.iter().map(Option::as_ref)))
             }
-            (TablesRequest::Scan { snapshot, entries_max }, [start, end]) => {
+            (TablesRequest::Scan { snapshot, entries_max, is_backward }, [start, end]) => {
                 let range = KeyRange { start: start.clone(), end: end.clone() };
-                let page = scan(&held.renew(snapshot)?, &range, entries_max).await?;
+                let direction = if is_backward { Direction::Backward } else { Direction::Forward };
+                let page = scan(&held.renew(snapshot)?, (&range, direction), entries_max).await?;
                 let list = page.entries.iter().flat_map(|(key, value)| [Some(key), Some(value)]);
                 (page.is_last, encode_list(list))
             }
@@ -119,13 +120,13 @@ pub(super) async fn get(snapshot: &Arc<RowSnapshot>, keys: &[Bytes]) -> Result<V
 
 pub(super) async fn scan(
     snapshot: &Arc<RowSnapshot>,
-    range: &KeyRange,
+    (range, direction): (&KeyRange, Direction),
     entries_max: usize,
 ) -> Result<Page> {
-    if let Some(page) = snapshot.scan_within(range, entries_max, ENTRIES_FEW)? {
+    if let Some(page) = snapshot.scan_within((range, direction), entries_max, ENTRIES_FEW)? {
         return Ok(page);
     }
     let (snapshot, range) = (Arc::clone(snapshot), range.clone());
-    let page = tokio::task::spawn_blocking(move || snapshot.scan(&range, entries_max));
-    Ok(page.await.map_err(Error::internal)??)
+    let page = move || snapshot.scan_within((&range, direction), entries_max, usize::MAX);
+    Ok(tokio::task::spawn_blocking(page).await.map_err(Error::internal)??.unwrap_or_default())
 }

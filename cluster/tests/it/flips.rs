@@ -37,7 +37,8 @@ async fn fill(folder: &Path) -> (Vec<String>, Rows) {
             kind: ColumnKind::Field(ValueType::I64),
             not_null: false,
             codec: Codec::Default,
-            shape: None, declared: None,
+            shape: None,
+            declared: None,
             default: None,
         };
         let create = Command::CreateTable {

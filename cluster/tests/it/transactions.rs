@@ -35,7 +35,8 @@ pub(crate) fn create(node: &TestNode, name: &str) -> Command {
         kind,
         not_null: false,
         codec: Codec::Default,
-        shape: None, declared: None,
+        shape: None,
+        declared: None,
         default: None,
     };
     let columns =

@@ -55,7 +55,8 @@ fn create(name: String) -> Command {
         kind,
         not_null: false,
         codec: Codec::Default,
-        shape: None, declared: None,
+        shape: None,
+        declared: None,
         default: None,
     };
     let columns =

@@ -34,6 +34,11 @@ use crate::{scan_by, stages};
 /// So many plans are kept, each for another layout of scans.
 const PLANS_MAX: usize = 8;
 
+/// Tells the tables of higher crates whose scans take filters with parameters, and read the [`OuterValues`] of each run.
+/// It is an extension of the session's configuration.
+#[derive(Debug)]
+pub struct TakesParameters(pub fn(&dyn TableProvider) -> bool);
+
 /// An inner query, ready to run.
 #[derive(Debug)]
 pub(super) struct InnerQuery {
@@ -60,10 +65,14 @@ impl InnerQuery {
         options.optimizer.enable_topk_dynamic_filter_pushdown = false;
         options.optimizer.enable_join_dynamic_filter_pushdown = false;
         options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
-        *state.config_mut() = config;
         let (values, mut cluster) = (OuterValues::default(), None);
+        config.set_extension(Arc::new(values.clone()));
+        let takes = config.get_extension::<TakesParameters>();
+        *state.config_mut() = config;
         let plan = inner.clone();
-        let plan = plan.transform_up_with_subqueries(|node| read_by(node, &values, &mut cluster));
+        let plan = plan.transform_up_with_subqueries(|node| {
+            read_by(node, (&values, takes.as_deref()), &mut cluster)
+        });
         let plan = state.optimizer().optimize(plan.data()?, &state, |_, _| {})?;
         // Storage is asked with the values themselves.
         let plan = plan.transform_up_with_subqueries(|node| match node {
@@ -132,7 +141,9 @@ impl InnerQuery {
     fn has_all_scans(&self, plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
         let mut asked = 0;
         self.plan.apply_with_subqueries(|node| {
-            if let LogicalPlan::TableScan(scan) = node {
+            if let LogicalPlan::TableScan(scan) = node
+                && source_as_provider(&scan.source).is_ok_and(|table| table.is::<TskvTable>())
+            {
                 asked += usize::from(scan.filters.iter().any(reads_parameters));
             }
             Ok(TreeNodeRecursion::Continue)
@@ -183,7 +194,7 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>) -> bool {
 /// Makes a scan one that may be asked with parameters.
 fn read_by(
     node: LogicalPlan,
-    values: &OuterValues,
+    (values, takes): (&OuterValues, Option<&TakesParameters>),
     cluster: &mut Option<Arc<Cluster>>,
 ) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::TableScan(mut scan) = node else { return Ok(Transformed::no(node)) };
@@ -195,6 +206,7 @@ fn read_by(
             cluster.get_or_insert_with(|| Arc::clone(table.cluster()));
             Arc::new(table.for_outer(values.clone()))
         }
+        None if takes.is_some_and(|takes| takes.0(provider.as_ref())) => provider,
         None => Arc::new(InnerTable(provider)),
     };
     scan.source = provider_as_source(table);

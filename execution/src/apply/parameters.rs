@@ -94,13 +94,16 @@ fn number(placeholder: &Placeholder) -> Option<usize> {
 }
 
 /// Returns whether an expression reads parameters.
-pub(crate) fn reads_parameters(expr: &Expr) -> bool {
+pub fn reads_parameters(expr: &Expr) -> bool {
     let reads = |expr: &Expr| matches!(expr, Expr::Placeholder(one) if number(one).is_some());
     expr.exists(|expr| Ok(reads(expr))).unwrap_or(true)
 }
 
-/// Replaces parameters by values; those that have none yet by a value of their type, if `or_any`.
-pub(crate) fn with_values(expr: Expr, values: Option<&[ScalarValue]>) -> Result<Expr> {
+/// Replaces parameters by values; without values, by some value of their type.
+///
+/// # Errors
+/// A parameter without a value.
+pub fn with_values(expr: Expr, values: Option<&[ScalarValue]>) -> Result<Expr> {
     let put = |expr| {
         let Expr::Placeholder(one) = &expr else { return Ok(Transformed::no(expr)) };
         let (Some(number), Some(field)) = (number(one), &one.field) else {
@@ -116,16 +119,17 @@ pub(crate) fn with_values(expr: Expr, values: Option<&[ScalarValue]>) -> Result<
     expr.transform_up(put).data()
 }
 
-/// The values of the parameters in the current run.
+/// The values of the parameters in the current run. They are an extension of the inner query's configuration.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct OuterValues(Arc<Mutex<Vec<ScalarValue>>>);
+pub struct OuterValues(Arc<Mutex<Vec<ScalarValue>>>);
 
 impl OuterValues {
     pub(super) fn set(&self, values: Vec<ScalarValue>) {
         *self.0.lock() = values;
     }
 
-    pub(crate) fn get(&self) -> Vec<ScalarValue> {
+    /// Returns them by their numbers.
+    pub fn get(&self) -> Vec<ScalarValue> {
         self.0.lock().clone()
     }
 

@@ -26,7 +26,10 @@ pub(super) fn scanned(table: &TableSchema, shown: &SchemaRef) -> SchemaRef {
 }
 
 /// Gives the columns of a scan the types that they have in `shown`.
-pub(super) fn typed(scan: Arc<dyn ExecutionPlan>, shown: &Schema) -> Result<Arc<dyn ExecutionPlan>> {
+pub(super) fn typed(
+    scan: Arc<dyn ExecutionPlan>,
+    shown: &Schema,
+) -> Result<Arc<dyn ExecutionPlan>> {
     let scanned = scan.schema();
     let pairs = || scanned.fields().iter().zip(shown.fields());
     if pairs().all(|(scanned, shown)| scanned.data_type() == shown.data_type()) {

@@ -131,7 +131,9 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
             let list = list.into_iter().map(|one| read_as(of, one)).collect();
             Transformed::yes(Expr::InList(InList { expr, list, negated }))
         }
-        Expr::Between(Between { expr, negated, low, high }) if is_constant(&low) || is_constant(&high) => {
+        Expr::Between(Between { expr, negated, low, high })
+            if is_constant(&low) || is_constant(&high) =>
+        {
             let of = object_type(&expr, schema);
             let (low, high) = (Box::new(read_as(of, *low)), Box::new(read_as(of, *high)));
             Transformed::yes(Expr::Between(Between { expr, negated, low, high }))
@@ -174,7 +176,9 @@ fn is_text(expr: &Expr) -> bool {
 /// Returns whether an expression is a text in quotes, or a parameter that may be one.
 fn is_constant(expr: &Expr) -> bool {
     match expr {
-        Expr::Cast(Cast { expr, field }) => *field.data_type() == DataType::Utf8 && is_constant(expr),
+        Expr::Cast(Cast { expr, field }) => {
+            *field.data_type() == DataType::Utf8 && is_constant(expr)
+        }
         Expr::Placeholder(one) => {
             one.field.as_ref().is_some_and(|field| *field.data_type() == DataType::Utf8)
         }

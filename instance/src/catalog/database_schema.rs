@@ -132,7 +132,8 @@ fn ordinary_rows(
     check(&catalogs.system.catalog(), catalogs.identity, Need::Read(object))?;
     Ok(relation.ordinary().map(|table| {
         let schema = in_zone(&ordinary::types::schema(table), &catalogs.zone);
-        OrdinaryRows::new(Arc::clone(relation), schema, Arc::clone(catalogs.database.cluster()))
+        let cluster = Arc::clone(catalogs.database.cluster());
+        OrdinaryRows::new(Arc::clone(relation), schema, cluster, catalogs.bound.clone())
     }))
 }
 

@@ -92,6 +92,8 @@ pub struct KeptQuery {
     pub tables: Vec<NamedTable>,
     /// The type of each parameter and constant.
     pub types: Vec<DataType>,
+    /// The type modifier of each column of its rows.
+    pub modifiers: Vec<Option<i32>>,
     /// What a client that asks is told.
     pub described: OnceLock<Description>,
     pub plans: Mutex<Vec<Arc<KeptPlan>>>,
@@ -142,4 +144,6 @@ pub struct NamedTable {
 pub struct KeptPlan {
     pub plan: Arc<dyn ExecutionPlan>,
     pub layouts: Vec<ScanLayout>,
+    /// Whether it read few rows when it was made.
+    pub is_small: bool,
 }

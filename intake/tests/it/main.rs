@@ -45,7 +45,8 @@ fn columns() -> Vec<Column> {
         kind,
         not_null: id == 0,
         codec: Codec::Default,
-        shape: None, declared: None,
+        shape: None,
+        declared: None,
         default: None,
     };
     kinds.into_iter().zip(0..).map(column).collect()

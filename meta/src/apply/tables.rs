@@ -46,7 +46,8 @@ pub(super) fn create_table(
         kind: ColumnKind::Time,
         not_null: true,
         codec: Codec::Default,
-        shape: None, declared: None,
+        shape: None,
+        declared: None,
         default: columns
             .get(time_at)
             .filter(|column| is_time(column))
@@ -116,7 +117,8 @@ fn add_column(table: &mut TableSchema, column: &NewColumn) -> Result<()> {
         kind: column.kind,
         not_null: column.not_null,
         codec: column.codec,
-        shape: column.shape, declared: column.declared,
+        shape: column.shape,
+        declared: column.declared,
         default: column.default.clone(),
     });
     table.next_column += 1;

@@ -6,12 +6,11 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use cluster::KeyRange;
-use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
-use model::ordinary::{Index, OrdinaryTable};
+use model::ordinary::{Index, OrdinaryTable, SpaceId};
 use model::{ColumnId, TableId, TableSchema};
 use values::error::{Error, Result};
 
@@ -21,19 +20,35 @@ use crate::row::{RowId, StoredRow};
 use crate::types::arrow_type;
 
 /// With more rows, or more bytes of them, the whole table is read instead.
-const ROWS_MAX: usize = 50_000;
-const BYTES_MAX: usize = 32 << 20;
+pub(super) const ROWS_MAX: usize = 50_000;
+pub(super) const BYTES_MAX: usize = 32 << 20;
 /// The most ranges of an index that are read one after another.
-const RANGES_MAX: usize = 1_024;
+pub(super) const RANGES_MAX: usize = 1_024;
 /// Rows that are asked for at once.
-const ROWS_AT_ONCE: usize = 1_024;
+pub(super) const ROWS_AT_ONCE: usize = 1_024;
 
 /// What filters say of one column. Bounds are inclusive.
 #[derive(Debug, Default)]
-struct Known {
-    values: Option<Vec<ScalarValue>>,
-    lower: Option<ScalarValue>,
-    upper: Option<ScalarValue>,
+pub(super) struct Known {
+    pub(super) values: Option<Vec<ScalarValue>>,
+    pub(super) lower: Option<ScalarValue>,
+    pub(super) upper: Option<ScalarValue>,
+}
+
+/// Rows, and the index that found them.
+#[derive(Debug)]
+pub(super) struct Found<'a> {
+    pub(super) index: &'a Index,
+    pub(super) rows: Vec<StoredRow>,
+}
+
+/// The index that serves filters best.
+#[derive(Debug)]
+pub(super) struct Choice<'a> {
+    pub(super) index: &'a Index,
+    /// Two for each column with equal values and one for a range; the maximum for whole unique keys.
+    pub(super) worth: usize,
+    entries: Entries,
 }
 
 /// What is read of an index.
@@ -43,15 +58,14 @@ enum Entries {
     Ranges(Vec<KeyRange>),
 }
 
-/// Returns whether a filter depends on its row alone, and can be computed at once.
+/// Returns whether a filter depends on its row and on parameters alone, and can be computed at once.
 pub(super) fn is_plain(filter: &Expr) -> bool {
     let needs_more = |expr: &Expr| {
         let is_call = matches!(expr, Expr::ScalarFunction(call) if call.func.as_async().is_some());
         Ok(is_call
             || matches!(
                 expr,
-                Expr::Placeholder(_)
-                    | Expr::OuterReferenceColumn(..)
+                Expr::OuterReferenceColumn(..)
                     | Expr::ScalarSubquery(_)
                     | Expr::InSubquery(_)
                     | Expr::Exists(_)
@@ -61,16 +75,43 @@ pub(super) fn is_plain(filter: &Expr) -> bool {
 }
 
 /// Returns the rows that the best index finds, in the order of the table. `None` if no index helps.
-pub(super) async fn rows(
+pub(super) async fn rows<'a>(
+    access: &Access,
+    table: &'a TableSchema,
+    filters: &[Expr],
+) -> Result<Option<Found<'a>>> {
+    let choice = table.ordinary().and_then(|defined| choose(table.id, defined, filters));
+    let Some(Choice { index, entries, .. }) = choice else { return Ok(None) };
+    Ok(rows_of(access, table, entries).await?.map(|rows| Found { index, rows }))
+}
+
+/// Returns the rows of a range of an index; `None` if they are too many.
+pub(super) async fn rows_in(
     access: &Access,
     table: &TableSchema,
-    filters: &[Expr],
+    range: KeyRange,
 ) -> Result<Option<Vec<StoredRow>>> {
-    let Some(defined) = table.ordinary() else { return Ok(None) };
-    let Some(entries) = best_entries(table.id, defined, filters) else { return Ok(None) };
+    rows_of(access, table, Entries::Ranges(vec![range])).await
+}
+
+async fn rows_of(
+    access: &Access,
+    table: &TableSchema,
+    entries: Entries,
+) -> Result<Option<Vec<StoredRow>>> {
     let Some(mut ids) = row_ids(access, entries).await? else { return Ok(None) };
     ids.sort_unstable();
     ids.dedup();
+    by_ids(access, table, &ids).await
+}
+
+/// Returns rows in the order of their ids; `None` if they are too large.
+pub(super) async fn by_ids(
+    access: &Access,
+    table: &TableSchema,
+    ids: &[RowId],
+) -> Result<Option<Vec<StoredRow>>> {
+    let Some(defined) = table.ordinary() else { return Ok(None) };
     let (mut rows, mut bytes) = (Vec::with_capacity(ids.len()), 0);
     for ids in ids.chunks(ROWS_AT_ONCE) {
         let keys: Vec<Bytes> = ids.iter().map(|id| row_key(table.id, defined.rows, *id)).collect();
@@ -109,7 +150,8 @@ async fn row_ids(access: &Access, entries: Entries) -> Result<Option<Vec<RowId>>
     ids.iter().map(|id| RowId::from_bytes(id).map(Some)).collect()
 }
 
-fn best_entries(id: TableId, table: &OrdinaryTable, filters: &[Expr]) -> Option<Entries> {
+/// Returns what filters say of each column.
+pub(super) fn known(table: &OrdinaryTable, filters: &[Expr]) -> HashMap<ColumnId, Known> {
     let mut known: HashMap<ColumnId, Known> = HashMap::new();
     for filter in filters {
         if let Some((column, values)) = equal_values(table, filter) {
@@ -126,9 +168,45 @@ fn best_entries(id: TableId, table: &OrdinaryTable, filters: &[Expr]) -> Option<
             }
         }
     }
+    known
+}
+
+/// Returns the best index for filters; `None` if none helps.
+pub(super) fn choose<'a>(
+    id: TableId,
+    table: &'a OrdinaryTable,
+    filters: &[Expr],
+) -> Option<Choice<'a>> {
+    let known = known(table, filters);
     let whole = table.indexes.iter().filter(|index| index.predicate.is_none());
-    let all = whole.filter_map(|index| entries_of(id, index, &known));
-    all.max_by_key(|(worth, _)| *worth).map(|(_, entries)| entries)
+    let choice = |index| {
+        entries_of(id, index, &known).map(|(worth, entries)| Choice { index, worth, entries })
+    };
+    whole.filter_map(choice).max_by_key(|choice| choice.worth)
+}
+
+/// Returns the bytes of a value in the keys of indexes.
+pub(super) fn key_part(value: &ScalarValue) -> Option<Bytes> {
+    let (table, space) = (TableId(0), SpaceId(0));
+    let key = index_prefixes(table, space, &[value.to_array().ok()?]).ok()?.pop()?;
+    Some(key.bytes.slice(space_prefix(table, space).len()..))
+}
+
+/// Returns the keys that begin with a prefix and go on with a value, not NULL, within the bounds of a column.
+pub(super) fn within(prefix: &[u8], column: &Known) -> Option<KeyRange> {
+    let start = match &column.lower {
+        Some(lower) => joined(prefix, &key_part(lower)?),
+        None => joined(prefix, &[VALUE]),
+    };
+    let end = match &column.upper {
+        Some(upper) => KeyRange::prefix(&joined(prefix, &key_part(upper)?)).end,
+        None => joined(prefix, &[NULL]),
+    };
+    Some(KeyRange { start, end })
+}
+
+pub(super) fn joined(prefix: &[u8], rest: &[u8]) -> Bytes {
+    Bytes::from([prefix, rest].concat())
 }
 
 /// Returns the entries of an index that can match, and how good that is: higher is better.
@@ -137,19 +215,7 @@ fn entries_of(
     index: &Index,
     known: &HashMap<ColumnId, Known>,
 ) -> Option<(usize, Entries)> {
-    let head = space_prefix(table, index.space);
-    let encoded = |values: &[ScalarValue]| -> Option<Vec<Bytes>> {
-        let arrays: Vec<ArrayRef> =
-            values.iter().map(|value| value.to_array().ok()).collect::<Option<_>>()?;
-        let one = |array| {
-            Some(
-                index_prefixes(table, index.space, &[array]).ok()?.pop()?.bytes.slice(head.len()..),
-            )
-        };
-        arrays.into_iter().map(one).collect()
-    };
-    let joined = |prefix: &[u8], rest: &[u8]| Bytes::from([prefix, rest].concat());
-    let (mut prefixes, mut equal, mut range) = (vec![head.clone()], 0, None);
+    let (mut prefixes, mut equal, mut range) = (vec![space_prefix(table, index.space)], 0, None);
     for column in index.leading_columns().map_while(|column| known.get(&column)) {
         let Some(values) =
             column.values.as_ref().filter(|values| values.len() * prefixes.len() <= ROWS_MAX)
@@ -157,7 +223,7 @@ fn entries_of(
             range = Some(column).filter(|column| column.lower.is_some() || column.upper.is_some());
             break;
         };
-        let values = encoded(values)?;
+        let values = values.iter().map(key_part).collect::<Option<Vec<_>>>()?;
         prefixes = prefixes
             .iter()
             .flat_map(|prefix| values.iter().map(|value| joined(prefix, value)))
@@ -170,26 +236,24 @@ fn entries_of(
     if (equal == 0 && range.is_none()) || prefixes.len() > RANGES_MAX {
         return None;
     }
-    let Some(Known { lower, upper, .. }) = range else {
+    let Some(range) = range else {
         return Some((
             2 * equal,
             Entries::Ranges(prefixes.iter().map(|prefix| KeyRange::prefix(prefix)).collect()),
         ));
     };
-    let (lower, upper) = (encoded(lower.as_slice())?.pop(), encoded(upper.as_slice())?.pop());
-    let within = |prefix: &Bytes| KeyRange {
-        start: joined(prefix, lower.as_deref().unwrap_or(&[VALUE])),
-        end: upper.as_ref().map_or_else(
-            || joined(prefix, &[NULL]),
-            |upper| KeyRange::prefix(&joined(prefix, upper)).end,
-        ),
-    };
-    Some((2 * equal + 1, Entries::Ranges(prefixes.iter().map(within).collect())))
+    let ranges = prefixes.iter().map(|prefix| within(prefix, range)).collect::<Option<_>>()?;
+    Some((2 * equal + 1, Entries::Ranges(ranges)))
 }
 
 /// Reads `=`, IN, and OR of such filters on one column.
 fn equal_values(table: &OrdinaryTable, filter: &Expr) -> Option<(ColumnId, Vec<ScalarValue>)> {
     match filter {
+        // A join whose other side has no rows.
+        Expr::InList(list) if !list.negated && list.list.is_empty() => {
+            let column = list.expr.column_refs().into_iter().next()?;
+            Some((table.column(&column.name)?.1.id, Vec::new()))
+        }
         Expr::InList(list) if !list.negated => {
             let values = list.list.iter().map(|value| column_and_value(table, &list.expr, value));
             let (columns, values): (Vec<_>, Vec<_>) =
@@ -230,7 +294,7 @@ fn column_and_value(
     let column = if let Expr::Cast(cast) = column { &cast.expr } else { column };
     let (_, column) = table.column(&column.try_as_col()?.name)?;
     let fits = match (arrow_type(&column.column_type), value.data_type()) {
-        (own, DataType::Int64) if own.is_signed_integer() => true,
+        (own, other) if own.is_signed_integer() && other.is_signed_integer() => true,
         (DataType::Utf8, DataType::Utf8 | DataType::Utf8View | DataType::LargeUtf8) => true,
         _ if is_cast => false,
         (DataType::Timestamp(own, _), DataType::Timestamp(unit, _)) => own == unit,
@@ -243,7 +307,7 @@ fn column_and_value(
 #[cfg(test)]
 mod tests {
     use datafusion::logical_expr::{col, lit};
-    use model::ordinary::{ColumnType, IndexKey, IndexKind, OrdinaryColumn, SpaceId};
+    use model::ordinary::{ColumnType, IndexKey, IndexKind, OrdinaryColumn};
 
     use super::*;
 
@@ -272,7 +336,7 @@ mod tests {
 
     /// Returns which of the rows (0, 0) to (2, 2) an index finds, as tens and ones.
     fn found(filters: &[Expr]) -> Option<Vec<i64>> {
-        let entries = best_entries(TableId(1), &table(), filters)?;
+        let entries = choose(TableId(1), &table(), filters)?.entries;
         let is_found = |row: &i64| {
             let values =
                 [row / 10, row % 10].map(|value| ScalarValue::from(value).to_array().unwrap());

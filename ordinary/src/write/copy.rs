@@ -126,7 +126,8 @@ impl CopiedRows {
             kind: ColumnKind::Field(ValueType::Str),
             not_null: false,
             codec: Default::default(),
-            shape: None, declared: None,
+            shape: None,
+            declared: None,
             default: None,
         };
         Ok(table.listed(names)?.into_iter().map(column).collect())

@@ -224,7 +224,10 @@ fn table_lines(database: &str, table: &TableSchema, lines: &mut Vec<String>) {
         ColumnKind::Time => column.default.is_some(),
         ColumnKind::Tag => column.not_null || column.default.is_some() || column.declared.is_some(),
         // Without a tag or a key, such a field would make an ordinary table.
-        ColumnKind::Field(_) => tags.is_empty() && (column.not_null || column.default.is_some() || column.declared.is_some()),
+        ColumnKind::Field(_) => {
+            tags.is_empty()
+                && (column.not_null || column.default.is_some() || column.declared.is_some())
+        }
     };
     if table.keyless {
         parts.extend(table.columns.iter().map(field_text));

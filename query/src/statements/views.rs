@@ -8,6 +8,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::sql::sqlparser::ast;
 use meta::{Command, NewColumn};
+use model::DeclaredType;
 use model::{Codec, ColumnKind, ValueType};
 use sql::ast::{of_query, quoted};
 use sql::parser::parse_one;
@@ -15,9 +16,8 @@ use sql::relations::each_table;
 use sql::statement::ordinary::{Ddl, NewTable, TableKind};
 use sql::statement::{Statement, TableAs};
 use sql::written::written;
-use model::DeclaredType;
-use values::pg_type::{UUID, type_oid};
 use values::error::{Error, Result};
+use values::pg_type::{UUID, type_oid};
 use values::quoting;
 
 use crate::statements::ddl::ordinary::apply_ddl;
@@ -266,8 +266,11 @@ fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
             kind: kind(field)?,
             not_null: false,
             codec: Codec::Default,
-            shape: None, declared: match field.data_type() {
-                found if found.is_integer() && tags.contains(field.name()) => Some(DeclaredType::Integer),
+            shape: None,
+            declared: match field.data_type() {
+                found if found.is_integer() && tags.contains(field.name()) => {
+                    Some(DeclaredType::Integer)
+                }
                 DataType::Date32 => Some(DeclaredType::Date),
                 _ => (type_oid(field) == UUID).then_some(DeclaredType::Uuid),
             },

@@ -12,7 +12,7 @@ use model::wire::Reader;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use rowstore::{
-    Batch, Condition, Deletes, Digest, KeyRange, Memtable, RowChanges, RowFile, Snapshot,
+    Batch, Condition, Deletes, Digest, Direction, KeyRange, Memtable, RowChanges, RowFile, Snapshot,
 };
 
 type Model = BTreeMap<Bytes, Bytes>;
@@ -99,7 +99,7 @@ fn check(snapshot: &Snapshot, model: &Model, random: &mut StdRng) {
     loop {
         let page = snapshot.scan(&rest, entries_max).unwrap();
         assert!(page.entries.len() <= entries_max);
-        let quick = snapshot.scan_within(&rest, entries_max, 30).unwrap();
+        let quick = snapshot.scan_within((&rest, Direction::Forward), entries_max, 30).unwrap();
         assert!(quick.is_none_or(|quick| quick == page));
         found.extend(page.entries.clone());
         if page.is_last {
@@ -108,6 +108,17 @@ fn check(snapshot: &Snapshot, model: &Model, random: &mut StdRng) {
         rest = rest.after(&page.entries.last().unwrap().0);
     }
     assert_eq!(found, wanted, "{range:?}");
+    let mut rest = range.clone();
+    loop {
+        let page = snapshot.scan_within((&rest, Direction::Backward), entries_max, usize::MAX);
+        let page = page.unwrap().unwrap();
+        page.entries.iter().for_each(|entry| assert_eq!(found.pop().as_ref(), Some(entry)));
+        if page.is_last {
+            break;
+        }
+        rest = rest.before(&page.entries.last().unwrap().0);
+    }
+    assert_eq!(found, [], "backward in {range:?}");
     for (skipped, holds) in [(0, true), (1, wanted.is_empty())] {
         let mut digest = Digest::default();
         wanted.iter().skip(skipped).for_each(|(key, value)| digest.add(key, value));

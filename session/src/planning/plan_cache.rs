@@ -23,12 +23,14 @@ use execution::scan::{ScanLayout, TskvScanExec};
 use execution::statistics_aggregate;
 use execution::table::context::ScanContext;
 use execution::table::{BoundValues, ReadOptions};
+use ordinary::read::RowScanExec;
 use parking_lot::Mutex;
 use sql::normalize::{Constant, NormalizedQuery, normalize};
 use values::error::Result;
 use values::parameter::placeholder;
 use values::types::sql_type;
 
+use crate::planning::origins;
 use crate::state::Session;
 use instance::access::{Need, Object, check};
 use instance::database::plans::{Description, KeptPlan, KeptQuery, Known, NamedTable, QueryKind};
@@ -39,8 +41,8 @@ const TEXT_BYTES_MAX: usize = 16 << 10;
 /// A plan that reads more columns of a table is not kept: it is large, and so are its rows.
 const COLUMNS_MAX: usize = 512;
 
-/// A plan and what it runs in.
-pub(crate) type Ready = (Arc<dyn ExecutionPlan>, Arc<TaskContext>);
+/// A plan, and the type modifiers of its columns.
+type Ready = (Arc<dyn ExecutionPlan>, Vec<Option<i32>>);
 
 /// Returns whether the tables of a kept query are what they were, and may still be read.
 fn holds(kept: &KeptQuery, session: &Session) -> bool {
@@ -49,7 +51,7 @@ fn holds(kept: &KeptQuery, session: &Session) -> bool {
     kept.tables.iter().all(|NamedTable { database, table }| {
         let found = catalog.database(identity.tenant, &database.name);
         let same_database = found.is_some_and(|found| Arc::ptr_eq(found, database));
-        let found = catalog.table(database.id, &table.name);
+        let found = catalog.relation(database.id, &table.name);
         let need = Need::Read(Object::table(database.id, table.id));
         !session.temporary.contains(&table.name)
             && same_database
@@ -58,10 +60,16 @@ fn holds(kept: &KeptQuery, session: &Session) -> bool {
     })
 }
 
+fn has_ordinary(tables: &[NamedTable]) -> bool {
+    tables.iter().any(|named| named.table.ordinary().is_some())
+}
+
 /// Returns whether a plan is soon done: it reads few rows, of this node, and few row groups for them.
 pub(crate) fn reads_little(plan: &Arc<dyn ExecutionPlan>) -> bool {
     let scan = plan.downcast_ref::<TskvScanExec>();
-    scan.is_none_or(TskvScanExec::reads_little) && plan.children().into_iter().all(reads_little)
+    scan.is_none_or(TskvScanExec::reads_little)
+        && plan.downcast_ref::<RowScanExec>().is_none_or(RowScanExec::reads_little)
+        && plan.children().into_iter().all(reads_little)
 }
 
 /// A query to be planned: of which kind it is, and what it has of its own.
@@ -137,11 +145,10 @@ impl Session {
             && let Some(plan) = self.plan_again(&asked, kept).await
         {
             cache.hits.fetch_add(1, Ordering::Relaxed);
-            return Some((plan, self.context_to_run()));
+            return Some((plan, kept.modifiers.clone()));
         }
         cache.misses.fetch_add(1, Ordering::Relaxed);
-        let plan = self.plan_newly(&asked, known).await?;
-        Some((plan, self.context_to_run()))
+        self.plan_newly(&asked, known).await
     }
 
     /// Returns what is known of a kind of query; nothing where its tables are no more what they were.
@@ -154,7 +161,8 @@ impl Session {
         holds.then_some(known)
     }
 
-    fn context_to_run(&self) -> Arc<TaskContext> {
+    /// Returns what a kept plan runs in.
+    pub(crate) fn context_to_run(&self) -> Arc<TaskContext> {
         // The functions of a plan are in it: none is looked up by its name.
         Arc::new(TaskContext::new(
             None,
@@ -197,18 +205,17 @@ impl Session {
 
     /// Plans a query with slots, where that is worth a try, and keeps its plan where that can be. What cannot
     /// be kept now may be another time: it is tried the second, third, fifth, ninth … time.
-    async fn plan_newly(
-        &self,
-        asked: &CacheLookup<'_>,
-        known: Option<Known>,
-    ) -> Option<Arc<dyn ExecutionPlan>> {
+    async fn plan_newly(&self, asked: &CacheLookup<'_>, known: Option<Known>) -> Option<Ready> {
         let cache = self.database().plans();
         let (times, kept) = match known {
             None => (0, None),
             Some(Known::Seen(times)) => (times, None),
             Some(Known::Kept(kept)) => {
                 // Another layout is worth another plan; other types of constants are not.
-                if !kept.has_room() || asked.values(&kept.types, self).is_none() {
+                if !kept.has_room()
+                    || has_ordinary(&kept.tables)
+                    || asked.values(&kept.types, self).is_none()
+                {
                     return None;
                 }
                 (1, Some(kept))
@@ -218,7 +225,8 @@ impl Session {
             true => self.plan_with_slots(asked).await.ok().flatten(),
             false => None,
         };
-        let (planned, plan) = planned.unzip();
+        let plan = planned.as_ref().map(|(kept, plan)| (Arc::clone(plan), kept.modifiers.clone()));
+        let planned = planned.map(|(kept, _)| kept);
         match (planned, kept) {
             (None, None) => cache.put(&asked.kind, Known::Seen(times.saturating_add(1))),
             (None, Some(_)) => {}
@@ -236,7 +244,7 @@ impl Session {
     ) -> Option<Arc<dyn ExecutionPlan>> {
         let values = asked.values(&kept.types, self)?;
         let any = kept.any_plan()?;
-        if !any.layouts.iter().all(|layout| layout.is_small) {
+        if !any.is_small {
             leave_connection_thread().await;
         }
         let scans = self.open_again(&any, &values, asked.scans.clone()).await.ok()??;
@@ -247,7 +255,30 @@ impl Session {
         let found = kept.plan_for(&layouts)?;
         let plan =
             plan_template::filled(&found.plan, &mut scans.into_iter(), Some(&values)).ok()?;
+        let plan = if has_ordinary(&kept.tables) {
+            self.with_rows(plan, asked, &values).await?
+        } else {
+            plan
+        };
         statistics_aggregate::left_out(plan).ok()
+    }
+
+    /// Opens the scans of ordinary tables in a kept plan; `None` where they must lock, or have more than a page.
+    async fn with_rows(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        asked: &CacheLookup<'_>,
+        values: &[ScalarValue],
+    ) -> Option<Arc<dyn ExecutionPlan>> {
+        let scans = Some(self.row_scans()).filter(|scans| scans.are_unchecked())?;
+        let config = self.database().template().config().clone();
+        let config = config.with_extension(scans).with_extension(asked.scans.clone()?);
+        let mut opened = Vec::new();
+        for scan in RowScanExec::all_in(&plan) {
+            let scan = scan.reopened(&config, values).await.ok()?;
+            opened.push(Some(scan).filter(|scan| scan.rows_read().is_some())?);
+        }
+        RowScanExec::replace_all(plan, opened).ok()
     }
 
     /// Opens the scans of a kept plan with other constants; `None` where storage cannot answer a filter with
@@ -292,6 +323,10 @@ impl Session {
         let Some(tables) = self.named_tables(&state, &asked.query)? else {
             return Ok(None);
         };
+        // Scans lock their rows when they are planned, and joins are narrowed by the rows of the moment.
+        if has_ordinary(&tables) && (tables.len() > 1 || !self.row_scans().are_unchecked()) {
+            return Ok(None);
+        }
         let (plan, arrays) = self.plan_in(&state, &asked.query, Some(asked.params)).await?;
         if !arrays.is_empty() || !plan_template::is_immutable(&plan)? || lists::meet(&plan)? {
             return Ok(None);
@@ -309,6 +344,7 @@ impl Session {
         };
         let Some(values) = asked.values(&types, self) else { return Ok(None) };
         bound.set(values.clone());
+        let modifiers = origins::modifiers(self, &plan);
         let Some(plan) = plan_template::with_slots(state.optimize(&plan)?)? else {
             return Ok(None);
         };
@@ -317,14 +353,22 @@ impl Session {
         if scans.iter().any(|scan| scan.schema().fields().len() > COLUMNS_MAX) {
             return Ok(None);
         }
-        let Some(layouts) = plan_template::layouts(&plan)? else {
+        let is_read = |node: &Arc<dyn ExecutionPlan>| {
+            node.downcast_ref::<RowScanExec>().is_some_and(|scan| scan.rows_read().is_some())
+        };
+        let Some(layouts) = plan_template::layouts(&plan, is_read)? else {
             return Ok(None);
         };
         let empty =
             plan_template::filled(&plan, &mut scans.iter().map(TskvScanExec::emptied), None)?;
-        let kept = KeptPlan { plan: empty, layouts };
+        let rows = RowScanExec::all_in(&plan);
+        let is_small = layouts.iter().all(|layout| layout.is_small)
+            && rows.iter().all(|scan| scan.reads_little());
+        let empty =
+            RowScanExec::replace_all(empty, rows.into_iter().map(RowScanExec::emptied).collect())?;
+        let kept = KeptPlan { plan: empty, layouts, is_small };
         let plans = Mutex::new(vec![Arc::new(kept)]);
-        let kept = KeptQuery { tables, types, described: OnceLock::new(), plans };
+        let kept = KeptQuery { tables, types, modifiers, described: OnceLock::new(), plans };
         let plan = plan_template::filled(&plan, &mut scans.into_iter(), Some(&values))?;
         Ok(Some((kept, plan)))
     }
@@ -341,9 +385,11 @@ impl Session {
             let schema = reference.schema().map_or_else(|| self.database_name(), str::to_owned);
             let found = catalog.database(self.identity().tenant, &schema).filter(|_| is_own)?;
             let (database, table) =
-                (Arc::clone(found), catalog.table(found.id, reference.table())?);
+                (Arc::clone(found), catalog.relation(found.id, reference.table())?);
             let is_hidden = self.temporary.contains(&table.name);
-            (!is_hidden).then(|| NamedTable { database, table: Arc::clone(table) })
+            let is_kept =
+                table.ordinary().is_some() || catalog.table(found.id, &table.name).is_some();
+            (is_kept && !is_hidden).then(|| NamedTable { database, table: Arc::clone(table) })
         };
         Ok(state.resolve_table_references(query)?.iter().map(find).collect())
     }

@@ -405,7 +405,8 @@ fn condition(
         let texts: Option<HashSet<&str>> = series.map(|key| series_key::tag(key, tag.id)).collect();
         let Some(texts) = texts.filter(|texts| texts.len() <= TAG_VALUES_MAX) else { continue };
         let shown = values::declared::field(tag);
-        let typed = texts.into_iter().map(|text| ScalarValue::from(text).cast_to(shown.data_type()));
+        let typed =
+            texts.into_iter().map(|text| ScalarValue::from(text).cast_to(shown.data_type()));
         let Ok(typed) = typed.collect::<std::result::Result<Vec<_>, _>>() else { continue };
         let list = typed.into_iter().map(|value| {
             params.push(value);

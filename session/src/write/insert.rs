@@ -177,7 +177,9 @@ impl Session {
                         continue;
                     }
                     // The planner finds the date of a timestamp.
-                    Literal::Wall(_) | Literal::Time(_) if target.columns[at].declared.is_some() => {
+                    Literal::Wall(_) | Literal::Time(_)
+                        if target.columns[at].declared.is_some() =>
+                    {
                         return Ok(None);
                     }
                     Literal::Date(days) if target.columns[at].declared.is_some() => {

@@ -288,9 +288,11 @@ pub fn admit(table: &TableSchema, points: &mut Points) -> Result<()> {
         };
         if column.declared.is_some() {
             let texts = points.fields[at].values.as_string::<i32>().iter();
-            let spelt = texts.map(|text| text.map(|text| spelling(column.declared, text)).transpose());
+            let spelt =
+                texts.map(|text| text.map(|text| spelling(column.declared, text)).transpose());
             let spelt = spelt.collect::<intake::Result<StringArray>>();
-            points.fields[at].values = Arc::new(spelt.map_err(|error| in_column(error.into(), column))?);
+            points.fields[at].values =
+                Arc::new(spelt.map_err(|error| in_column(error.into(), column))?);
         }
         if let Some(shape) = column.shape {
             let texts = points.fields[at].values.as_string::<i32>();

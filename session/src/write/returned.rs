@@ -197,7 +197,8 @@ pub fn rows_of(table: &TableSchema, points: &[Points]) -> Result<RecordBatch> {
     });
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     let schema = values::declared::schema(table);
-    let typed = columns.zip(schema.fields()).map(|(stored, field)| Ok(cast(&stored?, field.data_type())?));
+    let typed =
+        columns.zip(schema.fields()).map(|(stored, field)| Ok(cast(&stored?, field.data_type())?));
     let columns = typed.collect::<Result<Vec<_>>>()?;
     Ok(RecordBatch::try_new_with_options(schema, columns, &options)?)
 }

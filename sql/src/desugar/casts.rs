@@ -35,7 +35,10 @@ pub(super) fn cast(expr: &mut Expr) -> Result<()> {
             array(literal, element)?
         }
         DataType::Bytea => match literal_text(inner).and_then(|text| text.strip_prefix("\\x")) {
-            Some(hex) if hex.len().is_multiple_of(2) && hex.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+            Some(hex)
+                if hex.len().is_multiple_of(2)
+                    && hex.bytes().all(|byte| byte.is_ascii_hexdigit()) =>
+            {
                 function("decode", vec![text(hex), text("hex")])
             }
             Some(hex) => {

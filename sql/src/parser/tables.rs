@@ -271,7 +271,15 @@ fn tag_column(p: &mut Parser<'_>) -> Parsed<ColumnDefinition> {
     let name = name(p)?;
     if word(p, 0).is_empty() {
         let (kind, codec, shape, declared) = (NewColumnKind::Tag, Codec::Default, None, None);
-        return Ok(ColumnDefinition { name, kind, not_null: false, codec, shape, declared, default: None });
+        return Ok(ColumnDefinition {
+            name,
+            kind,
+            not_null: false,
+            codec,
+            shape,
+            declared,
+            default: None,
+        });
     }
     let column = typed_column(name.clone(), &p.parse_data_type()?)?;
     as_tag(column).ok_or_else(|| no_tag_type(&name).into())

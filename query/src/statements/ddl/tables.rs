@@ -102,7 +102,8 @@ pub(super) async fn create_table_like(
         },
         not_null: column.not_null,
         codec: column.codec,
-        shape: column.shape, declared: column.declared.filter(|_| !(keyless && is_integer(column))),
+        shape: column.shape,
+        declared: column.declared.filter(|_| !(keyless && is_integer(column))),
         default: column.default.clone().filter(|_| like.defaults),
     });
     create_table(session, name, columns.collect(), (keyless, None), None).await
@@ -204,7 +205,8 @@ pub(super) async fn alter_table(
         AlterTable::Default { default, .. } => default.is_some(),
         _ => false,
     };
-    if changes.iter().any(|change| matches!(change, AlterTable::Add(new) if new.declared.is_some())) {
+    if changes.iter().any(|change| matches!(change, AlterTable::Add(new) if new.declared.is_some()))
+    {
         session.check_all_read(|reads| reads.catalog >= Formats::DECLARED_TYPES).await?;
     }
     if changes.iter().any(constrains) {

@@ -160,9 +160,7 @@ pub(super) async fn alter_any_table(
     series: &Result<Vec<AlterTableAction>>,
     actions: &Result<Vec<TableAction>>,
 ) -> Result<Output> {
-    let is_declared = |action: &AlterTableAction| {
-        matches!(action, AlterTableAction::Add { column, .. } if column.declared.is_some())
-    };
+    let is_declared = |action: &AlterTableAction| matches!(action, AlterTableAction::Add { column, .. } if column.declared.is_some());
     // A date or a UUID suggests an ordinary table, although series can have one.
     let series_can = series.as_ref().is_ok_and(|actions| !actions.iter().any(is_declared));
     let decides = &|table: &TableSchema| {

@@ -114,7 +114,8 @@ fn converted(
 
 /// Refuses fractions for a column of whole numbers: a file says what it holds.
 fn check_whole(array: &ArrayRef, column: &model::Column) -> Result<()> {
-    if !values::declared::field(column).data_type().is_integer() || !array.data_type().is_floating() {
+    if !values::declared::field(column).data_type().is_integer() || !array.data_type().is_floating()
+    {
         return Ok(());
     }
     let numbers = cast(array, &DataType::Float64)?;

@@ -96,7 +96,8 @@ impl Import {
         let first = self.preview.as_ref().map(|first| std::mem::take(&mut first.lock().0));
         for (name, target) in report.columns {
             let column = target.as_deref().and_then(|target| self.table.column(target));
-            let data_type = column.map(|column| pg_name(values::declared::field(column).data_type()).to_owned());
+            let data_type = column
+                .map(|column| pg_name(values::declared::field(column).data_type()).to_owned());
             let values = column.and_then(|column| first.as_ref()?.get(&column.name).cloned());
             let remark = target.is_none().then(|| "not loaded".to_owned());
             rows.push([

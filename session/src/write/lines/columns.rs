@@ -135,7 +135,8 @@ fn add_missing(
                     kind,
                     not_null: false,
                     codec,
-                    shape: None, declared: None,
+                    shape: None,
+                    declared: None,
                     default: None,
                 });
                 Ok(())
