@@ -143,17 +143,18 @@ impl Cluster {
     pub(crate) async fn propose_under(
         &self,
         lock: Option<&ChangeLock>,
-        SetChanges { bucket, set, .. }: &SetChanges,
+        SetChanges { bucket, set, checked, .. }: &SetChanges,
         command: Bytes,
     ) -> Result<u64> {
         let Some(LockedSet { holder, .. }) = lock.and_then(|lock| lock.sets.get(&set.id)) else {
-            return Box::pin(self.propose((bucket, set), command)).await;
+            let proposed = Box::pin(self.propose_until((bucket, set), command, (false, *checked)));
+            return proposed.await?.ok_or(Error::Busy);
         };
         fits_an_entry(&command)?;
         let lock = Some(holder.lock);
         let response = if holder.is_here() {
             let hosted = self.vnode(bucket, set).await?;
-            match self.propose_here(&hosted, (bucket.id, lock, false), command).await {
+            match self.propose_here(&hosted, (bucket.id, lock, false, None), command).await {
                 Ok((outcome, index)) => self.proposed(outcome, index),
                 Err(error @ Error::Replication(_)) => failed(&error),
                 Err(error) => return Err(error),
@@ -165,6 +166,7 @@ impl Cluster {
                 bucket: bucket.id,
                 lock,
                 only_durable: false,
+                checked: None,
             };
             let search = Search::new(self, bucket, set);
             let answer = tokio::select! {

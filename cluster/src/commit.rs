@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meta::{Command, Formats, NodeLoad};
-use model::{DatabaseId, ErrorKind, ReplicaSetId, TableId};
+use model::{DatabaseId, ErrorKind, ReplicaSetId, TableId, TableSchema};
 use rowstore::{CONTROL_TABLE, RowChanges};
 use tskv::{adds_rows, encode_transaction, renumber};
 
@@ -19,6 +19,7 @@ use crate::Cluster;
 use crate::change::ChangeLock;
 use crate::error::{Error, Result};
 use crate::held::{HeldChange, Placed, RowChange, SetChanges, load};
+use crate::stricter::check_tables;
 use crate::replaced::{bucket_guards, was_replaced};
 use crate::table_set::encode_rows;
 use crate::write::Consistency;
@@ -43,6 +44,8 @@ pub struct Transaction {
     pub lock: Option<ChangeLock>,
     /// Changes to the catalog, in order.
     pub catalog: Vec<Command>,
+    /// The definitions that the changes were made for.
+    pub made_for: Vec<Arc<TableSchema>>,
     /// Anything less than `All` means `Quorum`.
     pub consistency: Consistency,
 }
@@ -83,7 +86,7 @@ impl Cluster {
     }
 
     async fn run_commit(self: Arc<Self>, transaction: Transaction) -> Result<()> {
-        let Transaction { changes, rows, mut lock, catalog, consistency } = transaction;
+        let Transaction { changes, rows, mut lock, catalog, made_for, consistency } = transaction;
         let (mut ddl, has_read) = (flatten(catalog), lock.is_some());
         let rows = encode_rows(rows).await?;
         if changes.is_empty() && rows.is_empty() && ddl.is_empty() {
@@ -108,6 +111,9 @@ impl Cluster {
         }
         for attempt in 1..=ATTEMPTS_MAX {
             let (catalog, mut placed) = self.place_changes(&changes).await?;
+            check_tables(&catalog, &made_for)?;
+            let checked = made_for.first().map(|_| self.checked_version(&catalog));
+            placed.values_mut().for_each(|changes| changes.checked = checked);
             self.place_rows(&rows, &mut placed).await?;
             if let Some(lock) = lock.as_ref().filter(|_| !ddl.is_empty()) {
                 // DDL relies on what was read until it is decided, and only a `prepare` outlasts a leader.

@@ -14,6 +14,14 @@ pub enum Error {
     /// A replica set cannot take or give rows now.
     #[error(transparent)]
     Replication(#[from] replication::Error),
+    /// A column got a constraint while rows were on their way that may not meet it. They are not stored.
+    #[error("column \"{column}\" of table \"{table}\" was altered meanwhile: send the rows again")]
+    Altered {
+        /// The table.
+        table: String,
+        /// The column.
+        column: String,
+    },
     /// Memory for new rows did not become free in time.
     #[error("no memory for new rows was freed within {seconds} s")]
     Overloaded {
@@ -111,6 +119,7 @@ impl Error {
     /// Returns what a caller can do about it.
     pub fn kind(&self) -> ErrorKind {
         match self {
+            Self::Altered { .. } => ErrorKind::Conflict,
             Self::Meta(error) => error.kind(),
             Self::Storage(error) => error.kind(),
             Self::Replication(error) => error.kind(),

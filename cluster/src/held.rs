@@ -64,6 +64,8 @@ pub(crate) struct SetChanges {
     pub(crate) bucket: Arc<Bucket>,
     pub(crate) set: ReplicaSet,
     pub(crate) commands: Vec<Encoded>,
+    /// The version of the catalog that they were checked against, if they need that.
+    pub(crate) checked: Option<u64>,
     /// The rows that the last command deletes, if that is all it does.
     deleted: Option<Points>,
 }
@@ -272,6 +274,7 @@ pub(crate) fn changes_of<'a>(
         bucket: Arc::clone(bucket),
         set: set.clone(),
         commands: Vec::new(),
+        checked: None,
         deleted: None,
     })
 }

@@ -76,6 +76,7 @@ mod sleep;
 mod spill;
 mod stopped_log;
 mod table_set;
+mod stricter;
 mod table_snapshot;
 mod upkeep;
 mod vnodes;
@@ -204,6 +205,8 @@ pub struct Cluster {
     pub(crate) gate: commit_gate::CommitGate,
     /// The newest version of the catalog that a transaction is known to name.
     pub(crate) committed_catalog: AtomicU64,
+    /// The highest of those versions that this node could not get in time.
+    pub(crate) missed_catalog: AtomicU64,
     /// Held while a large step of a commit is applied.
     pub(crate) resolving: tokio::sync::Mutex<()>,
     /// Numbers the files of transactions.
@@ -280,6 +283,7 @@ impl ClusterNode {
             let cluster = Arc::new_cyclic(|this| Cluster {
                 this: Weak::clone(this),
                 committed_catalog: AtomicU64::new(0),
+ missed_catalog: AtomicU64::new(0),
                 resolving: tokio::sync::Mutex::default(),
                 spill_files: AtomicU64::new(0),
                 coordinator: commit::Coordinator::default(),

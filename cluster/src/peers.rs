@@ -69,6 +69,9 @@ pub(crate) enum Request {
         lock: Option<LockId>,
         #[serde(default)]
         only_durable: bool,
+        /// The version of the catalog that its rows were checked against.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        checked: Option<u64>,
     },
     /// Answer once a vnode has applied an index.
     Applied { vnode: VnodeId, index: u64 },

@@ -4,26 +4,32 @@
 //! The transaction that drops the table has checked its rows under the change locks. Two kinds of writers escape that
 //! check: those that make a new bucket before it commits, and those that reach the old table afterwards.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use meta::{AlterTable, Catalog, Command};
-use model::{ErrorKind, TableId, TimeRange};
+use model::{ErrorKind, TableId, TableSchema, TimeRange};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::peers::Response;
 
 /// How long a writer whose catalog is too old waits for the newest.
-const CATALOG_PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const CATALOG_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Returns commands that refuse a transaction if the database of such a table gets a bucket that `locked` has not.
+/// Returns commands that refuse a transaction if the database of such a table, or of one that comes to refuse
+/// NULL, gets a bucket that `locked` has not.
 pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
     let guard = |command: &Command| {
         let replaced = match command {
             Command::DropTable { table } => locked.table_by_id(*table).filter(|one| one.keyless),
             Command::AlterTable { table, change: AlterTable::Define(_) } => {
                 locked.table_by_id(*table).filter(|one| one.is_series())
+            }
+            Command::AlterTable { table, change: AlterTable::NotNull { column, not_null: true } } => {
+                let takes_null = |one: &&Arc<TableSchema>| one.column(column).is_some_and(|one| !one.not_null);
+                locked.table_by_id(*table).filter(takes_null)
             }
             _ => None,
         };

@@ -27,6 +27,7 @@ use crate::error::{Error, Result};
 use crate::peers::{self, LockId, PinnedScan, Request, Response, ScanInfo, WireScan, failed};
 use crate::read::{Scan, SetScan, UNCONFIRMED};
 use crate::table_snapshot::host::HeldSnapshots;
+use crate::stricter::OUTDATED;
 use crate::vnodes::HostedVnode;
 use crate::wire_batch;
 
@@ -199,7 +200,7 @@ impl Cluster {
     pub(crate) async fn propose_here(
         &self,
         hosted: &Arc<HostedVnode>,
-        (bucket, lock, only_durable): (BucketId, Option<LockId>, bool),
+        (bucket, lock, only_durable, checked): (BucketId, Option<LockId>, bool, Option<u64>),
         command: Bytes,
     ) -> Result<(u8, u64)> {
         let _arriving = if tskv::adds_rows(&command) {
@@ -248,6 +249,9 @@ impl Cluster {
             Some(shared.await)
         };
         let Some(shared) = shared else { return Ok((Outcome::Busy.code(), 0)) };
+        if self.is_outdated(hosted, checked) {
+            return Ok((OUTDATED, 0));
+        }
         let bounds = Bounds { guard: Some(Box::new((shared, series))), ..Bounds::default() };
         let proposed =
             self.propose_bounded(hosted, (bucket, only_durable), bounds, command.clone()).await?;
@@ -264,6 +268,9 @@ impl Cluster {
         let series = Box::pin(self.reserve_series(hosted, &command)).await?;
         // Alone this time, so that a stream of transactions cannot starve it.
         let (guard, term) = Box::pin(exclude_writers(hosted)).await?;
+        if self.is_outdated(hosted, checked) {
+            return Ok((OUTDATED, 0));
+        }
         let bounds =
             Bounds { term: Some(term), guard: Some(Box::new((guard, series))), durable: None };
         self.propose_bounded(hosted, (bucket, false), bounds, command).await
@@ -521,9 +528,9 @@ impl Cluster {
         let response = match request {
             Request::Tables(request) => return self.answer_tables(request, &payload).await,
             Request::Backup(request) => return self.answer_backup(request, payload).await,
-            Request::Propose { vnode, bucket, lock, only_durable } => {
+            Request::Propose { vnode, bucket, lock, only_durable, checked } => {
                 let hosted = self.vnode_by_id(vnode).await?;
-                let how = (bucket, lock, only_durable);
+                let how = (bucket, lock, only_durable, checked);
                 let (outcome, index) = self.propose_here(&hosted, how, payload).await?;
                 self.proposed(outcome, index)
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use meta::{Bucket, Catalog, Command, ReplicaSet, VnodePlace};
-use model::{BucketId, DatabaseId, ErrorKind, Points};
+use model::{TableSchema, BucketId, DatabaseId, ErrorKind, Points};
 use tskv::wal::WAL_ENTRY_BYTES_MAX;
 use tskv::{Outcome, encode_write};
 
@@ -16,6 +16,7 @@ use crate::error::{Error, Result};
 use crate::peers::{Request, Response, done, not_answered};
 use crate::router::{Part, missing_bucket, split};
 use crate::service::APPLY_PATIENCE;
+use crate::stricter::{OUTDATED, check_rows};
 use crate::vnodes::HostedVnode;
 
 /// How long a writer waits for memory before it is told.
@@ -46,6 +47,7 @@ struct SetWrite {
     replica_set: ReplicaSet,
     keyless: bool,
     batches: Vec<Points>,
+    made_for: Arc<[Arc<TableSchema>]>,
 }
 
 impl Cluster {
@@ -73,11 +75,25 @@ impl Cluster {
         batches: Vec<Points>,
         consistency: Consistency,
     ) -> BoxFuture<'_, Result<()>> {
+        self.write_for(database, (batches, Arc::default()), consistency)
+    }
+
+    /// Like [`Cluster::write_tables`], for batches that meet the constraints of these definitions of their tables.
+    ///
+    /// # Errors
+    /// Also `Altered`, if they do not meet a constraint that was added since.
+    pub fn write_for(
+        self: &Arc<Self>,
+        database: DatabaseId,
+        (batches, made_for): (Vec<Points>, Arc<[Arc<TableSchema>]>),
+        consistency: Consistency,
+    ) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
+            check_rows(&self.meta.catalog(), &made_for, &batches)?;
             let replaceable =
                 batches.iter().filter(|rows| self.is_replaceable(rows.table, rows.keyless));
             let replaceable: Vec<_> = replaceable.map(|points| points.table).collect();
-            let parts = self.place_all(database, batches).await?;
+            let parts = self.place_all(database, batches, &made_for).await?;
             let count = parts.len();
             let refused = self.write_parts(parts, consistency).await?;
             let Some(bucket) = refused.first().map(|part| part.bucket.id) else {
@@ -133,7 +149,7 @@ impl Cluster {
             let mut parts = Vec::new();
             for part in refused {
                 self.wait_for_end(&part.bucket).await?;
-                parts.extend(self.place_all(database, part.batches).await?);
+                parts.extend(self.place_all(database, part.batches, &part.made_for).await?);
             }
             refused = self.write_parts(parts, consistency).await?;
         }
@@ -187,13 +203,14 @@ impl Cluster {
     }
 
     /// Splits batches, and joins what goes to one replica set.
-    async fn place_all(&self, database: DatabaseId, batches: Vec<Points>) -> Result<Vec<SetWrite>> {
+    async fn place_all(&self, database: DatabaseId, batches: Vec<Points>, made_for: &Arc<[Arc<TableSchema>]>) -> Result<Vec<SetWrite>> {
         let mut writes = BTreeMap::new();
         for points in batches.into_iter().filter(|points| points.rows() > 0) {
             for Part { bucket, replica_set, points } in self.place(database, points).await? {
                 let keyless = points.keyless;
                 let write = writes.entry((replica_set.id, keyless));
-                let empty = SetWrite { bucket, replica_set, keyless, batches: Vec::new() };
+                let made_for = Arc::clone(made_for);
+ let empty = SetWrite { bucket, replica_set, keyless, batches: Vec::new(), made_for };
                 write.or_insert(empty).batches.push(points);
             }
         }
@@ -256,7 +273,16 @@ impl Cluster {
             return self.write_or_hand_off(set, command).await;
         }
         let only_durable = consistency == Consistency::One;
-        let proposed = self.propose_until(set, command, only_durable).await;
+        // Each turn has a newer catalog.
+        let proposed = loop {
+            let catalog = self.meta.catalog();
+            check_rows(&catalog, &part.made_for, &part.batches)?;
+            let checked = part.made_for.first().map(|_| self.checked_version(&catalog));
+            let proposed = self.propose_until(set, command.clone(), (only_durable, checked)).await;
+            if let Some(proposed) = proposed.transpose() {
+                break proposed;
+            }
+        };
         let index = proposed.map_err(|error| match error {
             // Who repeats it would store such rows again.
             Error::Unanswered(first) if part.keyless => Error::Partial {
@@ -309,30 +335,35 @@ impl Cluster {
     /// Proposes a command where its replica set is led, and makes of its outcome what a writer is told.
     /// A repetition, after an answer that did not come, is known by its id and applied once.
     pub(crate) async fn propose(&self, set: (&Bucket, &ReplicaSet), command: Bytes) -> Result<u64> {
-        self.propose_until(set, command, false).await
+        self.propose_until(set, command, (false, None)).await?.ok_or(Error::Busy)
     }
 
-    async fn propose_until(
+    /// Returns `None` if the rows must be `checked` against the newer catalog that this node has now.
+    pub(crate) async fn propose_until(
         &self,
         (bucket, set): (&Bucket, &ReplicaSet),
         command: Bytes,
-        only_durable: bool,
-    ) -> Result<u64> {
+        (only_durable, checked): (bool, Option<u64>),
+    ) -> Result<Option<u64>> {
         fits_an_entry(&command)?;
         let here = |hosted: Arc<HostedVnode>| {
             let command = command.clone();
             async move {
-                let how = (bucket.id, None, only_durable);
+                let how = (bucket.id, None, only_durable, checked);
                 let (outcome, index) = self.propose_here(&hosted, how, command).await?;
                 Ok((self.proposed(outcome, index), Bytes::new()))
             }
         };
         let bucket_id = bucket.id;
         let request =
-            |vnode| Request::Propose { vnode, bucket: bucket_id, lock: None, only_durable };
+            |vnode| Request::Propose { vnode, bucket: bucket_id, lock: None, only_durable, checked };
         let (_, response, _) = self.ask_leader((bucket, set), request, &command, here).await?;
         self.note_answer(&response);
-        applied(bucket.id, response)
+        if matches!(response, Response::Proposed { outcome: OUTDATED, .. }) {
+            Box::pin(self.follow_leaders_catalog()).await;
+            return Ok(None);
+        }
+        applied(bucket.id, response).map(Some)
     }
 
     /// Wakes upkeep where a vnode, or all of them together, hold much in memory.

@@ -12,6 +12,7 @@ pub fn storage_error(error: impl Into<cluster::Error>) -> Error {
     let sqlstate = match &error {
         cluster::Error::Meta(meta) => return catalog_error(meta),
         cluster::Error::Partial { .. } | cluster::Error::CommitUnknown(_) => "40003",
+        cluster::Error::Altered { .. } => "40001",
         cluster::Error::Overloaded { .. } => "53200",
         cluster::Error::Locked { .. } => "55P03",
         cluster::Error::LockLost | cluster::Error::ConditionFailed => LOCK_LOST,

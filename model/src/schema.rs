@@ -222,6 +222,15 @@ impl TableSchema {
         })
     }
 
+    /// Returns the columns that refuse NULL or have a default now, but did not when rows were made for an older version.
+    pub fn stricter_than<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = &'a Column> {
+        let changed = if self.version > old.version { self.columns.as_slice() } else { &[] };
+        changed.iter().filter(|new| match old.columns.iter().find(|old| old.id == new.id) {
+            Some(old) => new.not_null && !old.not_null,
+            None => new.not_null || new.default.is_some(),
+        })
+    }
+
     /// Returns the Arrow schema that rows are stored in.
     pub fn arrow(&self) -> SchemaRef {
         let fields: Vec<Field> = self.columns.iter().map(Column::arrow).collect();

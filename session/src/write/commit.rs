@@ -11,7 +11,7 @@ use std::time::Duration;
 use cluster::{ChangeLock, Consistency, HeldChange, RowChange, Transaction};
 use execution::storage_error::{LOCK_LOST, storage_error};
 use futures::future::BoxFuture;
-use model::{Column, DatabaseId, ErrorKind, TableId, TimeRange};
+use model::{DatabaseId, ErrorKind, TableId, TimeRange};
 use values::error::{Error, Result};
 
 use crate::state::Session;
@@ -119,7 +119,10 @@ impl Session {
             changes = self.of_live_tables(self.recheck(&held.changes(), &read).await?, held)?;
         }
         let catalog = self.deferred().map(|deferred| deferred.commands()).unwrap_or_default();
+        let mut made_for = held.tables();
+        made_for.retain(|table| changes.iter().any(|change| change.table() == table.id));
         Ok(Transaction {
+            made_for,
             changes: merged(changes)?,
             rows: self.row_changes().map(|rows| rows.to_commit()).unwrap_or_default(),
             lock: lock.or(tables_lock),
@@ -139,11 +142,7 @@ impl Session {
             let Some(new) = shared.table_by_id(old.id).filter(|new| new.is_series()) else {
                 return Err(catalog_conflict(format!("table \"{}\" was dropped", old.name)));
             };
-            let is_stricter = |new: &Column| match old.columns.iter().find(|old| old.id == new.id) {
-                Some(old) => new.not_null && !old.not_null,
-                None => new.not_null || new.default.is_some(),
-            };
-            if new.version != old.version && new.columns.iter().any(is_stricter) {
+            if new.stricter_than(old).next().is_some() {
                 return Err(catalog_conflict(format!("table \"{}\" was altered", old.name)));
             }
         }
@@ -158,7 +157,7 @@ impl Session {
 
     async fn store_transaction(&self, mut transaction: Transaction) -> cluster::Result<()> {
         let cluster = self.database().cluster();
-        let Transaction { changes, rows, lock, catalog, consistency } = &mut transaction;
+        let Transaction { changes, rows, lock, catalog, consistency, .. } = &mut transaction;
         if changes.is_empty() && rows.is_empty() && lock.is_none() {
             return Ok(self.submit_now(std::mem::take(catalog)).await?);
         }

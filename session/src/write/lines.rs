@@ -158,7 +158,7 @@ async fn store(
     let chosen: Vec<_> = group.iter().map(|part| batches[part.batch].select(&part.rows)).collect();
     let chosen: Vec<&RowBatch> = chosen.iter().map(AsRef::as_ref).collect();
     let tables = columns::grown_tables(session, database, &chosen).await?;
-    let mut all = Vec::with_capacity(chosen.len());
+    let (mut all, made_for) = (Vec::with_capacity(chosen.len()), Arc::from(tables.as_slice()));
     for (rows, table) in chosen.into_iter().zip(tables) {
         consistency_of(&table, session.consistency())?;
         let defaults = Defaults::of(session, database, &table).await?;
@@ -168,21 +168,21 @@ async fn store(
         all.extend(points.split(POINTS_ROWS_MAX));
     }
     if group.len() > 1 {
-        return write(session, database, all).await;
+        return write(session, database, (all, made_for)).await;
     }
     // A batch by itself can be larger than an entry of the log.
     for points in all {
-        write(session, database, vec![points]).await?;
+        write(session, database, (vec![points], Arc::clone(&made_for))).await?;
     }
     Ok(())
 }
 
-async fn write(session: &Session, database: &meta::Database, all: Vec<Points>) -> Result<()> {
+async fn write(session: &Session, database: &meta::Database, (all, made_for): (Vec<Points>, Arc<[Arc<model::TableSchema>]>)) -> Result<()> {
     let (rows, bytes) =
         all.iter().map(size).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
     session.admission().take(RateGroup::CoordDataIn, bytes).await?;
     let cluster = session.database().cluster();
-    cluster.write_tables(database.id, all, session.consistency()).await.map_err(storage_error)?;
+    cluster.write_for(database.id, (all, made_for), session.consistency()).await.map_err(storage_error)?;
     count(&session.usage(), (rows, bytes));
     Ok(())
 }

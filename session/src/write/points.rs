@@ -518,7 +518,8 @@ fn store_atomically<'a>(
         if changes.is_empty() {
             return Ok(());
         }
-        let transaction = Transaction { changes, consistency, ..Transaction::default() };
+        let made_for = vec![Arc::clone(&target.table)];
+        let transaction = Transaction { changes, made_for, consistency, ..Transaction::default() };
         database.cluster().commit(transaction).await.map_err(storage_error)
     })
 }
@@ -545,6 +546,7 @@ async fn store_one(
         admission.take(RateGroup::CoordDataIn, bytes).await?;
     }
     let consistency = consistency_of(&target.table, target.intake.consistency)?;
-    let written = database.cluster().write(target.database.id, points, consistency).await;
+    let rows = (vec![points], Arc::from([Arc::clone(&target.table)]));
+    let written = database.cluster().write_for(target.database.id, rows, consistency).await;
     written.map_err(storage_error)
 }

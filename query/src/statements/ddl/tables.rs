@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use cluster::Transaction;
+use execution::storage_error::storage_error;
 use futures::StreamExt;
 use meta::{AlterTable, Command, Formats, NewColumn, View};
 use model::{Column, ColumnId, ColumnKind, DeclaredType, TableSchema, TimeRange, ValueType};
@@ -338,10 +340,9 @@ async fn fit_rows(
         let _leaders = ReadingLeaders::begin(session);
         let nulls = format!("SELECT 1 FROM {name} WHERE {} IS NULL LIMIT 1", quoting::name(column));
         let nulls = parse_one(&nulls)?.ok_or_else(|| Error::internal("a query was made"))?;
-        let (_lock, mut rows) = if session.held().is_some() {
+        let (lock, mut rows) = if session.held().is_some() {
             (None, planning::checked::noted(session, (&nulls, &[]), true).await?)
         } else {
-            // From here on nobody writes who does not know of the change.
             let lock = session.lock_sets(&[(database.id, TimeRange::ALL)], &[]).await?;
             (Some(lock), planning::query(session, &nulls, &[]).await?)
         };
@@ -352,6 +353,14 @@ async fn fit_rows(
                     format!("column \"{column}\" of relation \"{table}\" contains null values");
                 return Err(Error::new("23502", message));
             }
+        }
+        let cluster = session.database().cluster();
+        if lock.is_some() && cluster.has_transactions().await {
+            // Repeated as a transaction, it reaches every replica set, which then refuses writers that do not know of it.
+            let change = AlterTable::NotNull { column: column.clone(), not_null: true };
+            let catalog = vec![Command::AlterTable { table: table.id, change }];
+            let repeated = Transaction { lock, catalog, ..Transaction::default() };
+            cluster.commit(repeated).await.map_err(storage_error)?;
         }
     }
     Ok(())
