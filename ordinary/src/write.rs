@@ -37,7 +37,7 @@ mod writer;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::Cluster;
+use cluster::{Cluster, LockMode};
 use datafusion::arrow::array::{ArrayRef, BooleanArray, UInt32Array};
 use datafusion::arrow::compute::{cast, concat_batches, take_record_batch};
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
@@ -111,7 +111,7 @@ pub trait Host: Send + Sync {
     ) -> BoxFuture<'a, Result<Vec<i64>>>;
 
     /// Waits for the transactions that have locked these keys, and locks them until this one ends.
-    fn lock<'a>(&'a self, keys: &'a [Bytes]) -> BoxFuture<'a, Result<()>>;
+    fn lock<'a>(&'a self, keys: &'a [Bytes], mode: LockMode) -> BoxFuture<'a, Result<()>>;
 
     /// Counts written rows against the tenant's limits, and lets other tasks run.
     ///
@@ -234,10 +234,14 @@ impl<'a> Context<'a> {
 
     /// Locks keys unless they are too many.
     async fn lock(&self, keys: &[Bytes]) -> Result<()> {
+        self.lock_in(LockMode::Exclusive, keys).await
+    }
+
+    async fn lock_in(&self, mode: LockMode, keys: &[Bytes]) -> Result<()> {
         if keys.len() > LOCKED_KEYS_MAX {
             return Ok(());
         }
-        self.host.lock(keys).await
+        self.host.lock(keys, mode).await
     }
 }
 

@@ -45,7 +45,7 @@ pub struct Owner {
     /// Indexed by [`Until`].
     counts: Mutex<HashMap<Claim, [u64; 2]>>,
     /// The keys of rows among them, in the order they were locked.
-    rows: Mutex<Vec<u64>>,
+    rows: Mutex<Vec<Claim>>,
     /// The partitions of a query take locks one after another.
     turn: tokio::sync::Mutex<()>,
     has_released: AtomicBool,
@@ -100,8 +100,8 @@ impl Owner {
         match outcome.map_err(storage_error)? {
             LockOutcome::Granted => {
                 self.counts.lock().entry(claim).or_default()[until as usize] += 1;
-                if let LockKey::Row(hash) = key {
-                    self.rows.lock().push(hash);
+                if matches!(key, LockKey::Row(_)) {
+                    self.rows.lock().push(claim);
                 }
                 Ok(true)
             }
@@ -122,6 +122,7 @@ impl Owner {
     pub async fn lock_rows(
         &self,
         keys: &[impl AsRef<[u8]>],
+        mode: LockMode,
         limit: Option<Duration>,
     ) -> Result<()> {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
@@ -130,7 +131,7 @@ impl Owner {
         hashes.truncate(ROW_LOCKS_MAX.saturating_sub(self.rows_count()));
         for hash in hashes {
             let lock = |if_busy| {
-                self.lock(LockKey::Row(hash), LockMode::Exclusive, Until::BlockEnds, if_busy)
+                self.lock(LockKey::Row(hash), mode, Until::BlockEnds, if_busy)
             };
             let outcome = match tokio::time::timeout(KEEPER_PATIENCE, lock(IfBusy::GiveUp)).await {
                 Ok(Ok(true)) => continue,
@@ -156,13 +157,12 @@ impl Owner {
 
     /// Releases the rows that were locked after the first so many.
     pub fn unlock_rows_after(&self, count: usize) {
-        let later: Vec<u64> = {
+        let later = {
             let mut rows = self.rows.lock();
             let kept = count.min(rows.len());
             rows.split_off(kept)
         };
-        for hash in later {
-            let claim = self.claim(LockKey::Row(hash), LockMode::Exclusive);
+        for claim in later {
             self.counts.lock().remove(&claim);
             self.release(claim);
         }

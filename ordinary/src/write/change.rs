@@ -162,13 +162,15 @@ impl<'a> Change<'a> {
         if count > 0 {
             let keys = table.row_keys(&old.ids);
             ctx.lock(&keys).await?;
+            let kept = self.assignments.is_some().then_some(&new);
+            ctx.lock_references(table, Some(&old.rows), kept).await?;
             let mut writer = Writer::open(ctx, table.schema.database).await?;
             writer.enter(table).await?;
             let values = writer.access.get(&keys).await?;
             if values.iter().zip(&stored).any(|(now, seen)| now.as_ref() != Some(&seen.value)) {
                 return Err(stale());
             }
-            writer.replace(table, &old, self.assignments.is_some().then_some(&new)).await?;
+            writer.replace(table, &old, kept).await?;
             writer.finish().await?;
         }
         let mut outcome = Outcome { count: count as u64, returned: None };

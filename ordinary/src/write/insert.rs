@@ -54,6 +54,7 @@ pub(super) async fn insert<'a>(
     if !ctx.is_alone || insert.on_conflict.is_some() {
         ctx.lock_keys(table, &contended, &rows).await?;
     }
+    ctx.lock_references(table, None, Some(&rows)).await?;
     match &insert.on_conflict {
         Some(on_conflict) => {
             rows = Box::pin(on_conflict.run(ctx, &insert.alias, &rows, params)).await?

@@ -6,12 +6,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::KeyRange;
+use cluster::{KeyRange, LockMode};
 use datafusion::arrow::array::{ArrayRef, new_null_array};
 use datafusion::arrow::compute::take;
 use datafusion::arrow::record_batch::RecordBatch;
 use futures::future::try_join_all;
-use model::ordinary::{Action, ForeignKey, Index, SpaceId};
+use model::ordinary::{Action, ForeignKey, Index, SpaceId, Timing};
 use model::{ColumnId, DatabaseId, TableId};
 use values::error::{Error, Result};
 
@@ -20,7 +20,7 @@ use crate::row::RowId;
 use crate::write::assign::assign;
 use crate::write::violations::{self, Shown};
 use crate::write::writer::Writer;
-use crate::write::{Table, indices};
+use crate::write::{Context, LOCKED_KEYS_MAX, Table, indices};
 
 /// How many foreign key actions may follow from one another.
 const CASCADE_DEPTH_MAX: usize = 10_000;
@@ -67,6 +67,51 @@ impl Reference {
     ) -> Self {
         let (database, child) = (child.schema.database, child.schema.id);
         Self { database, child, foreign_key: foreign_key.id, cause, keys }
+    }
+}
+
+impl Context<'_> {
+    /// Locks the keys that a change of rows takes from parents, and shares those that it gives to children. So a parent's
+    /// delete and a new child wait for each other. Deferred foreign keys lock nothing, as in PostgreSQL before COMMIT.
+    pub(super) async fn lock_references(
+        &self,
+        table: &Table<'_>,
+        old: Option<&RecordBatch>,
+        new: Option<&RecordBatch>,
+    ) -> Result<()> {
+        if old.or(new).is_none_or(|rows| rows.num_rows() > LOCKED_KEYS_MAX) {
+            return Ok(());
+        }
+        // The locks of the keys that some columns have in `rows` and not in `others`.
+        let names = |key: &ForeignKey, columns: &[ColumnId], rows, others: Option<&RecordBatch>| {
+            let keys = table.project(rows, columns)?;
+            let others = others.map(|others| table.project(others, columns)).transpose()?;
+            let keys = taken(&keys, &differing(&keys, others.as_deref())?)?;
+            // No row or entry has such a key, so inserts and upserts of the parent do not wait.
+            let names = index_prefixes(key.parent_index, SpaceId(0), &keys)?;
+            Ok::<_, Error>(names.into_iter().map(|name| name.bytes))
+        };
+        let is_due = |key: &&ForeignKey| key.timing != Timing::Deferred;
+        let (mut removed, mut referred) = (Vec::new(), Vec::new());
+        if let Some(old) = old {
+            let tables = self.catalog.relations(table.schema.database).filter_map(|one| one.ordinary());
+            let keys = tables.flat_map(|child| &child.foreign_keys).filter(is_due);
+            for key in keys.filter(|key| key.parent == table.schema.id) {
+                let columns: Vec<ColumnId> = parent_index(table, key)?.leading_columns().collect();
+                removed.extend(names(key, &columns, old, new)?);
+            }
+        }
+        if let Some(new) = new {
+            for key in table.definition.foreign_keys.iter().filter(is_due) {
+                referred.extend(names(key, &key.columns, new, old)?);
+            }
+        }
+        for (mode, mut names) in [(LockMode::Exclusive, removed), (LockMode::Shared, referred)] {
+            names.sort_unstable();
+            names.dedup();
+            self.lock_in(mode, &names).await?;
+        }
+        Ok(())
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::LockMode;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -33,7 +34,7 @@ impl<'a> Locking<'a> {
         let owner = Arc::clone(&session.actor.owner);
         session.transaction.lock().locker = Some(Locker(Arc::new(move |keys| {
             let owner = Arc::clone(&owner);
-            Box::pin(async move { owner.lock_rows(&keys, limit).await })
+            Box::pin(async move { owner.lock_rows(&keys, LockMode::Exclusive, limit).await })
         })));
         Some(Self(session))
     }

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster::LockMode;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::MemoryConsumer;
@@ -308,8 +309,8 @@ impl Host for Writing<'_> {
         Box::pin(self.session.sequences.next(sequence, count))
     }
 
-    fn lock<'a>(&'a self, keys: &'a [Bytes]) -> BoxFuture<'a, Result<()>> {
-        Box::pin(self.session.lock_rows(keys))
+    fn lock<'a>(&'a self, keys: &'a [Bytes], mode: LockMode) -> BoxFuture<'a, Result<()>> {
+        Box::pin(self.session.lock_rows(keys, mode))
     }
 
     fn account(&self, rows: usize, bytes: usize) -> BoxFuture<'_, Result<()>> {
