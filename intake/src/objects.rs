@@ -104,6 +104,8 @@ pub struct Objects {
     to: Destination,
     /// For each column whether the current row writes it.
     written: Vec<bool>,
+    /// See [`Objects::read_as_texts`].
+    arrays: Option<Vec<bool>>,
     reader: CellReader,
     report: Report,
 }
@@ -131,7 +133,13 @@ impl Objects {
         }
         let written = vec![false; fields.len()];
         let objects = PlacedObjects::new(records, fields, &sample, &places);
-        Ok(Self { objects, to: to.clone(), written, reader, report: report.clone() })
+        Ok(Self { objects, to: to.clone(), written, arrays: None, reader, report: report.clone() })
+    }
+
+    /// Reads for an ordinary table, whose columns are all texts here: numbers, objects and lists stay as they are written,
+    /// and a missing key is NULL unless its column has a default. `arrays` tells the columns whose lists become arrays of SQL.
+    pub fn read_as_texts(&mut self, arrays: Vec<bool>) {
+        self.arrays = Some(arrays);
     }
 
     /// Returns where the bytes go.
@@ -173,8 +181,8 @@ impl Objects {
         for ((written, column), member) in
             self.written.iter_mut().zip(&self.to.columns).zip(members)
         {
-            let is_key = !matches!(column.kind, ColumnKind::Field(_));
-            *written = member.is_some() || (is_key && column.default.is_none());
+            let is_always = self.arrays.is_some() || !matches!(column.kind, ColumnKind::Field(_));
+            *written = member.is_some() || (is_always && column.default.is_none());
         }
         Ok(true)
     }
@@ -211,12 +219,20 @@ impl Objects {
     fn push_cells(&mut self, rows: &mut Rows) -> Result<()> {
         let written = self.to.columns.iter().enumerate().filter(|(place, _)| self.written[*place]);
         for (at, (place, column)) in written.enumerate() {
-            if self.objects.member(place).is_some_and(|member| member.kind == Kind::Nested) {
+            let is_nested = self.objects.member(place).is_some_and(|one| one.kind == Kind::Nested);
+            if is_nested && self.arrays.is_none() {
                 let message = format!("column \"{}\" holds an object or a list", column.name);
                 return Err(Error::new("42804", message));
             }
             let pushed = match self.objects.cell(place, &self.report.options) {
                 Cell::Null if column.not_null => return Err(Error::null(&column.name)),
+                Cell::Text(list) if is_nested && self.arrays.as_ref().is_some_and(|all| all[place]) => {
+                    let array = array_literal(list);
+                    rows.push(at, Cell::Text(array.as_deref().unwrap_or(list)), &mut self.reader)
+                }
+                Cell::Number(digits) if self.arrays.is_some() => {
+                    rows.push(at, Cell::Text(digits), &mut self.reader)
+                }
                 // 1.50 and 1.5 are the same tag.
                 Cell::Number(digits) if is_text(column) && digits.contains(['.', 'e', 'E']) => {
                     let number = digits.parse::<serde_json::Number>().map(|one| one.to_string());
@@ -228,4 +244,18 @@ impl Objects {
         }
         Ok(())
     }
+}
+
+/// Writes a list of JSON as SQL writes an array.
+fn array_literal(list: &str) -> Option<String> {
+    let element = |value: serde_json::Value| {
+        let text = match value {
+            serde_json::Value::Null => return "NULL".to_owned(),
+            serde_json::Value::String(text) => text,
+            other => other.to_string(),
+        };
+        format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+    };
+    let elements: Vec<serde_json::Value> = serde_json::from_str(list).ok()?;
+    Some(format!("{{{}}}", elements.into_iter().map(element).collect::<Vec<_>>().join(",")))
 }

@@ -61,7 +61,7 @@ use crate::changes::Changes;
 use crate::types;
 pub use assign::Clock;
 pub use compiled::Compiled;
-pub use copy::{CopiedRows, Load};
+pub use copy::{CopiedRows, Load, ObjectRows};
 pub use describe::{Description, describe};
 pub use postponed::{Postponed, PostponedPosition, check_postponed, set_constraints};
 pub use redefine::{Rows, redefine};

@@ -7,8 +7,11 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::future::BoxFuture;
 use intake::decoder::{BinaryReader, Decoder};
+use intake::input::Input;
+use intake::objects::Objects;
 use intake::report::Report;
 use intake::rows::Rows;
+use model::ordinary::ColumnType;
 use model::points::array_bytes;
 use model::{Column, ColumnKind, TableSchema, ValueType};
 use values::error::{Error, Result};
@@ -42,10 +45,25 @@ pub struct CopiedRows {
     lines: Vec<u64>,
 }
 
+/// Reads the objects of a JSON file. A key that one leaves out gets its column's default.
+pub struct ObjectRows {
+    load: Load,
+    objects: Objects,
+    /// Each with its position in the table.
+    columns: Vec<(usize, Column)>,
+    /// Consecutive rows that give the same columns and are not converted yet, and the line of each.
+    part: Option<(Vec<bool>, Rows, Vec<u64>)>,
+}
+
 impl Load {
     /// Starts without rows.
     pub fn new(table: Arc<TableSchema>, zone: Zone, memory: MemoryReservation) -> Self {
         Self { table, zone, parts: Vec::new(), count: 0, memory }
+    }
+
+    /// Returns how many rows it has.
+    pub fn count(&self) -> u64 {
+        self.count
     }
 
     /// Returns the table.
@@ -105,6 +123,24 @@ impl Load {
         Ok(given)
     }
 
+    /// Adds rows of texts for some columns. An error names the line of the first bad row.
+    fn add_texts(&mut self, targets: &[usize], mut texts: Rows, lines: &[u64]) -> Result<()> {
+        let texts = texts.finish();
+        let given = self.converted(targets, &texts).map_err(|error| {
+            let first = lines.iter().enumerate().find_map(|(row, line)| {
+                let row: Vec<ArrayRef> = texts.iter().map(|texts| texts.slice(row, 1)).collect();
+                Some(self.on_line(self.converted(targets, &row).err()?, *line))
+            });
+            first.unwrap_or(error)
+        })?;
+        self.add(given, lines.len())
+    }
+
+    fn on_line(&self, mut error: Error, line: u64) -> Error {
+        error.message = format!("{}, COPY {}, line {line}", error.message, self.table.name);
+        error
+    }
+
     fn add(&mut self, given: Vec<Option<ArrayRef>>, count: usize) -> Result<()> {
         self.memory.try_grow(given.iter().flatten().map(array_bytes).sum())?;
         self.parts.push((given, count));
@@ -128,7 +164,8 @@ impl CopiedRows {
             codec: Default::default(),
             shape: None,
             declared: None,
-            default: None,
+            // Readers ask only whether there is one.
+            default: table.definition.columns[at].default.as_ref().map(|_| String::new()),
         };
         Ok(table.listed(names)?.into_iter().map(column).collect())
     }
@@ -176,7 +213,9 @@ impl CopiedRows {
     /// # Errors
     /// As [`Self::push`].
     pub fn finish(mut self) -> Result<(Load, Report)> {
-        self.decoder.input().end()?;
+        if !self.decoder.input().has_ended() {
+            self.decoder.input().end()?;
+        }
         self.drain()?;
         self.convert()?;
         Ok((self.load, self.decoder.report()))
@@ -190,7 +229,7 @@ impl CopiedRows {
                 Err(error) => {
                     // A bad value on an earlier line comes first.
                     self.convert()?;
-                    return Err(self.on_line(error.into(), self.decoder.failed_line()));
+                    return Err(self.load.on_line(error.into(), self.decoder.failed_line()));
                 }
             }
             self.lines.push(self.decoder.failed_line());
@@ -202,20 +241,73 @@ impl CopiedRows {
 
     fn convert(&mut self) -> Result<()> {
         let fresh = Rows::new(self.load.table.id, self.decoder.columns(), &[]);
-        let (texts, lines) =
-            (std::mem::replace(&mut self.texts, fresh).finish(), std::mem::take(&mut self.lines));
-        let given = self.load.converted(&self.targets, &texts).map_err(|error| {
-            let first = lines.iter().enumerate().find_map(|(row, line)| {
-                let row: Vec<ArrayRef> = texts.iter().map(|texts| texts.slice(row, 1)).collect();
-                Some(self.on_line(self.load.converted(&self.targets, &row).err()?, *line))
-            });
-            first.unwrap_or(error)
-        })?;
-        self.load.add(given, lines.len())
+        let texts = std::mem::replace(&mut self.texts, fresh);
+        self.load.add_texts(&self.targets, texts, &std::mem::take(&mut self.lines))
+    }
+}
+
+impl ObjectRows {
+    /// Begins a file whose objects are read for these [`CopiedRows::columns`].
+    ///
+    /// # Errors
+    /// As that.
+    pub fn new(load: Load, mut objects: Objects, columns: &[Column]) -> Result<Self> {
+        let table = Table::of(&load.table)?;
+        let positions = columns.iter().map(|column| table.position(column.id));
+        let positions = positions.collect::<Result<Vec<_>>>()?;
+        let is_array = |at: &usize| matches!(table.definition.columns[*at].column_type, ColumnType::Array(_));
+        objects.read_as_texts(positions.iter().map(is_array).collect());
+        let columns = positions.into_iter().zip(columns.iter().cloned()).collect();
+        Ok(Self { load, objects, columns, part: None })
     }
 
-    fn on_line(&self, mut error: Error, line: u64) -> Error {
-        error.message = format!("{}, COPY {}, line {line}", error.message, self.load.table.name);
-        error
+    /// Returns where the bytes go.
+    pub fn input(&mut self) -> &mut Input {
+        self.objects.input()
     }
+
+    /// Reads the objects that have arrived.
+    ///
+    /// # Errors
+    /// A bad row, with its line and column.
+    pub fn drain(&mut self) -> Result<()> {
+        while self.objects.advance()? {
+            let goes_on = self.part.as_ref().is_some_and(|(written, texts, lines)| {
+                written == self.objects.written() && lines.len() < PART_ROWS && texts.bytes() < PART_BYTES
+            });
+            if !goes_on {
+                self.convert()?;
+            }
+            let (_, texts, lines) = self.part.get_or_insert_with(|| {
+                let written = self.objects.written();
+                let columns = chosen(&self.columns, written).map(|(_, column)| column.clone());
+                let texts = Rows::new(self.load.table.id, &columns.collect::<Vec<_>>(), &[]);
+                (written.to_vec(), texts, Vec::new())
+            });
+            if self.objects.push(texts)? {
+                texts.end_row();
+                lines.push(self.objects.line());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the rows, and how they were read.
+    ///
+    /// # Errors
+    /// As [`Self::drain`].
+    pub fn finish(mut self) -> Result<(Load, Report)> {
+        self.convert()?;
+        Ok((self.load, self.objects.report()))
+    }
+
+    fn convert(&mut self) -> Result<()> {
+        let Some((written, texts, lines)) = self.part.take() else { return Ok(()) };
+        let targets: Vec<usize> = chosen(&self.columns, &written).map(|(at, _)| *at).collect();
+        self.load.add_texts(&targets, texts, &lines)
+    }
+}
+
+fn chosen<'a, T>(all: &'a [T], which: &'a [bool]) -> impl Iterator<Item = &'a T> {
+    all.iter().zip(which).filter_map(|(one, is_chosen)| is_chosen.then_some(one))
 }

@@ -25,6 +25,15 @@ use session::write::ordinary::load::OrdinaryCopy;
 use session::write::ordinary::table_named;
 use session::write::points::{Target, WriteContext};
 
+/// Refuses the options that ordinary tables lack: they read values as PostgreSQL does.
+pub(crate) fn refuse_value_options(reading: &Reading) -> Result<()> {
+    if reading.is_about_values() {
+        let what = "an option about numbers, times or bad rows in COPY into an ordinary table";
+        return Err(Error::unsupported(what).hint("use INSERT … SELECT from an external table"));
+    }
+    Ok(())
+}
+
 /// Begins a COPY.
 pub(crate) async fn copy(
     session: &Arc<Session>,
@@ -53,10 +62,7 @@ pub(crate) async fn copy(
     let names: Vec<String> = columns.iter().map(sql::parser::fold).collect();
     if let Some(table) = table_named(session, &name) {
         let mut options = options;
-        if options.reading.is_about_values() {
-            let what = "an option about numbers, times or bad rows in COPY into an ordinary table";
-            return Err(Error::unsupported(what).hint("use INSERT … SELECT from an external table"));
-        }
+        refuse_value_options(&options.reading)?;
         // A row of NULLs is a row.
         options.reading.auto_detect.get_or_insert(false);
         let (columns, calendar) =

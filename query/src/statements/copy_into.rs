@@ -8,6 +8,7 @@ use object_store::ObjectStoreExt;
 use sql::statement::{CopyInto, CopyIntoWhat, FileOptions, Statement};
 use values::error::{Error, Result};
 
+use crate::statements::copy::refuse_value_options;
 use crate::statements::output::{Output, rows};
 use crate::statements::transaction;
 use instance::access::{Need, Object};
@@ -59,6 +60,9 @@ pub(crate) async fn import(
     session.check(Need::Govern)?;
     let Options { format, is_preview, .. } = Options::of(copy)?;
     let mut form = FileForm::of(&format, &copy.url)?;
+    if ordinary.is_some() {
+        refuse_value_options(&form.reading)?;
+    }
     session.complete_options(&mut form.reading);
     let location =
         locate(session.database(), session.identity(), &copy.url, &copy.connection).await?;

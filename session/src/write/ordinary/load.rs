@@ -5,12 +5,16 @@ use std::sync::Arc;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use intake::batches::TextKind;
 use intake::decoder::Decoder;
+use intake::names::Destination;
+use intake::objects::Objects;
+use intake::report::Report;
 use model::TableSchema;
 use object_store::ObjectMeta;
 use objects::Location;
-use ordinary::write::{CopiedRows, Load};
-use values::error::{Error, Result};
+use ordinary::write::{CopiedRows, Load, ObjectRows};
+use values::error::Result;
 
 use crate::state::Session;
 use crate::state::notice::Remarks;
@@ -19,7 +23,7 @@ use crate::write::ordinary::{Writing, atomically};
 use instance::access::{Need, Object};
 use instance::database::running::{CopyProgress, Running};
 use instance::files::format::{FileForm, FileKind};
-use instance::files::text::in_file;
+use instance::files::text::{FileBytes, in_file};
 
 /// The rows that a client sends.
 pub struct OrdinaryCopy {
@@ -65,35 +69,69 @@ impl Session {
     }
 }
 
-/// Loads files that name their columns; `columns` are the ones to load, or none for all.
+/// Loads files; `columns` are the ones to load, or none for all.
 pub async fn import(
     session: &Arc<Session>,
     (table, columns): (Arc<TableSchema>, &[String]),
     (location, form): (&Location, &FileForm),
     files: &[ObjectMeta],
 ) -> Result<u64> {
-    if matches!(form.kind, FileKind::Text(_)) {
-        let error = Error::unsupported("COPY INTO an ordinary table from CSV or JSON");
-        return Err(error.hint(
-            "use COPY FROM STDIN (\\copy in psql), or INSERT … SELECT from an external table",
-        ));
-    }
-    let mut load = session.load(table)?;
+    let to = Destination {
+        table: table.name.clone(),
+        columns: CopiedRows::columns(&table, columns)?,
+        is_listed: !columns.is_empty(),
+        calendar: session.zone().calendar(session.now_ns(), 1),
+    };
+    let (mut load, remarks) = (session.load(table)?, Remarks::new(session));
     let progress =
         session.begin_copy(("COPY FROM", "FILE"), files.iter().map(|file| file.size).sum());
     for file in files {
+        let before = load.count();
         let read = async {
-            let mut batches = scan_file(session, (location, form), file).await?;
-            while let Some(batch) = batches.try_next().await? {
-                load.add_by_name(&batch, columns)?;
-                progress.add_rows(batch.num_rows() as u64);
-            }
-            Ok(())
+            let FileKind::Text(kind) = form.kind else {
+                let mut batches = scan_file(session, (location, form), file).await?;
+                while let Some(batch) = batches.try_next().await? {
+                    load.add_by_name(&batch, columns)?;
+                }
+                return Ok(load);
+            };
+            let bytes = FileBytes::open(location, file, form, None).await?;
+            let (load, report) = read_text(load, (bytes, kind, form), &to).await?;
+            remarks.tell(report);
+            Ok(load)
         };
-        Box::pin(read).await.map_err(|error| in_file(error, &file.location))?;
+        load = Box::pin(read).await.map_err(|error| in_file(error, &file.location))?;
+        progress.add_rows(load.count() - before);
         progress.add_bytes(file.size);
     }
+    remarks.finish();
     store(session, &load).await
+}
+
+async fn read_text(
+    load: Load,
+    (mut bytes, kind, form): (FileBytes, TextKind, &FileForm),
+    to: &Destination,
+) -> Result<(Load, Report)> {
+    let (input, mut report) = (bytes.sample(form).await?, Report::new(form.reading.clone()));
+    match kind {
+        TextKind::Csv => {
+            let has_more = !input.has_ended();
+            let mut rows = CopiedRows::new(load, Decoder::of_file(input, to, &mut report)?)?;
+            while has_more && let Some(piece) = bytes.0.try_next().await? {
+                rows.push(&piece)?;
+            }
+            rows.finish()
+        }
+        TextKind::Json => {
+            let mut rows = ObjectRows::new(load, Objects::new(input, to, &mut report)?, &to.columns)?;
+            rows.drain()?;
+            while bytes.feed(rows.input()).await? {
+                rows.drain()?;
+            }
+            rows.finish()
+        }
+    }
 }
 
 async fn store<'a>(session: &'a Arc<Session>, load: &'a Load) -> Result<u64> {
