@@ -75,8 +75,8 @@ mod service;
 mod sleep;
 mod spill;
 mod stopped_log;
-mod table_set;
 mod stricter;
+mod table_set;
 mod table_snapshot;
 mod upkeep;
 mod vnodes;
@@ -283,7 +283,7 @@ impl ClusterNode {
             let cluster = Arc::new_cyclic(|this| Cluster {
                 this: Weak::clone(this),
                 committed_catalog: AtomicU64::new(0),
- missed_catalog: AtomicU64::new(0),
+                missed_catalog: AtomicU64::new(0),
                 resolving: tokio::sync::Mutex::default(),
                 spill_files: AtomicU64::new(0),
                 coordinator: commit::Coordinator::default(),

@@ -27,8 +27,12 @@ pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
             Command::AlterTable { table, change: AlterTable::Define(_) } => {
                 locked.table_by_id(*table).filter(|one| one.is_series())
             }
-            Command::AlterTable { table, change: AlterTable::NotNull { column, not_null: true } } => {
-                let takes_null = |one: &&Arc<TableSchema>| one.column(column).is_some_and(|one| !one.not_null);
+            Command::AlterTable {
+                table,
+                change: AlterTable::NotNull { column, not_null: true },
+            } => {
+                let takes_null =
+                    |one: &&Arc<TableSchema>| one.column(column).is_some_and(|one| !one.not_null);
                 locked.table_by_id(*table).filter(takes_null)
             }
             _ => None,

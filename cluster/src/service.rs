@@ -26,8 +26,8 @@ use crate::end::last_time;
 use crate::error::{Error, Result};
 use crate::peers::{self, LockId, PinnedScan, Request, Response, ScanInfo, WireScan, failed};
 use crate::read::{Scan, SetScan, UNCONFIRMED};
-use crate::table_snapshot::host::HeldSnapshots;
 use crate::stricter::OUTDATED;
+use crate::table_snapshot::host::HeldSnapshots;
 use crate::vnodes::HostedVnode;
 use crate::wire_batch;
 

@@ -23,7 +23,11 @@ pub(crate) fn check_tables(catalog: &Catalog, made_for: &[Arc<TableSchema>]) -> 
 }
 
 /// Refuses rows that were made for these definitions, if they have NULL where that is refused now.
-pub(crate) fn check_rows(catalog: &Catalog, made_for: &[Arc<TableSchema>], rows: &[Points]) -> Result<()> {
+pub(crate) fn check_rows(
+    catalog: &Catalog,
+    made_for: &[Arc<TableSchema>],
+    rows: &[Points],
+) -> Result<()> {
     check(catalog, made_for, |table, column| {
         column.not_null && rows.iter().any(|rows| rows.table == table.id && has_null(rows, column))
     })

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use meta::{Bucket, Catalog, Command, ReplicaSet, VnodePlace};
-use model::{TableSchema, BucketId, DatabaseId, ErrorKind, Points};
+use model::{BucketId, DatabaseId, ErrorKind, Points, TableSchema};
 use tskv::wal::WAL_ENTRY_BYTES_MAX;
 use tskv::{Outcome, encode_write};
 
@@ -203,14 +203,20 @@ impl Cluster {
     }
 
     /// Splits batches, and joins what goes to one replica set.
-    async fn place_all(&self, database: DatabaseId, batches: Vec<Points>, made_for: &Arc<[Arc<TableSchema>]>) -> Result<Vec<SetWrite>> {
+    async fn place_all(
+        &self,
+        database: DatabaseId,
+        batches: Vec<Points>,
+        made_for: &Arc<[Arc<TableSchema>]>,
+    ) -> Result<Vec<SetWrite>> {
         let mut writes = BTreeMap::new();
         for points in batches.into_iter().filter(|points| points.rows() > 0) {
             for Part { bucket, replica_set, points } in self.place(database, points).await? {
                 let keyless = points.keyless;
                 let write = writes.entry((replica_set.id, keyless));
                 let made_for = Arc::clone(made_for);
- let empty = SetWrite { bucket, replica_set, keyless, batches: Vec::new(), made_for };
+                let empty =
+                    SetWrite { bucket, replica_set, keyless, batches: Vec::new(), made_for };
                 write.or_insert(empty).batches.push(points);
             }
         }
@@ -355,8 +361,13 @@ impl Cluster {
             }
         };
         let bucket_id = bucket.id;
-        let request =
-            |vnode| Request::Propose { vnode, bucket: bucket_id, lock: None, only_durable, checked };
+        let request = |vnode| Request::Propose {
+            vnode,
+            bucket: bucket_id,
+            lock: None,
+            only_durable,
+            checked,
+        };
         let (_, response, _) = self.ask_leader((bucket, set), request, &command, here).await?;
         self.note_answer(&response);
         if matches!(response, Response::Proposed { outcome: OUTDATED, .. }) {

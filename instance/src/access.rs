@@ -168,6 +168,7 @@ mod tests {
             Statement::Backup(statement) => statement.action.tag(),
             Statement::Compact(_) => "compact",
             Statement::Lock(_) => "lock",
+            Statement::Maintain(tag, _) => tag,
             Statement::Kill(_) => "kill",
             Statement::CreateTemporary(_) => "create temp table",
             Statement::CreateTableAs(_) => "create table as",
@@ -224,6 +225,7 @@ mod tests {
             Definition::DropView { .. } => "drop view",
             Definition::CreateTable { .. } | Definition::CreateTableLike { .. } => "create table",
             Definition::AlterTable { .. } | Definition::Owner { .. } => "alter table",
+            Definition::Comment { .. } => "comment",
             Definition::DropTable { .. } => "drop table",
             Definition::Ordinary(ddl) => ddl.tag(),
         }

@@ -226,7 +226,9 @@ impl Objects {
             }
             let pushed = match self.objects.cell(place, &self.report.options) {
                 Cell::Null if column.not_null => return Err(Error::null(&column.name)),
-                Cell::Text(list) if is_nested && self.arrays.as_ref().is_some_and(|all| all[place]) => {
+                Cell::Text(list)
+                    if is_nested && self.arrays.as_ref().is_some_and(|all| all[place]) =>
+                {
                     let array = array_literal(list);
                     rows.push(at, Cell::Text(array.as_deref().unwrap_or(list)), &mut self.reader)
                 }

@@ -3,6 +3,7 @@
 //! Invariant: either all changes of a command are returned, or a refusal and none.
 
 mod buckets;
+mod comments;
 mod databases;
 mod nodes;
 mod policies;
@@ -139,14 +140,13 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         | Command::MarkUndecided { .. }
         | Command::AlterTable { .. }
         | Command::DropTable { .. }
+        | Command::CreateTableSet { .. }
+        | Command::Comment { .. }
+        | Command::DropView { .. }
         | Command::CreateView { .. } => define_relation(catalog, command, changes)?,
         Command::Restore { into, excerpt } => restore::restore(catalog, into, *excerpt, changes)?,
-        Command::DropView { view } => changes.delete(Key::View(view)),
         Command::CreateBucket { database, time, nodes, now } => {
             return create_bucket(catalog, database, (time, now), &nodes, changes);
-        }
-        Command::CreateTableSet { database, nodes } => {
-            create_table_set(catalog, database, &nodes, changes)?;
         }
         Command::ResetReplicaSet { replica_set, nodes } => {
             reset_replica_set(catalog, replica_set, &nodes, changes)?;
@@ -194,6 +194,13 @@ fn define_relation(catalog: &Catalog, command: Command, changes: &mut Changes) -
         }
         Command::AlterTable { table, change } => alter_table(catalog, table, change, changes)?,
         Command::DropTable { table } => drop_table(catalog, table, changes)?,
+        Command::CreateTableSet { database, nodes } => {
+            create_table_set(catalog, database, &nodes, changes)?;
+        }
+        Command::DropView { view } => changes.delete(Key::View(view)),
+        Command::Comment { database, relation, text } => {
+            comments::comment(catalog, (database, relation), text, changes)?;
+        }
         Command::CreateView { database, name, columns, definition, replace, external } => {
             let view = NewView { database, name, columns, definition, external };
             create_view(catalog, view, replace, changes)?;

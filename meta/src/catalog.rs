@@ -243,6 +243,9 @@ pub struct Database {
     /// What InfluxQL has defined about its retention policies.
     #[serde(default, skip_serializing_if = "Retention::is_unset")]
     pub retention: Retention,
+    /// What COMMENT ON has said.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 /// A table, with its schema.
@@ -264,6 +267,9 @@ pub struct View {
     /// Whether it is no query, but files that are read as a table is.
     #[serde(default)]
     pub external: bool,
+    /// What COMMENT ON has said.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub comments: model::comments::Comments,
 }
 
 /// A time slice of a database; or, without any time, the place of its ordinary tables.

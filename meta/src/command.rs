@@ -262,6 +262,15 @@ pub enum Command {
         #[serde(default)]
         external: bool,
     },
+    /// Sets or removes a comment.
+    Comment {
+        /// The database that it is on, or whose relation it is on.
+        database: DatabaseId,
+        /// The name of a table, a sequence or a view, and which part of it.
+        relation: Option<(String, model::comments::Commented)>,
+        /// The comment.
+        text: Option<String>,
+    },
     /// Removes a view.
     DropView {
         /// Which.
@@ -472,6 +481,8 @@ impl Formats {
     pub const CONSTRAINTS: u32 = 3;
     /// The first version in which tags and text fields may have another SQL type.
     pub const DECLARED_TYPES: u32 = 4;
+    /// The first version with comments.
+    pub const COMMENTS: u32 = 4;
     /// The first version with transactions.
     pub const TRANSACTIONS: u32 = 4;
     /// The first version in which names of tables and columns may contain a slash.

@@ -25,6 +25,7 @@
 
 pub mod clock;
 pub mod codec;
+pub mod comments;
 pub mod error;
 pub mod generations;
 pub mod ids;

@@ -4,6 +4,7 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Codec;
+use crate::comments::{Commented, Comments};
 use crate::ids::{ColumnId, DatabaseId, TableId};
 use crate::ordinary::{IndexKind, OrdinaryTable, Relation, Sequence};
 use crate::shape::Shape;
@@ -150,6 +151,9 @@ pub struct TableSchema {
     /// The id under which its series are hashed to shards, if it was restored under another.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placed_as: Option<TableId>,
+    /// What COMMENT ON has said.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub comments: Comments,
 }
 
 impl TableSchema {
@@ -178,6 +182,28 @@ impl TableSchema {
     pub fn index_names(&self) -> impl Iterator<Item = &str> {
         let indexes = self.ordinary().into_iter().flat_map(|table| &table.indexes);
         indexes.filter(|index| index.kind != IndexKind::Hidden).map(|index| index.name.as_str())
+    }
+
+    /// Returns what can have a comment, each with a number that a change of its name keeps.
+    pub fn commentable(&self) -> Vec<(Commented, u32)> {
+        let mut all = vec![(Commented::Itself, 0)];
+        let Some(table) = self.ordinary() else {
+            all.extend(
+                self.columns.iter().map(|one| (Commented::Column(one.name.clone()), one.id.0)),
+            );
+            return all;
+        };
+        all.extend(table.columns.iter().map(|one| (Commented::Column(one.name.clone()), one.id.0)));
+        for index in table.indexes.iter().filter(|index| index.kind != IndexKind::Hidden) {
+            all.push((Commented::Index(index.name.clone()), index.id.0));
+            if matches!(index.kind, IndexKind::PrimaryKey | IndexKind::UniqueConstraint) {
+                all.push((Commented::Constraint(index.name.clone()), index.id.0));
+            }
+        }
+        let checks = table.checks.iter().map(|check| (&check.name, check.id));
+        let others = checks.chain(table.foreign_keys.iter().map(|key| (&key.name, key.id)));
+        all.extend(others.map(|(name, id)| (Commented::Constraint(name.clone()), id.0)));
+        all
     }
 
     /// Returns its definition if it is a sequence.

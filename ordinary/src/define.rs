@@ -4,6 +4,7 @@
 //! |---------------|-------------------------------------------------------------|
 //! | `draft`       | the catalog with a statement's changes so far               |
 //! | `tables`      | CREATE TABLE, DROP TABLE, TRUNCATE                          |
+//! | `like`        | CREATE TABLE with LIKE                                      |
 //! | `columns`     | columns and their defaults                                  |
 //! | `constraints` | keys, checks, foreign keys and indexes                      |
 //! | `sequences`   | sequences and identities                                    |
@@ -19,6 +20,7 @@ mod constraints;
 mod conversions;
 mod draft;
 mod expressions;
+mod like;
 mod names;
 mod sequences;
 mod tables;
@@ -37,6 +39,7 @@ pub use conversions::columns_of_query;
 use draft::Draft;
 pub use expressions::Probe;
 use expressions::names_column;
+pub use like::like_ordinary;
 
 /// Where ids begin while they are only counted.
 pub const UNRESERVED: TableId = TableId(0xF000_0000);

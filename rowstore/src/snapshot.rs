@@ -215,7 +215,7 @@ impl Snapshot {
         let spaces = self.files.iter().flat_map(|file| file.spaces());
         let mut writer =
             FileWriter::create(disk, path, spaces.map(|size| size.entries as usize).sum())?;
-        let visited = self.visit(&KeyRange::ALL, |source, at| {
+        let visited = self.visit(&KeyRange::ALL, Direction::Forward, |source, at| {
             if let (Some(key), Some(value)) =
                 (renumbered_key(source.key(at), ids), source.value(at))
             {

@@ -106,7 +106,7 @@ pub fn cast_to(expr: ast::Expr, data_type: ast::DataType) -> ast::Expr {
 }
 
 /// Returns the query of all rows of a table, as a statement.
-pub(crate) fn select_all(table: &[String]) -> Option<Statement> {
+pub fn select_all(table: &[String]) -> Option<Statement> {
     all_rows(table).map(of_query)
 }
 

@@ -22,6 +22,7 @@ mod table_kind;
 mod tables;
 mod temporary;
 mod tenants;
+mod upkeep;
 mod with_change;
 
 use datafusion::sql::parser::{DFParser, DFParserBuilder, Statement as DfStatement};
@@ -405,6 +406,8 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
             Ok(Statement::Use(name(p)?))
         }
         ("INSERT", _) => insert(p),
+        ("COMMENT", _) => upkeep::comment(p),
+        ("VACUUM" | "ANALYZE" | "ANALYSE", _) => upkeep::maintain(p),
         ("LOCK", _) => tables::lock(p),
         ("COMPACT", _) => compact(p),
         ("KILL", "JOB") => nodes::kill_job(p),

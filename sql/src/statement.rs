@@ -111,6 +111,8 @@ pub enum Statement {
     ExplainExecute(Box<ExplainExecute>),
     /// LOCK TABLE … IN ACCESS SHARE MODE.
     Lock(Vec<Vec<String>>),
+    /// VACUUM or ANALYZE: its tag, and the tables that it names.
+    Maintain(&'static str, Vec<Vec<String>>),
     /// LISTEN, UNLISTEN, NOTIFY.
     Channel(ChannelAction),
     /// DISCARD TEMP and the like: its tag.
@@ -222,6 +224,8 @@ pub enum TemporaryContents {
     Columns(Vec<ast::ColumnDef>, Vec<ast::TableConstraint>),
     /// The rows of a query.
     Query(Box<ast::Query>),
+    /// The columns of another table.
+    Like(Vec<String>),
 }
 
 /// Options by name, in lower case, in the order they are given.

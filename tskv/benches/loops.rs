@@ -130,6 +130,7 @@ fn table(codec: Codec) -> TableSchema {
         keyless: false,
         key_name: None,
         placed_as: None,
+        comments: Vec::new(),
     }
 }
 

@@ -71,8 +71,8 @@ impl Restore {
 
 fn create(old: &Table, database: DatabaseId, name: String) -> Command {
     let column = |column: &Column| {
-        let Column { name, kind, not_null, codec, shape, default, .. } = column.clone();
-        NewColumn { name, kind, not_null, codec, shape, default }
+        let Column { name, kind, not_null, codec, shape, declared, default, .. } = column.clone();
+        NewColumn { name, kind, not_null, codec, shape, declared, default }
     };
     let columns = old.columns.iter().map(column).collect();
     Command::CreateTable { database, name, columns, keyless: old.keyless, key_name: None }

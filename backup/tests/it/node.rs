@@ -129,7 +129,15 @@ impl TestNode {
         self.job.meta.submit(&create).await.unwrap();
         let column = |name: &str, kind| {
             let (name, codec) = (name.to_owned(), Codec::Default);
-            NewColumn { name, kind, not_null: false, codec, shape: None, default: None }
+            NewColumn {
+                name,
+                kind,
+                not_null: false,
+                codec,
+                shape: None,
+                declared: None,
+                default: None,
+            }
         };
         for table in tables {
             let create = Command::CreateTable {

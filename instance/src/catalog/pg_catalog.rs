@@ -21,6 +21,7 @@
 //! and kept until the catalog changes.
 
 pub mod acl;
+mod comments;
 mod constraints;
 mod definitions;
 pub mod exported;

@@ -130,9 +130,7 @@ impl Owner {
         hashes.sort_unstable();
         hashes.truncate(ROW_LOCKS_MAX.saturating_sub(self.rows_count()));
         for hash in hashes {
-            let lock = |if_busy| {
-                self.lock(LockKey::Row(hash), mode, Until::BlockEnds, if_busy)
-            };
+            let lock = |if_busy| self.lock(LockKey::Row(hash), mode, Until::BlockEnds, if_busy);
             let outcome = match tokio::time::timeout(KEEPER_PATIENCE, lock(IfBusy::GiveUp)).await {
                 Ok(Ok(true)) => continue,
                 Ok(Ok(false)) => lock(IfBusy::Wait(limit)).await,

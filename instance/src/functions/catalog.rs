@@ -240,11 +240,17 @@ fn object_description(call: &Call<'_>) -> Answer {
     description(call, 0, &call.text(1))
 }
 
-/// Returns what PostgreSQL says of an object of its own; `part` is the number of a column, or 0.
+/// Returns the comment on an object of the tenant's or of PostgreSQL's own; `part` is the number of a column, or 0.
 fn description(call: &Call<'_>, part: i32, table: &str) -> Answer {
     let (exported, oid) = (exported()?, call.number(0).unwrap_or_default());
     let table = exported.relation_named(PG_CATALOG_OID, table).map(|found| found.oid);
-    Ok(exported.description(oid, table, part).map(str::to_owned))
+    let objects = call.session.names.system.objects();
+    let (first, last) = table.map_or((0, i32::MAX), |table| (table, table));
+    let own = objects.descriptions.range((oid, part, first)..=(oid, part, last)).next();
+    Ok(own
+        .map(|(_, text)| text.as_str())
+        .or_else(|| exported.description(oid, table, part))
+        .map(str::to_owned))
 }
 
 /// Answers `pg_indexam_has_property` for B-trees, the only indexes here.

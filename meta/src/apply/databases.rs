@@ -177,7 +177,16 @@ pub(super) fn new_database(
     let id = DatabaseId(changes.counters.database);
     let bucket_minute = (i64::MIN, 0);
     let retention = Retention::default();
-    let database = Database { id, tenant, name, options, bucket_minute, drop_at: None, retention };
+    let database = Database {
+        id,
+        tenant,
+        name,
+        options,
+        bucket_minute,
+        drop_at: None,
+        comment: None,
+        retention,
+    };
     changes.put(Entity::Database(database));
 }
 

@@ -54,6 +54,7 @@ pub(super) fn create_relation(
         relation: Some(relation),
         key_name: None,
         placed_as: None,
+        comments: Vec::new(),
     };
     if table.is_series() {
         return Err(other_kind(&table));

@@ -64,6 +64,7 @@ pub(super) fn create_table(
         keyless,
         key_name,
         placed_as: None,
+        comments: Vec::new(),
     };
     for (at, column) in columns.iter().enumerate() {
         if at == time_at {
@@ -188,6 +189,7 @@ pub(super) fn alter_table(
             table.name = name;
         }
     }
+    super::comments::follow(table_of(catalog, id)?, &mut table);
     table.version += 1;
     changes.put(Entity::Table(table));
     Ok(())

@@ -5,6 +5,7 @@ use model::{DatabaseId, ErrorKind, TableId};
 use crate::catalog::{Catalog, Entity, Key, View};
 use crate::error::{Error, Result};
 
+use super::comments::has_subject;
 use super::databases::database_of;
 use super::{Changes, check_name};
 
@@ -46,7 +47,9 @@ pub(super) fn create_view(
             TableId(changes.counters.table)
         }
     };
-    changes.put(Entity::View(View { id, database, name, columns, definition, external }));
+    let mut comments = old.map(|old| old.comments.clone()).unwrap_or_default();
+    comments.retain(|(subject, _)| has_subject(&columns, subject));
+    changes.put(Entity::View(View { id, database, name, columns, comments, definition, external }));
     Ok(())
 }
 

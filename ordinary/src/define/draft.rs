@@ -185,6 +185,7 @@ impl<'a> Draft<'a> {
             relation: Some(Box::new(relation)),
             key_name: None,
             placed_as: None,
+            comments: Vec::new(),
         };
         self.changed.insert(id, Some(schema));
         Ok(id)

@@ -255,7 +255,8 @@ impl ObjectRows {
         let table = Table::of(&load.table)?;
         let positions = columns.iter().map(|column| table.position(column.id));
         let positions = positions.collect::<Result<Vec<_>>>()?;
-        let is_array = |at: &usize| matches!(table.definition.columns[*at].column_type, ColumnType::Array(_));
+        let is_array =
+            |at: &usize| matches!(table.definition.columns[*at].column_type, ColumnType::Array(_));
         objects.read_as_texts(positions.iter().map(is_array).collect());
         let columns = positions.into_iter().zip(columns.iter().cloned()).collect();
         Ok(Self { load, objects, columns, part: None })
@@ -273,7 +274,9 @@ impl ObjectRows {
     pub fn drain(&mut self) -> Result<()> {
         while self.objects.advance()? {
             let goes_on = self.part.as_ref().is_some_and(|(written, texts, lines)| {
-                written == self.objects.written() && lines.len() < PART_ROWS && texts.bytes() < PART_BYTES
+                written == self.objects.written()
+                    && lines.len() < PART_ROWS
+                    && texts.bytes() < PART_BYTES
             });
             if !goes_on {
                 self.convert()?;

@@ -94,7 +94,8 @@ impl Context<'_> {
         let is_due = |key: &&ForeignKey| key.timing != Timing::Deferred;
         let (mut removed, mut referred) = (Vec::new(), Vec::new());
         if let Some(old) = old {
-            let tables = self.catalog.relations(table.schema.database).filter_map(|one| one.ordinary());
+            let tables =
+                self.catalog.relations(table.schema.database).filter_map(|one| one.ordinary());
             let keys = tables.flat_map(|child| &child.foreign_keys).filter(is_due);
             for key in keys.filter(|key| key.parent == table.schema.id) {
                 let columns: Vec<ColumnId> = parent_index(table, key)?.leading_columns().collect();

@@ -1,5 +1,6 @@
 //! What the audit log is told of a statement: its words, without passwords and keys.
 
+use sql::statement::definition::CommentedOn;
 use sql::statement::definition::{
     AlterDatabaseOption, AlterTableAction, Definition, GrantStatement, GrantedOn, TenantAction,
     UserAction, UserOptions,
@@ -116,6 +117,14 @@ fn of_data(definition: &Definition) -> String {
             format!("ALTER TABLE {} {}", dotted(table), changes.join(", "))
         }
         Definition::Ordinary(ddl) => ddl.to_string(),
+        Definition::Comment { on: CommentedOn::Database(of), .. } => {
+            format!("COMMENT ON {}", name(of))
+        }
+        Definition::Comment {
+            on: CommentedOn::Index(of) | CommentedOn::Relation(of, _), ..
+        } => {
+            format!("COMMENT ON {}", dotted(of))
+        }
         Definition::Owner { object, user } => {
             let object = match object {
                 GrantedOn::Table(table) => format!("TABLE {}", dotted(table)),

@@ -1,5 +1,6 @@
 //! Definitions: checks who asks, names what is meant, and lets the catalog decide.
 
+pub(crate) mod comments;
 pub(crate) mod databases;
 pub(crate) mod ordinary;
 mod primary_key;
@@ -86,6 +87,7 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
             Box::pin(undecided::alter_any_table(session, (name, *if_exists), actions, ordinary))
                 .await
         }
+        Def::Comment { on, text } => comments::comment(session, on, text.clone()).await,
         Def::Owner { object, user } => set_owner(session, object, user.as_deref()),
         Def::DropTable { names, if_exists, cascade } => {
             match names.iter().any(|name| is_ordinary(session, name)) {

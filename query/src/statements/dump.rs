@@ -14,6 +14,7 @@ use ordinary::written::dump::{Numbers, statements};
 use values::error::{Error, Result};
 use values::quoting;
 
+use crate::statements::ddl::comments;
 use crate::statements::external::CLAUSES;
 use crate::statements::temporary::define::sql_type_of;
 use instance::access::Need;
@@ -126,6 +127,7 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
         .collect();
     views.sort_by_key(|view| view.id);
     lines.extend(views.into_iter().filter_map(|view| view_line(catalog, view)));
+    lines.extend(catalog.databases(tenant.id).flat_map(|one| comments::statements(catalog, one)));
     for (role, custom) in &tenant.roles {
         let grants = custom.grants.iter().filter_map(|grant| {
             let object = object_name(catalog, grant.object)?;

@@ -194,6 +194,7 @@ async fn run_by_kind(
         Statement::Compact(what) => show::compact(session, what).await,
         Statement::ExplainExecute(asked) => Box::pin(explain::explain(session, asked)).await,
         Statement::Lock(names) => lock::lock(session, names),
+        Statement::Maintain(tag, names) => lock::maintain(session, tag, names),
         Statement::Kill(id) => running::kill(session, *id),
         Statement::Nodes(statement) => Box::pin(nodes::change(session, statement)).await,
         Statement::Show(shown) => Box::pin(show::show(session, shown)).await,

@@ -1,5 +1,7 @@
-//! LOCK TABLE … IN ACCESS SHARE MODE, as pg_dump sends it. It checks that the tables can be read. Readers hold no locks:
-//! a table that is dropped later fails the statement that reads it.
+//! Statements that only check that their tables can be read: LOCK TABLE … IN ACCESS SHARE MODE, VACUUM and ANALYZE.
+//!
+//! Readers hold no locks: a table that is dropped later fails the statement that reads it. Compaction frees space by
+//! itself, and the planner asks storage how many rows there are.
 
 use values::error::{Error, Result};
 
@@ -9,13 +11,25 @@ use instance::access::{Need, Object};
 use session::Session;
 
 pub(super) fn lock(session: &Session, names: &[Vec<String>]) -> Result<Output> {
-    for name in names.iter().filter(|name| session.temporary.named(name).is_none()) {
-        session.check(Need::Read(relation_object(session, name)?))?;
-    }
+    check_readable(session, names)?;
     if !session.is_in_block() {
         return Err(Error::new("25P01", "LOCK TABLE can only be used in transaction blocks"));
     }
     Ok(Output::Done("LOCK TABLE"))
+}
+
+pub(super) fn maintain(
+    session: &Session,
+    tag: &'static str,
+    names: &[Vec<String>],
+) -> Result<Output> {
+    session.check(Need::See)?;
+    check_readable(session, names).map(|()| Output::Done(tag))
+}
+
+fn check_readable(session: &Session, names: &[Vec<String>]) -> Result<()> {
+    let mut stored = names.iter().filter(|name| session.temporary.named(name).is_none());
+    stored.try_for_each(|name| session.check(Need::Read(relation_object(session, name)?)))
 }
 
 /// Finds a table, a view or an external table, as privileges name it.

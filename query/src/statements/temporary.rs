@@ -16,7 +16,7 @@ use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
-use sql::ast::{cast_to, of_query, parts, quoted, select_from, template};
+use sql::ast::{cast_to, of_query, parts, quoted, select_all, select_from, template};
 use sql::parser::fold;
 use sql::statement::{NewTemporary, Statement, TemporaryContents};
 use values::error::{Error, Result};
@@ -128,6 +128,23 @@ pub(crate) async fn create(session: &Arc<Session>, new: &NewTemporary) -> Result
             let constraints = constraints_of(columns, constraints, &schema)?;
             let table = TemporaryTable::new(name.clone(), schema, constraints, &pool);
             session.temporary.add(name, table)?;
+            Ok(Output::Done("CREATE TABLE"))
+        }
+        TemporaryContents::Like(other) => {
+            let all = select_all(other).ok_or_else(|| Error::syntax("a table is expected"))?;
+            let schema = nullable(&*views::columns_of_statement(session, all).await?)?;
+            let not_null: Vec<bool> = match session.relation_named(other) {
+                Some(other) => match other.ordinary() {
+                    Some(other) => other.columns.iter().map(|column| column.not_null).collect(),
+                    None => other.columns.iter().map(|column| column.not_null).collect(),
+                },
+                None => Vec::new(),
+            };
+            let not_null = (0..not_null.len()).filter(|at| not_null[*at]).collect();
+            let constraints = Constraints { not_null, ..Constraints::default() };
+            session
+                .temporary
+                .add(name, TemporaryTable::new(name.clone(), schema, constraints, &pool))?;
             Ok(Output::Done("CREATE TABLE"))
         }
         TemporaryContents::Query(query) => {

@@ -119,6 +119,7 @@ pub async fn check_default(
         keyless: false,
         key_name: None,
         placed_as: None,
+        comments: Vec::new(),
     };
     let mut target = Target::whole(Arc::clone(database), Arc::new(table));
     target.intake = WriteContext::of(session);

@@ -177,12 +177,19 @@ async fn store(
     Ok(())
 }
 
-async fn write(session: &Session, database: &meta::Database, (all, made_for): (Vec<Points>, Arc<[Arc<model::TableSchema>]>)) -> Result<()> {
+async fn write(
+    session: &Session,
+    database: &meta::Database,
+    (all, made_for): (Vec<Points>, Arc<[Arc<model::TableSchema>]>),
+) -> Result<()> {
     let (rows, bytes) =
         all.iter().map(size).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
     session.admission().take(RateGroup::CoordDataIn, bytes).await?;
     let cluster = session.database().cluster();
-    cluster.write_for(database.id, (all, made_for), session.consistency()).await.map_err(storage_error)?;
+    cluster
+        .write_for(database.id, (all, made_for), session.consistency())
+        .await
+        .map_err(storage_error)?;
     count(&session.usage(), (rows, bytes));
     Ok(())
 }

@@ -21,6 +21,10 @@ use crate::ast::cast_to;
 use crate::desugar::{function, literal_text, text};
 use crate::parser::fold;
 
+fn is_hex(text: &str) -> bool {
+    text.len().is_multiple_of(2) && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
 /// Rewrites a cast.
 pub(super) fn cast(expr: &mut Expr) -> Result<()> {
     let Expr::Cast { expr: inner, data_type, .. } = expr else { return Ok(()) };
@@ -35,12 +39,7 @@ pub(super) fn cast(expr: &mut Expr) -> Result<()> {
             array(literal, element)?
         }
         DataType::Bytea => match literal_text(inner).and_then(|text| text.strip_prefix("\\x")) {
-            Some(hex)
-                if hex.len().is_multiple_of(2)
-                    && hex.bytes().all(|byte| byte.is_ascii_hexdigit()) =>
-            {
-                function("decode", vec![text(hex), text("hex")])
-            }
+            Some(hex) if is_hex(hex) => function("decode", vec![text(hex), text("hex")]),
             Some(hex) => {
                 let message = format!("invalid hexadecimal data: \"{hex}\"");
                 return Err(Error::new("22P02", message));

@@ -102,9 +102,9 @@ fn take_into(query: &mut ast::Query) -> Option<ast::SelectInto> {
 }
 
 /// Reads `LIKE table [INCLUDING | EXCLUDING …])`.
-fn like(p: &mut Parser<'_>) -> Parsed<TableLike> {
+pub(super) fn like(p: &mut Parser<'_>) -> Parsed<TableLike> {
     p.advance_token();
-    let mut like = TableLike { table: object_name(p)?, defaults: false, key: false };
+    let mut like = TableLike { table: object_name(p)?, ..TableLike::default() };
     loop {
         let including = take(p, "INCLUDING");
         if !including && !take(p, "EXCLUDING") {
@@ -113,12 +113,17 @@ fn like(p: &mut Parser<'_>) -> Parsed<TableLike> {
         let what = word(p, 0);
         p.advance_token();
         match what.as_str() {
-            "ALL" => (like.defaults, like.key) = (including, including),
+            "ALL" => {
+                let TableLike { defaults, key, checks, identity, comments, .. } = &mut like;
+                [*defaults, *key, *checks, *identity, *comments] = [including; 5];
+            }
+            "CONSTRAINTS" => like.checks = including,
+            "IDENTITY" => like.identity = including,
+            "COMMENTS" => like.comments = including,
             "DEFAULTS" => like.defaults = including,
             "INDEXES" => like.key = including,
             // No table has any of these.
-            "COMMENTS" | "COMPRESSION" | "CONSTRAINTS" | "GENERATED" | "IDENTITY"
-            | "STATISTICS" | "STORAGE" => {}
+            "COMPRESSION" | "GENERATED" | "STATISTICS" | "STORAGE" => {}
             _ => {
                 p.prev_token();
                 let found = p.peek_token();

@@ -121,6 +121,11 @@ pub enum Definition {
         /// The same for an ordinary table.
         ordinary: Result<Vec<TableAction>>,
     },
+    /// COMMENT ON; `None` removes the comment.
+    Comment {
+        on: CommentedOn,
+        text: Option<String>,
+    },
     /// `ALTER … OWNER TO`; `None` is the user of the session.
     Owner {
         object: GrantedOn,
@@ -131,6 +136,15 @@ pub enum Definition {
         if_exists: bool,
         cascade: bool,
     },
+}
+
+/// What COMMENT ON names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CommentedOn {
+    Database(String),
+    Index(Vec<String>),
+    /// A table, a view or a sequence, or a part of it.
+    Relation(Vec<String>, model::comments::Commented),
 }
 
 /// How the drop of a database is written.
@@ -278,13 +292,19 @@ pub struct ColumnDefinition {
 }
 
 /// A table whose columns another gets.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableLike {
     pub table: Vec<String>,
     /// Whether the columns keep their defaults.
     pub defaults: bool,
-    /// Whether the table keeps its key.
+    /// Whether the table keeps its key and its indexes.
     pub key: bool,
+    /// Whether it keeps its CHECK constraints.
+    pub checks: bool,
+    /// Whether identity columns stay so, with sequences of their own.
+    pub identity: bool,
+    /// Whether the columns keep their comments.
+    pub comments: bool,
 }
 
 /// What a new column is for.

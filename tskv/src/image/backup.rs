@@ -67,7 +67,7 @@ impl Vnode {
         let mut whole = summary.whole().clone();
         // They mean nothing in another replica set.
         (whole.raft_state, whole.sessions, whole.catalog_version) = Default::default();
-        let has_prepared = whole.prepared.take().is_some();
+        let has_prepared = !std::mem::take(&mut whole.prepared).is_empty();
         let (mut named, mut files) = (Vec::new(), Vec::new());
         for (kind, number) in files_of(&whole) {
             let path = kind.path(&self.folder, number);

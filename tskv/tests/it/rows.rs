@@ -288,6 +288,7 @@ fn defined(epoch: u32) -> TableFate {
         relation: Some(Box::new(Relation::Table(table))),
         key_name: None,
         placed_as: None,
+        comments: Vec::new(),
     }))
 }
 

@@ -19,6 +19,7 @@ use values::pg_type::type_oid;
 use values::quoting;
 
 use crate::access::{Identity, Object};
+use crate::catalog::pg_catalog::comments::{Descriptions, descriptions};
 use crate::catalog::pg_catalog::parts::Parts;
 use crate::catalog::pg_catalog::{acl, definitions};
 use crate::catalog::temporary::TEMPORARY_SCHEMA;
@@ -178,6 +179,7 @@ pub struct Objects {
     pub namespaces: Vec<Namespace>,
     pub relations: Vec<Relation>,
     pub roles: Vec<acl::Role>,
+    pub(crate) descriptions: Descriptions,
     /// The places in `relations`, by OID.
     places: HashMap<i32, usize>,
     /// The OIDs of relations, by the OIDs of their indexes and constraints.
@@ -227,6 +229,7 @@ impl Objects {
             }
             made.owners.extend(one.parts.constraints.iter().map(|part| (part.oid, one.oid)));
         }
+        made.descriptions = descriptions(catalog, &made);
         made
     }
 

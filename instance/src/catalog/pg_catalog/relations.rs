@@ -7,7 +7,7 @@ use values::pg_type::{TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY};
 
 use crate::catalog::pg_catalog::exported::Exported;
 use crate::catalog::pg_catalog::objects::{
-    Attribute, OWNER_OID, Objects, PUBLIC, Relation, RelationKind, place,
+    Attribute, OWNER_OID, Objects, Relation, RelationKind, place,
 };
 use crate::catalog::pg_catalog::parts::{Numbering, Reference};
 use crate::catalog::pg_catalog::rows::{Cell, Rows};
@@ -26,10 +26,10 @@ pub(crate) const NEXT_VALUE: &str = "{NEXTVAL} ";
 const ORDINARY_OPTION: &str = "fillfactor=100";
 
 /// The system tables that `pg_depend` and `pg_description` refer to.
-const PG_CLASS: i32 = 1_259;
+pub(super) const PG_CLASS: i32 = 1_259;
 const PG_ATTRDEF: i32 = 2_604;
-const PG_CONSTRAINT: i32 = 2_606;
-const PG_NAMESPACE: i32 = 2_615;
+pub(super) const PG_CONSTRAINT: i32 = 2_606;
+pub(super) const PG_NAMESPACE: i32 = 2_615;
 const PG_REWRITE: i32 = 2_618;
 
 /// Adds the rows of one of these tables. Returns whether it is one of them.
@@ -66,10 +66,13 @@ pub(super) fn add(
         "pg_rewrite" => objects.relations.iter().for_each(|one| rule(rows, one)),
         "pg_depend" => objects.relations.iter().for_each(|one| dependencies(rows, one, objects)),
         "pg_description" => {
-            // Without it pg_dump writes a statement that removes the comment.
-            for one in objects.namespaces.iter().filter(|one| one.name == PUBLIC) {
-                let text = ("description", "standard public schema".into());
-                rows.add([("objoid", one.oid.into()), ("classoid", PG_NAMESPACE.into()), text]);
+            for ((oid, column, table), text) in &objects.descriptions {
+                rows.add([
+                    ("objoid", (*oid).into()),
+                    ("classoid", (*table).into()),
+                    ("objsubid", (*column).into()),
+                    ("description", text.into()),
+                ]);
             }
         }
         "pg_auth_members" => {

@@ -162,7 +162,7 @@ async fn refuse_duplicates(
     Ok(())
 }
 
-/// Returns the commands that give the copy the name and the grants of the table.
+/// Returns the commands that give the copy the name, the grants and the comments of the table.
 pub(super) fn swap(table: &TableSchema, copy: &TableSchema) -> Vec<Command> {
     let mut commands = vec![Command::CopyGrants { from: table.id, to: copy.id }];
     commands.extend(drop_unchanged(table));
@@ -171,6 +171,7 @@ pub(super) fn swap(table: &TableSchema, copy: &TableSchema) -> Vec<Command> {
         table: copy.id,
         change: AlterTable::Rename(table.name.clone()),
     });
+    commands.extend(super::comments::commands((table.database, &table.name), &table.comments));
     commands
 }
 

@@ -7,17 +7,20 @@ use std::sync::Arc;
 use cluster::Transaction;
 use execution::storage_error::storage_error;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use meta::{AlterTable, Command, Formats, NewColumn, View};
+use model::comments::Commented;
 use model::{Column, ColumnId, ColumnKind, DeclaredType, TableSchema, TimeRange, ValueType};
-use ordinary::define::undecided;
+use ordinary::define::{like_ordinary, undecided};
 use sql::parser::parse_one;
 use sql::statement::definition::{AlterTableAction, ColumnDefinition, NewColumnKind, TableLike};
 use sql::statement::ordinary::NewTable;
 use values::error::{Error, Result};
 use values::quoting;
 
+use crate::statements::ddl::comments;
 use crate::statements::ddl::ordinary::has_ordinary_tables;
-use crate::statements::ddl::ordinary::is_ordinary;
+use crate::statements::ddl::ordinary::{apply_ddl, in_transaction};
 use crate::statements::ddl::primary_key;
 use crate::statements::ddl::restore;
 use crate::statements::ddl::skip;
@@ -83,12 +86,34 @@ pub(super) async fn create_table_like(
     name: (&[String], bool),
     like: &TableLike,
 ) -> Result<Output> {
-    if is_ordinary(session, &like.table) {
-        let hint = "use CREATE TABLE … USING heap AS TABLE … WITH NO DATA";
-        return Err(Error::unsupported("LIKE of an ordinary table").hint(hint));
+    let table = match session.relation_named(&like.table).filter(|table| table.ordinary().is_some())
+    {
+        Some(table) => table,
+        None => session.user_table(&like.table)?.1,
+    };
+    session.check(Need::Read(Object::table(table.database, table.id)))?;
+    if name.1 && session.relation_named(name.0).is_some() {
+        return Ok(skip(session, "relation", &name.0.join("."), "already exists", "CREATE TABLE"));
     }
-    let (database, table) = session.user_table(&like.table)?;
-    session.check(Need::Read(Object::table(database.id, table.id)))?;
+    let (database, new) = session.split_table(name.0)?;
+    let of_columns = |(subject, _): &&(Commented, String)| {
+        like.comments && matches!(subject, Commented::Column(_))
+    };
+    let new = (session.user_database(&database)?.id, new);
+    let comments =
+        &comments::commands(new, table.comments.iter().filter(of_columns)).collect::<Vec<_>>();
+    if let Some(defined) = table.ordinary() {
+        let statements = &like_ordinary(&session.catalog(), defined, name.0, like)?;
+        let work = || -> BoxFuture<'_, _> {
+            Box::pin(async move {
+                for statement in statements {
+                    apply_ddl(session, statement).await?;
+                }
+                session.submit_all(comments.clone()).await
+            })
+        };
+        return in_transaction(session, name.0, work).await.map(|()| Output::Done("CREATE TABLE"));
+    }
     let keyless = table.keyless || !like.key;
     let is_written = |(at, column): &(usize, &Column)| {
         keyless || *at > 0 || column.kind != ColumnKind::Time || column.default.is_some()
@@ -108,7 +133,8 @@ pub(super) async fn create_table_like(
         declared: column.declared.filter(|_| !(keyless && is_integer(column))),
         default: column.default.clone().filter(|_| like.defaults),
     });
-    create_table(session, name, columns.collect(), (keyless, None), None).await
+    let created = create_table(session, name, columns.collect(), (keyless, None), None).await?;
+    session.submit_all(comments.clone()).await.map(|()| created)
 }
 
 /// Drops tables of a database or of the session, and external ones.
@@ -382,7 +408,9 @@ async fn rename_view(session: &Session, view: &View, to: &str) -> Result<Output>
         replace: false,
         external: view.external,
     };
-    session.submit_all(vec![made, Command::DropView { view: view.id }]).await?;
+    let mut commands = vec![made, Command::DropView { view: view.id }];
+    commands.extend(comments::commands((view.database, to), &view.comments));
+    session.submit_all(commands).await?;
     Ok(Output::Done(ALTER))
 }
 

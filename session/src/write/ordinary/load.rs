@@ -124,7 +124,8 @@ async fn read_text(
             rows.finish()
         }
         TextKind::Json => {
-            let mut rows = ObjectRows::new(load, Objects::new(input, to, &mut report)?, &to.columns)?;
+            let mut rows =
+                ObjectRows::new(load, Objects::new(input, to, &mut report)?, &to.columns)?;
             rows.drain()?;
             while bytes.feed(rows.input()).await? {
                 rows.drain()?;

@@ -1,0 +1,104 @@
+//! `CREATE TABLE … (LIKE table)`: the statements that it stands for. Foreign keys are never copied, as in PostgreSQL.
+
+use datafusion::sql::sqlparser::ast::Expr;
+use meta::Catalog;
+use model::ColumnId;
+use model::ordinary::{ColumnDefault, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable};
+use sql::ast::quoted;
+use sql::statement::definition::TableLike;
+use sql::statement::ordinary::{
+    Constraint, Ddl, NewColumn, NewDefault, NewIndex, NewTable, Rule, SequenceOptions,
+};
+use sql::written::read_expression;
+use values::error::Result;
+use values::quoting::dotted;
+
+use crate::written::next_value;
+
+/// Returns the statements that create a table like another.
+///
+/// # Errors
+/// A stored expression that cannot be read.
+pub fn like_ordinary(
+    catalog: &Catalog,
+    table: &OrdinaryTable,
+    name: &[String],
+    like: &TableLike,
+) -> Result<Vec<Ddl>> {
+    let column = |column: &OrdinaryColumn| NewColumn {
+        name: column.name.clone(),
+        column_type: column.column_type.clone(),
+        not_null: column.not_null,
+        default: column.default.as_ref().and_then(|own| default(catalog, own, like)),
+    };
+    let name_of = |id: ColumnId| {
+        table.position(id).map(|at| table.columns[at].name.clone()).unwrap_or_default()
+    };
+    let (mut constraints, mut indexes) = (Vec::new(), Vec::new());
+    for check in table.checks.iter().filter(|_| like.checks) {
+        let rule = Rule::Check(Box::new(read_expression(&check.condition)?));
+        constraints.push(Constraint { name: Some(check.name.clone()), rule });
+    }
+    for index in table.indexes.iter().filter(|_| like.key) {
+        let columns = || index.leading_columns().map(name_of).collect();
+        let key = |key: &IndexKey| match key {
+            IndexKey::Column(id, is_descending) => {
+                Ok((Expr::Identifier(quoted(&name_of(*id))), *is_descending))
+            }
+            IndexKey::Expression(text) => read_expression(text).map(|key| (key, false)),
+        };
+        match index.kind {
+            IndexKind::Hidden => {}
+            IndexKind::PrimaryKey => {
+                constraints.push(Constraint { name: None, rule: Rule::PrimaryKey(columns()) })
+            }
+            IndexKind::UniqueConstraint => {
+                constraints.push(Constraint { name: None, rule: Rule::Unique(columns()) })
+            }
+            IndexKind::Plain | IndexKind::Unique => indexes.push(Ddl::CreateIndex(NewIndex {
+                name: None,
+                if_not_exists: false,
+                table: name.to_vec(),
+                is_unique: index.is_unique(),
+                keys: index.keys.iter().map(key).collect::<Result<_>>()?,
+                predicate: index
+                    .predicate
+                    .as_deref()
+                    .map(read_expression)
+                    .transpose()?
+                    .map(Box::new),
+            })),
+        }
+    }
+    let columns = table.columns.iter().map(column).collect();
+    let new = NewTable { name: name.to_vec(), if_not_exists: false, columns, constraints };
+    Ok([Ddl::CreateTable(new)].into_iter().chain(indexes).collect())
+}
+
+fn default(catalog: &Catalog, own: &ColumnDefault, like: &TableLike) -> Option<NewDefault> {
+    match own {
+        ColumnDefault::Expression(text) if like.defaults => {
+            Some(NewDefault::Expression(text.clone()))
+        }
+        // Both tables draw from it.
+        ColumnDefault::Serial(sequence) if like.defaults => {
+            let sequence = catalog.table_by_id(*sequence)?;
+            let name =
+                [catalog.database_by_id(sequence.database)?.name.clone(), sequence.name.clone()];
+            Some(NewDefault::Expression(next_value(&dotted(&name))))
+        }
+        ColumnDefault::Identity { sequence, is_always } if like.identity => {
+            let sequence = catalog.table_by_id(*sequence)?.sequence()?;
+            let options = SequenceOptions {
+                increment: Some(sequence.increment),
+                min: Some(Some(sequence.min)),
+                max: Some(Some(sequence.max)),
+                start: Some(sequence.start),
+                cycles: Some(sequence.cycles),
+                ..SequenceOptions::default()
+            };
+            Some(NewDefault::Identity { is_always: *is_always, options })
+        }
+        _ => None,
+    }
+}
