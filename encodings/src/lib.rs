@@ -314,7 +314,7 @@ fn take_validity(reader: &mut Reader<'_>, rows: usize) -> Decoded<Option<NullBuf
 }
 
 /// Finds the smallest exponent under which every value is a whole number that comes back exactly.
-fn decimals(values: &[f64]) -> Option<(u8, Vec<i64>)> {
+pub fn decimals(values: &[f64]) -> Option<(u8, Vec<i64>)> {
     let fits = |value: f64, power: f64| {
         let whole = nearest_whole(value * power);
         (whole.abs() < 9e15 && (whole / power).to_bits() == value.to_bits()).then_some(whole as i64)
@@ -324,6 +324,14 @@ fn decimals(values: &[f64]) -> Option<(u8, Vec<i64>)> {
         let numbers = values.iter().map(|value| fits(*value, power));
         Some((exponent, numbers.collect::<Option<Vec<_>>>()?))
     })
+}
+
+/// Returns the values that [`decimals`] made these numbers of.
+///
+/// # Errors
+/// An exponent that it never returns.
+pub fn from_decimals(exponent: u8, numbers: &[i64]) -> Decoded<Vec<f64>> {
+    Ok(shifted(numbers, take_power(&mut Reader::new(&[exponent]))?))
 }
 
 /// Rounds, of two that are as near to either: below 2^51 a sum with 1.5 · 2^52 has no place for a fraction, and

@@ -14,9 +14,6 @@ use model::{ColumnId, ValueType};
 use crate::request::{FieldLayout, StatePart};
 use crate::sketches::Sketch;
 
-/// Values that are compared side by side.
-const LANES: usize = 8;
-
 /// Rows or states that lie together and belong to one state.
 #[derive(Clone, Debug)]
 pub(crate) struct Span {
@@ -44,7 +41,8 @@ trait Value: Copy {
     fn of_bits(bits: u64) -> Self;
     fn bits(self) -> u64;
     fn is_below(self, other: Self) -> bool;
-    fn add_to_sum(values: &[Self], states: &mut FieldStates, target: usize);
+    /// Adds one or more values to a sum, and returns the lowest and the highest.
+    fn fold(values: &[Self], states: &mut FieldStates, target: usize) -> (Self, Self);
 }
 
 impl Value for f64 {
@@ -61,13 +59,22 @@ impl Value for f64 {
     /// NaN is above all numbers, as in PostgreSQL.
     #[inline]
     fn is_below(self, other: Self) -> bool {
-        (self < other) | (other.is_nan() & !self.is_nan())
+        self < other || other.is_nan() && !self.is_nan()
     }
 
-    fn add_to_sum(values: &[Self], states: &mut FieldStates, target: usize) {
-        if let Some(sums) = &mut states.float_sums {
-            sums[target] = values.iter().fold(sums[target], |sum, value| sum + value);
+    /// One loop: the comparisons run while each addition waits for the one before it.
+    fn fold(values: &[Self], states: &mut FieldStates, target: usize) -> (Self, Self) {
+        let mut unwanted = 0.0;
+        let stored = states.float_sums.as_mut().map_or(&mut unwanted, |sums| &mut sums[target]);
+        let (mut sum, mut min, mut max) = (*stored, values[0], values[0]);
+        for value in values.iter().copied() {
+            sum += value;
+            min = if value < min { value } else { min };
+            max = if value > max { value } else { max };
         }
+        *stored = sum;
+        // Any NaN makes the sum one.
+        if sum.is_nan() { extremes(values) } else { (min, max) }
     }
 }
 
@@ -87,8 +94,9 @@ impl Value for i64 {
         self < other
     }
 
-    fn add_to_sum(values: &[Self], states: &mut FieldStates, target: usize) {
+    fn fold(values: &[Self], states: &mut FieldStates, target: usize) -> (Self, Self) {
         states.add_to_integer_sum(target, values.iter().map(|value| i128::from(*value)));
+        extremes(values)
     }
 }
 
@@ -108,8 +116,9 @@ impl Value for u64 {
         self < other
     }
 
-    fn add_to_sum(values: &[Self], states: &mut FieldStates, target: usize) {
+    fn fold(values: &[Self], states: &mut FieldStates, target: usize) -> (Self, Self) {
         states.add_to_integer_sum(target, values.iter().map(|value| i128::from(*value)));
+        extremes(values)
     }
 }
 
@@ -221,18 +230,16 @@ impl FieldStates {
     fn add_present<V: Value>(&mut self, target: usize, values: &[V], times: (i64, i64)) {
         let is_new = self.counts[target] == 0;
         self.counts[target] += values.len() as u64;
-        V::add_to_sum(values, self, target);
-        if let Some(min) = &mut self.min {
-            let found = best(values, |value, best| value.is_below(best));
-            if is_new || found.is_below(V::of_bits(min[target])) {
-                min[target] = found.bits();
-            }
+        let (lowest, highest) = V::fold(values, self, target);
+        if let Some(min) = &mut self.min
+            && (is_new || lowest.is_below(V::of_bits(min[target])))
+        {
+            min[target] = lowest.bits();
         }
-        if let Some(max) = &mut self.max {
-            let found = best(values, |value, best| best.is_below(value));
-            if is_new || V::of_bits(max[target]).is_below(found) {
-                max[target] = found.bits();
-            }
+        if let Some(max) = &mut self.max
+            && (is_new || V::of_bits(max[target]).is_below(highest))
+        {
+            max[target] = highest.bits();
         }
         if let Some(first) = &mut self.first
             && (is_new || times.0 < first[target].0)
@@ -250,6 +257,32 @@ impl FieldStates {
         if let Some(sums) = &mut self.integer_sums {
             sums[target] = values.fold(sums[target], i128::wrapping_add);
         }
+    }
+
+    /// Copies states of the same field that have at least these parts: those of each span to its target and the
+    /// following ones.
+    pub(crate) fn copy_states(&mut self, other: &Self, spans: &[Span]) {
+        fn copy<T: Clone>(column: Option<&mut Vec<T>>, more: Option<&Vec<T>>, spans: &[Span]) {
+            let Some(column) = column else { return };
+            let more = more.expect("the source has the parts of the target");
+            for Span { target, items } in spans {
+                column[*target..][..items.len()].clone_from_slice(&more[items.clone()]);
+            }
+        }
+        copy(Some(&mut self.counts), Some(&other.counts), spans);
+        copy(self.float_sums.as_mut(), other.float_sums.as_ref(), spans);
+        copy(self.integer_sums.as_mut(), other.integer_sums.as_ref(), spans);
+        copy(self.min.as_mut(), other.min.as_ref(), spans);
+        copy(self.max.as_mut(), other.max.as_ref(), spans);
+        copy(self.first.as_mut(), other.first.as_ref(), spans);
+        copy(self.last.as_mut(), other.last.as_ref(), spans);
+        for (kind, sketches) in &mut self.sketches {
+            copy(Some(sketches), other.sketches_of(*kind), spans);
+        }
+    }
+
+    fn sketches_of(&self, kind: SketchKind) -> Option<&Vec<Sketch>> {
+        self.sketches.iter().find(|(other, _)| *other == kind).map(|(_, sketches)| sketches)
     }
 
     /// Adds states of the same field that have at least these parts.
@@ -274,8 +307,7 @@ impl FieldStates {
         merge(&mut self.first, &other.first, &moves, |a, b| if b.0 < a.0 { b } else { a });
         merge(&mut self.last, &other.last, &moves, |a, b| if b.0 >= a.0 { b } else { a });
         for (kind, sketches) in &mut self.sketches {
-            let more = other.sketches.iter().find(|(other, _)| other == kind);
-            let (_, more) = more.expect("the source has the parts of the target");
+            let more = other.sketches_of(*kind).expect("the source has the parts of the target");
             moves.iter().for_each(|(target, item, _)| sketches[*target].merge(&more[*item]));
         }
     }
@@ -301,17 +333,9 @@ fn merge<T: Copy>(
     }
 }
 
-/// Returns the best of one or more values.
-fn best<V: Copy>(values: &[V], is_better: impl Fn(V, V) -> bool) -> V {
-    let better = |best: V, value: V| if is_better(value, best) { value } else { best };
-    let (chunks, rest) = values.as_chunks::<LANES>();
-    let mut found = values[0];
-    if !chunks.is_empty() {
-        let mut lanes = [found; LANES];
-        for chunk in chunks {
-            lanes = std::array::from_fn(|lane| better(lanes[lane], chunk[lane]));
-        }
-        found = lanes.into_iter().fold(found, better);
-    }
-    rest.iter().copied().fold(found, better)
+/// Returns the lowest and the highest of one or more values.
+fn extremes<V: Value>(values: &[V]) -> (V, V) {
+    values.iter().copied().fold((values[0], values[0]), |(min, max), value| {
+        (if value.is_below(min) { value } else { min }, if max.is_below(value) { value } else { max })
+    })
 }

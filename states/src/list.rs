@@ -25,7 +25,7 @@ pub struct States {
     open: TimeRange,
 }
 
-/// Neighbouring states that are added as those of one series.
+/// Neighbouring states of one series.
 #[derive(Clone, Debug)]
 pub struct Stretch {
     /// The series that they count for.
@@ -109,9 +109,13 @@ impl States {
     /// Adds states whose windows lie within those of this list. A field that they do not have is NULL; of the others
     /// they must have the parts of this list.
     pub fn add_states(&mut self, other: &Self, stretches: &[Stretch]) {
-        let mut spans: Vec<Span> = Vec::new();
+        let (mut copies, mut spans): (Vec<Span>, Vec<Span>) = (Vec::new(), Vec::new());
         for Stretch { series, states } in stretches {
             for item in states.clone() {
+                if self.step_ns == other.step_ns && self.is_new(*series, other.first_times[item]) {
+                    copies.push(self.copy_keys(other, *series, item..states.end));
+                    break;
+                }
                 let times = (other.first_times[item], other.last_times[item]);
                 let target = self.state_for(*series, times.0);
                 self.note(target, times, other.rows[item]);
@@ -128,9 +132,21 @@ impl States {
             let is_same = |more: &&FieldStates| more.id == field.id;
             let in_place = other.fields.get(place).filter(is_same);
             if let Some(more) = in_place.or_else(|| other.fields.iter().find(is_same)) {
+                field.copy_states(more, &copies);
                 field.add_states(more, &spans);
             }
         }
+    }
+
+    /// Appends the keys of states of one series and the same step, each of which is a new one here.
+    fn copy_keys(&mut self, other: &Self, series: u32, items: Range<usize>) -> Span {
+        let target = self.len();
+        self.series.resize(target + items.len(), series);
+        self.first_times.extend_from_slice(&other.first_times[items.clone()]);
+        self.last_times.extend_from_slice(&other.last_times[items.clone()]);
+        self.rows.extend_from_slice(&other.rows[items.clone()]);
+        self.open = self.window(other.first_times[items.end - 1]);
+        Span { target, items }
     }
 
     /// Adds all states of another list, each for the series that `rename` gives.
@@ -180,14 +196,24 @@ impl States {
     /// Returns the state that a row belongs to: the last one, or a new one.
     #[inline]
     fn state_for(&mut self, series: u32, time: i64) -> usize {
-        if self.series.last() != Some(&series) || !self.open.contains(time) {
-            self.open = self.step_ns.map_or(TimeRange::ALL, |step| window_of(time, step));
+        if self.is_new(series, time) {
+            self.open = self.window(time);
             self.series.push(series);
             self.first_times.push(time);
             self.last_times.push(time);
             self.rows.push(0);
         }
         self.series.len() - 1
+    }
+
+    #[inline]
+    fn is_new(&self, series: u32, time: i64) -> bool {
+        self.series.last() != Some(&series) || !self.open.contains(time)
+    }
+
+    #[inline]
+    fn window(&self, time: i64) -> TimeRange {
+        self.step_ns.map_or(TimeRange::ALL, |step| window_of(time, step))
     }
 
     #[inline]

@@ -6,7 +6,7 @@
 
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::{Float64Type, Int64Type, UInt64Type};
-use encodings::{Effort, PAGE_ROWS_MAX};
+use encodings::{Effort, PAGE_ROWS_MAX, decimals, from_decimals};
 use model::windows::SketchKind;
 use model::wire::{Decoded, Malformed, Reader, Write, malformed};
 use model::{Codec, ValueType};
@@ -19,13 +19,15 @@ use crate::sketches::Sketch;
 
 /// The most bytes that a page of sketches may unpack to.
 const SKETCH_PAGE_BYTES_MAX: usize = 256 << 20;
+/// Stands instead of an exponent where floats are no decimals.
+const NO_DECIMALS: u8 = 255;
 const ZSTD_LEVEL: i32 = 3;
 
 impl States {
     /// Returns the page of keys, then for each field its page and those of its sketches. The fields must have all plain
-    /// parts, and there must be no more states than a page has rows.
+    /// parts, and there must be states, but no more than a page has rows.
     pub fn encode(&mut self) -> Vec<Vec<u8>> {
-        assert!(self.len() <= PAGE_ROWS_MAX, "states of one page");
+        assert!((1..=PAGE_ROWS_MAX).contains(&self.len()), "states of one page");
         let mut keys = Vec::new();
         put_integers(self.series.iter().map(|series| i64::from(*series)), &mut keys);
         put_integers(self.first_times.iter().copied(), &mut keys);
@@ -53,12 +55,14 @@ impl States {
             let high = |sum: &i128| ((sum - i128::from(*sum as i64)) >> 64) as i64;
             put_integers(sums.iter().map(high), &mut out);
         }
-        for extremes in [&field.min, &field.max].into_iter().flatten() {
-            put_column(field.value_type, extremes.iter().copied(), &mut out);
-        }
-        for (ends, times) in [(&field.first, &self.first_times), (&field.last, &self.last_times)] {
-            let Some(ends) = ends else { continue };
-            put_column(field.value_type, ends.iter().map(|(_, bits)| *bits), &mut out);
+        let (Some(first), Some(last), Some(min), Some(max)) =
+            (&field.first, &field.last, &field.min, &field.max)
+        else {
+            return out;
+        };
+        let bits = |ends: &[(i64, u64)]| ends.iter().map(|(_, bits)| *bits).collect();
+        put_values(field.value_type, [bits(first), bits(last), min.clone(), max.clone()], &mut out);
+        for (ends, times) in [(first, &self.first_times), (last, &self.last_times)] {
             let offsets = ends.iter().zip(times).zip(&field.counts);
             let offsets = offsets.map(|(((time, _), of_row), count)| match count {
                 0 => 0,
@@ -69,17 +73,17 @@ impl States {
         out
     }
 
-    /// Reads a page of keys of `len` states. They have no fields yet.
+    /// Reads a page of keys of `len` states of a step. They have no fields yet.
     ///
     /// # Errors
     /// Bytes that are not such a page.
-    pub fn decode_keys(page: &[u8], len: usize) -> Decoded<Self> {
+    pub fn decode_keys(page: &[u8], len: usize, step_ns: i64) -> Decoded<Self> {
         if len > PAGE_ROWS_MAX {
             return malformed("too many states");
         }
         let mut reader = Reader::new(page);
         let mut column = || decode_column(reader.bytes()?, ValueType::I64, len);
-        let mut states = Self::new(None, &[]);
+        let mut states = Self::new(Some(step_ns), &[]);
         states.series = column()?.into_iter().map(|series| series as u32).collect();
         states.first_times = column()?.into_iter().map(u64::cast_signed).collect();
         let lengths = column()?.into_iter().zip(&states.first_times);
@@ -115,19 +119,20 @@ impl States {
             }
         }
         if of != ValueType::Str {
-            for extremes in [&mut field.min, &mut field.max] {
-                let bytes = reader.bytes()?;
-                if let Some(extremes) = extremes {
-                    *extremes = decode_column(bytes, of, len)?;
-                }
-            }
-            let ends = [(&mut field.first, &self.first_times), (&mut field.last, &self.last_times)];
-            for (ends, of_rows) in ends {
-                let (bits, offsets) = (reader.bytes()?, reader.bytes()?);
+            let wanted =
+                [field.first.is_some(), field.last.is_some(), field.min.is_some(), field.max.is_some()];
+            let [first, last, min, max] = take_values(&mut reader, (of, len), wanted)?;
+            (field.min, field.max) = (field.min.and(Some(min)), field.max.and(Some(max)));
+            let ends = [
+                (&mut field.first, first, &self.first_times),
+                (&mut field.last, last, &self.last_times),
+            ];
+            for (ends, bits, of_rows) in ends {
+                let offsets = reader.bytes()?;
                 let Some(ends) = ends else { continue };
                 let times = integers(offsets)?.into_iter().zip(of_rows);
                 let times = times.map(|(offset, time)| time.wrapping_add_unsigned(offset));
-                *ends = times.zip(decode_column(bits, of, len)?).collect();
+                *ends = times.zip(bits).collect();
             }
         }
         reader.finish()?;
@@ -156,6 +161,69 @@ impl States {
         field.sketches.push((kind, sketches));
         Ok(())
     }
+}
+
+/// Appends the bits of the first, last, lowest and highest values. Integers and decimals are written as differences to
+/// the values that are nearest to them in a series that changes slowly.
+fn put_values(of: ValueType, columns: [Vec<u64>; 4], out: &mut Vec<u8>) {
+    let all = columns.iter().flatten();
+    let scaled = match of {
+        ValueType::F64 => decimals(&all.map(|bits| f64::from_bits(*bits)).collect::<Vec<_>>()),
+        _ => Some((0, all.map(|bits| bits.cast_signed()).collect())),
+    };
+    let Some((exponent, numbers)) = scaled else {
+        out.put_u8(NO_DECIMALS);
+        return columns.iter().for_each(|bits| put_column(of, bits.iter().copied(), out));
+    };
+    let len = columns[0].len();
+    let [first, last, min, max] = [0, 1, 2, 3].map(|at| &numbers[at * len..(at + 1) * len]);
+    out.put_u8(exponent);
+    let before = std::iter::once(&last[0]).chain(last);
+    put_integers(first.iter().zip(before).map(|(first, before)| first.wrapping_sub(*before)), out);
+    put_integers(last.iter().copied(), out);
+    put_integers((0..len).map(|at| first[at].min(last[at]).wrapping_sub(min[at])), out);
+    put_integers((0..len).map(|at| max[at].wrapping_sub(first[at].max(last[at]))), out);
+}
+
+/// Reads what [`put_values`] wrote. A column that is not wanted may be empty.
+fn take_values(
+    reader: &mut Reader<'_>,
+    (of, len): (ValueType, usize),
+    mut wanted: [bool; 4],
+) -> Decoded<[Vec<u64>; 4]> {
+    let exponent = reader.u8()?;
+    if exponent != NO_DECIMALS {
+        wanted[0] |= wanted[2] || wanted[3];
+        wanted[1] |= wanted[0];
+    }
+    let stored = if exponent == NO_DECIMALS { of } else { ValueType::I64 };
+    let mut columns: [Vec<u64>; 4] = Default::default();
+    for (column, is_wanted) in columns.iter_mut().zip(wanted) {
+        let bytes = reader.bytes()?;
+        if is_wanted {
+            *column = decode_column(bytes, stored, len)?;
+        }
+    }
+    if exponent == NO_DECIMALS {
+        return Ok(columns);
+    }
+    let mut numbers: [Vec<i64>; 4] =
+        columns.map(|bits| bits.into_iter().map(u64::cast_signed).collect());
+    let [first, last, min, max] = &mut numbers;
+    for (first, before) in first.iter_mut().zip(last.first().into_iter().chain(&*last)) {
+        *first = first.wrapping_add(*before);
+    }
+    let ends = || first.iter().zip(&*last);
+    min.iter_mut().zip(ends()).for_each(|(min, (a, b))| *min = a.min(b).wrapping_sub(*min));
+    max.iter_mut().zip(ends()).for_each(|(max, (a, b))| *max = a.max(b).wrapping_add(*max));
+    let bits = |numbers: Vec<i64>| match of {
+        ValueType::F64 => {
+            Ok(from_decimals(exponent, &numbers)?.into_iter().map(f64::to_bits).collect())
+        }
+        _ => Ok(numbers.into_iter().map(i64::cast_unsigned).collect()),
+    };
+    let [first, last, min, max] = numbers.map(bits);
+    Ok([first?, last?, min?, max?])
 }
 
 fn encode_sketches(sketches: &mut [Sketch]) -> Vec<u8> {

@@ -12,10 +12,12 @@ use arrow::array::{
     Array, ArrayRef, BooleanArray, Float64Array, Int64Array, StringArray, UInt64Array,
 };
 use model::points::PointsColumn;
+use model::windows::{KeptStates, SketchKind, WindowSet};
 use model::wire::Reader;
 use model::{Codec, ColumnId, ColumnKind, Points, SeriesKey, TableId, TimeRange, ValueType};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use states::{Distinct, FieldLayout, Percentiles, States};
 
 use crate::command::{Command, encode_write};
 use crate::run::{Run, RunColumn};
@@ -287,7 +289,41 @@ fn version_edits_under_mutation() {
     };
     let bytes = summary::encode(&edit);
     assert_eq!(summary::decode(&bytes).unwrap(), edit);
-    fuzz(&[bytes], |bytes| drop(summary::decode(bytes)));
+    let closed = VersionEdit { closed: Some(Arc::new(kept_states())), ..edit };
+    assert_eq!(summary::decode(&summary::encode(&closed)).unwrap(), closed);
+    fuzz(&[bytes, summary::encode(&closed)], |bytes| drop(summary::decode(bytes)));
+}
+
+fn kept_states() -> KeptStates {
+    let fields = (0..).map(ColumnId).zip(columns().into_iter().map(|(_, of)| of)).collect();
+    let sketches = vec![(ColumnId(3), SketchKind::Percentiles), (ColumnId(3), SketchKind::Distinct)];
+    let set = WindowSet { step_ns: 100, tags: vec![ColumnId(9)], fields, sketches };
+    KeptStates { times: TimeRange::ALL, steps_ns: vec![10, 20], sets: vec![(TableId(1), set)] }
+}
+
+#[test]
+fn pages_of_window_states_under_mutation() {
+    let (columns, layout) = (columns(), FieldLayout::of_set(&kept_states().sets[0].1));
+    let mut states = States::new(Some(100), &layout);
+    let times: Vec<i64> = (0..ROWS as i64).collect();
+    states.add_rows((&[1; ROWS], &times), |id| id, |id| Some(&columns[id.0 as usize].0));
+    let pages = states.encode();
+    let mut keys = States::decode_keys(&pages[0], states.len(), 100).unwrap();
+    keys.decode_field(&pages[1], &layout[0]).unwrap();
+    fuzz(&pages, |bytes| {
+        drop(States::decode_keys(bytes, states.len(), 100));
+        let mut decoded = keys.clone();
+        for field in [&layout[0], &layout[3], &layout[5], &layout[6]] {
+            drop(decoded.decode_field(bytes, field));
+        }
+        drop(decoded.decode_sketches(bytes, SketchKind::Percentiles));
+    });
+    let (mut digest, mut distinct) = (Percentiles::new(), Distinct::new());
+    (0..20).for_each(|number| digest.add(f64::from(number)));
+    distinct.add_array(&columns[6].0);
+    fuzz(&[digest.to_bytes(), distinct.to_bytes()], |bytes| {
+        drop((Percentiles::from_bytes(bytes), Distinct::from_bytes(bytes)));
+    });
 }
 
 #[test]

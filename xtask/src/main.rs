@@ -65,6 +65,8 @@ fn main() -> ExitCode {
             };
             run("cargo", &["build", "--workspace", "--all-targets"], &[])
                 && test("no_crash_loses", &[("CNOSDB_CRASH_SEEDS", "200")])
+                && test("states_equal_those", &[("CNOSDB_WINDOW_SEEDS", "500")])
+                && test("closed_replicas_answer", &[("CNOSDB_WINDOW_SEEDS", "500")])
                 && test("kill_9_loses", &[("CNOSDB_KILL_CYCLES", "200")])
                 && test("no_seed_breaks", &[("CNOSDB_SIM_SEEDS", "5000")])
                 && test("no_fault_splits", &[("CNOSDB_BANK_SEEDS", "100")])

@@ -217,7 +217,7 @@ impl TsmFile {
         let mut pages = group.pages.iter().copied();
         let mut next = || pages.next().expect("the map has the pages of the layer's fields");
         let keys = next();
-        let states = States::decode_keys(&self.page(keys)?, group.states as usize);
+        let states = States::decode_keys(&self.page(keys)?, group.states as usize, layer.step_ns);
         let mut states = states.map_err(|error| self.malformed(keys, error))?;
         for field in &layer.fields {
             let (page, wanted) = (next(), wanted.iter().find(|wanted| wanted.id == field.id));
