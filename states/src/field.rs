@@ -336,6 +336,9 @@ fn merge<T: Copy>(
 /// Returns the lowest and the highest of one or more values.
 fn extremes<V: Value>(values: &[V]) -> (V, V) {
     values.iter().copied().fold((values[0], values[0]), |(min, max), value| {
-        (if value.is_below(min) { value } else { min }, if max.is_below(value) { value } else { max })
+        (
+            if value.is_below(min) { value } else { min },
+            if max.is_below(value) { value } else { max },
+        )
     })
 }

@@ -119,8 +119,12 @@ impl States {
             }
         }
         if of != ValueType::Str {
-            let wanted =
-                [field.first.is_some(), field.last.is_some(), field.min.is_some(), field.max.is_some()];
+            let wanted = [
+                field.first.is_some(),
+                field.last.is_some(),
+                field.min.is_some(),
+                field.max.is_some(),
+            ];
             let [first, last, min, max] = take_values(&mut reader, (of, len), wanted)?;
             (field.min, field.max) = (field.min.and(Some(min)), field.max.and(Some(max)));
             let ends = [

@@ -13,6 +13,7 @@ use arrow::datatypes::{DataType, Field, Schema};
 use bytes::Bytes;
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use model::points::{PointsColumn, SeriesDictionary};
+use model::windows::WindowWishes;
 use model::{
     Codec, Column, ColumnId, ColumnKind, Points, SeriesKey, TableId, TableSchema, TimeRange,
     ValueType, VnodeId,
@@ -42,6 +43,10 @@ struct Bench {
 
 impl Bench {
     fn new(codec: Codec) -> Self {
+        Self::with_states(codec, false)
+    }
+
+    fn with_states(codec: Codec, automatic: bool) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let schema = Arc::new(table(codec));
         let config = VnodeConfig {
@@ -50,7 +55,8 @@ impl Bench {
             gauge: Arc::new(MemcacheGauge::default()),
             cache: Arc::new(SeriesCache::default()),
             decoded: Arc::new(DecodedCache::default()),
-            schemas: Schemas::new(move |_| TableFate::Live(Arc::clone(&schema))),
+            schemas: Schemas::new(move |_| TableFate::Live(Arc::clone(&schema)))
+                .with_windows(move |_| Some(WindowWishes { automatic, ..WindowWishes::default() })),
             partitions: 1,
             readers_max: None,
         };
@@ -243,6 +249,25 @@ fn merges(criterion: &mut Criterion) {
     group.finish();
 }
 
+/// What window states add to a compaction.
+fn window_states(criterion: &mut Criterion) {
+    let command = write(1, 0, 4 * ROWS);
+    let mut group = criterion.benchmark_group("compaction of one file");
+    group.throughput(Throughput::Elements(4 * ROWS as u64)).sample_size(20);
+    for (name, automatic) in [("without states", false), ("with states", true)] {
+        let filled = || {
+            let mut bench = Bench::with_states(Codec::Default, automatic);
+            bench.apply(&command);
+            bench.flush();
+            bench
+        };
+        group.bench_function(name, |bencher| {
+            bencher.iter_batched_ref(filled, |bench| bench.compact(), BatchSize::PerIteration);
+        });
+    }
+    group.finish();
+}
+
 /// One writer that waits until each entry is durable, and 16 at once, that share their fsyncs.
 fn appends(criterion: &mut Criterion) {
     const BYTES: usize = 4_096;
@@ -282,5 +307,5 @@ fn appends(criterion: &mut Criterion) {
     runtime.block_on(wal.close());
 }
 
-criterion_group!(loops, codecs, scan_of_memory, merges, appends);
+criterion_group!(loops, codecs, scan_of_memory, merges, window_states, appends);
 criterion_main!(loops);

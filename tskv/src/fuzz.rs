@@ -296,7 +296,8 @@ fn version_edits_under_mutation() {
 
 fn kept_states() -> KeptStates {
     let fields = (0..).map(ColumnId).zip(columns().into_iter().map(|(_, of)| of)).collect();
-    let sketches = vec![(ColumnId(3), SketchKind::Percentiles), (ColumnId(3), SketchKind::Distinct)];
+    let sketches =
+        vec![(ColumnId(3), SketchKind::Percentiles), (ColumnId(3), SketchKind::Distinct)];
     let set = WindowSet { step_ns: 100, tags: vec![ColumnId(9)], fields, sketches };
     KeptStates { times: TimeRange::ALL, steps_ns: vec![10, 20], sets: vec![(TableId(1), set)] }
 }

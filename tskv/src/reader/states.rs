@@ -18,6 +18,7 @@ use self::cover::{Stored, gaps};
 use super::expected::Estimate;
 use super::{RowReader, RowRequest, SERIES_COUNTED_MAX, ScanCounts, UNIT_SERIES_MAX};
 use crate::error::Result;
+use crate::tsm::VECTOR_ROWS;
 use crate::version::SuperVersion;
 
 /// The bytes of the states that are made at a time, and the bounds of their number.
@@ -220,35 +221,55 @@ impl StateReader {
 
     /// Returns about how many states a series has, rather too many.
     fn states_about(&self, id: u32) -> usize {
+        let states = |(_, states): (TimeRange, usize)| states;
         let mut in_files = self.query.windows(self.in_files);
         if in_files > WINDOWS_FEW {
-            in_files = in_files.min(self.items_of(id).map(|(_, items)| items).sum());
+            in_files = in_files.min(self.parts_in_files(id).map(states).sum());
         }
-        in_files + self.in_memory.min(self.query.windows(self.times))
+        let in_memory = match self.rows.in_memory {
+            Some(mean) => mean.rows,
+            None => self.parts_in_memory(id).map(states).sum(),
+        };
+        in_files + in_memory.min(self.query.windows(self.times))
     }
 
-    /// Returns where each row group or thin state group of a series ends, and about how many states it gives.
-    fn items_of(&self, id: u32) -> impl Iterator<Item = (i64, usize)> {
+    /// Returns the times of each row group or thin state group of a series, and about how many states it gives.
+    fn parts_in_files(&self, id: u32) -> impl Iterator<Item = (TimeRange, usize)> {
         let rows = self.rows.groups_of(id);
         let rows = rows.map(|group| (group.times, group.rows.div_ceil(group.series_count.max(1))));
         let thin = self.stored.iter().filter(|one| one.file.is_thin());
         let thin = thin.filter_map(|one| one.layers().next());
         let thin = thin.flat_map(move |layer| layer.groups_with(id));
         let all = rows.chain(thin.map(|(_, group)| (group.times, group.states)));
-        all.map(|(times, items)| (times.max, self.query.windows(times).min(items as usize)))
+        all.map(|(times, items)| (times, self.query.windows(times).min(items as usize)))
+    }
+
+    /// Returns the same for pieces of its rows in memory.
+    fn parts_in_memory(&self, id: u32) -> impl Iterator<Item = (TimeRange, usize)> {
+        let pieces = self.rows.runs.iter().flat_map(move |source| {
+            let (start, end) = source.run.rows_of(id, self.times);
+            source.run.times[start..end].chunks(VECTOR_ROWS)
+        });
+        pieces.map(|piece| {
+            let times = TimeRange { min: piece[0], max: piece[piece.len() - 1] };
+            (times, self.query.windows(times).min(piece.len()))
+        })
     }
 
     /// Cuts the times between windows, so that the states of some series, once merged, fit a unit in each part.
     pub(crate) fn slices_of(&self, ids: &[u32]) -> Vec<TimeRange> {
         let Some(step) = self.query.step_ns else { return vec![self.times] };
-        let mut ends: Vec<(i64, usize)> = ids.iter().flat_map(|id| self.items_of(*id)).collect();
-        ends.sort_unstable();
+        let parts =
+            ids.iter().flat_map(|id| self.parts_in_files(*id).chain(self.parts_in_memory(*id)));
+        let mut parts: Vec<(TimeRange, usize)> = parts.collect();
+        parts.sort_unstable_by_key(|(times, _)| times.max);
+        let held = parts.iter().fold(TimeRange::EMPTY, |all, (times, _)| all.hull(times));
         let most = self.query.unit_states();
         let (mut slices, mut from, mut states) = (Vec::new(), self.times.min, 0);
-        for (end, more) in ends {
+        for (times, more) in parts {
             states += more;
-            let slice = TimeRange { min: from, max: window_of(end, step).max };
-            let is_full = states.min(self.query.windows(slice.intersect(&self.in_files))) >= most;
+            let slice = TimeRange { min: from, max: window_of(times.max, step).max };
+            let is_full = states.min(self.query.windows(slice.intersect(&held))) >= most;
             if is_full && slice.max < self.times.max {
                 slices.push(slice);
                 (from, states) = (slice.max + 1, 0);

@@ -1,6 +1,7 @@
 //! Closed vnodes and thin files: what they answer and refuse, that replicas agree, crashes and damage.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use model::windows::{KeptStates, SketchKind, WindowSet, window_of};
 use model::{NodeId, TimeRange, TransactionId};
@@ -8,6 +9,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use tskv::disk::{Disk, SimEvent, SimState};
+use tskv::repair::Action;
 use tskv::{
     CompactionWish, Error, Outcome, Prepare, Resolve, StatePart, VnodeChecksum, encode_checksum,
     encode_close, encode_prepare, encode_resolve,
@@ -333,6 +335,17 @@ fn every_flipped_byte_of_a_thin_file_and_its_summary_is_detected() {
             }
         }
     }
+}
+
+#[test]
+fn a_vnode_stays_closed_when_repair_takes_its_damaged_thin_file_away() {
+    let replica = Replica::thin();
+    assert!(replica.disk.flip(&replica.only_file(), 20, 1));
+    let disk: Arc<dyn Disk> = Arc::new(replica.disk.clone());
+    let repairs = tskv::repair::repair(&disk, Path::new("vnode"), false).unwrap();
+    assert_eq!(repairs.iter().map(|one| one.action).collect::<Vec<_>>(), [Action::Quarantined]);
+    let repaired = Replica::open(replica.disk.clone()).unwrap();
+    assert_eq!(repaired.store.vnode().kept_states(), replica.store.vnode().kept_states());
 }
 
 #[test]

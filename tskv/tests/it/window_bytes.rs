@@ -26,7 +26,8 @@ fn costs(next: impl Fn(&mut StdRng, f64) -> f64) -> (f64, f64) {
     let mut replica = Replica::new(false);
     for series in 0..SERIES {
         let values = std::iter::successors(Some(50.0), |value| Some(next(&mut random, *value)));
-        let values = Arc::new(Float64Array::from_iter_values(values.take(ROWS).collect::<Vec<_>>()));
+        let values =
+            Arc::new(Float64Array::from_iter_values(values.take(ROWS).collect::<Vec<_>>()));
         let key = SeriesKey::encode(TABLE, [(HOST, Some(&*series.to_string()))].into_iter());
         let points = Points {
             table: TABLE,
@@ -72,5 +73,8 @@ fn states_of_a_walk_by_tenths_take_about_7_per_cent() {
 
 #[test]
 fn states_of_a_temperature_with_noise_take_about_2_per_cent() {
-    assert!(are_below(2.5, costs(|random, _| f64::from(random.random_range(2_000..2_100)) / 100.0)));
+    assert!(are_below(
+        2.5,
+        costs(|random, _| f64::from(random.random_range(2_000..2_100)) / 100.0)
+    ));
 }

@@ -242,6 +242,30 @@ fn long_series_are_read_and_written_in_several_groups_and_units() {
 }
 
 #[test]
+fn a_long_series_in_memory_is_folded_a_part_at_a_time() {
+    let mut replica = Replica::new(false);
+    replica.write(regular(1, 0..4_000));
+    let mut query = Query::all(Some(1));
+    query.request.parts = vec![(FIELDS[1].0, FIELDS[1].1, StatePart::Sketch(SketchKind::Distinct))];
+    let mut scan = query.scan(replica.store.vnode(), &[]).unwrap().only_states(&query.request);
+    assert!(scan.next_batch().unwrap().unwrap().num_rows() <= 2_048);
+    assert_eq!(replica.rows_read(&query), 4_000);
+}
+
+#[test]
+fn a_narrowed_scan_of_states_leaves_out_the_other_times() {
+    let mut replica = Replica::new(false);
+    replica.wish(&[10], &[]);
+    replica.write(regular(1, 0..100));
+    replica.compact();
+    let query = Query::all(Some(10));
+    let mut scan = query.scan(replica.store.vnode(), &[]).unwrap().only_states(&query.request);
+    scan.narrow(TimeRange { min: 75, max: 200 });
+    assert_eq!(scan.next_batch().unwrap().unwrap().num_rows(), 3);
+    assert_eq!(scan.counts().state_rows, 20);
+}
+
+#[test]
 fn only_the_windows_that_a_change_touches_are_read_as_rows() {
     let mut replica = Replica::new(false);
     replica.wish(&[10, 100], &[]);
