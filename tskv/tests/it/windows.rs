@@ -50,6 +50,7 @@ impl Catalog {
             not_null: false,
             codec: Codec::Default,
             shape: None,
+            declared: None,
             default: None,
         });
         TableFate::Live(Arc::new(TableSchema {
@@ -63,6 +64,7 @@ impl Catalog {
             relation: None,
             key_name: None,
             placed_as: None,
+            comments: Vec::new(),
         }))
     }
 }
