@@ -354,7 +354,7 @@ pub enum Command {
         /// Which.
         schedule: ScheduleId,
     },
-    /// Records how far schedules have run. Dropped schedules and older progress are ignored.
+    /// Records how far schedules have run. Dropped schedules are ignored.
     RecordProgress(Vec<(ScheduleId, Progress)>),
     /// Gives up that a vnode which is being filled takes the place of another, or comes at all.
     GiveUpVnode {

@@ -23,6 +23,8 @@ const LAG_NS_MAX: i64 = 60 * SECOND_NS;
 const RECORD_PAUSE_NS: i64 = 5 * SECOND_NS;
 /// The longest pause before an interrupted run is tried again. Pauses double from one second.
 const RETRY_PAUSE_NS_MAX: i64 = 300 * SECOND_NS;
+/// Progress that is further in the future was made by a wrong clock.
+const AHEAD_NS_MAX: i64 = 600 * SECOND_NS;
 /// The longest error message that is kept.
 const ERROR_BYTES_MAX: usize = 1_024;
 
@@ -74,9 +76,6 @@ impl Timetable {
                 is_running: false,
                 retry: None,
             });
-            if schedule.progress.passed > entry.progress.passed {
-                entry.progress = schedule.progress.clone();
-            }
             entry.schedule = Arc::clone(schedule);
             self.entries.insert(schedule.id, entry);
         }
@@ -85,6 +84,12 @@ impl Timetable {
 
     /// Returns the runs to start now, those that have waited longest first.
     pub fn start(&mut self, now: i64) -> Vec<Run> {
+        for entry in self.entries.values_mut() {
+            // A clock that was far ahead must not stop the schedule until that time comes.
+            if entry.progress.passed.saturating_sub(now) > AHEAD_NS_MAX {
+                (entry.progress.passed, entry.retry) = (now, None);
+            }
+        }
         let waiting = self.entries.iter().filter(|(_, entry)| !entry.is_running);
         let mut waiting: Vec<_> = waiting.map(|(id, entry)| (entry.starts_at(), *id)).collect();
         waiting.retain(|(starts_at, _)| *starts_at <= now);
@@ -184,7 +189,7 @@ impl Entry {
         }
     }
 
-    /// Returns whether the catalog is far behind, or lacks the first success or a new error.
+    /// Returns whether the catalog is far off, or lacks the first success or a new error.
     fn needs_record(&self) -> bool {
         let (own, recorded) = (&self.progress, &self.schedule.progress);
         let lag_max = match self.schedule.definition.kind {
@@ -192,7 +197,7 @@ impl Entry {
             ScheduleKind::Backup => 1,
             ScheduleKind::Rule | ScheduleKind::ContinuousQuery => LAG_NS_MAX,
         };
-        own.passed.saturating_sub(recorded.passed) >= lag_max
+        own.passed.abs_diff(recorded.passed) >= lag_max.unsigned_abs()
             || own.error.is_some() != recorded.error.is_some()
             || own.succeeded.is_some() != recorded.succeeded.is_some()
     }

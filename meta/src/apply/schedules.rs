@@ -34,9 +34,8 @@ pub(super) fn define_schedule(
         Command::DropSchedule { schedule } => changes.delete(Key::Schedule(schedule)),
         Command::RecordProgress(records) => {
             for (id, progress) in records {
-                // A former leader may still report what it did.
-                let Some(old) = catalog.schedule_by_id(id) else { continue };
-                if progress.passed >= old.progress.passed && progress != old.progress {
+                if let Some(old) = catalog.schedule_by_id(id).filter(|old| old.progress != progress)
+                {
                     let definition = old.definition.clone();
                     changes.put(Entity::Schedule(Schedule { id, definition, progress }));
                 }

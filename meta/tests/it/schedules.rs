@@ -128,13 +128,24 @@ fn a_new_leader_misses_no_run_and_repeats_less_than_a_minute() {
 }
 
 #[test]
-fn a_former_leader_cannot_set_progress_back() {
+fn what_a_former_leader_reports_late_is_corrected() {
     let mut leader = Leader::of([rule("r", 100)]);
     leader.run_at(100, &Outcome::Done);
     let late = Command::RecordProgress(vec![(ScheduleId(1), leader.progress().clone())]);
     leader.run_at(200, &Outcome::Done);
     leader.apply(&late);
+    assert_eq!(leader.run_at(210, &Outcome::Done), [0_i64; 0]);
     assert_eq!(leader.progress().succeeded, Some(200 * SECOND));
+}
+
+#[test]
+fn a_schedule_goes_on_after_a_clock_that_was_far_ahead_is_corrected() {
+    let mut leader = Leader::of([rule("r", 10)]);
+    leader.run_at(1_000_000, &Outcome::Done);
+    assert!(leader.timetable.start(15 * SECOND).is_empty());
+    assert_eq!(leader.run_at(30, &Outcome::Done), [20, 30]);
+    leader.run_at(40, &Outcome::Done);
+    assert!(leader.progress().passed <= 40 * SECOND);
 }
 
 #[test]

@@ -46,9 +46,8 @@ pub(super) async fn outcome_of(database: &Arc<Database>, run: &Run) -> Outcome {
 async fn supervised(database: &Arc<Database>, run: &Run) -> Result<()> {
     let definition = &run.schedule.definition;
     let session = Arc::new(owner_session(database, definition)?);
-    if definition.kind != ScheduleKind::Backup {
-        session.set("statement_timeout", Some(RUN_TIMEOUT))?;
-    }
+    let timeout = if definition.kind == ScheduleKind::Backup { "0" } else { RUN_TIMEOUT };
+    session.set("statement_timeout", Some(timeout))?;
     let text = format!("{} {}", definition.kind.name(), definition.name);
     let supervision = Supervision::begin(&session, "SCHEDULE", text)?;
     supervision.run(Some(Counted::Queries), task(&session, run)).await
