@@ -23,7 +23,8 @@ pub struct Error {
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    pub(crate) fn new(sqlstate: &'static str, message: impl Into<String>) -> Self {
+    /// Makes an error.
+    pub fn new(sqlstate: &'static str, message: impl Into<String>) -> Self {
         Self { sqlstate, message: message.into(), hint: None, needs_option: false }
     }
 
@@ -52,7 +53,9 @@ impl Error {
         Self { message: format!("{}, line {line}", self.message), ..self }
     }
 
-    pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
+    /// Adds the remedy.
+    #[must_use]
+    pub fn hint(self, hint: impl Into<String>) -> Self {
         Self { hint: Some(hint.into()), ..self }
     }
 }

@@ -14,6 +14,7 @@
 //! | `rows`, `series`            | rows of a table, by column                                   |
 //! | `decoder`, `objects`        | delimited text and JSON to such rows                         |
 //! | `types`, `batches`          | columns and rows of external tables                          |
+//! | `influx`                    | the files of InfluxDB 1.x; line protocol                     |
 //!
 //! Add an option: also touch docs/files.md.
 
@@ -26,6 +27,7 @@ pub mod decoder;
 pub mod encoding;
 mod error;
 mod examine;
+pub mod influx;
 pub mod input;
 mod json;
 pub mod names;

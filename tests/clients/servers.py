@@ -73,15 +73,16 @@ def cnosdb(binary, http_address="127.0.0.1:0"):
 
 
 @contextlib.contextmanager
-def influxdb():
-    """Starts InfluxDB 1.x without usage reporting and yields its URL."""
-    with tempfile.TemporaryDirectory() as folder:
+def influxdb(folder=None, backup_port=0):
+    """Starts InfluxDB 1.x without usage reporting and yields its URL. It keeps its files in `folder`, if one is given."""
+    with contextlib.nullcontext(folder) if folder else tempfile.TemporaryDirectory() as folder:
         settings = {
             "REPORTING_DISABLED": "true",
-            "BIND_ADDRESS": "127.0.0.1:0",
+            "BIND_ADDRESS": f"127.0.0.1:{backup_port}",
             "HTTP_BIND_ADDRESS": "127.0.0.1:0",
             "HTTP_LOG_ENABLED": "false",
             "DATA_QUERY_LOG_ENABLED": "false",
+            "COORDINATOR_WRITE_TIMEOUT": "2m",
             "MONITOR_STORE_ENABLED": "false",
             "META_DIR": f"{folder}/meta",
             "DATA_DIR": f"{folder}/data",

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "tests stop where they do not get what they want")]
 
+mod influx;
+
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;
