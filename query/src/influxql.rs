@@ -4,13 +4,14 @@
 //! | module | holds |
 //! |---|---|
 //! | `select`, `into` | SELECT, and the writing of its rows |
-//! | `policies` | databases and their retention policies |
 //! | `users` | users and their grants |
 //! | `continuous` | continuous queries, which are schedules |
 //! | `measurements` | the tables that a statement names, and the tags of their series |
 //! | `show`, `cardinality` | lists and counts of measurements, series, tags and fields |
 //! | `delete` | DELETE, DROP SERIES, DROP MEASUREMENT |
 //! | `listings` | databases, running queries, shards, diagnostics |
+//!
+//! Databases and their retention policies are defined in `statements/ddl/retention`, which COPY INTO DATABASE uses too.
 //!
 //! Change a statement: also touch docs/influxql.md and tests/clients/influxql_compared.py.
 
@@ -20,7 +21,6 @@ mod delete;
 mod into;
 mod listings;
 mod measurements;
-pub(crate) mod policies;
 mod select;
 mod show;
 mod users;
@@ -38,10 +38,10 @@ use session::Session;
 use sql::statement::definition::Definition;
 use values::error::{Error, Result};
 
-use crate::statements::ddl;
+pub use crate::statements::ddl::retention::write_target;
+use crate::statements::ddl::{self, retention as policies};
 use crate::supervision::Supervision;
 pub use influxql::{Parameters, Series, Statement, Value, Zone, format_time, parse};
-pub use policies::write_target;
 
 /// The result of a statement, as it is computed. A long series may come in several pieces.
 pub type SeriesStream = BoxStream<'static, Result<Series>>;

@@ -5,6 +5,7 @@ pub(crate) mod databases;
 pub(crate) mod ordinary;
 mod primary_key;
 mod restore;
+pub(crate) mod retention;
 pub(crate) mod tables;
 mod tenants;
 pub(crate) mod undecided;

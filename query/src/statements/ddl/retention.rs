@@ -12,7 +12,7 @@ use sql::statement::definition::{Definition, DropSpelling};
 use values::error::{Error, Result};
 use values::interval::DAY_NS;
 
-use super::{define, invalid, listing};
+use crate::statements::ddl;
 use crate::statements::ddl::databases::{bucket_duration_ns, options_of};
 
 const HOUR_NS: i64 = DAY_NS / 24;
@@ -71,7 +71,7 @@ pub async fn write_target(session: &Session, policy: Option<&str>) -> Result<Arc
 }
 
 /// Runs SHOW RETENTION POLICIES.
-pub(super) fn list(session: &Session, name: &str) -> Result<Vec<Series>> {
+pub(crate) fn list(session: &Session, name: &str) -> Result<Vec<Series>> {
     let (database, catalog) = (database(session, name)?, session.catalog());
     let rows = catalog.retention_policies(&database).into_iter().map(|policy| {
         let terms = Terms::of(policy.database);
@@ -83,7 +83,9 @@ pub(super) fn list(session: &Session, name: &str) -> Result<Vec<Series>> {
             Value::Boolean(policy.is_default),
         ]
     });
-    Ok(vec![listing("", &["name", "duration", "shardGroupDuration", "replicaN", "default"], rows)])
+    let columns =
+        ["name", "duration", "shardGroupDuration", "replicaN", "default"].map(str::to_owned).into();
+    Ok(vec![Series { columns, rows: rows.collect(), ..Series::default() }])
 }
 
 /// Runs CREATE DATABASE. The database holds the policy that follows WITH itself.
@@ -97,7 +99,7 @@ pub(crate) async fn create_database(
     let Some(policy) = policy else {
         let (name, options) = (name.to_owned(), Vec::new());
         let create = Definition::CreateDatabase { name, if_not_exists: true, options };
-        return define(session, create).await;
+        return Box::pin(ddl::define(session, &create)).await.map(drop);
     };
     let own = if policy.name.is_empty() { FIRST_POLICY } else { &policy.name };
     check_name(own)?;
@@ -125,12 +127,17 @@ pub(crate) async fn create_database(
 }
 
 /// Runs DROP DATABASE, which drops its policies too.
-pub(super) async fn drop_database(session: &Arc<Session>, name: &str) -> Result<()> {
+pub(crate) async fn drop_database(session: &Arc<Session>, name: &str) -> Result<()> {
     if database(session, name).is_err() {
         return Ok(());
     }
     let (name, spelling) = (name.to_owned(), DropSpelling::Cascade);
-    define(session, Definition::DropDatabase { name, if_exists: true, spelling, after: None }).await
+    Box::pin(ddl::define(
+        session,
+        &Definition::DropDatabase { name, if_exists: true, spelling, after: None },
+    ))
+    .await
+    .map(drop)
 }
 
 /// Runs CREATE RETENTION POLICY. The policy has the other options of its database, such as SHARD.
@@ -168,7 +175,7 @@ pub(crate) async fn create_policy(
 }
 
 /// Runs ALTER RETENTION POLICY.
-pub(super) async fn alter_policy(
+pub(crate) async fn alter_policy(
     session: &Session,
     name: &str,
     policy: &PolicyOptions,
@@ -199,7 +206,7 @@ pub(super) async fn alter_policy(
 }
 
 /// Runs DROP RETENTION POLICY. Of the policy that a database holds itself, the series tables are dropped.
-pub(super) async fn drop_policy(session: &Session, name: &str, policy: &str) -> Result<()> {
+pub(crate) async fn drop_policy(session: &Session, name: &str, policy: &str) -> Result<()> {
     let Ok(holder) = resolve(session, name, Some(policy)) else { return Ok(()) };
     if policy.is_empty() {
         return Ok(());
@@ -318,6 +325,10 @@ fn redefinition(database: &Database, retention: Retention) -> Option<Command> {
         database: name,
         retention,
     })
+}
+
+fn invalid(message: &str) -> Error {
+    Error::new("22023", message)
 }
 
 fn conflict() -> Error {
