@@ -176,7 +176,7 @@ impl Cluster {
                 let database = changes[at].database;
                 match &changes[at].change {
                     RowChange::Write(points) | RowChange::DeleteRows(points)
-                        if missing_bucket(&catalog, database, points).is_some() =>
+                        if missing_bucket(&catalog, database, &points.times).is_some() =>
                     {
                         self.make_missing(database, points).await?;
                     }

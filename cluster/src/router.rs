@@ -6,7 +6,7 @@ use std::sync::Arc;
 use meta::{Bucket, Catalog, ReplicaSet};
 use model::placement::shard_of;
 use model::series_key::hash_bytes;
-use model::{DatabaseId, Points, TableId};
+use model::{DatabaseId, Points, TableId, TimeRange};
 
 use crate::error::{Error, Result};
 
@@ -22,14 +22,15 @@ pub(crate) struct Part {
 pub(crate) fn missing_bucket(
     catalog: &Catalog,
     database: DatabaseId,
-    points: &Points,
+    times: &[i64],
 ) -> Option<i64> {
-    let range = points.time_range();
-    let first = catalog.bucket_of(database, range.min);
-    if first.is_some_and(|bucket| bucket.times.contains(range.max)) {
-        return None;
-    }
-    points.times.iter().copied().find(|time| catalog.bucket_of(database, *time).is_none())
+    let mut known = TimeRange::EMPTY;
+    times.iter().copied().find(|time| {
+        if !known.contains(*time) {
+            known = catalog.bucket_of(database, *time).map_or(TimeRange::EMPTY, |one| one.times);
+        }
+        known.is_empty()
+    })
 }
 
 /// Splits a batch by bucket and shard; every row must have a bucket.

@@ -237,7 +237,7 @@ impl Cluster {
     ) -> Result<Arc<Catalog>> {
         loop {
             let catalog = self.meta.catalog();
-            let Some(time) = missing_bucket(&catalog, database, points) else {
+            let Some(time) = missing_bucket(&catalog, database, &points.times) else {
                 return Ok(catalog);
             };
             let (now, nodes) = (self.clock.now_ns(), Vec::new());
@@ -253,12 +253,12 @@ impl Cluster {
     pub fn make_buckets<'a>(
         &'a self,
         database: DatabaseId,
-        points: &'a Points,
+        times: &'a [i64],
     ) -> BoxFuture<'a, Result<Option<Duration>>> {
         Box::pin(async move {
             loop {
                 let (catalog, now) = (self.meta.catalog(), self.clock.now_ns());
-                let Some(time) = missing_bucket(&catalog, database, points) else {
+                let Some(time) = missing_bucket(&catalog, database, times) else {
                     return Ok(None);
                 };
                 let found = catalog.database_by_id(database);

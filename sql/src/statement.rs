@@ -261,6 +261,17 @@ pub enum CopyIntoWhat {
     Table { table: Vec<String>, columns: Vec<String> },
     /// Into files, the rows of a query.
     Location(Box<Statement>),
+    /// Into a database, from the files of InfluxDB.
+    Database(String),
+    /// Into a file of line protocol, the rows that meet a condition.
+    Lines { of: LinesOf, selection: Option<Box<ast::Expr>> },
+}
+
+/// What is written as line protocol.
+#[derive(Clone, Debug)]
+pub enum LinesOf {
+    Database(String),
+    Table(Vec<String>),
 }
 
 /// What is to be compacted.

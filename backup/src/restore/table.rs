@@ -134,7 +134,7 @@ impl Fetching<'_> {
                 return Ok(());
             }
             for points in &batches {
-                while let Some(pause) = cluster.make_buckets(table.database, points).await? {
+                while let Some(pause) = cluster.make_buckets(table.database, &points.times).await? {
                     tokio::time::sleep(pause).await;
                 }
             }

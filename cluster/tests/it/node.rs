@@ -270,7 +270,7 @@ async fn a_load_of_many_buckets_goes_on_in_the_next_minute_and_leaves_some_to_ot
         points(&days.map(|day| (1, day * DAY, day)).collect::<Vec<_>>())
     };
     let (cluster, load, mut now, mut pauses) = (node.cluster(), days(0..250), 0, 0);
-    while let Some(pause) = cluster.make_buckets(database, &load).await.unwrap() {
+    while let Some(pause) = cluster.make_buckets(database, &load.times).await.unwrap() {
         assert!(pause <= Duration::from_secs(60), "{pause:?}");
         if pauses == 0 {
             cluster.write(database, days(1_000..1_010), Consistency::Quorum).await.unwrap();

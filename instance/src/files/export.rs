@@ -25,7 +25,7 @@ const FILES_MAX: usize = 10_000;
 /// Pieces of a file that may wait to be sent.
 const PIECES_AHEAD: usize = 4;
 
-type Bytestream = BoxStream<'static, datafusion::common::Result<Bytes>>;
+pub type Bytestream = BoxStream<'static, datafusion::common::Result<Bytes>>;
 
 /// A file that is being written.
 struct Writing {
@@ -106,30 +106,27 @@ impl Target {
         let sending = AbortOnDrop(tokio::spawn(send(store, path, bytes)));
         Ok(Writing { rows, bytes: 0, pieces, sending })
     }
-
-    /// Makes files of this machine durable.
-    pub async fn sync(&self, made: &[Path]) -> Result<()> {
-        let Some(folder) = self.location.folder.clone() else { return Ok(()) };
-        let files: Vec<_> = made.iter().map(|path| folder.join(path.as_ref())).collect();
-        let synced = tokio::task::spawn_blocking(move || {
-            for file in files {
-                std::fs::File::open(&file)?.sync_all()?;
-                // The names of the folders that were made on the way too.
-                for above in file.ancestors().skip(1).take_while(|above| above.starts_with(&folder))
-                {
-                    std::fs::File::open(above)?.sync_all()?;
-                }
-            }
-            Ok::<_, std::io::Error>(())
-        });
-        synced
-            .await
-            .map_err(Error::internal)?
-            .map_err(|error| Error::new("58030", error.to_string()))
-    }
 }
 
-async fn send(store: Arc<dyn ObjectStore>, path: Path, bytes: Bytestream) -> Result<Sent> {
+/// Makes files of this machine durable.
+pub async fn sync(location: &Location, made: &[Path]) -> Result<()> {
+    let Some(folder) = location.folder.clone() else { return Ok(()) };
+    let files: Vec<_> = made.iter().map(|path| folder.join(path.as_ref())).collect();
+    let synced = tokio::task::spawn_blocking(move || {
+        for file in files {
+            std::fs::File::open(&file)?.sync_all()?;
+            // The names of the folders that were made on the way too.
+            for above in file.ancestors().skip(1).take_while(|above| above.starts_with(&folder)) {
+                std::fs::File::open(above)?.sync_all()?;
+            }
+        }
+        Ok::<_, std::io::Error>(())
+    });
+    synced.await.map_err(Error::internal)?.map_err(|error| Error::new("58030", error.to_string()))
+}
+
+/// Sends the bytes of a file, which nobody sees until it is completed.
+pub async fn send(store: Arc<dyn ObjectStore>, path: Path, bytes: Bytestream) -> Result<Sent> {
     objects::send(store, path, bytes).await.map_err(|error| match error {
         SendError::Source(error) => error.into(),
         SendError::Store(error) => files_error(error),

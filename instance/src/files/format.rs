@@ -41,16 +41,9 @@ impl FileForm {
         let (mut named, mut reading) = (None, Options::default());
         let mut compression = None;
         for (name, value) in options {
-            let invalid = |wanted: &str| {
-                Error::new("22023", format!("{name} must be {wanted}, not \"{value}\""))
-            };
             match name.as_str() {
                 "type" => named = Some(value.to_ascii_lowercase()),
-                "file_compression_type" => {
-                    let known = FileCompressionType::from_str(value);
-                    let wanted = "'', gzip, bzip2, xz or zstd";
-                    compression = Some(known.map_err(|_| invalid(wanted))?);
-                }
+                "file_compression_type" => compression = Some(compression_of(Some(value), url)?),
                 _ if reading.set(name, value)? => {}
                 _ => {
                     let error =
@@ -76,6 +69,10 @@ impl FileForm {
                 );
             }
             Some("json" | "ndjson" | "jsonl") => FileKind::Text(TextKind::Json),
+            Some("influxdb" | "line_protocol") => {
+                let error = Error::new("22023", "line protocol names its own tables");
+                return Err(error.hint("load it with COPY INTO DATABASE name FROM '…'"));
+            }
             Some(other) => {
                 let message = format!("files of type {other}");
                 return Err(Error::unsupported(message).hint("PARQUET, CSV, JSON, AVRO"));
@@ -158,6 +155,15 @@ impl FileForm {
         };
         format!("{kind}{packed}")
     }
+}
+
+/// Returns the compression that the option `file_compression_type` names, else the one that a file's name tells.
+pub fn compression_of(option: Option<&str>, name: &str) -> Result<FileCompressionType> {
+    let Some(value) = option else { return Ok(by_name(name).1) };
+    FileCompressionType::from_str(value).map_err(|_| {
+        let wanted = "'', gzip, bzip2, xz or zstd";
+        Error::new("22023", format!("file_compression_type must be {wanted}, not \"{value}\""))
+    })
 }
 
 /// Returns what the end of a name says: of what type, and how compressed.

@@ -58,6 +58,17 @@ impl FileBytes {
         form: &FileForm,
         progress: Option<Arc<CopyProgress>>,
     ) -> Result<Self> {
+        let compression = form.compression(file.location.as_ref());
+        Self::open_compressed(location, file, compression, progress).await
+    }
+
+    /// Opens a file whose compression is known.
+    pub async fn open_compressed(
+        location: &Location,
+        file: &ObjectMeta,
+        compression: FileCompressionType,
+        progress: Option<Arc<CopyProgress>>,
+    ) -> Result<Self> {
         let sent = match location.folder {
             Some(_) => match location.store.get(&file.location).await.map_err(files_error)? {
                 GetResult { payload: GetResultPayload::File(handle, _), range, .. } => {
@@ -73,7 +84,7 @@ impl FileBytes {
                 progress.add_bytes(piece.len() as u64);
             }
         });
-        Ok(Self(form.compression(file.location.as_ref()).convert_stream(counted.boxed())?))
+        Ok(Self(compression.convert_stream(counted.boxed())?))
     }
 
     /// Reads as much as is examined.

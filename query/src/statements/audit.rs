@@ -22,7 +22,16 @@ fn told(statement: &Statement) -> Option<String> {
             CopyIntoWhat::Table { table, .. } => {
                 format!("COPY INTO {} FROM {}", dotted(table), quoting::text(&copy.url))
             }
-            CopyIntoWhat::Location(_) => format!("COPY INTO {}", quoting::text(&copy.url)),
+            CopyIntoWhat::Database(name) => {
+                format!(
+                    "COPY INTO DATABASE {} FROM {}",
+                    quoting::name(name),
+                    quoting::text(&copy.url)
+                )
+            }
+            CopyIntoWhat::Location(_) | CopyIntoWhat::Lines { .. } => {
+                format!("COPY INTO {}", quoting::text(&copy.url))
+            }
         },
         Statement::CreateTableAs(table) => {
             format!("CREATE TABLE {} AS {}", dotted(&table.name), table.query)

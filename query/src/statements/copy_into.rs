@@ -1,4 +1,7 @@
-//! COPY INTO, of a table or of a location.
+//! COPY INTO, of a table, a database or a location.
+
+mod influxdb;
+mod lines;
 
 use std::sync::Arc;
 
@@ -13,7 +16,7 @@ use crate::statements::output::{Output, rows};
 use crate::statements::transaction;
 use instance::access::{Need, Object};
 use instance::database::threads::AbortOnDrop;
-use instance::files::export::Target;
+use instance::files::export::{Target, sync};
 use instance::files::format::FileForm;
 use instance::files::location::{files_error, locate};
 use session::Session;
@@ -37,6 +40,10 @@ pub(crate) async fn copy_into(session: &Arc<Session>, copy: &CopyInto) -> Result
                 import(&session, &copy, (table, columns)).await
             }
             CopyIntoWhat::Location(source) => export(&session, &copy, source).await,
+            CopyIntoWhat::Database(name) => Box::pin(influxdb::import(&session, &copy, name)).await,
+            CopyIntoWhat::Lines { of, selection } => {
+                Box::pin(lines::export(&session, &copy, (of, selection.as_deref()))).await
+            }
         }
     };
     AbortOnDrop(threads.spawn(run)).finish().await
@@ -138,7 +145,7 @@ pub(crate) async fn export(
             }
         }
     }
-    target.sync(&made).await?;
+    sync(&target.location, &made).await?;
     let ending = format!(".{}", target.form.ending());
     let replaced = old.iter().filter(|object| {
         object.location.as_ref().ends_with(&ending) && !made.contains(&object.location)
@@ -187,5 +194,8 @@ impl Options {
 
 /// Returns the columns of the statement's rows, if it has any.
 pub(crate) fn columns(copy: &CopyInto) -> Result<Option<SchemaRef>> {
+    if matches!(copy.what, CopyIntoWhat::Database(_) | CopyIntoWhat::Lines { .. }) {
+        return Ok(None);
+    }
     Ok(Options::of(copy)?.is_preview.then(preview::schema))
 }

@@ -128,6 +128,10 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
     views.sort_by_key(|view| view.id);
     lines.extend(views.into_iter().filter_map(|view| view_line(catalog, view)));
     lines.extend(catalog.databases(tenant.id).flat_map(|one| comments::statements(catalog, one)));
+    let schedules = catalog.active_schedules().map(|schedule| &schedule.definition);
+    let rules =
+        schedules.filter(|one| one.tenant == tenant.id && one.kind == meta::ScheduleKind::Rule);
+    lines.extend(rules.filter_map(|rule| rule_line(catalog, rule)));
     for (role, custom) in &tenant.roles {
         let grants = custom.grants.iter().filter_map(|grant| {
             let object = object_name(catalog, grant.object)?;
@@ -154,6 +158,16 @@ fn object_name(catalog: &Catalog, object: GrantObject) -> Option<String> {
             format!("TABLE {}.{}", quoting::name(&database.name), quoting::name(&table.name))
         }
     })
+}
+
+fn rule_line(catalog: &Catalog, rule: &meta::ScheduleDefinition) -> Option<String> {
+    let database = quoting::name(&catalog.database_by_id(rule.database?)?.name);
+    let (name, every) = (quoting::name(&rule.name), exact(Span::Ns(rule.every_ns)));
+    let mut line = format!("CREATE RULE IF NOT EXISTS {database}.{name} EVERY '{every}'");
+    if rule.delay_ns > 0 {
+        put(&mut line, format_args!(" DELAY '{}'", exact(Span::Ns(rule.delay_ns))));
+    }
+    Some(format!("{line} AS PROMQL {}", quoting::text(&rule.text)))
 }
 
 fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String>) {

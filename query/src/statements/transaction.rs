@@ -86,7 +86,7 @@ fn commits_by_itself(session: &Session, statement: &Statement) -> bool {
     match statement {
         Statement::Compact(_) | Statement::Nodes(_) | Statement::DiscardAll => true,
         Statement::Backup(backup) => !backup.action.only_reads(),
-        Statement::CopyInto(copy) => matches!(copy.what, CopyIntoWhat::Location(_)),
+        Statement::CopyInto(copy) => !matches!(copy.what, CopyIntoWhat::Table { .. }),
         Statement::Definition(definition) => match definition.as_ref() {
             Definition::AlterDatabase { .. }
             | Definition::DropDatabase { .. }

@@ -3,6 +3,7 @@
 
 mod batch;
 mod columns;
+mod load;
 mod tag_set;
 
 use std::sync::Arc;
@@ -17,8 +18,9 @@ use values::error::{Error, Result};
 use crate::state::Session;
 use crate::write::defaults::Defaults;
 use crate::write::points::{Target, admit, consistency_of, count, oldest_kept, size, too_old};
-pub use batch::RowBatch;
+pub use batch::{RowBatch, sent_name};
 use instance::database::usage::Counted;
+pub use load::Load;
 pub use tag_set::TagSet;
 
 /// How often the rows of one batch are halved, at most, to find those that are refused.

@@ -1,6 +1,7 @@
 //! Buckets for statements that load many rows. A database gets a limited number of new ones within a minute, which protects it
 //! from rows with wrong times; such a statement waits for more.
 
+use std::sync::Weak;
 use std::sync::atomic::Ordering;
 
 use execution::storage_error::storage_error;
@@ -9,6 +10,7 @@ use values::error::Result;
 
 use crate::write::points::Target;
 use instance::database::Database;
+use instance::database::running::Running;
 
 /// Makes the buckets that rows need, before any of them is stored.
 ///
@@ -19,30 +21,37 @@ pub(crate) async fn make_buckets(
     target: &Target,
     points: &[Points],
 ) -> Result<()> {
-    let running = target.intake.running.upgrade();
-    for points in points.iter().filter(|points| points.rows() > 0) {
-        loop {
-            let made = database.cluster().make_buckets(target.database.id, points).await;
-            let Some(pause) = made.map_err(storage_error)? else { break };
-            let seconds = pause.as_secs();
-            tracing::info!(
-                database = target.database.name,
-                seconds,
-                "a load waits for new buckets"
-            );
-            let pause = tokio::time::sleep(pause);
-            let Some(running) = &running else {
-                pause.await;
-                continue;
-            };
-            running.waits.store(true, Ordering::Release);
-            tokio::select! {
-                () = pause => {}
-                () = running.token.cancelled() => {}
-            }
-            running.waits.store(false, Ordering::Release);
-            running.check()?;
+    for points in points {
+        wait_for_buckets(database, &target.database, &points.times, &target.intake.running).await?;
+    }
+    Ok(())
+}
+
+/// Makes the buckets of some times in one database.
+pub(crate) async fn wait_for_buckets(
+    database: &Database,
+    of: &meta::Database,
+    times: &[i64],
+    running: &Weak<Running>,
+) -> Result<()> {
+    let running = running.upgrade();
+    while let Some(pause) =
+        database.cluster().make_buckets(of.id, times).await.map_err(storage_error)?
+    {
+        let seconds = pause.as_secs();
+        tracing::info!(database = of.name, seconds, "a load waits for new buckets");
+        let pause = tokio::time::sleep(pause);
+        let Some(running) = &running else {
+            pause.await;
+            continue;
+        };
+        running.waits.store(true, Ordering::Release);
+        tokio::select! {
+            () = pause => {}
+            () = running.token.cancelled() => {}
         }
+        running.waits.store(false, Ordering::Release);
+        running.check()?;
     }
     Ok(())
 }

@@ -1,33 +1,31 @@
 //! Reads COPY INTO.
 
+use datafusion::sql::sqlparser::ast::SetExpr;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use values::error::Error;
 
-use crate::ast::{of_query, select_all};
-use crate::parser::{Parsed, expect, name, object_name, skip, word};
-use crate::statement::{CopyInto, CopyIntoWhat, FileOptions, Statement};
+use crate::ast::{all_rows, of_query};
+use crate::parser::{Parsed, expect, name, object_name, skip, take, word};
+use crate::statement::{CopyInto, CopyIntoWhat, FileOptions, LinesOf, Statement};
 
-/// Reads `COPY INTO table [(columns)] FROM 'url' …` and `COPY INTO 'url' FROM table | (query) …`.
+/// The words that may follow the name of a table.
+const AFTER_TABLE: [&str; 6] =
+    ["FROM", "WHERE", "CONNECTION", "FILE_FORMAT", "COPY_OPTIONS", "WITH"];
+
+/// Reads `COPY INTO table [(columns)] | DATABASE name FROM 'url' …` and
+/// `COPY INTO 'url' FROM (query) | table [WHERE …] | DATABASE name [WHERE …] …`.
 pub(super) fn copy_into(p: &mut Parser<'_>) -> Parsed<Statement> {
     p.advance_token();
     p.advance_token();
     let (url, what) = if matches!(p.peek_token_ref().token, Token::SingleQuotedString(_)) {
         let url = p.parse_literal_string()?;
         expect(p, "FROM")?;
-        (url, CopyIntoWhat::Location(Box::new(source(p)?)))
+        (url, source(p)?)
     } else {
-        let table = object_name(p)?;
-        let mut columns = Vec::new();
-        if p.consume_token(&Token::LParen) {
-            columns.push(name(p)?);
-            while p.consume_token(&Token::Comma) {
-                columns.push(name(p)?);
-            }
-            p.expect_token(&Token::RParen)?;
-        }
+        let target = target(p)?;
         expect(p, "FROM")?;
-        (p.parse_literal_string()?, CopyIntoWhat::Table { table, columns })
+        (p.parse_literal_string()?, target)
     };
     let mut copy =
         CopyInto { url, what, connection: Vec::new(), format: Vec::new(), options: Vec::new() };
@@ -37,7 +35,7 @@ pub(super) fn copy_into(p: &mut Parser<'_>) -> Parsed<Statement> {
             "CONNECTION" => &mut copy.connection,
             "FILE_FORMAT" => &mut copy.format,
             "COPY_OPTIONS" | "WITH" => &mut copy.options,
-            _ => return Ok(Statement::CopyInto(Box::new(copy))),
+            _ => return Ok(Statement::CopyInto(Box::new(by_format(copy)?))),
         };
         if !options.is_empty() {
             return Err(Error::syntax(format!("{clause} is given twice")).into());
@@ -48,14 +46,69 @@ pub(super) fn copy_into(p: &mut Parser<'_>) -> Parsed<Statement> {
     }
 }
 
-fn source(p: &mut Parser<'_>) -> Parsed<Statement> {
+/// Reads `DATABASE name`, unless `database` is the name of a table.
+fn database(p: &mut Parser<'_>) -> Parsed<Option<String>> {
+    let has_name = matches!(p.peek_nth_token_ref(1).token, Token::Word(_))
+        && !AFTER_TABLE.contains(&word(p, 1).as_str());
+    (has_name && take(p, "DATABASE")).then(|| name(p)).transpose()
+}
+
+fn target(p: &mut Parser<'_>) -> Parsed<CopyIntoWhat> {
+    if let Some(database) = database(p)? {
+        return Ok(CopyIntoWhat::Database(database));
+    }
+    let table = object_name(p)?;
+    let mut columns = Vec::new();
+    if p.consume_token(&Token::LParen) {
+        columns.push(name(p)?);
+        while p.consume_token(&Token::Comma) {
+            columns.push(name(p)?);
+        }
+        p.expect_token(&Token::RParen)?;
+    }
+    Ok(CopyIntoWhat::Table { table, columns })
+}
+
+/// Reads what is exported. A table counts as written as line protocol until the format is known.
+fn source(p: &mut Parser<'_>) -> Parsed<CopyIntoWhat> {
     if p.consume_token(&Token::LParen) {
         let query = p.parse_query()?;
         p.expect_token(&Token::RParen)?;
-        return Ok(of_query(query));
+        return Ok(CopyIntoWhat::Location(Box::new(of_query(query))));
     }
-    let table = object_name(p)?;
-    select_all(&table).ok_or_else(|| Error::syntax("a table is expected").into())
+    let of = match database(p)? {
+        Some(database) => LinesOf::Database(database),
+        None => LinesOf::Table(object_name(p)?),
+    };
+    let selection = take(p, "WHERE").then(|| p.parse_expr()).transpose()?;
+    Ok(CopyIntoWhat::Lines { of, selection: selection.map(Box::new) })
+}
+
+/// Checks that what is exported suits the format, and turns a table into a query for formats other than line protocol.
+fn by_format(mut copy: CopyInto) -> Parsed<CopyInto> {
+    let is_lines = copy.format.iter().chain(&copy.options).any(|(name, value)| {
+        name == "type"
+            && ["influxdb", "line_protocol"].contains(&value.to_ascii_lowercase().as_str())
+    });
+    match (&copy.what, is_lines) {
+        (CopyIntoWhat::Location(_), true) => {
+            let hint = "write FROM table WHERE …, or FROM DATABASE name WHERE …";
+            return Err(Error::unsupported("line protocol of a query").hint(hint).into());
+        }
+        (CopyIntoWhat::Lines { of: LinesOf::Database(_), .. }, false) => {
+            let error = Error::new("22023", "a whole database is written as line protocol only");
+            return Err(error.hint("FILE_FORMAT = (type = 'INFLUXDB' | 'LINE_PROTOCOL')").into());
+        }
+        (CopyIntoWhat::Lines { of: LinesOf::Table(table), selection }, false) => {
+            let mut query = all_rows(table).ok_or_else(|| Error::syntax("a table is expected"))?;
+            if let SetExpr::Select(select) = query.body.as_mut() {
+                select.selection = selection.as_deref().cloned();
+            }
+            copy.what = CopyIntoWhat::Location(Box::new(of_query(query)));
+        }
+        _ => {}
+    }
+    Ok(copy)
 }
 
 /// Reads `(name = value, …)`; a name alone means true.

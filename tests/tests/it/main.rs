@@ -33,6 +33,7 @@ mod kill9;
 mod linear;
 mod manual;
 mod memory;
+mod moving;
 mod nodes;
 mod power_cut;
 mod primary_key;

@@ -102,10 +102,15 @@ pub(super) fn column_name(
     }
 }
 
-/// Returns the name that senders have for a tag: the inverse of [`column_name`].
-fn sent_name<'a>(table: &TableSchema, tag: &'a Column) -> &'a str {
-    let is_no_tag = |name: &&str| table.tags().all(|other| other.name != *name);
-    tag.name.strip_suffix(TAG_SUFFIX).filter(is_no_tag).unwrap_or(&tag.name)
+/// Returns the name that senders have for a tag or field, without the suffix that it got to be unique.
+pub fn sent_name<'a>(table: &TableSchema, column: &'a Column) -> &'a str {
+    let is_tag = |column: &Column| column.kind == ColumnKind::Tag;
+    let is_free = |name: &&str| {
+        let other = table.column(name).filter(|other| other.kind != ColumnKind::Time);
+        other.is_none_or(|other| is_tag(other) != is_tag(column))
+    };
+    let suffix = if is_tag(column) { TAG_SUFFIX } else { FIELD_SUFFIX };
+    column.name.strip_suffix(suffix).filter(is_free).unwrap_or(&column.name)
 }
 
 pub(super) fn value_type(data_type: &DataType) -> Result<ValueType> {

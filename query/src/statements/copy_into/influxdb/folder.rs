@@ -1,0 +1,210 @@
+//! Finds the shards and the `meta.db` of an InfluxDB at a location, and reads those of one database.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures::TryStreamExt;
+use influxql::PolicyOptions;
+use instance::database::running::CopyProgress;
+use instance::files::location::{files_error, locate};
+use intake::influx::{
+    self, File, Joiner, Shard, Source, read_meta, read_shard, shard_file, shards,
+};
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
+use objects::Location;
+use session::Session;
+use session::state::notice::Notice;
+use sql::statement::CopyInto;
+use tokio::runtime::Handle;
+use values::error::{Error, Result};
+
+use super::{Message, NAMED_MAX, Outbox, Reader, Request, policy_named};
+
+/// The most files of shards.
+const FILES_MAX: usize = 500_000;
+const META_DB: &str = "meta.db";
+
+/// The files of an installation, of one of its databases, or of one policy.
+pub(super) struct Folder {
+    store: Arc<dyn ObjectStore>,
+    files: Vec<File>,
+    meta: Option<File>,
+    /// The database and the policy, as far as the location is their folder.
+    named: Vec<String>,
+}
+
+impl Folder {
+    /// Returns `None` if the location has no file of InfluxDB.
+    pub(super) async fn find(
+        session: &Session,
+        copy: &CopyInto,
+        location: &Location,
+    ) -> Result<Option<Self>> {
+        let store = Arc::clone(&location.store);
+        let mut folder = Self { store, files: Vec::new(), meta: None, named: Vec::new() };
+        folder.list(&location.path).await?;
+        let Some(first) = folder.files.first().map(|file| file.path.clone()) else {
+            return Ok(folder.meta.is_some().then_some(folder));
+        };
+        // A path ends in `data/database/policy/shard/file`; the location may reach into that.
+        let (parts, depth): (Vec<&str>, _) =
+            (first.split('/').collect(), location.path.parts().count());
+        let Some(database) = parts.len().checked_sub(4) else { return Ok(Some(folder)) };
+        let below = parts.get(database..depth).unwrap_or_default();
+        folder.named = below.iter().take(2).map(|name| (*name).to_owned()).collect();
+        if folder.meta.is_some() || depth < database || parts[..database].last() != Some(&"data") {
+            return Ok(Some(folder));
+        }
+        let mut root: Vec<&str> = copy.url.trim_end_matches('/').split('/').collect();
+        root.truncate(root.len().saturating_sub(below.len() + 1));
+        for sibling in [[&root, &["wal"][..], below].concat(), [&root, &["meta"][..]].concat()] {
+            let url = sibling.join("/");
+            match locate(session.database(), session.identity(), &url, &copy.connection).await {
+                Ok(sibling) => folder.list(&sibling.path).await?,
+                // The warnings about missing files tell the user.
+                Err(error) => tracing::debug!(%error, url, "a folder of InfluxDB is not allowed"),
+            }
+        }
+        Ok(Some(folder))
+    }
+
+    async fn list(&mut self, place: &Path) -> Result<()> {
+        let mut listed = self.store.list(Some(place));
+        while let Some(ObjectMeta { location, size, .. }) =
+            listed.try_next().await.map_err(files_error)?
+        {
+            let file = File { path: location.to_string(), size_bytes: size };
+            if location.filename() == Some(META_DB) {
+                if self.meta.replace(file).is_some() {
+                    let error = Error::new("22023", "the location has several files meta.db");
+                    return Err(error.hint("name the folder of one installation"));
+                }
+            } else if shard_file(&file.path).is_some() {
+                self.files.push(file);
+            }
+            if self.files.len() > FILES_MAX {
+                let error = Error::new("54000", format!("there are more than {FILES_MAX} files"));
+                return Err(error.hint("load the folders of the retention policies one by one"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn reader(
+        self,
+        session: &Session,
+        request: &Request,
+    ) -> Result<(Reader, Arc<CopyProgress>)> {
+        let Self { store, files, meta, named } = self;
+        let mut request = request.clone();
+        request.database = request.database.or(named.first().cloned());
+        request.policy = request.policy.or(named.get(1).cloned());
+        let shards = shards(files)?;
+        let wanted = request.choose(shards.iter().map(|shard| shard.database.as_str())).ok();
+        let wanted = shards.iter().filter(|shard| Some(&shard.database) == wanted.as_ref());
+        let progress =
+            session.begin_copy(("COPY FROM", "FILE"), wanted.map(Shard::size_bytes).sum());
+        let (counted, runtime) = (Arc::clone(&progress), Handle::current());
+        let read = move |outbox: &Outbox| {
+            let source = |file: &File, range: Range<u64>| {
+                outbox.check_open()?;
+                // This is a blocking thread: it may wait for the runtime.
+                runtime.block_on(read_range(&*store, file, range))
+            };
+            let databases = meta.map(|meta| read_meta(&source, &meta)).transpose()?;
+            let shards = plan(&request, shards, databases.as_deref(), outbox)?;
+            Ok(read_shards(&source, &shards, &counted, outbox)?)
+        };
+        Ok((Box::new(read), progress))
+    }
+}
+
+async fn read_range(
+    store: &dyn ObjectStore,
+    file: &File,
+    range: Range<u64>,
+) -> intake::Result<Vec<u8>> {
+    let read = async { store.get_range(&Path::parse(&file.path)?, range).await };
+    read.await.map(Vec::from).map_err(|error| {
+        let error = files_error(error);
+        let message = format!("file \"{}\": {}", file.path, error.message);
+        intake::Error::new(error.sqlstate, message).hint("InfluxDB must be stopped")
+    })
+}
+
+/// Announces the policies of the database that is asked for. Returns its shards, newest first: where the type of
+/// a field has changed, the column gets the type that senders write now.
+fn plan(
+    request: &Request,
+    mut shards: Vec<Shard>,
+    databases: Option<&[influx::Database]>,
+    outbox: &Outbox,
+) -> Result<Vec<Shard>> {
+    let defined = databases.unwrap_or_default().iter().map(|database| database.name.as_str());
+    let name = request.choose(defined.chain(shards.iter().map(|shard| shard.database.as_str())))?;
+    shards.retain(|shard| {
+        shard.database == name && request.policy.as_ref().is_none_or(|one| *one == shard.policy)
+    });
+    if shards.iter().all(|shard| shard.wal.is_empty()) && !shards.is_empty() {
+        outbox.warn(
+            "no WAL was found: rows that InfluxDB had not yet flushed are missing".to_owned(),
+        )?;
+    }
+    let Some(database) = databases.unwrap_or_default().iter().find(|one| one.name == name) else {
+        let mut policies: Vec<_> = shards.iter().map(|shard| policy_named(&shard.policy)).collect();
+        policies.dedup();
+        policies.iter_mut().for_each(|policy| policy.default = policy.name == meta::FIRST_POLICY);
+        let policies = request.select(policies)?;
+        outbox.warn(
+            "no meta.db describes these files: new retention policies keep rows for ever"
+                .to_owned(),
+        )?;
+        outbox.send(Message::Policies(policies))?;
+        shards.sort_by_key(|shard| Reverse(shard.id));
+        return Ok(shards);
+    };
+    let policies = database.policies.iter().map(|policy| PolicyOptions {
+        duration: Some(policy.duration_ns),
+        shard_duration: Some(policy.shard_duration_ns),
+        default: policy.name == database.default_policy,
+        ..policy_named(&policy.name)
+    });
+    outbox.send(Message::Policies(request.select(policies.collect())?))?;
+    let starts: HashMap<u64, i64> =
+        database.policies.iter().flat_map(|policy| &policy.shards).copied().collect();
+    let (mut shards, deleted): (Vec<_>, Vec<_>) =
+        shards.into_iter().partition(|shard| starts.contains_key(&shard.id));
+    if !deleted.is_empty() {
+        let ids: Vec<_> =
+            deleted.iter().take(NAMED_MAX).map(|shard| shard.id.to_string()).collect();
+        let (count, ids) = (deleted.len(), ids.join(", "));
+        outbox.warn(format!("{count} shards that meta.db does not list are ignored: {ids}"))?;
+    }
+    for statement in &database.continuous_queries {
+        let message = format!("a continuous query is not copied; send it to /query: {statement}");
+        outbox.send(Message::Notice(Notice::plain(message)))?;
+    }
+    shards.sort_by_key(|shard| Reverse(starts.get(&shard.id).copied()));
+    Ok(shards)
+}
+
+fn read_shards(
+    source: Source<'_>,
+    shards: &[Shard],
+    progress: &CopyProgress,
+    outbox: &Outbox,
+) -> intake::Result<()> {
+    let mut remarks = influx::Remarks::default();
+    for shard in shards {
+        let mut hand_over = |batches| outbox.send(Message::Rows(shard.policy.clone(), batches));
+        let mut joiner = Joiner::new(&mut hand_over);
+        joiner.remarks = remarks;
+        read_shard(source, shard, &mut joiner)?;
+        remarks = joiner.remarks;
+        progress.add_bytes(shard.size_bytes());
+    }
+    outbox.tell(&remarks)
+}
