@@ -1,7 +1,7 @@
 //! `\h`: statements and how they are written.
 
 /// Statements by their first words, sorted, and their syntax.
-pub(crate) const STATEMENTS: [(&str, &str); 55] = [
+pub(crate) const STATEMENTS: [(&str, &str); 57] = [
     (
         "ALTER DATABASE",
         "ALTER DATABASE name SET TTL | SHARD | VNODE_DURATION | REPLICA | STRICT_WRITE | MAX_MEMCACHE_SIZE | WAL_MAX_FILE_SIZE | PLACEMENT_POLICY value",
@@ -32,7 +32,11 @@ pub(crate) const STATEMENTS: [(&str, &str); 55] = [
     ),
     (
         "COPY INTO",
-        "COPY INTO t FROM 'location' | COPY INTO 'location' FROM t | (query) [CONNECTION = (…)] [FILE_FORMAT = (TYPE = 'PARQUET' | 'CSV' | 'JSON' …)]",
+        "COPY INTO t FROM 'location' | COPY INTO 'location' FROM t | (query) [CONNECTION = (…)] [FILE_FORMAT = (TYPE = 'PARQUET' | 'CSV' | 'JSON' | 'LINE_PROTOCOL' …)]",
+    ),
+    (
+        "COPY INTO DATABASE",
+        "COPY INTO DATABASE name FROM 'location' [FILE_FORMAT = (TYPE = 'INFLUXDB', DATABASE = 'name')]",
     ),
     ("COPY VNODE", "COPY VNODE v TO NODE n"),
     (
@@ -49,6 +53,10 @@ pub(crate) const STATEMENTS: [(&str, &str); 55] = [
         "CREATE PLACEMENT POLICY [IF NOT EXISTS] name WITH rule simple | rack_aware | dc_aware [dc 'name,…'] [rack 'name,…']",
     ),
     ("CREATE ROLE", "CREATE ROLE [IF NOT EXISTS] r [INHERIT owner | member]"),
+    (
+        "CREATE RULE",
+        "CREATE RULE [IF NOT EXISTS] name EVERY '1m' [DELAY '15s'] AS PROMQL 'expression'",
+    ),
     ("CREATE SEQUENCE", "CREATE SEQUENCE [IF NOT EXISTS] s [START n] [INCREMENT n] [OWNED BY t.c]"),
     (
         "CREATE TABLE",
@@ -70,7 +78,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 55] = [
     ("DISCARD", "DISCARD ALL | PLANS | SEQUENCES | TEMP"),
     (
         "DROP",
-        "DROP TABLE | VIEW | INDEX | SEQUENCE | DATABASE | TENANT | USER | ROLE [IF EXISTS] name [AFTER '7d']",
+        "DROP TABLE | VIEW | INDEX | SEQUENCE | DATABASE | TENANT | USER | ROLE | RULE | SCHEDULE [IF EXISTS] name [AFTER '7d']",
     ),
     ("DROP BACKUP", "DROP BACKUP [IF EXISTS] 'name' FROM 'store'"),
     ("DROP PLACEMENT POLICY", "DROP PLACEMENT POLICY [IF EXISTS] name"),
@@ -101,7 +109,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 55] = [
     ("SET", "SET name = value; SHOW name; RESET name"),
     (
         "SHOW",
-        "SHOW DATABASES | TABLES | TENANTS | USERS | QUERIES | NODES | REPLICAS | VNODES | COMPACTIONS | JOBS | BACKUPS FROM 'store' | PLACEMENT POLICIES | SERIES … | TAG VALUES … | TAG KEYS | FIELD KEYS | DDL | name",
+        "SHOW DATABASES | TABLES | TENANTS | USERS | QUERIES | NODES | REPLICAS | VNODES | COMPACTIONS | JOBS | SCHEDULES | BACKUPS FROM 'store' | PLACEMENT POLICIES | SERIES … | TAG VALUES … | TAG KEYS | FIELD KEYS | DDL | name",
     ),
     ("TRUNCATE", "TRUNCATE t"),
     ("TRUNCATE SHARDS", "TRUNCATE SHARDS [OF DATABASE name]"),
