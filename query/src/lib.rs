@@ -9,8 +9,8 @@
 //! |---------------|--------------------------------------------------------------------------------|
 //! | `schedules`   | running recording rules, continuous queries and regular backups when they are due |
 //! | `influxql`    | the statements of InfluxQL                                                     |
-//! | `promql`      | the requests of PromQL                                                         |
 //! | `statements`  | running and preparing a statement of SQL, and a file for each that is no query |
+//! | `promql`      | the requests of PromQL                                                         |
 //! | `supervision` | listing, counting, limits and cancelling, for statements of any language       |
 //!
 //! Planning and writing are in the crate `session`, what sessions share in `instance`. Text becomes a statement in `sql`.

@@ -2,6 +2,7 @@
 //!
 //! Without schedules the task waits for a change of the catalog and does nothing else.
 
+mod rules;
 mod tasks;
 
 use std::collections::HashMap;

@@ -18,14 +18,9 @@ const RUN_TIMEOUT: &str = "1h";
 
 /// Does the work of a run.
 fn task<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>> {
-    let kind = run.schedule.definition.kind;
-    let unsupported =
-        async move { Err(Error::unsupported(format!("a scheduled {}", kind.name()))) };
-    match kind {
-        ScheduleKind::Rule => unsupported.boxed(),
-
+    match run.schedule.definition.kind {
+        ScheduleKind::Rule => super::rules::run(session, run).boxed(),
         ScheduleKind::ContinuousQuery => crate::influxql::continuous::run(session, run).boxed(),
-
         ScheduleKind::Backup => {
             crate::statements::backups::scheduled::run(session, &run.schedule).boxed()
         }

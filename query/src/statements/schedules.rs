@@ -51,6 +51,7 @@ async fn create_rule(session: &Session, rule: &NewRule) -> Result<Output> {
     {
         return Ok(skip(session, "rule", name, "already exists", TAG));
     }
+    crate::promql::check(&rule.expression)?;
     let definition = ScheduleDefinition {
         name: name.to_owned(),
         tenant: who.tenant,

@@ -42,6 +42,7 @@ mod promql;
 mod random_queries;
 mod reads;
 mod released;
+mod schedules;
 mod secrets;
 mod stages;
 mod start;

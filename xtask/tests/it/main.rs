@@ -186,7 +186,7 @@ fn folders_of_session_name_lower_folders_only() {
 
 #[test]
 fn folders_of_query_name_lower_folders_only() {
-    check_layers("query/src", &["supervision", "statements", "promql", "influxql", "schedules"]);
+    check_layers("query/src", &["supervision", "promql", "statements", "influxql", "schedules"]);
 }
 
 /// Checks that each file names only its own folder and those before it.

@@ -1,0 +1,68 @@
+//! Recording rules: the result of a PromQL expression becomes samples of a metric, as if remote write had sent them.
+//!
+//! A run keeps no state. It finds the series that have vanished by reading the metric itself.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, Float64Array};
+use meta::{Run, ScheduleDefinition};
+use session::Session;
+use session::write::lines::{RowBatch, TagSet};
+use values::error::{Error, Result};
+
+use crate::promql::{NAME, VALUE, instant, tag_of};
+
+const MS_NS: i64 = 1_000_000;
+
+type Tags = Vec<(String, String)>;
+
+pub(super) async fn run(session: &Session, run: &Run) -> Result<()> {
+    let (rule, due_ms) = (&run.schedule.definition, run.due.div_euclid(MS_NS));
+    let (mut series, mut values, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for (labels, value) in instant(session, &rule.text, due_ms).await? {
+        let tags = tags_of(labels.iter());
+        if !seen.insert(tags.clone()) {
+            let message =
+                "vector contains metrics with the same labelset after applying rule labels";
+            return Err(Error::new("21000", message));
+        }
+        series.push(tags);
+        values.push(Some(value));
+    }
+    // NULL is a staleness marker.
+    series.extend(
+        recorded(session, rule, due_ms).await?.into_iter().filter(|one| !seen.contains(one)),
+    );
+    values.resize(series.len(), None);
+    if series.is_empty() {
+        return Ok(());
+    }
+    let batch = RowBatch {
+        table: rule.name.clone(),
+        row_series: (0..series.len() as u32).collect(),
+        times: vec![due_ms * MS_NS; series.len()],
+        fields: vec![(VALUE.to_owned(), Arc::new(Float64Array::from(values)) as ArrayRef)],
+        series: series.iter().map(|tags| TagSet::new(tags)).collect(),
+    };
+    let written = session.write_batches(&[batch]).await?;
+    written.refused.into_iter().next().map_or(Ok(()), |(_, error)| Err(error))
+}
+
+/// Returns the series of a rule's metric that a query would still see, if their last sample is from one of its runs.
+/// Others may write the same metric.
+async fn recorded(session: &Session, rule: &ScheduleDefinition, due_ms: i64) -> Result<Vec<Tags>> {
+    let name = serde_json::Value::from(rule.name.as_str());
+    let found = instant(session, &format!("timestamp({{__name__={name}}})"), due_ms).await?;
+    let is_of_run = |seconds: f64| {
+        let time = ((seconds * 1e3).round() as i64).saturating_mul(MS_NS);
+        rule.due_after(time.saturating_sub(1)).saturating_sub(time) < MS_NS
+    };
+    let of_runs = found.iter().filter(|(_, seconds)| is_of_run(*seconds));
+    Ok(of_runs.map(|(labels, _)| tags_of(labels.iter())).collect())
+}
+
+fn tags_of<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>) -> Tags {
+    let labels = labels.filter(|(name, value)| *name != NAME && !value.is_empty());
+    labels.map(|(name, value)| (tag_of(name.to_owned()), value.to_owned())).collect()
+}

@@ -1,0 +1,108 @@
+//! Recording rules on real nodes. A library that they load sets their clocks ahead by a minute for each byte of `FLAG`.
+
+use std::time::{Duration, Instant};
+
+use tokio_postgres::Client;
+
+use crate::nodes::{Nodes, lines};
+
+const CLOCK: &str = "#define _GNU_SOURCE\n#include <stdlib.h>\n#include <sys/stat.h>\n#include <sys/syscall.h>\n\
+    #include <time.h>\n#include <unistd.h>\n\
+    int clock_gettime(clockid_t clock, struct timespec *time) {\n\
+    struct stat flag; int failed = syscall(SYS_clock_gettime, clock, time);\n\
+    if (!failed && clock == CLOCK_REALTIME && !stat(getenv(\"FLAG\"), &flag)) time->tv_sec += 60 * flag.st_size;\n\
+    return failed; }\n";
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn set_ahead(nodes: &Nodes, count: usize, minutes: u64) {
+    for node in 0..count {
+        let flag = std::fs::File::options().create(true).append(true).open(nodes.flag(node));
+        flag.unwrap().set_len(minutes).unwrap();
+    }
+}
+
+/// Asks until an answer has a cell that begins with `wanted`.
+async fn wait_for(client: &Client, sql: &str, wanted: &str) {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let answer = client.simple_query(sql).await;
+        let is_there = answer.iter().flatten().any(|message| match message {
+            tokio_postgres::SimpleQueryMessage::Row(row) => {
+                (0..row.len()).any(|at| row.get(at).is_some_and(|cell| cell.starts_with(wanted)))
+            }
+            _ => false,
+        });
+        if is_there {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{sql}: {answer:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_records_its_series_and_marks_those_that_vanish() {
+    let nodes = Nodes::start_preloaded(1, CLOCK);
+    let client = nodes.client(0).await;
+    for sql in [
+        "CREATE TABLE up (value DOUBLE, TAGS(job, instance))",
+        // The instance of job b stops after two minutes.
+        "INSERT INTO up (time, job, instance, value) \
+         SELECT now() + make_interval(mins => n), job, instance, CASE WHEN job = 'a' OR n < 2 THEN 1 END \
+         FROM generate_series(-1, 9) AS g(n), (VALUES ('a', '1'), ('a', '2'), ('b', '3')) AS v(job, instance)",
+        "CREATE TABLE \"job:up\" (value DOUBLE, TAGS(job))",
+        "INSERT INTO \"job:up\" (time, job, value) VALUES (date_trunc('minute', now()) + INTERVAL '7 ms', 'foreign', 9)",
+        "CREATE RULE \"job:up\" EVERY '1m' AS PROMQL 'sum by (job) (up)'",
+    ] {
+        lines(&client, sql).await;
+    }
+    set_ahead(&nodes, 1, 6);
+    wait_for(&client, "SELECT count(*) >= 6 FROM \"job:up\" WHERE job = 'a'", "t").await;
+    let summary = "SELECT job, min(value), max(value), count(*) - count(value), \
+        max(time) = max(time) FILTER (WHERE value IS NULL) FROM \"job:up\" GROUP BY job ORDER BY job";
+    let summary = lines(
+        &client,
+        &format!("SELECT concat_ws(' ', a, b, c, d, e::text) FROM ({summary}) AS s(a, b, c, d, e)"),
+    )
+    .await;
+    assert_eq!(summary.concat(), ["a 2 2 0", "b 1 1 1 true", "foreign 9 9 0"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_runs_with_the_rights_that_its_owner_has_now() {
+    let nodes = Nodes::start_preloaded(1, CLOCK);
+    let client = nodes.client(0).await;
+    lines(&client, "CREATE USER ann; CREATE ROLE ruler; GRANT ALL ON DATABASE public TO ruler")
+        .await;
+    lines(&client, "ALTER TENANT cnosdb ADD USER ann AS ruler").await;
+    let url = format!("host=127.0.0.1 port={} user=ann dbname=cnosdb", nodes.port(0));
+    let (ann, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
+    tokio::spawn(connection);
+    lines(&ann, "CREATE RULE one EVERY '1m' AS PROMQL '1'").await;
+    assert!(client.simple_query("DROP USER ann").await.is_err());
+    lines(&client, "REVOKE ALL ON DATABASE public FROM ruler").await;
+    set_ahead(&nodes, 1, 1);
+    wait_for(&client, "SHOW SCHEDULES", "42501").await;
+    assert!(lines(&ann, "SHOW SCHEDULES").await.is_empty());
+    lines(&client, "GRANT ALL ON DATABASE public TO ruler").await;
+    set_ahead(&nodes, 1, 2);
+    wait_for(&client, "SELECT value FROM one", "1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_run_is_lost_while_each_of_three_nodes_is_killed() {
+    let mut nodes = Nodes::start_preloaded(3, CLOCK);
+    let client = nodes.client(0).await;
+    lines(&client, "CREATE DATABASE d WITH REPLICA 3").await;
+    lines(&client, "CREATE RULE d.tick EVERY '1m' AS PROMQL 'time()'").await;
+    for node in 0..3 {
+        let client = nodes.client((node + 1) % 3).await;
+        let runs = 5 * (node as u64 + 1);
+        nodes.kill(node);
+        set_ahead(&nodes, 3, runs);
+        wait_for(&client, &format!("SELECT count(*) >= {runs} FROM d.tick"), "t").await;
+        nodes.restart(node);
+    }
+    let has_no_gap = "SELECT (max(value) - min(value)) / 60 + 1 = count(*), \
+        bool_and(value = extract(epoch FROM time)) FROM d.tick";
+    assert_eq!(lines(&nodes.client(0).await, has_no_gap).await, [["t", "t"]]);
+}
