@@ -14,13 +14,13 @@ use arrow::datatypes::{Decimal128Type, Float64Type, Int64Type, UInt64Type};
 use model::series_key::hash_bytes;
 use model::{ColumnId, TableId, ValueType};
 use rowstore::{CONTROL_TABLE, KeyRange, KeySpace, Snapshot};
+use runs::Run;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::error::Result;
 use crate::index::{SeriesFilter, SeriesIndex};
 use crate::reader::{RowReader, RowRequest};
-use crate::run::Run;
 use crate::schemas::TableFate;
 use crate::version::SuperVersion;
 use crate::vnode::{State, Vnode};

@@ -2,18 +2,15 @@
 //! the order of their tags. It is kept, for neither a file nor a series ever changes. It is a cache only: what it does not know is read. What is in memory and
 //! what was deleted since is none of its business: whoever asks merges the one and leaves out the other.
 
-pub(crate) mod packed;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::generations::Generations;
 use model::{ColumnId, TableId};
 use parking_lot::Mutex;
+use runs::{PackedColumn, PackedKeys, Run};
 
-use crate::decoded::packed::{PackedColumn, PackedKeys};
 use crate::ordered::{OrderedSeries, SeriesAsked};
-use crate::run::Run;
 
 /// Bytes of memory where nobody says otherwise.
 const BYTES: usize = 32 << 20;

@@ -7,16 +7,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use model::windows::KeptStates;
+use runs::{Columns, Run, merge};
 
 use crate::error::{Context, Error, Result};
 use crate::index::{Segment, segment_path, write_segment};
 use crate::memcache::{Memcache, TableRows};
-use crate::merge::{Columns, merge};
 use crate::prepared::Unflushed;
 use crate::prepared::file::{self as prepared, Stored};
 use crate::reader::survivors;
 use crate::rows::files::NumberedFile;
-use crate::run::Run;
 use crate::sessions::Sessions;
 use crate::summary::{FileEntry, Summary, VersionEdit};
 use crate::tombstone::{self, Tombstone};

@@ -17,10 +17,10 @@ use model::wire::Reader;
 use model::{Codec, ColumnId, ColumnKind, Points, SeriesKey, TableId, TimeRange, ValueType};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use runs::{Run, RunColumn};
 use states::{Distinct, FieldLayout, Percentiles, States};
 
 use crate::command::{Command, encode_write};
-use crate::run::{Run, RunColumn};
 use crate::sessions::{Sessions, WriteId};
 use crate::summary::{self, FileEntry, VersionEdit};
 use crate::tsm::Effort;

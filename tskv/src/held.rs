@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::wire::Malformed;
 use model::{Points, TableId};
+use runs::Run;
 
 use crate::command::{Change, Command};
 use crate::error::{Error, Result};
 use crate::index::SeriesView;
 use crate::memcache::Memcache;
-use crate::run::Run;
 use crate::tombstone::{Deleted, Tombstone};
 use crate::version::SuperVersion;
 

@@ -8,7 +8,6 @@
 //! | `command`    | the bytes of a write or delete                                            |
 //! | `vnode`      | one replica: open, apply, pin                                             |
 //! | `memcache`   | rows not yet in a file                                                    |
-//! | `run`        | sorted rows and the one merge                                             |
 //! | `tombstone`  | recorded deletes                                                          |
 //! | `index`      | series key to id and back, tag values to ids: its own segments            |
 //! | `sessions`   | which writes were applied already                                         |
@@ -31,13 +30,12 @@
 //! | `repair`     | damaged files of a stopped vnode                                          |
 //! | `schemas`    | what may be asked of the catalog                                          |
 //! | `reader`     | merged rows out of files and memory, or their window states               |
-//! | `value_test` | tests of values that are asked before other columns are read              |
 //! | `decoded`    | what was read of files and decoded, kept in memory                        |
 //! | `ordered`    | series in the order of their tags                                         |
 //! | `scan`       | Arrow batches of them                                                     |
 //!
-//! Write path: `wal` → (Raft) → `vnode::apply` → `run` → `memcache` → `flush` → `tsm`, `summary`.
-//! Read path: `vnode::scan` → `index` → `reader` (`tsm`, `memcache`, `tombstone`, `merge`) → Arrow.
+//! Write path: `wal` → (Raft) → `vnode::apply` → `runs` → `memcache` → `flush` → `tsm`, `summary`.
+//! Read path: `vnode::scan` → `index` → `reader` (`tsm`, `memcache`, `tombstone`, `runs`) → Arrow.
 //! Change a stored byte: also touch docs/formats and the fixtures of tests/compat.
 
 mod changed_times;
@@ -57,13 +55,11 @@ mod image;
 mod index;
 pub mod inspect;
 mod memcache;
-mod merge;
 mod ordered;
 mod prepared;
 mod reader;
 pub mod repair;
 mod rows;
-mod run;
 mod scan;
 mod schemas;
 pub mod sealed;
@@ -71,7 +67,6 @@ mod sessions;
 mod summary;
 mod tombstone;
 mod tsm;
-mod value_test;
 mod version;
 mod vnode;
 pub mod wal;
@@ -95,9 +90,9 @@ pub use index::{SeriesCache, SeriesCacheTotals, SeriesFilter, TagTest};
 pub use reader::known::{KnownField, KnownGroup, KnownNumbers};
 pub use reader::{ExactCounts, ScanCounts};
 pub use rows::RowSnapshot;
+pub use runs::{Comparison, Number, ValueTest};
 pub use scan::{ScanColumn, ScanRequest, VnodeScan};
 pub use schemas::{Schemas, TableFate};
 pub use sessions::{SESSION_WINDOW, WriteId};
 pub use states::{StatePart, StateRequest};
-pub use value_test::{Comparison, Number, ValueTest};
 pub use vnode::{MemcacheGauge, Progress, Vnode, VnodeConfig, VnodeSize};

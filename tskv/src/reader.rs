@@ -16,17 +16,15 @@ use std::sync::Arc;
 use arrow::array::UInt32Array;
 use arrow::buffer::BooleanBuffer;
 use model::{ColumnId, TableId, TimeRange, ValueType};
+use runs::{Piece, Place, Run, RunColumn, ValueTest, merge_pieces};
 use serde::{Deserialize, Serialize};
 
 use self::at_hand::AtHand;
 use self::expected::Estimate;
 use crate::decoded::{DecodedCache, GroupPart};
 use crate::error::Result;
-use crate::merge::{Piece, merge_pieces};
-use crate::run::{Place, Run, RunColumn};
 use crate::tombstone::{Masks, surviving};
 use crate::tsm::{RowGroup, TsmFile, VECTOR_ROWS};
-use crate::value_test::ValueTest;
 use crate::version::SuperVersion;
 
 /// Rows merged at a time, estimated.

@@ -9,6 +9,7 @@ use arrow::buffer::ScalarBuffer;
 use arrow::datatypes::{DataType, FieldRef, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use model::{ColumnId, TableId, TimeRange, ValueType};
+use runs::{Run, RunColumn, ValueTest};
 use serde::{Deserialize, Serialize};
 use states::StateRequest;
 
@@ -21,8 +22,6 @@ use crate::ordered::{OrderedSeries, SeriesAsked};
 use crate::reader::known::KnownGroup;
 use crate::reader::states::{StateQuery, StateReader, rows_in_states};
 use crate::reader::{ExactCounts, RowReader, RowRequest, ScanCounts};
-use crate::run::{Run, RunColumn};
-use crate::value_test::ValueTest;
 use crate::version::SuperVersion;
 
 /// Rows of a batch.

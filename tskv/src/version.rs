@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use model::windows::KeptStates;
+use runs::Run;
 
 use crate::disk::Disk;
 use crate::error::{Context, Result};
 use crate::rows::files::NumberedFile;
-use crate::run::Run;
 use crate::summary::FileEntry;
 use crate::tombstone::{Masks, Tombstone};
 use crate::tsm::TsmFile;

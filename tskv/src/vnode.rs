@@ -16,6 +16,7 @@ use model::series_key::hash_bytes;
 use model::windows::KeptStates;
 use model::{Points, TableId, TimeRange, VnodeId};
 use parking_lot::{Mutex, MutexGuard};
+use runs::Run;
 use tokio::sync::Notify;
 
 use crate::checksum::PinnedRows;
@@ -33,7 +34,6 @@ use crate::memcache::Memcache;
 use crate::prepared::{Logged, Prepared};
 use crate::reader::survivors;
 use crate::rows;
-use crate::run::Run;
 use crate::scan::{ScanRequest, VnodeScan};
 use crate::schemas::Schemas;
 use crate::sessions::{Seen, Sessions};

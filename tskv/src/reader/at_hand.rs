@@ -6,11 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arrow::array::UInt32Array;
 use model::{ColumnId, ValueType};
+use runs::{PackedColumn, PackedKeys, Run, RunColumn};
 
-use crate::decoded::packed::{PackedColumn, PackedKeys};
 use crate::decoded::{Cached, DecodedCache, GroupPart, Part};
 use crate::error::Result;
-use crate::run::{Run, RunColumn};
 use crate::tsm::{TsmFile, vector_rows};
 
 /// Row groups and vectors kept at hand, for series that share them.

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use runs::{Columns, Run, RunColumn, merge};
+
 use super::{FileSource, RowReader, UNIT_SERIES_MAX, Wanted, groups_with};
 use crate::decoded::{Cached, GroupPart, Part};
 use crate::error::Result;
-use crate::merge::{Columns, merge};
-use crate::run::{Run, RunColumn};
 use crate::tombstone::Masks;
 
 /// The last rows of files with more series are not kept in memory.

@@ -6,9 +6,9 @@ use arrow::datatypes::{Float64Type, Int64Type, UInt64Type};
 use encodings::{PAGE_ROWS_MAX, vectors};
 use model::wire::{Decoded, Reader, Write, malformed};
 use model::{ColumnId, TableId, TimeRange, ValueType};
+use runs::ValueTest;
 
 use super::layers::{self, TableStates};
-use crate::value_test::ValueTest;
 
 /// First bytes of a file.
 pub(super) const MAGIC: &[u8; 8] = b"CNOSTSM\0";

@@ -8,8 +8,7 @@ use encodings::{Effort, PAGE_ROWS_MAX, decode, decode_keys, encode, encode_keys}
 use model::points::{decode_array, encode_array};
 use model::wire::{Decoded, Reader, Write, malformed};
 use model::{Codec, ColumnId, ValueType};
-
-use crate::run::{Run, RunColumn};
+use runs::{Run, RunColumn};
 
 /// Encodes rows, one of each series.
 // FORMAT: docs/formats/tsm.md, v4

@@ -9,6 +9,7 @@ use arrow::array::{Array, AsArray};
 use model::points::decode_array;
 use model::wire::{Malformed, Reader};
 use model::{ColumnId, TableId, ValueType};
+use runs::{Run, RunColumn};
 use states::{FieldLayout, States};
 
 use super::footer::{
@@ -19,7 +20,6 @@ use super::{last_rows, vector_rows};
 use crate::decoded::FileMark;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Context, Error, Result};
-use crate::run::{Run, RunColumn};
 use crate::tombstone::Tombstone;
 
 /// An open file.

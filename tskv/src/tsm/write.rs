@@ -10,6 +10,7 @@ use model::TimeRange;
 use model::points::encode_array;
 use model::wire::Write;
 use model::{TableId, ValueType};
+use runs::{Columns, Run, RunColumn, merge};
 use states::States;
 
 use super::footer::{self, ColumnPages, HEADER_BYTES, MAGIC, PAGES_VERSION, Page, RowGroup};
@@ -17,8 +18,6 @@ use super::last_rows;
 use super::layers::{StateGroup, TableStates};
 use crate::disk::{Disk, DiskFile, parent};
 use crate::error::{Context, Result};
-use crate::merge::{Columns, merge};
-use crate::run::{Run, RunColumn};
 use crate::schemas::{Schemas, TableFate};
 
 /// A row group may end at the end of a series once it has so many rows.

@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
+use runs::Run;
 use states::{States, states_within};
 
 use super::{TableInput, steps};
 use crate::error::Result;
-use crate::run::Run;
 use crate::tsm::{Layer, LayerKind, TsmWriter};
 
 /// The bytes of a state group in memory, and the bounds of the number of its states.

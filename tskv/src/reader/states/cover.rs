@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use model::windows::window_of;
 use model::{TableId, TimeRange};
+use runs::Run;
 
 use super::{StateQuery, StateReader};
 use crate::decoded::GroupPart;
 use crate::error::{Error, Result};
 use crate::reader::expected::share;
 use crate::reader::{UNIT_SERIES_MAX, Wanted, groups_with};
-use crate::run::Run;
 use crate::tombstone::Masks;
 use crate::tsm::{Layer, TsmFile};
 use crate::version::SuperVersion;

@@ -25,11 +25,11 @@ const SAMPLE_ROWS: usize = 32;
 
 /// The series and times of a row group, as (series, first time, step, rows).
 #[derive(Debug)]
-pub(crate) struct PackedKeys(Vec<(u32, i64, i64, u32)>);
+pub struct PackedKeys(Vec<(u32, i64, i64, u32)>);
 
 /// A column of a row group or of a vector.
 #[derive(Debug)]
-pub(crate) struct PackedColumn {
+pub struct PackedColumn {
     /// Without its values, if they are in `numbers`.
     column: RunColumn,
     numbers: Option<Numbers>,
@@ -53,7 +53,7 @@ enum Distances {
 
 impl PackedKeys {
     /// Packs the keys of a run; `None` if its times are too irregular to save memory.
-    pub(crate) fn new(run: &Run) -> Option<Self> {
+    pub fn new(run: &Run) -> Option<Self> {
         let mut spans = Vec::new();
         for (series, start, end) in run.series_rows() {
             let mut times = &run.times[start..end];
@@ -70,7 +70,7 @@ impl PackedKeys {
     }
 
     /// Returns a run without columns.
-    pub(crate) fn unpack(&self, keyless: bool) -> Run {
+    pub fn unpack(&self, keyless: bool) -> Run {
         let rows = self.0.iter().map(|(.., rows)| *rows as usize).sum();
         let (mut series, mut times) = (Vec::with_capacity(rows), Vec::with_capacity(rows));
         for (id, first, step, rows) in &self.0 {
@@ -85,13 +85,13 @@ impl PackedKeys {
         Run { series: series.into(), times: times.into(), columns: Vec::new(), keyless }
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         size_of_val(self.0.as_slice()) + ENTRY_BYTES
     }
 }
 
 impl PackedColumn {
-    pub(crate) fn new(column: &RunColumn) -> Self {
+    pub fn new(column: &RunColumn) -> Self {
         let (array, mut column) = (&column.values, column.clone());
         let packed = match column.value_type {
             ValueType::I64 | ValueType::U64 => {
@@ -114,7 +114,7 @@ impl PackedColumn {
     }
 
     /// Returns some rows. They share no values with the other rows.
-    pub(crate) fn unpack(&self, rows: Range<usize>) -> RunColumn {
+    pub fn unpack(&self, rows: Range<usize>) -> RunColumn {
         let Some(numbers) = &self.numbers else {
             if rows.len() == self.column.values.len() {
                 return self.column.clone();
@@ -134,7 +134,7 @@ impl PackedColumn {
         RunColumn { id, value_type, values, written }
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         // Two bits a row for NULLs and for rows that did not write the column.
         let (values, rows) = match self.numbers.as_ref().map(|numbers| &numbers.distances) {
             Some(Distances::U8(all)) => (all.len(), all.len()),

@@ -92,7 +92,7 @@ pub struct ValueTest {
 
 impl ValueTest {
     /// Returns which values pass; NULLs do not.
-    pub(crate) fn passing(&self, values: &ArrayRef) -> BooleanBuffer {
+    pub fn passing(&self, values: &ArrayRef) -> BooleanBuffer {
         let number = Scalar::new(self.number.array());
         let compared = match self.comparison {
             Comparison::Eq => cmp::eq(values, &number),
@@ -111,7 +111,7 @@ impl ValueTest {
     }
 
     /// Returns whether no value from `low` to `high` passes. Both are bits of the number's type.
-    pub(crate) fn fails_within(&self, low: u64, high: u64) -> bool {
+    pub fn fails_within(&self, low: u64, high: u64) -> bool {
         match self.number {
             Number::I64(number) => {
                 self.fails(low.cast_signed() > number, high.cast_signed() < number)

@@ -13,7 +13,7 @@ use crate::run::{Run, RunColumn};
 const SHARED_ROWS_MIN: usize = 4_096;
 
 /// What a merge is to yield.
-pub(crate) enum Columns<'a> {
+pub enum Columns<'a> {
     /// Every column any run has, in order of id.
     All,
     /// These, in this order; NULL where no run has one.
@@ -22,13 +22,13 @@ pub(crate) enum Columns<'a> {
 
 /// Rows of one series that lie together in one of the runs that are merged.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Piece {
+pub struct Piece {
     /// The number of the series in the answer.
-    pub(crate) series: u32,
+    pub series: u32,
     /// The number of the run.
-    pub(crate) run: usize,
-    pub(crate) start: usize,
-    pub(crate) end: usize,
+    pub run: usize,
+    pub start: usize,
+    pub end: usize,
 }
 
 impl Piece {
@@ -64,7 +64,7 @@ fn are_keyless(runs: &[&Run]) -> bool {
 }
 
 /// Merges runs, oldest first, into one. Rows are compared one by one only where runs overlap.
-pub(crate) fn merge(runs: &[&Run], columns: &Columns<'_>) -> Run {
+pub fn merge(runs: &[&Run], columns: &Columns<'_>) -> Run {
     let wanted = wanted_columns(runs, columns);
     if let [run] = runs {
         let columns = wanted.iter().map(|column| run.column_or_nulls(*column)).collect();
@@ -79,7 +79,7 @@ pub(crate) fn merge(runs: &[&Run], columns: &Columns<'_>) -> Run {
 
 /// Merges pieces of runs, oldest first, into runs that follow one another; each has the columns wanted, NULL
 /// where it has none. Many rows that lie together and meet no others share the columns of the run they are in.
-pub(crate) fn merge_pieces(
+pub fn merge_pieces(
     runs: &[&Run],
     pieces: Vec<Piece>,
     wanted: &[(ColumnId, ValueType)],

@@ -13,40 +13,40 @@ use model::{ColumnId, TimeRange, ValueType};
 
 /// A column of a run.
 #[derive(Clone, Debug)]
-pub(crate) struct RunColumn {
-    pub(crate) id: ColumnId,
-    pub(crate) value_type: ValueType,
-    pub(crate) values: ArrayRef,
+pub struct RunColumn {
+    pub id: ColumnId,
+    pub value_type: ValueType,
+    pub values: ArrayRef,
     /// Which rows wrote this column (with a value or NULL); `None` where all did.
-    pub(crate) written: Option<BooleanBuffer>,
+    pub written: Option<BooleanBuffer>,
 }
 
 /// The series and times some rows lie within.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
-    pub(crate) series: (u32, u32),
-    pub(crate) times: TimeRange,
+pub struct Place {
+    pub series: (u32, u32),
+    pub times: TimeRange,
 }
 
 /// Rows of one table, sorted by (series, time).
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Run {
-    pub(crate) series: ScalarBuffer<u32>,
-    pub(crate) times: ScalarBuffer<i64>,
-    pub(crate) columns: Vec<RunColumn>,
+pub struct Run {
+    pub series: ScalarBuffer<u32>,
+    pub times: ScalarBuffer<i64>,
+    pub columns: Vec<RunColumn>,
     /// Whether the table has no key, so that each row is kept.
-    pub(crate) keyless: bool,
+    pub keyless: bool,
 }
 
 impl Run {
     /// Sorts rows of a table with a key as they arrived; of equal keys the later row wins, column by column.
     #[cfg(test)]
-    pub(crate) fn sort(series: Vec<u32>, times: Vec<i64>, columns: &[PointsColumn]) -> Self {
+    pub fn sort(series: Vec<u32>, times: Vec<i64>, columns: &[PointsColumn]) -> Self {
         Self::arrived(series, times, columns, false)
     }
 
     /// Sorts rows as they arrived; of equal keys the later row wins, column by column, unless it is `keyless`.
-    pub(crate) fn arrived(
+    pub fn arrived(
         series: Vec<u32>,
         times: Vec<i64>,
         columns: &[PointsColumn],
@@ -67,22 +67,24 @@ impl Run {
         sort_rows(&unsorted)
     }
 
-    pub(crate) fn rows(&self) -> usize {
+    #[inline]
+    pub fn rows(&self) -> usize {
         self.times.len()
     }
 
-    pub(crate) fn key(&self, row: usize) -> (u32, i64) {
+    #[inline]
+    pub fn key(&self, row: usize) -> (u32, i64) {
         (self.series[row], self.times[row])
     }
 
     /// Returns a column; one that nobody wrote, where the run has none.
-    pub(crate) fn column_or_nulls(&self, column: (ColumnId, ValueType)) -> RunColumn {
+    pub fn column_or_nulls(&self, column: (ColumnId, ValueType)) -> RunColumn {
         let unwritten = || RunColumn::unwritten(column, self.rows());
         self.column(column.0).cloned().unwrap_or_else(unwritten)
     }
 
     /// Returns the bytes of text in rows `start..end`: what a group of rows may grow large by.
-    pub(crate) fn text_bytes(&self, start: usize, end: usize) -> usize {
+    pub fn text_bytes(&self, start: usize, end: usize) -> usize {
         let texts = self.columns.iter().filter(|column| column.value_type == ValueType::Str);
         let bytes = texts.map(|column| {
             let offsets = column.values.as_string::<i32>().value_offsets();
@@ -92,17 +94,18 @@ impl Run {
     }
 
     /// Returns the bytes the run takes in memory.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let columns = self.columns.iter().map(|column| array_bytes(&column.values) + 64);
         self.rows() * 12 + columns.sum::<usize>() + 128
     }
 
-    pub(crate) fn column(&self, id: ColumnId) -> Option<&RunColumn> {
+    #[inline]
+    pub fn column(&self, id: ColumnId) -> Option<&RunColumn> {
         self.columns.iter().find(|column| column.id == id)
     }
 
     /// Returns rows `start..end`, sharing the columns' buffers.
-    pub(crate) fn slice(&self, start: usize, end: usize) -> Self {
+    pub fn slice(&self, start: usize, end: usize) -> Self {
         let columns = self.columns.iter().map(|column| column.slice(start, end));
         Self {
             series: self.series.slice(start, end - start),
@@ -113,7 +116,7 @@ impl Run {
     }
 
     /// Copies series and times of some rows.
-    pub(crate) fn keys(&self, rows: Range<usize>) -> Self {
+    pub fn keys(&self, rows: Range<usize>) -> Self {
         Self {
             series: self.series[rows.clone()].to_vec().into(),
             times: self.times[rows].to_vec().into(),
@@ -123,7 +126,8 @@ impl Run {
     }
 
     /// Returns each series with its rows, as (series, start, end).
-    pub(crate) fn series_rows(&self) -> impl Iterator<Item = (u32, usize, usize)> {
+    #[inline]
+    pub fn series_rows(&self) -> impl Iterator<Item = (u32, usize, usize)> {
         let mut start = 0;
         let stretches = self.series.chunk_by(|a, b| a == b);
         stretches.map(move |stretch| {
@@ -134,14 +138,15 @@ impl Run {
     }
 
     /// Returns the rows of a series within a time range, as `start..end`.
-    pub(crate) fn rows_of(&self, series: u32, times: TimeRange) -> (usize, usize) {
+    #[inline]
+    pub fn rows_of(&self, series: u32, times: TimeRange) -> (usize, usize) {
         let start = self.series.partition_point(|s| *s < series);
         let end = start + self.series[start..].partition_point(|s| *s == series);
         self.within(start, end, times)
     }
 
     /// Returns the series and times the rows lie within; there must be one.
-    pub(crate) fn place(&self) -> Place {
+    pub fn place(&self) -> Place {
         let mut times = TimeRange { min: i64::MAX, max: i64::MIN };
         for time in self.times.iter() {
             times = TimeRange { min: times.min.min(*time), max: times.max.max(*time) };
@@ -150,7 +155,8 @@ impl Run {
     }
 
     /// Narrows rows `start..end`, which are of one series, to a time range.
-    pub(crate) fn within(&self, start: usize, end: usize, times: TimeRange) -> (usize, usize) {
+    #[inline]
+    pub fn within(&self, start: usize, end: usize, times: TimeRange) -> (usize, usize) {
         let within = &self.times[start..end];
         let from = start + within.partition_point(|time| *time < times.min);
         let to = start + within.partition_point(|time| *time <= times.max);
@@ -159,7 +165,7 @@ impl Run {
 
     /// Returns the named rows, each under another series number; the result is sorted only if the
     /// caller's order is.
-    pub(crate) fn pick(&self, rows: &[u32], series: Vec<u32>) -> Self {
+    pub fn pick(&self, rows: &[u32], series: Vec<u32>) -> Self {
         let picks = UInt32Array::from(rows.to_vec());
         Self {
             series: series.into(),
@@ -172,13 +178,13 @@ impl Run {
 
 impl RunColumn {
     /// Makes a column of NULLs that nobody wrote.
-    pub(crate) fn unwritten((id, value_type): (ColumnId, ValueType), rows: usize) -> Self {
+    pub fn unwritten((id, value_type): (ColumnId, ValueType), rows: usize) -> Self {
         let values = new_null_array(&value_type.arrow(), rows);
         Self { id, value_type, values, written: Some(BooleanBuffer::new_unset(rows)) }
     }
 
     /// Returns rows `start..end`, sharing the buffers.
-    pub(crate) fn slice(&self, start: usize, end: usize) -> Self {
+    pub fn slice(&self, start: usize, end: usize) -> Self {
         Self {
             id: self.id,
             value_type: self.value_type,
@@ -188,7 +194,7 @@ impl RunColumn {
     }
 
     /// Returns the named rows.
-    pub(crate) fn pick(&self, rows: &UInt32Array) -> Self {
+    pub fn pick(&self, rows: &UInt32Array) -> Self {
         let picked = |written: &BooleanBuffer| {
             rows.values().iter().map(|row| written.value(*row as usize)).collect()
         };

@@ -1,0 +1,18 @@
+//! Sorted runs of rows in memory, and what is done with them without any file.
+//!
+//! | module       | holds                                                        |
+//! |--------------|--------------------------------------------------------------|
+//! | `run`        | rows of one table, sorted by series and time                 |
+//! | `merge`      | the one merge that flush, compaction and reading share       |
+//! | `packed`     | keys and columns in few bytes, for the cache of decoded rows |
+//! | `value_test` | tests of values that are asked before other columns are read |
+
+mod merge;
+mod packed;
+mod run;
+mod value_test;
+
+pub use merge::{Columns, Piece, merge, merge_pieces};
+pub use packed::{PackedColumn, PackedKeys};
+pub use run::{Place, Run, RunColumn};
+pub use value_test::{Comparison, Number, ValueTest};
