@@ -60,6 +60,37 @@ fn empty_tags_null_fields_and_unsigned_integers_of_sql_are_read_as_influxdb_woul
 }
 
 #[test]
+fn tags_of_other_types_are_strings() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    sql(&server, "CREATE TABLE t (v DOUBLE, TAGS(n BIGINT, day DATE))");
+    sql(&server, "INSERT INTO t (time, n, day, v) VALUES (to_timestamp(1), 7, '2026-01-31', 1)");
+    for (text, expected) in [
+        (
+            "SELECT * FROM t WHERE n = '7' ORDER BY time DESC LIMIT 1",
+            json!([[1, "2026-01-31", "7", 1]]),
+        ),
+        (
+            "SELECT first(v), sum(v) FROM t WHERE n != 'x' AND day =~ /-01-/ GROUP BY n",
+            json!([[0, 1, 1]]),
+        ),
+    ] {
+        assert_eq!(select(&server, text)["series"][0]["values"], expected, "{text}");
+    }
+}
+
+#[test]
+fn the_last_value_of_a_series_that_lacks_the_field_is_null() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    post(&server, "/write?db=public", "m,k=a b=t 1\nm,k=a v=1 2\nm,k=b v=2 1");
+    let result =
+        select(&server, "SELECT last(b), sum(v) FROM m WHERE v > 0 OR b = true GROUP BY k");
+    assert_eq!(result["series"][0]["values"], json!([[0, true, 1]]));
+    assert_eq!(result["series"][1]["values"], json!([[0, null, 2]]));
+}
+
+#[test]
 fn windows_are_aggregated_by_sql_unless_pushdown_is_off() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());

@@ -78,8 +78,10 @@ impl<'a> Writer<'a> {
             self.read.required.iter().map(|field| format!("{} IS NOT NULL", self.field(*field)));
         let fields = fields.take(TESTS_MAX).collect::<Vec<_>>().join(" OR ");
         let direction = if ascending { "ASC" } else { "DESC" };
+        let is_unbounded = self.filter.is_none() && self.read.times == TimeRange::ALL;
+        let keyword = if is_unbounded { "WHERE" } else { "AND" };
         let tail =
-            format!(" AND ({fields}) ORDER BY time {direction} LIMIT 1 OFFSET {}", count - 1);
+            format!(" {keyword} ({fields}) ORDER BY time {direction} LIMIT 1 OFFSET {}", count - 1);
         self.query("SELECT time", self.read.times, &tail, 0)
     }
 
@@ -150,10 +152,10 @@ impl<'a> Writer<'a> {
                 conditions.push(format!("time {operator} ${}", parameters.len()));
             }
         }
-        let condition =
-            if conditions.is_empty() { "true".to_owned() } else { conditions.join(" AND ") };
+        let keyword = if conditions.is_empty() { "" } else { " WHERE " };
+        let condition = conditions.join(" AND ");
         Query {
-            text: format!("{head} FROM {} WHERE {condition}{tail}", self.table.name()),
+            text: format!("{head} FROM {}{keyword}{condition}{tail}", self.table.name()),
             parameters,
             tags,
         }
@@ -267,9 +269,11 @@ fn aggregate(fold: Fold, field: &str, end_times: EndTimes) -> Vec<String> {
         EndTimes::OfRows => {
             vec![value, format!("CASE WHEN count({field}) IN (0, count(*)) THEN {time} END")]
         }
-        EndTimes::OfValues => {
-            [value, time].map(|one| format!("{one} FILTER (WHERE {field} IS NOT NULL)")).into()
-        }
+        // With FILTER instead, DataFusion's `last_value` overflows where no row passes.
+        EndTimes::OfValues => vec![
+            format!("{value} IGNORE NULLS"),
+            format!("{time} FILTER (WHERE {field} IS NOT NULL)"),
+        ],
     }
 }
 

@@ -60,12 +60,12 @@ impl StoredTable {
         format!("{}.{}", quoting::name(&self.database), quoting::name(&self.schema.name))
     }
 
-    /// Returns the name in SQL of the tag with a key.
+    /// Returns the SQL for the tag with a key.
     pub(super) fn tag(&self, key: &str) -> String {
         self.column(key, self.schema.tags())
     }
 
-    /// Returns the name in SQL of the field with a key.
+    /// Returns the SQL for the field with a key.
     pub(super) fn field(&self, key: &str) -> String {
         self.column(key, self.schema.fields().map(|(column, _)| column))
     }
@@ -83,7 +83,12 @@ impl StoredTable {
     fn column<'a>(&self, key: &str, mut columns: impl Iterator<Item = &'a Column>) -> String {
         let found = columns
             .find(|column| column.name.starts_with(key) && key_of(&self.schema, column) == key);
-        quoting::name(found.map_or(key, |column| &column.name))
+        let name = quoting::name(found.map_or(key, |column| &column.name));
+        // InfluxQL sees the texts that a column of type BIGINT, DATE or UUID is stored as.
+        match found.and_then(|column| column.declared) {
+            Some(_) => format!("CAST({name} AS text)"),
+            None => name,
+        }
     }
 }
 
