@@ -1,9 +1,8 @@
 //! Chooses the steps of a table's states before its rows are merged, from a sample of their times.
 
-use model::windows::window_of;
-
 use super::TableInput;
 use crate::error::Result;
+use crate::tsm::RowGroup;
 
 /// A step is chosen only if a window has this many rows on average, so that states take a few per cent of the disk.
 pub(super) const WINDOW_ROWS_MIN: u64 = 256;
@@ -11,8 +10,9 @@ const MINUTE_NS: i64 = 60_000_000_000;
 const DAY_NS: i64 = 1_440 * MINUTE_NS;
 /// Each divides the next.
 const STEPS_NS: [i64; 4] = [MINUTE_NS, 10 * MINUTE_NS, 60 * MINUTE_NS, DAY_NS];
-/// Row groups whose keys are read.
+/// The keys of this many row groups are read at most, and only of one in so many.
 const SAMPLED_GROUPS: usize = 16;
+const SAMPLED_SHARE: usize = 8;
 
 /// Returns the shortest step whose windows have enough rows, and the day besides; none if the day has too few.
 pub(super) fn automatic(input: &TableInput<'_>) -> Result<Vec<i64>> {
@@ -26,32 +26,40 @@ pub(super) fn automatic(input: &TableInput<'_>) -> Result<Vec<i64>> {
     if rows < WINDOW_ROWS_MIN * series.clamp(1, input.series.len().max(1) as u64) {
         return Ok(Vec::new());
     }
-    // Of neighbouring rows of one series, how many lie in different windows.
-    let (mut neighbours, mut apart) = (0, [0; STEPS_NS.len()]);
-    for (file, group) in groups.iter().step_by(groups.len().div_ceil(SAMPLED_GROUPS)) {
+    // Distances count, not boundaries: all series of a short file cross one, or none does.
+    let (mut neighbours, mut windows) = (0_u64, [0_u128; STEPS_NS.len()]);
+    let count = groups.len().div_ceil(SAMPLED_SHARE).min(SAMPLED_GROUPS) as u64;
+    for (file, group) in sample(&groups, rows.div_ceil(count)) {
         let run = file.read(group, &[])?;
         for (_, start, end) in run.series_rows() {
-            neighbours += (end - start - 1) as u64;
-            for (step, apart) in STEPS_NS.iter().zip(&mut apart) {
-                *apart += windows_with_rows(&run.times[start..end], *step) - 1;
+            for pair in run.times[start..end].windows(2) {
+                neighbours += 1;
+                for (step, windows) in STEPS_NS.iter().zip(&mut windows) {
+                    *windows += u128::from(pair[1].abs_diff(pair[0]).min(step.cast_unsigned()));
+                }
             }
         }
     }
-    let dense = STEPS_NS.into_iter().zip(apart);
-    let mut dense = dense.filter(|(_, apart)| apart * WINDOW_ROWS_MIN <= neighbours);
-    Ok(match dense.next() {
+    // `windows` is their expected number times the step.
+    let is_dense = |(step, windows): &(i64, u128)| {
+        windows * u128::from(WINDOW_ROWS_MIN) <= u128::from(neighbours) * *step as u128
+    };
+    Ok(match STEPS_NS.into_iter().zip(windows).find(is_dense) {
         Some((DAY_NS, _)) => vec![DAY_NS],
         Some((step, _)) if neighbours > 0 => vec![step, DAY_NS],
         _ => Vec::new(),
     })
 }
 
-fn windows_with_rows(times: &[i64], step: i64) -> u64 {
-    let (mut windows, mut end) = (0, None);
-    for time in times {
-        if end.is_none_or(|end| *time > end) {
-            (windows, end) = (windows + 1, Some(window_of(*time, step).max));
-        }
-    }
-    windows
+/// Returns the groups that hold one row in every so many, so that a few small files do not decide for a large one.
+fn sample<'a, F>(
+    groups: &'a [(F, &RowGroup)],
+    every: u64,
+) -> impl Iterator<Item = &'a (F, &'a RowGroup)> {
+    let mut rows = every / 2;
+    groups.iter().filter(move |(_, group)| {
+        let before = rows;
+        rows += u64::from(group.rows);
+        before / every < rows / every
+    })
 }

@@ -307,6 +307,22 @@ fn steps_follow_the_density_of_the_rows() {
 }
 
 #[test]
+fn steps_do_not_depend_on_where_flushes_cut_the_rows() {
+    // Files that each lie within ten minutes, and files that each cross an hour.
+    for (first, distance) in [(0, 60), (330, 360)] {
+        let mut replica = Replica::new(false);
+        replica.wish(&[], &[]);
+        for start in (0..6).map(|file| first + file * distance) {
+            replica.write(regular(1, (start..start + 60).map(|row| row * 10 * SECOND)));
+            replica.store.flush().unwrap();
+        }
+        replica.compact();
+        let is_stored = |step| replica.states_read(&Query::all(Some(step))) > 0;
+        assert!(is_stored(HOUR) && !is_stored(600 * SECOND), "{first}");
+    }
+}
+
+#[test]
 fn a_quiet_vnode_is_compacted_once_for_each_change_of_the_wishes() {
     let mut replica = Replica::new(false);
     replica.write(regular(2, (0..720).map(|row| row * 10 * SECOND)));
