@@ -17,7 +17,9 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::StreamExt;
-use query::influxql::{Defaults, Effect, Parameters, SeriesStream, Statement, execute, parse};
+use query::influxql::{
+    Defaults, Effect, Parameters, SeriesStream, Statement, execute, parse, read_only_warning,
+};
 use query::{Error, Session};
 
 use crate::call::Call;
@@ -157,14 +159,8 @@ impl Run {
         let statement = &self.statements[self.at];
         (self.result, self.at) = (None, self.at + 1);
         let Some(error) = error else {
-            let warns = self.is_read_only
-                && Effect::of(statement) != Effect::Reads
-                && !matches!(statement, Statement::Delete { .. });
-            let warning = warns.then(|| {
-                format!(
-                    "deprecated use of '{statement}' in a read only context, please use a POST request instead"
-                )
-            });
+            let warning = || read_only_warning(&self.session, statement, &self.defaults);
+            let warning = self.is_read_only.then(warning).flatten();
             return self
                 .output
                 .end_statement(warning.as_deref().map_or(Ending::Done, Ending::Warning));

@@ -122,6 +122,23 @@ pub fn execute<'a>(
     })
 }
 
+/// Returns InfluxDB's warning for a statement that changed something in a request that should only read.
+pub fn read_only_warning(
+    session: &Session,
+    statement: &Statement,
+    defaults: &Defaults,
+) -> Option<String> {
+    let text = match statement {
+        _ if Effect::of(statement) == Effect::Reads => return None,
+        Statement::Delete { .. } => return None,
+        Statement::Select(select) => qualified(session, select, defaults).ok()?.to_string(),
+        other => other.to_string(),
+    };
+    Some(format!(
+        "deprecated use of '{text}' in a read only context, please use a POST request instead"
+    ))
+}
+
 /// Runs a statement, and once more if another node or session has just changed what it names.
 async fn run_refreshed(
     session: &Arc<Session>,

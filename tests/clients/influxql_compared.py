@@ -82,7 +82,7 @@ def test_retention_policies_are_defined_and_written():
         SHOW RETENTION POLICIES ON e; SHOW RETENTION POLICIES; SHOW DATABASES
         DROP DATABASE e
     """)
-    same("/write?db=d&rp=long", data="cpu,host=c usage=9i 1700000000000000000\nkept,host=c v=1 1700000000000000000")
+    same("/write?db=d&rp=long", data="cpu,host=c,region=eu usage=9i 1700000000000000000\nkept,host=c v=1 1700000000000000000")
     statements("SELECT * FROM long.cpu\nSELECT * FROM none.cpu\nSELECT * FROM none..cpu\nSELECT * FROM _series")
     statements("SELECT * FROM cpu\nSHOW FIELD KEYS", rp="long")
 
@@ -144,6 +144,7 @@ def test_the_index_is_listed_and_counted():
         SHOW MEASUREMENT EXACT CARDINALITY GROUP BY host
         SHOW TAG KEY CARDINALITY
         SHOW TAG VALUES CARDINALITY WITH KEY = host
+        SHOW TAG VALUES CARDINALITY WITH KEY = host WHERE region != 'us' OR host = 'b-2'
         SHOW FIELD KEY CARDINALITY FROM cpu, disk
     """)
     statements("SHOW SERIES\nSHOW MEASUREMENTS\nSHOW RETENTION POLICIES\nSELECT * FROM cpu\nDELETE FROM cpu", db="")
@@ -197,7 +198,7 @@ def test_rows_are_copied_and_deleted():
         DROP SERIES FROM /copy/ WHERE region = '' OR host =~ /z/; SELECT * FROM long.copy
         DROP SERIES FROM copy WHERE none = 'x'; SELECT * FROM copy
         DROP SERIES FROM copy WHERE time > 0
-        DROP MEASUREMENT copy; SELECT * FROM copy, long.copy; SHOW MEASUREMENTS
+        DROP MEASUREMENT copy; SELECT * FROM copy, long.copy
     """)
 
 

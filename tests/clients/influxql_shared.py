@@ -99,7 +99,7 @@ def test_each_statement_needs_the_rights_of_sql():
         ("+++-", "SHOW TAG VALUES FROM m WITH KEY = k"),
         ("+++-", "SHOW SERIES CARDINALITY FROM p.m"),
         ("++--", "SELECT v INTO p.copy FROM p.m"),
-        ("++--", "SELECT v INTO :MEASUREMENT FROM p.m"),
+        ("++--", "SELECT v INTO autogen.:MEASUREMENT FROM p.m"),
         ("++--", "DELETE FROM m WHERE time < 0"),
         ("++--", "DROP SERIES WHERE k = 'z'"),
         ("+---", "DROP MEASUREMENT copy"),
@@ -132,6 +132,14 @@ def test_each_statement_needs_the_rights_of_sql():
     assert run("SHOW TAG VALUES WITH KEY = k", "d", auth=("none", "secret")) == [["k", "b"]]
     assert "use GRANT and REVOKE of SQL" in results('GRANT READ ON d TO "none"')[0]["error"]
     assert http.get(URL + "/query?q=SHOW+DATABASES&u=read&p=wrong").status_code == 401
+
+
+def test_tags_of_declared_types_are_texts():
+    sql("CREATE TABLE typed (v DOUBLE, TAGS(sensor BIGINT, day DATE))")
+    write("/write?db=public", "typed,sensor=7,day=2026-01-01 v=1 1\ntyped,sensor=8 v=2 1\ntyped v=4 1")
+    assert run("SHOW SERIES FROM typed WHERE sensor =~ /^(7|x)$/", "public") == [["typed,day=2026-01-01,sensor=7"]]
+    run("DROP SERIES FROM typed WHERE sensor != '8'", "public")
+    assert sql("SELECT v FROM typed") == ["2.0"]
 
 
 def test_web_pages_change_nothing():

@@ -1,4 +1,4 @@
-"""Sends the queries of InfluxDB's own server tests and compares the answers byte for byte.
+"""Sends the queries of InfluxDB's own server tests and compares the answers byte for byte. No case is left out.
 
     influxql_suite.py HTTP_PORT
 """
@@ -12,8 +12,6 @@ import requests
 
 URL = f"http://127.0.0.1:{sys.argv[1]}"
 CASES = pathlib.Path(__file__).parents[2] / "influxql/tests/data/cases.jsonl"
-# Cases that must differ, as (test, name).
-EXCEPTIONS = set()
 http = requests.Session()
 
 
@@ -48,5 +46,5 @@ for test in map(json.loads, CASES.read_text(encoding="utf-8").splitlines()):
         if not (re.search(wanted["pattern"], got) if isinstance(wanted, dict) else got == wanted):
             different.add((test["test"], case["name"]))
             print(f"{test['test']}: {case['name']}\n  {case['q']}\n  got    {got}\n  wanted {wanted}", file=sys.stderr)
-assert (count, different) == (642, EXCEPTIONS), f"{len(different)} of {count} differ"
+assert (count, different) == (642, set()), f"{len(different)} of {count} differ"
 print("ok")

@@ -3,7 +3,7 @@
 
 use query::influxql::{Series, Value};
 
-use super::json::{write_decimal, write_integer};
+use super::json::{write_float, write_integer};
 
 /// Writes tables piece by piece.
 #[derive(Default)]
@@ -44,7 +44,9 @@ impl Csv {
             for value in row {
                 bytes.push(b',');
                 match value {
-                    Value::Float(number) if number.is_finite() => write_decimal(bytes, *number),
+                    Value::Float(number) if number.is_finite() => {
+                        write_float(bytes, *number, i32::MIN..i32::MAX);
+                    }
                     Value::Null | Value::Float(_) => {}
                     Value::Integer(number) | Value::Time(number) => write_integer(bytes, *number),
                     Value::Unsigned(number) => write_integer(bytes, *number),

@@ -1,9 +1,13 @@
 //! Results as JSON, byte for byte as InfluxDB writes them: Go's numbers, Go's escapes, no empty lists.
 
+use std::ops::Range;
+
 use query::influxql::{Series, Value, Zone, format_time};
 
 use super::output::Ending;
 
+/// The powers of ten that are written without an exponent.
+const PLAIN_POWERS: Range<i32> = -6..21;
 /// How many brackets are open in a result: `{"results":[{`.
 const RESULT_DEPTH: usize = 3;
 /// And in one of its series: `"series":[{`.
@@ -190,14 +194,7 @@ impl Json {
 
 fn write_value(bytes: &mut Vec<u8>, value: &Value, zone: Option<&Zone>) {
     match value {
-        Value::Float(number) if number.is_finite() => {
-            if *number == 0.0 || (1e-6..1e21).contains(&number.abs()) {
-                return write_decimal(bytes, *number);
-            }
-            let text = format!("{number:e}");
-            let text = if text.contains("e-") { text } else { text.replace('e', "e+") };
-            bytes.extend_from_slice(text.as_bytes());
-        }
+        Value::Float(number) if number.is_finite() => write_float(bytes, *number, PLAIN_POWERS),
         Value::Null | Value::Float(_) => bytes.extend_from_slice(b"null"),
         Value::Integer(number) => write_integer(bytes, *number),
         Value::Unsigned(number) => write_integer(bytes, *number),
@@ -211,16 +208,30 @@ pub(super) fn write_integer(bytes: &mut Vec<u8>, number: impl lexical_core::ToLe
     bytes.extend_from_slice(lexical_core::write(number, &mut [0; lexical_core::BUFFER_SIZE]));
 }
 
-/// Writes the shortest digits that read back as the number, without an exponent and without `.0`.
-pub(super) fn write_decimal(bytes: &mut Vec<u8>, number: f64) {
-    // Outside of this range the fast writer uses an exponent.
-    if (1e-4..1e9).contains(&number.abs()) {
-        let mut buffer = [0; lexical_core::BUFFER_SIZE];
-        let digits = &*lexical_core::write(number, &mut buffer);
-        bytes.extend_from_slice(digits.strip_suffix(b".0").unwrap_or(digits));
-    } else {
-        bytes.extend_from_slice(number.to_string().as_bytes());
+/// Writes the shortest digits that read back as a finite number, without `.0`, and with an exponent only where its
+/// power of ten is not one of `plain`. Like Go, and unlike `Display`, it rounds a tie to the even digit.
+pub(super) fn write_float(bytes: &mut Vec<u8>, number: f64, plain: Range<i32>) {
+    bytes.extend(number.is_sign_negative().then_some(b'-'));
+    let mut buffer = [0; lexical_core::BUFFER_SIZE];
+    let mut parts = lexical_core::write(number.abs(), &mut buffer).split(|byte| *byte == b'e');
+    let digits = parts.next().unwrap_or_default();
+    let digits = digits.strip_suffix(b".0").unwrap_or(digits);
+    let Some(power) = parts.next().and_then(|power| lexical_core::parse::<i32>(power).ok()) else {
+        return bytes.extend_from_slice(digits);
+    };
+    if !plain.contains(&power) {
+        bytes.extend_from_slice(digits);
+        return bytes.extend_from_slice(format!("e{power:+}").as_bytes());
     }
+    let (mut digits, places) = (digits.iter().filter(|byte| **byte != b'.'), power.unsigned_abs());
+    if power < 0 {
+        bytes.extend_from_slice(b"0.");
+        bytes.extend((1..places).map(|_| b'0'));
+    } else {
+        bytes.extend((0..=places).map(|_| digits.next().unwrap_or(&b'0')));
+        bytes.extend(digits.clone().next().map(|_| b'.'));
+    }
+    bytes.extend(digits);
 }
 
 /// Go also escapes what is special in HTML and JavaScript.

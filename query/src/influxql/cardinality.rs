@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use influxql::{Counted, Expr, Series, Show, Value};
+use influxql::{Counted, Expr, Operator, Series, Show, Value};
 use session::Session;
 use values::error::Result;
 
 use super::measurements::{
-    Budget, Measurements, Policies, Table, condition, readable, refuse_time,
+    Budget, Measurements, Policies, Table, condition, readable, refuse_time, variables,
 };
 use super::show::{joined_tags, shown};
 use super::{Defaults, invalid, listing};
@@ -58,7 +58,10 @@ async fn counts(
     found: &Measurements,
     dimensions: &[&str],
 ) -> Result<BTreeMap<Group, u64>> {
-    let condition = condition(session, show.condition.as_ref())?;
+    let mut condition = condition(session, show.condition.as_ref())?;
+    if counted == Counted::TagValues {
+        condition.rest = condition.rest.map(with_tags_present);
+    }
     let mut counts = BTreeMap::new();
     for (name, tables) in found {
         let (mut groups, mut budget) = (BTreeMap::new(), Budget::default());
@@ -92,6 +95,22 @@ async fn counts(
         }
     }
     Ok(counts)
+}
+
+/// Makes each comparison false for a series without its tag, as it is where InfluxDB counts tag values.
+fn with_tags_present(condition: Expr) -> Expr {
+    match condition {
+        Expr::Paren(inner) => with_tags_present(*inner),
+        Expr::Binary(left, operator @ (Operator::And | Operator::Or), right) => {
+            Expr::binary(with_tags_present(*left), operator, with_tags_present(*right))
+        }
+        comparison => {
+            variables(Some(&comparison)).into_iter().fold(comparison.clone(), |all, tag| {
+                let (tag, empty) = (Expr::Variable(tag.clone()), Expr::String(String::new()));
+                Expr::binary(all, Operator::And, Expr::binary(tag, Operator::NotEqual, empty))
+            })
+        }
+    }
 }
 
 /// Returns the tag keys of GROUP BY, sorted.

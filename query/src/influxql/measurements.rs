@@ -159,12 +159,15 @@ pub(super) fn time_terms(times: TimeRange) -> Vec<String> {
 /// Returns the condition of SQL that a tag has one of some values.
 pub(super) fn one_of(tag: &Column, values: &[impl AsRef<str>]) -> String {
     let name = quoting::name(&tag.name);
-    let texts: Vec<_> = values.iter().map(|value| quoting::text(value.as_ref())).collect();
-    let listed = format!("{name} IN ({})", texts.join(", "));
-    if values.iter().any(|value| value.as_ref().is_empty()) {
-        return format!("({listed} OR {name} IS NULL)");
-    }
-    listed
+    // A tag of another type than text is never empty.
+    let texts = values.iter().map(AsRef::as_ref);
+    let texts = texts.filter(|value| !value.is_empty() || tag.declared.is_none());
+    let texts: Vec<_> = texts.map(quoting::text).collect();
+    let listed = (!texts.is_empty()).then(|| format!("{name} IN ({})", texts.join(", ")));
+    let has_empty = values.iter().any(|value| value.as_ref().is_empty());
+    let terms: Vec<_> =
+        listed.into_iter().chain(has_empty.then(|| format!("{name} IS NULL"))).collect();
+    format!("({})", terms.join(" OR "))
 }
 
 /// Parses a statement of SQL that ends in a WHERE clause of some terms, and a rest.
@@ -281,7 +284,9 @@ impl Table {
             }
             _ => return,
         };
-        terms.extend(self.tag(&key.name).zip(values).map(|(tag, values)| one_of(tag, &values)));
+        // SQL would refuse a text that is not of a tag's declared type.
+        let tag = self.tag(&key.name).filter(|tag| tag.declared.is_none());
+        terms.extend(tag.zip(values).map(|(tag, values)| one_of(tag, &values)));
     }
 }
 
