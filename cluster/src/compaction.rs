@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meta::VnodePlace;
+use meta::{Catalog, Formats, VnodePlace};
 use model::{DatabaseId, TableId, TenantId, VnodeId};
 use parking_lot::Mutex;
 use replication::Purge;
@@ -52,6 +52,12 @@ impl Compactions {
     }
 }
 
+/// Returns whether every node reads files with window states.
+pub(crate) fn all_read_states(catalog: &Catalog) -> bool {
+    catalog.has_transactions()
+        || catalog.nodes().all(|node| node.reads.catalog >= Formats::WINDOW_STATES)
+}
+
 impl Cluster {
     /// Compacts a vnode once. Returns whether there was something to do.
     async fn compact_once(&self, hosted: &HostedVnode, wish: CompactionWish) -> Result<bool> {
@@ -60,6 +66,10 @@ impl Cluster {
     }
 
     async fn compact_in_turn(&self, hosted: &HostedVnode, wish: CompactionWish) -> Result<bool> {
+        // Window states are a new format: no older node may join once a file may have them.
+        if all_read_states(&self.meta.catalog()) && !self.has_transactions().await {
+            tracing::debug!("the catalog does not refuse older nodes yet");
+        }
         let vnode = Arc::clone(&hosted.beside.vnode);
         let stop = Arc::clone(&self.compactions.stop);
         let id = vnode.id();
@@ -105,7 +115,7 @@ impl Cluster {
     }
 
     /// Flushes and compacts the vnodes of a database, or one of them, to one sorted run each, on
-    /// whatever nodes they are.
+    /// whatever nodes they are. Buckets of the database that are due for downsampling are downsampled.
     ///
     /// # Errors
     /// A damaged file, what the disk says; a node that does not answer.
@@ -115,6 +125,9 @@ impl Cluster {
         only: Option<VnodeId>,
     ) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
+            if only.is_none() {
+                Box::pin(self.close_expired(database)).await?;
+            }
             for bucket in self.meta.catalog().database_buckets(database) {
                 for set in &bucket.replica_sets {
                     let wanted = |place: &&VnodePlace| only.is_none_or(|only| only == place.id);
@@ -140,7 +153,8 @@ impl Cluster {
         let flushing = self.space.flushing.lock().await;
         self.make_room();
         let bytes = hosted.beside.vnode.memcache_bytes();
-        if bytes > 0 {
+        // A closed vnode becomes thin only after the flush of its `close`.
+        if bytes > 0 || hosted.beside.vnode.kept_states().is_some() {
             self.check_room_to_flush(hosted.beside.vnode.id(), bytes)?;
             hosted.group.snapshot(Purge::Replicated).await?;
         }

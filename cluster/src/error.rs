@@ -74,6 +74,12 @@ pub enum Error {
         /// Which.
         bucket: BucketId,
     },
+    /// The bucket keeps window states instead of rows. Nothing was changed.
+    #[error("bucket {bucket} is downsampled: its rows cannot be written or changed")]
+    Downsampled {
+        /// Which.
+        bucket: BucketId,
+    },
     /// Another node says what is wrong, or gives no answer.
     #[error("{message}")]
     Remote {
@@ -134,6 +140,7 @@ impl Error {
             | Self::CommitUnknown(_)
             | Self::Ended { .. }
             | Self::Unanswered(_) => ErrorKind::Unavailable,
+            Self::Downsampled { .. } => ErrorKind::InvalidInput,
             Self::ConditionFailed => ErrorKind::Conflict,
             Self::Internal(_) => ErrorKind::Internal,
         }

@@ -16,6 +16,7 @@
 //! | `hand_off`    | writes that no majority could take                                      |
 //! | `write`       | a batch to its replica sets, with backpressure                          |
 //! | `end`         | buckets that end before their time                                      |
+//! | `expiry`      | buckets past the TTL, dropped or downsampled                            |
 //! | `change`      | change locks                                                            |
 //! | `held`        | uncommitted changes, split by replica set                               |
 //! | `commit`      | one entry or two phases; recovery                                       |
@@ -51,6 +52,7 @@ mod coordination;
 mod disk_space;
 mod end;
 mod error;
+mod expiry;
 mod hand_off;
 mod held;
 mod known_time;
@@ -123,6 +125,7 @@ pub use members::ReplicaChecksum;
 pub use peers::{GroupReport, PinnedScan};
 pub use peers::{HandedOff, VnodeFiles};
 use peers::{Peers, ROWS};
+pub use read::states::StateShare;
 pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
 pub use read_mark::ReadMark;
 pub use read_view::ReadView;
@@ -138,7 +141,7 @@ pub use table_snapshot::TableSnapshot;
 pub use tskv::wal::WalTotals;
 pub use tskv::{
     Comparison, ExactCounts, KnownField, KnownGroup, Number, ScanColumn, ScanRequest, SeriesFilter,
-    TagTest, ValueTest,
+    StatePart, StateRequest, TagTest, ValueTest,
 };
 pub use upkeep::LocalSize;
 use vnodes::Vnodes;
@@ -198,6 +201,7 @@ pub struct Cluster {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) signals: upkeep::Signals,
     pub(crate) compactions: compaction::Compactions,
+    pub(crate) thin: expiry::ThinVnodes,
     /// The way to the rows of other nodes; `None` where there are none.
     pub(crate) peers: Option<Peers>,
     pub(crate) held: Held,
@@ -237,6 +241,11 @@ impl Cluster {
     /// Returns this node.
     pub fn node(&self) -> NodeId {
         self.config.node
+    }
+
+    /// Returns the catalog as this node knows it.
+    pub fn catalog(&self) -> Arc<meta::Catalog> {
+        self.meta.catalog()
     }
 }
 
@@ -302,6 +311,7 @@ impl ClusterNode {
                 lost_entries,
                 signals: upkeep::Signals::default(),
                 compactions: compaction::Compactions::default(),
+                thin: expiry::ThinVnodes::default(),
                 config,
                 meta,
                 wal,

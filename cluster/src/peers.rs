@@ -20,6 +20,7 @@ use tskv::{
 
 use crate::backup::BackupRequest;
 use crate::error::{Error, Result};
+use crate::read::states::StateReport;
 
 /// The service's name.
 pub(crate) const ROWS: &str = "rows";
@@ -160,6 +161,8 @@ pub struct PinnedScan {
     pub(crate) part: usize,
     pub(crate) parts: usize,
     pub(crate) last_rows: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) states: Option<tskv::StateRequest>,
 }
 
 /// What a node answers.
@@ -238,6 +241,9 @@ pub(crate) struct ScanInfo {
     pub(crate) exact: Option<ExactCounts>,
     #[serde(default)]
     pub(crate) commits: SeenCommits,
+    /// Missing from nodes that cannot yield states.
+    #[serde(default)]
+    pub(crate) states: Option<StateReport>,
 }
 
 /// A vnode's group, as the vnode sees it.

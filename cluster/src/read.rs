@@ -1,5 +1,7 @@
 //! The read path below the query layer: prune buckets, find who leads, pin scans.
 
+pub(crate) mod states;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -10,10 +10,11 @@ use model::NodeId;
 use parking_lot::Mutex;
 use replication::transport::Answers;
 use tokio::runtime::Handle;
-use tskv::{ExactCounts, ScanCounts, SeenCommits};
+use tskv::{ExactCounts, ScanCounts, SeenCommits, StateRequest};
 
 use crate::error::{Error, Result};
 use crate::peers::{Peers, PinnedScan, Request, ScanInfo, not_answered};
+use crate::read::states::StateReport;
 use crate::wire_batch::{Decoder, Message};
 
 /// How long it may take to let go of a scan.
@@ -25,6 +26,7 @@ pub struct RemoteScan {
     part: usize,
     parts: usize,
     last_rows: bool,
+    states: Option<StateRequest>,
     /// Locked by nobody: it is there so that scans can be shared before they run.
     rows: Option<Mutex<Rows>>,
     read: ScanCounts,
@@ -72,13 +74,13 @@ impl RemoteScan {
     pub(crate) fn new(peers: Peers, node: NodeId, info: ScanInfo) -> Self {
         let read = info.counts;
         let pinned = Arc::new(Pinned { peers, node, info, runtime: Handle::current() });
-        Self { pinned, part: 0, parts: 1, last_rows: false, rows: None, read }
+        Self { pinned, part: 0, parts: 1, last_rows: false, states: None, rows: None, read }
     }
 
     fn part_of(&self, part: usize, parts: usize) -> Self {
         let (pinned, last_rows) = (Arc::clone(&self.pinned), self.last_rows);
         let read = self.pinned.info.counts;
-        Self { pinned, part, parts, last_rows, rows: None, read }
+        Self { pinned, part, parts, last_rows, states: self.states.clone(), rows: None, read }
     }
 
     /// Returns the node that reads.
@@ -93,6 +95,7 @@ impl RemoteScan {
             part: self.part,
             parts: self.parts,
             last_rows: self.last_rows,
+            states: self.states.clone(),
         }
     }
 
@@ -115,6 +118,15 @@ impl RemoteScan {
 
     pub(crate) fn only_last_rows(mut self) -> Self {
         self.last_rows = true;
+        self
+    }
+
+    pub(crate) fn state_report(&self) -> Option<&StateReport> {
+        self.pinned.info.states.as_ref()
+    }
+
+    pub(crate) fn only_states(mut self, request: &StateRequest) -> Self {
+        self.states = Some(request.clone());
         self
     }
 

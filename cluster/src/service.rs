@@ -18,13 +18,14 @@ use replication::{Bounds, HoldsGroup, Members, told};
 use tokio::sync::{OwnedRwLockWriteGuard, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-use tskv::{CommitStep, Outcome, RowCommit, ScanRequest, VnodeScan, commit_step};
+use tskv::{CommitStep, Outcome, RowCommit, ScanColumn, ScanRequest, VnodeScan, commit_step};
 
 use crate::Cluster;
 use crate::backup::pins::HeldPins;
 use crate::end::last_time;
 use crate::error::{Error, Result};
 use crate::peers::{self, LockId, PinnedScan, Request, Response, ScanInfo, WireScan, failed};
+use crate::read::states::StateReport;
 use crate::read::{Scan, SetScan, UNCONFIRMED};
 use crate::stricter::OUTDATED;
 use crate::table_snapshot::host::HeldSnapshots;
@@ -458,7 +459,7 @@ impl Cluster {
         Ok(scan.await.map_err(Error::internal)??)
     }
 
-    fn hold_scan(&self, scan: VnodeScan) -> Result<ScanInfo> {
+    fn hold_scan(&self, scan: VnodeScan, columns: &[ScanColumn]) -> Result<ScanInfo> {
         let number = self.held.number();
         let info = ScanInfo {
             scan: number,
@@ -467,6 +468,7 @@ impl Cluster {
             ordered: scan.is_ordered(),
             exact: scan.exact(),
             commits: scan.seen_commits(),
+            states: Some(StateReport::of(&scan, columns)),
         };
         let mut scans = self.held.scans.lock();
         if scans.len() >= SCANS_MAX {
@@ -563,8 +565,9 @@ impl Cluster {
                 Response::Done
             }
             Request::OpenScan { vnode, scan, stale_ms } => {
+                let columns = scan.columns.clone();
                 let scan = self.open_scan_for_others(vnode, stale_ms, scan, &payload).await?;
-                Response::Scan(self.hold_scan(scan)?)
+                Response::Scan(self.hold_scan(scan, &columns)?)
             }
             Request::CloseScan { scan } => {
                 self.held.scans.lock().remove(&scan);
@@ -611,7 +614,11 @@ impl Cluster {
         };
         let scan = scan.split(pinned.parts).into_iter().nth(pinned.part);
         let scan = scan.ok_or_else(|| Error::internal("a part of a scan that has fewer"))?;
-        Ok(if pinned.last_rows { scan.only_last_rows() } else { scan })
+        Ok(match &pinned.states {
+            Some(states) => scan.only_states(states),
+            None if pinned.last_rows => scan.only_last_rows(),
+            None => scan,
+        })
     }
 
     fn stream_scan(&self, pinned: &PinnedScan) -> Result<Answers> {

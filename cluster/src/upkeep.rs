@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meta::{Catalog, Command};
-use model::time::Span;
-use model::{TimeRange, VnodeId};
+use model::VnodeId;
 use replication::Purge;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -88,6 +87,7 @@ impl Chores {
                 }
                 node.make_buckets_ahead().await;
             });
+            self.begin_one("thin", cluster, |node| async move { node.thin_vnodes().await });
         }
     }
 
@@ -250,17 +250,8 @@ impl Cluster {
             }
         }
         for database in catalog.all_databases() {
-            let Span::Ns(ttl) = database.options.ttl else { continue };
-            let oldest = now.saturating_sub(ttl);
-            for bucket in catalog.buckets(database.id, TimeRange { min: i64::MIN, max: oldest }) {
-                if bucket.times.max >= oldest {
-                    continue;
-                }
-                tracing::info!(database = database.name, bucket = %bucket.id, "bucket expired");
-                let dropped = self.meta.submit(&Command::DropBucket { bucket: bucket.id }).await;
-                if let Err(error) = dropped {
-                    tracing::warn!(%error, "an expired bucket stays for now");
-                }
+            if let Err(error) = self.expire_buckets(database.id).await {
+                tracing::warn!(database = database.name, %error, "an expired bucket stays for now");
             }
         }
     }

@@ -17,6 +17,7 @@ use tskv::wal::VnodeLog;
 use tskv::{Schemas, TableFate, Vnode, VnodeConfig, WriteId};
 
 use crate::backup::staging::Staged;
+use crate::compaction::all_read_states;
 use crate::error::{Error, Result};
 use crate::replica_set::{VnodeLogStore, VnodeMachine};
 use crate::{Cluster, ClusterConfig};
@@ -259,8 +260,8 @@ impl Cluster {
 
     /// Returns what storage may ask of the catalog.
     fn schemas(&self) -> Schemas {
-        let meta = self.meta.clone();
-        Schemas::new(move |table| {
+        let (meta, for_windows) = (self.meta.clone(), self.meta.clone());
+        let schemas = Schemas::new(move |table| {
             let catalog = meta.catalog();
             match catalog.table_by_id(table) {
                 Some(schema) => TableFate::Live(Arc::clone(schema)),
@@ -269,6 +270,10 @@ impl Cluster {
                 }
                 None => TableFate::Unknown,
             }
+        });
+        schemas.with_windows(move |table| {
+            let catalog = for_windows.catalog();
+            catalog.window_wishes(table).filter(|_| all_read_states(&catalog))
         })
     }
 }

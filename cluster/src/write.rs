@@ -419,7 +419,8 @@ pub(crate) fn applied(bucket: BucketId, response: Response) -> Result<u64> {
         Some(Outcome::Ended) => Err(Error::Ended { bucket }),
         Some(Outcome::Busy) => Err(Error::Busy),
         Some(Outcome::ConditionFailed) => Err(Error::ConditionFailed),
-        Some(Outcome::Unknown | Outcome::Closed) | None => Err(Error::Partial {
+        Some(Outcome::Closed) => Err(Error::Downsampled { bucket }),
+        Some(Outcome::Unknown) | None => Err(Error::Partial {
             parts: format!("bucket {bucket}"),
             first: "the outcome is unknown".to_owned(),
             kind: ErrorKind::Unavailable,

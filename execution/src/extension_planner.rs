@@ -16,6 +16,7 @@ use crate::asof_join::{self, AsOfJoin};
 use crate::first_rows::{self, FirstRows};
 use crate::gap_fill::{self, GapFill};
 use crate::plan_nodes::PlannedPlan;
+use crate::window_states::history::{mark_windowed, may_have_history};
 
 /// DataFusion's planner, with our nodes.
 #[derive(Debug)]
@@ -41,7 +42,8 @@ impl QueryPlanner for Planner {
 fn physical_plan<'a>(plan: &'a LogicalPlan, session: &'a dyn Session) -> PlannedPlan<'a> {
     Box::pin(async move {
         let planner = DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Nodes)]);
-        planner.create_physical_plan(plan, session).await
+        let marked = may_have_history(plan)?.then(|| mark_windowed(plan.clone())).transpose()?;
+        planner.create_physical_plan(marked.as_ref().unwrap_or(plan), session).await
     })
 }
 

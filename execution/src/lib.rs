@@ -8,6 +8,7 @@
 //! | `rules`                | physical rules, ours and those in the place of DataFusion's   |
 //! | `run_aggregate`        | groups that lie together, aggregated without a table of them  |
 //! | `statistics_aggregate` | groups that statistics of files answer                        |
+//! | `window_states`        | groups by windows of time that stored states answer           |
 //! | `gap_fill`             | rows for windows in which there was none                      |
 //! | `apply`                | subqueries that run for each outer row                        |
 //! | `asof_join`            | joins by the nearest time                                     |
@@ -37,3 +38,4 @@ pub mod statistics_aggregate;
 pub mod storage_error;
 pub mod table;
 pub mod widening;
+pub mod window_states;

@@ -168,6 +168,11 @@ fn has_slots(node: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     Ok(found)
 }
 
+/// Returns whether an expression stands for a constant.
+pub(crate) fn is_slot(expr: &Arc<dyn PhysicalExpr>) -> bool {
+    number(expr).is_some()
+}
+
 fn number(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
     let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
     Some(call.fun().inner().downcast_ref::<Slot>()?.number)

@@ -7,6 +7,7 @@ mod ahead;
 pub mod known;
 mod narrowed;
 mod reading;
+pub(crate) mod states;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -27,11 +28,13 @@ use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions,
 };
+use model::time::{Span, exact_span};
 use model::{ColumnId, NodeId, TableId, TimeRange, ValueType};
 use serde::{Deserialize, Serialize};
 
 use crate::plan_nodes::recomputed;
 use crate::scan::reading::Reading;
+use crate::scan::states::{StateReading, StateUse};
 use crate::table::TableRead;
 
 /// Up to so many vnodes each is a partition of its own; above, they are read one after another in
@@ -85,6 +88,7 @@ pub struct TskvScanExec {
     is_folded: bool,
     /// Whether the order that it declares is by the first tag, then time.
     by_first_tag: bool,
+    states: StateUse,
     buckets: (usize, usize),
     /// The node that reads, where the scan is a part of one that several nodes read.
     node: Option<NodeId>,
@@ -101,6 +105,7 @@ pub struct ScanLayout {
     partitions: usize,
     orderings: Vec<LexOrdering>,
     pub is_small: bool,
+    is_of_states: bool,
 }
 
 /// A scan on its way to the node that reads it, but for its schema.
@@ -136,7 +141,12 @@ impl TskvScanExec {
     /// Returns what a plan depends on.
     pub fn layout(&self) -> ScanLayout {
         let (partitions, is_small) = (self.partitions.len(), self.is_small());
-        ScanLayout { partitions, orderings: self.orderings(), is_small }
+        ScanLayout {
+            partitions,
+            orderings: self.orderings(),
+            is_small,
+            is_of_states: self.is_of_states(),
+        }
     }
 
     /// Returns whether its rows are about a batch at most.
@@ -150,7 +160,7 @@ impl TskvScanExec {
     }
 
     fn are_soon_read(&self, scans: &[Scan]) -> bool {
-        self.is_small() && scans.iter().all(Scan::reads_little)
+        self.is_small() && !self.is_of_states() && scans.iter().all(Scan::reads_little)
     }
 
     /// Returns whether there is work for so many threads, each with about as many rows of this node, and most of what
@@ -196,13 +206,19 @@ impl TskvScanExec {
 
     /// Returns the scan without the rows it has pinned.
     pub fn emptied(&self) -> Self {
-        Self { partitions: vec![Vec::new(); self.partitions.len()], ..self.clone() }
+        let states = StateUse { history: None, ..self.states.clone() };
+        Self { partitions: vec![Vec::new(); self.partitions.len()], states, ..self.clone() }
     }
 
-    /// Returns another scan, of the newest rows alone if this one is, and for who holds on to its batches.
+    /// Returns another scan, of the newest rows alone if this one is, for who holds on to its batches, and of
+    /// states if the aggregation above gains by them.
     pub fn like(&self, other: Self) -> Option<Self> {
         let other = if self.is_held { other.held() } else { other };
         let other = if self.by_first_tag { other.by_first_tag()? } else { other };
+        let other = match &self.states.query {
+            Some(query) => other.for_states(Arc::clone(query)).ok()?,
+            None => other,
+        };
         if self.last_rows { other.only_last_rows() } else { Some(other) }
     }
 
@@ -247,7 +263,8 @@ impl TskvScanExec {
 
     /// Returns about how many rows other nodes read.
     pub fn rows_elsewhere(&self) -> usize {
-        let scans = self.partitions.iter().flatten();
+        // States are made where the rows are, so a stage would gain nothing.
+        let scans = self.partitions.iter().flatten().filter(|_| !self.is_of_states());
         scans.filter(|scan| scan.elsewhere().is_some()).map(Scan::rows_about).sum()
     }
 
@@ -339,6 +356,7 @@ impl TskvScanExec {
             is_held: false,
             is_folded: false,
             by_first_tag: false,
+            states: StateUse::default(),
             buckets: sent.buckets,
             node: sent.node,
             statistics: Arc::new(Statistics::new_unknown(&schema)),
@@ -378,6 +396,7 @@ impl TskvScanExec {
             is_held: false,
             is_folded: false,
             by_first_tag: false,
+            states: StateUse::default(),
             buckets,
             node: None,
             statistics,
@@ -570,7 +589,7 @@ impl TskvScanExec {
     /// Returns the scan of each series' newest row alone; `None` where it is that already, or where
     /// rows are not all wanted.
     pub(crate) fn only_last_rows(&self) -> Option<Self> {
-        if self.last_rows || self.keyless || self.limit.is_some() {
+        if self.last_rows || self.keyless || self.limit.is_some() || self.is_of_states() {
             return None;
         }
         let newest = |scan: &Scan| scan.clone().only_last_rows();
@@ -619,6 +638,14 @@ impl DisplayAs for TskvScanExec {
         }
         if self.has_left_out {
             write!(f, ", without_known_row_groups")?;
+        }
+        if let Some(StateReading { step_ns, rows, history }) = self.states.reading {
+            let step = exact_span(step_ns.map_or(Span::Infinite, Span::Ns));
+            write!(f, ", window_states=[step={step}, rows={rows}")?;
+            if history > 0 {
+                write!(f, ", downsampled_vnodes={history}")?;
+            }
+            write!(f, "]")?;
         }
         let columns: Vec<&str> =
             self.request.schema.fields().iter().map(|field| field.name().as_str()).collect();
@@ -681,7 +708,10 @@ impl ExecutionPlan for TskvScanExec {
         let is_in_place = self.are_soon_read(&scans) || self.keeps_busy(threads);
         let found = (&self.schema, scans);
         let how = (self.limit, self.is_held);
-        let reading = Reading::new(found, how, (&self.metrics, partition));
+        let mut reading = Reading::new(found, how, (&self.metrics, partition));
+        if self.is_of_states() {
+            reading.count_states((&self.metrics, partition));
+        }
         Ok(if is_in_place { reading.in_place() } else { reading.ahead() })
     }
 

@@ -17,6 +17,7 @@ pub fn storage_error(error: impl Into<cluster::Error>) -> Error {
         cluster::Error::Locked { .. } => "55P03",
         cluster::Error::LockLost | cluster::Error::ConditionFailed => LOCK_LOST,
         cluster::Error::TooLarge { .. } | cluster::Error::TransactionTooLarge { .. } => "54000",
+        cluster::Error::Downsampled { .. } => "22008",
         cluster::Error::DiskFull { .. } => "53100",
         // Another node's disk.
         cluster::Error::Remote { kind: ErrorKind::LimitReached, message }

@@ -4,11 +4,14 @@ pub mod context;
 pub(crate) mod declared;
 pub mod tag_tests;
 mod value_tests;
+mod window_bounds;
 
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
-use cluster::{Cluster, ReadFrom, ScanColumn, ScanRequest, SeriesFilter, TagTest, ValueTest};
+use cluster::{
+    Cluster, ReadFrom, ScanColumn, ScanPart, ScanRequest, Scans, SeriesFilter, TagTest, ValueTest,
+};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
@@ -27,14 +30,16 @@ use values::parameter::placeholder;
 
 use crate::apply::parameters::{OuterValues, reads_parameters, with_values};
 use crate::plan_nodes::PlannedPlan;
+use crate::scan::states::StateUse;
 use crate::scan::{ScanOptions, TskvScanExec};
 use crate::scan_by;
 use crate::stages::{read_from, stage_rows_min};
 use crate::storage_error::storage_error;
 use crate::table::context::{OpenedScan, ScanContext};
+use crate::window_states::history::{self, History};
 
 /// A table of rows in tskv.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct TskvTable {
     table: ReadTable,
     cluster: Arc<Cluster>,
@@ -49,6 +54,8 @@ pub(crate) struct ReadTable {
     database: Arc<meta::Database>,
     table: Arc<TableSchema>,
     schema: SchemaRef,
+    /// Whether the query may group it by windows of time, and so read what outlives the TTL.
+    reads_history: bool,
 }
 
 /// What a query reads of a table: with it the table can be read again, with other constants.
@@ -108,6 +115,8 @@ struct PushedFilter {
     times: Option<TimeRange>,
     tags: SeriesFilter,
     values: Vec<ValueTest>,
+    /// Whether the times are wider than the filter.
+    is_loose: bool,
 }
 
 impl PushedFilter {
@@ -160,7 +169,9 @@ impl TableProvider for TskvTable {
                 });
             }
             Ok(match self.table.push(bound(filter, values)?.as_ref()) {
-                Some(pushed) if pushed.values.is_empty() => TableProviderFilterPushDown::Exact,
+                Some(pushed) if pushed.values.is_empty() && !pushed.is_loose => {
+                    TableProviderFilterPushDown::Exact
+                }
                 Some(_) => TableProviderFilterPushDown::Inexact,
                 None => TableProviderFilterPushDown::Unsupported,
             })
@@ -204,13 +215,30 @@ impl TskvTable {
         cluster: Arc<Cluster>,
         bound: BoundValues,
     ) -> Self {
-        Self { table: ReadTable { database, table, schema }, cluster, bound, outer: None }
+        Self {
+            table: ReadTable { database, table, schema, reads_history: false },
+            cluster,
+            bound,
+            outer: None,
+        }
     }
 
     /// Returns the table as an inner query reads it, whose parameters have these values.
     pub(crate) fn for_outer(&self, outer: OuterValues) -> Self {
         let (table, cluster) = (self.table.clone(), Arc::clone(&self.cluster));
         Self { table, cluster, bound: BoundValues::default(), outer: Some(outer) }
+    }
+
+    /// Returns the table as an aggregation by windows of time reads it.
+    pub(crate) fn with_history(&self) -> Self {
+        Self { table: ReadTable { reads_history: true, ..self.table.clone() }, ..self.clone() }
+    }
+
+    /// Returns whether its database has a TTL or a downsampled bucket.
+    pub(crate) fn may_have_history(&self) -> bool {
+        let database = &self.table.database;
+        database.options.ttl != Span::Infinite
+            || self.cluster.catalog().has_thin_buckets(database.id)
     }
 
     /// Returns the way to the rows.
@@ -270,8 +298,55 @@ impl TableRead {
         options: &ReadOptions,
         bound_values: &[ScalarValue],
     ) -> Result<Option<TskvScanExec>> {
-        let ReadTable { database, table, schema } = &self.table;
-        let projection = self.projection.as_ref();
+        let ReadTable { database, table, schema, .. } = &self.table;
+        let Some(mut request) = self.request(bound_values)? else { return Ok(None) };
+        let (asked, now) = (request.times, cluster.old_by_ns());
+        let alive = self.table.alive(now);
+        request.times = asked.intersect(&alive);
+        let mut scans = self.scans(cluster, options, &request).await?;
+        let catalog = cluster.catalog();
+        let is_thin = |part: &mut ScanPart| history::kept_in(&catalog, table, part).is_some();
+        let thin: Vec<ScanPart> = scans.parts.extract_if(.., is_thin).collect();
+        let bands = match asked.min < alive.min {
+            true => history::bands(
+                &catalog,
+                table,
+                TimeRange { max: asked.max.min(alive.min - 1), ..asked },
+                now,
+            ),
+            false => Vec::new(),
+        };
+        let mut history = History::new(&catalog, (table, asked), &bands, thin);
+        if let Some(history) = &mut history {
+            for band in bands.iter().filter(|_| self.table.reads_history) {
+                let request = ScanRequest { times: band.times, ..request.clone() };
+                let parts = Box::pin(self.scans(cluster, options, &request)).await?.parts;
+                history.add(&catalog, table, Some(band), parts);
+            }
+            history.is_open = self.table.reads_history;
+            options.context.iter().for_each(|context| context.notices.add(history.notice()));
+        }
+        let tags: Vec<String> = table.tags().map(|tag| tag.name.clone()).collect();
+        let bucket_times =
+            scans.parts.iter().fold(TimeRange::EMPTY, |all, part| all.hull(&part.times));
+        let options = ScanOptions {
+            tags: &tags,
+            schema: project_schema(&declared::scanned(table, schema), self.projection.as_ref())?,
+            keyless: table.keyless,
+            limit: self.limit,
+            partitions_wanted: options.partitions_wanted,
+            stage_rows_min: options.stage_rows_min,
+        };
+        let scan = TskvScanExec::new(&table.name, request, scans, options)?;
+        let is_on = !database.options.windows_off;
+        let states =
+            StateUse { is_on, asked, bucket_times, tags, history, query: None, reading: None };
+        Ok(Some(scan.with_state_use(states)))
+    }
+
+    /// Returns what is asked of storage, whatever the TTL. `None` where it cannot answer a filter with these values.
+    fn request(&self, bound_values: &[ScalarValue]) -> Result<Option<ScanRequest>> {
+        let (table, projection) = (&self.table.table, self.projection.as_ref());
         let all: Vec<usize> = (0..table.columns.len()).collect();
         let columns = projection.unwrap_or(&all).iter().map(|at| {
             let column = &table.columns[*at];
@@ -281,7 +356,7 @@ impl TableRead {
                 ColumnKind::Field(value_type) => ScanColumn::Field(column.id, value_type),
             }
         });
-        let (mut times, mut filter) = (self.table.alive(cluster), SeriesFilter::default());
+        let (mut times, mut filter) = (TimeRange::ALL, SeriesFilter::default());
         let mut values = Vec::new();
         for one in &self.filters {
             let Some(pushed) = self.table.push(bound(one, bound_values)?.as_ref()) else {
@@ -292,7 +367,7 @@ impl TableRead {
             filter.tests.extend(pushed.tags.tests);
             values.extend(pushed.values);
         }
-        let request = ScanRequest {
+        Ok(Some(ScanRequest {
             table: table.id,
             columns: columns.collect(),
             schema: project_schema(&table.arrow(), projection)?,
@@ -300,7 +375,16 @@ impl TableRead {
             filter,
             values,
             order: table.tags().map(|tag| tag.id).collect(),
-        };
+        }))
+    }
+
+    /// Pins the scans of a request, and tells the transaction of them.
+    async fn scans(
+        &self,
+        cluster: &Cluster,
+        options: &ReadOptions,
+        request: &ScanRequest,
+    ) -> Result<Scans> {
         let context = options.context.as_deref();
         let transaction = context.and_then(|context| context.transaction.as_ref());
         let read = cluster::ReadOptions {
@@ -308,21 +392,13 @@ impl TableRead {
             held: transaction.map_or(&[], |transaction| &transaction.held),
             view: context.map(|context| &context.view),
         };
-        let scans = cluster.scan_with(database.id, &request, read).await.map_err(storage_error)?;
+        let database = self.table.database.id;
+        let scans = cluster.scan_with(database, request, read).await.map_err(storage_error)?;
         if let Some(transaction) = transaction {
-            let (database, table, mark) = (database.id, table.id, Some(scans.mark.clone()));
+            let (table, times, mark) = (request.table, request.times, Some(scans.mark.clone()));
             transaction.observer.opened(OpenedScan { database, table, times, mark });
         }
-        let tags: Vec<String> = table.tags().map(|tag| tag.name.clone()).collect();
-        let options = ScanOptions {
-            tags: &tags,
-            schema: project_schema(&declared::scanned(table, schema), projection)?,
-            keyless: table.keyless,
-            limit: self.limit,
-            partitions_wanted: options.partitions_wanted,
-            stage_rows_min: options.stage_rows_min,
-        };
-        TskvScanExec::new(&table.name, request, scans, options).map(Some)
+        Ok(scans)
     }
 }
 
@@ -360,11 +436,11 @@ pub fn computed(filter: Expr) -> Result<Expr> {
 
 impl ReadTable {
     /// Returns the times of rows that have not outlived the database's TTL.
-    fn alive(&self, cluster: &Cluster) -> TimeRange {
+    fn alive(&self, now: i64) -> TimeRange {
         match self.database.options.ttl {
             Span::Infinite => TimeRange::ALL,
             Span::Ns(ttl) => {
-                let oldest = cluster.old_by_ns().saturating_sub(ttl);
+                let oldest = now.saturating_sub(ttl);
                 TimeRange { min: oldest, max: i64::MAX }
             }
         }
@@ -420,6 +496,13 @@ impl ReadTable {
         op: Operator,
         literal: &ScalarValue,
     ) -> Option<PushedFilter> {
+        if let Some(times) = window_bounds::times(compared, op, literal) {
+            return Some(PushedFilter {
+                times: Some(times),
+                is_loose: true,
+                ..PushedFilter::default()
+            });
+        }
         let (compared, cast) = match compared {
             Expr::Cast(Cast { expr, field }) => (expr.as_ref(), Some(field.data_type())),
             other => (other, None),

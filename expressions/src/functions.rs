@@ -59,6 +59,7 @@ mod date_trunc;
 mod datetime_format;
 mod datetime_parse;
 mod degrees;
+pub mod distinct;
 pub mod domains;
 mod downsample;
 pub mod epoch;
@@ -154,7 +155,9 @@ pub fn aggregate() -> Vec<Arc<AggregateUDF>> {
     let mut all = SessionStateDefaults::default_aggregate_functions();
     let own: Vec<_> = moving::moving().chain(extremes::extremes()).chain([sums::sum()]).collect();
     all.retain(|function| own.iter().all(|own| own.name() != function.name()));
+    all.retain(|function| function.name() != distinct::APPROX_DISTINCT);
     all.extend(own);
+    all.push(Arc::new(distinct::aggregate()));
     let collected = counters::AGGREGATES
         .iter()
         .chain(&states::AGGREGATES)

@@ -223,6 +223,7 @@ mod tests {
             Definition::CreateExternal(_) => "create external table",
             Definition::CreateView { .. } => "create view",
             Definition::DropView { .. } => "drop view",
+            Definition::Materialized(view) => view.tag(),
             Definition::CreateTable { .. } | Definition::CreateTableLike { .. } => "create table",
             Definition::AlterTable { .. } | Definition::Owner { .. } => "alter table",
             Definition::Comment { .. } => "comment",

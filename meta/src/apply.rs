@@ -140,22 +140,18 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         | Command::MarkUndecided { .. }
         | Command::AlterTable { .. }
         | Command::DropTable { .. }
-        | Command::CreateTableSet { .. }
         | Command::Comment { .. }
         | Command::DropView { .. }
+        | Command::CreateTableSet { .. }
+        | Command::Materialize { .. }
         | Command::CreateView { .. } => define_relation(catalog, command, changes)?,
         Command::Restore { into, excerpt } => restore::restore(catalog, into, *excerpt, changes)?,
-        Command::CreateBucket { database, time, nodes, now } => {
-            return create_bucket(catalog, database, (time, now), &nodes, changes);
-        }
-        Command::ResetReplicaSet { replica_set, nodes } => {
-            reset_replica_set(catalog, replica_set, &nodes, changes)?;
-        }
-        Command::BeginEnd { bucket, until } => begin_end(catalog, bucket, until, changes)?,
-        Command::EndBucket { bucket, until, told } => {
-            end_bucket(catalog, bucket, (until, &told), changes)?;
-        }
-        Command::DropBucket { bucket } => changes.delete(Key::Bucket(bucket)),
+        Command::CreateBucket { .. }
+        | Command::ResetReplicaSet { .. }
+        | Command::BeginEnd { .. }
+        | Command::EndBucket { .. }
+        | Command::DropBucket { .. }
+        | Command::ExpireBucket { .. } => return change_buckets(catalog, command, changes),
         Command::CreatePolicy { .. } | Command::AlterPolicy { .. } | Command::DropPolicy { .. } => {
             define_policy(catalog, command, changes)?;
         }
@@ -205,9 +201,31 @@ fn define_relation(catalog: &Catalog, command: Command, changes: &mut Changes) -
             let view = NewView { database, name, columns, definition, external };
             create_view(catalog, view, replace, changes)?;
         }
+        Command::Materialize { database, name, materialized } => {
+            views::materialize(catalog, (database, &name), materialized, changes)?;
+        }
         _ => return Err(nested()),
     }
     Ok(())
+}
+
+fn change_buckets(catalog: &Catalog, command: Command, changes: &mut Changes) -> Result<Reply> {
+    match command {
+        Command::CreateBucket { database, time, nodes, now } => {
+            return create_bucket(catalog, database, (time, now), &nodes, changes);
+        }
+        Command::ResetReplicaSet { replica_set, nodes } => {
+            reset_replica_set(catalog, replica_set, &nodes, changes)?;
+        }
+        Command::BeginEnd { bucket, until } => begin_end(catalog, bucket, until, changes)?,
+        Command::EndBucket { bucket, until, told } => {
+            end_bucket(catalog, bucket, (until, &told), changes)?;
+        }
+        Command::DropBucket { bucket } => buckets::drop_bucket(catalog, bucket, changes),
+        Command::ExpireBucket { bucket, now } => buckets::expire(catalog, bucket, now, changes),
+        _ => return Err(nested()),
+    }
+    Ok(Reply::Done)
 }
 
 fn change_nodes(catalog: &Catalog, command: Command, changes: &mut Changes) -> Result<Reply> {

@@ -1,14 +1,17 @@
 //! The whole catalog, in memory. A reader holds an immutable snapshot of it.
 
+mod downsampling;
 mod nodes;
 mod retention;
 mod rows;
 mod schedules;
+mod views;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::time::Span;
+use model::windows::KeptStates;
 use model::{
     BucketId, DatabaseId, NodeId, PolicyId, ReplicaSetId, ScheduleId, TableId, TableSchema,
     TenantId, TimeRange, UserId, VnodeId,
@@ -16,10 +19,12 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{ObjectLimits, Rates};
+pub use downsampling::{Downsample, Expiry, Retained, States, Tier};
 pub use nodes::{Node, NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms};
 pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
 pub(crate) use rows::{Change, Entity, Key};
 pub use schedules::{Progress, Schedule, ScheduleDefinition, ScheduleKind};
+pub use views::{Materialized, View};
 
 /// A tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -222,6 +227,12 @@ pub struct DatabaseOptions {
     /// On which nodes replicas may be; `None`: on any, spread over zones.
     #[serde(default)]
     pub placement: Option<PolicyId>,
+    /// Whether compaction writes no window states, and queries read rows instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub windows_off: bool,
+    /// The window states that outlive the rows.
+    #[serde(default, skip_serializing_if = "Downsample::is_off")]
+    pub downsample: Downsample,
 }
 
 /// A database of a tenant.
@@ -251,27 +262,6 @@ pub struct Database {
 /// A table, with its schema.
 pub type Table = TableSchema;
 
-/// A query, or files, that read as a table does.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct View {
-    /// Its id, out of those of tables.
-    pub id: TableId,
-    /// Its database.
-    pub database: DatabaseId,
-    /// Its name, which no table and no other view of the database has.
-    pub name: String,
-    /// Names and Arrow types of its columns.
-    pub columns: Vec<(String, String)>,
-    /// The query; tables are named with their databases. Where it is external: which files, as JSON.
-    pub definition: String,
-    /// Whether it is no query, but files that are read as a table is.
-    #[serde(default)]
-    pub external: bool,
-    /// What COMMENT ON has said.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub comments: model::comments::Comments,
-}
-
 /// A time slice of a database; or, without any time, the place of its ordinary tables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bucket {
@@ -287,6 +277,9 @@ pub struct Bucket {
     /// rows, or soon will.
     #[serde(default)]
     pub ending: Option<i64>,
+    /// Present once the bucket is downsampled: the states that remain of its rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub thin: Option<KeptStates>,
 }
 
 impl Bucket {

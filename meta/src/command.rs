@@ -9,8 +9,8 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{
-    DatabaseOptions, GrantObject, Level, NodeRoles, NodeState, PlacementTerms, Progress, Role,
-    ScheduleDefinition, SystemRole,
+    DatabaseOptions, Downsample, GrantObject, Level, Materialized, NodeRoles, NodeState,
+    PlacementTerms, Progress, Role, ScheduleDefinition, SystemRole,
 };
 use crate::commits::Commit;
 use crate::error::{Error, Result};
@@ -271,6 +271,15 @@ pub enum Command {
         /// The comment.
         text: Option<String>,
     },
+    /// Makes a view a materialized one, or changes what it keeps.
+    Materialize {
+        /// In which database.
+        database: DatabaseId,
+        /// The name of the view.
+        name: String,
+        /// What it keeps.
+        materialized: Materialized,
+    },
     /// Removes a view.
     DropView {
         /// Which.
@@ -311,10 +320,17 @@ pub enum Command {
         /// The replica sets that were told; where they are others by now nothing is done.
         told: Vec<ReplicaSetId>,
     },
-    /// Removes a bucket with its rows.
+    /// Removes a bucket with its rows, unless states may outlive them: then it is left to `ExpireBucket`.
     DropBucket {
         /// Which.
         bucket: BucketId,
+    },
+    /// Downsamples or removes a bucket, as the settings at the time of applying say.
+    ExpireBucket {
+        /// Which.
+        bucket: BucketId,
+        /// The caller's clock, nanoseconds.
+        now: i64,
     },
     /// Puts an empty replica set in the place of one whose rows are given up.
     ResetReplicaSet {
@@ -435,6 +451,7 @@ impl Command {
                 | Self::ExpectTable { .. }
                 | Self::ExpectBuckets { .. }
                 | Self::DropBucket { .. }
+                | Self::ExpireBucket { .. }
                 | Self::RemoveVnode { .. }
         )
     }
@@ -491,6 +508,8 @@ impl Formats {
     pub const RETENTION_POLICIES: u32 = 4;
     /// The first version with schedules.
     pub const SCHEDULES: u32 = 4;
+    /// The first version with window states, downsampling and materialized views.
+    pub const WINDOW_STATES: u32 = 4;
 }
 
 /// A change of a node.
@@ -599,6 +618,10 @@ pub enum DatabaseChange {
     WalMaxFile(u64),
     /// Another placement policy, of new vnodes, or none.
     Placement(Option<PolicyId>),
+    /// Whether window states are written and used.
+    Windows(bool),
+    /// Other states that outlive the rows.
+    Downsample(Downsample),
 }
 
 /// A column to be made.
@@ -704,6 +727,7 @@ impl Command {
                 | Self::CreateBucket { .. }
                 | Self::CreateTableSet { .. }
                 | Self::DropBucket { .. }
+                | Self::ExpireBucket { .. }
                 | Self::BeginEnd { .. }
                 | Self::EndBucket { .. }
                 | Self::RegisterNode(_)

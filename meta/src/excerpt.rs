@@ -145,6 +145,14 @@ impl Excerpt {
             named.into_iter().flatten().try_for_each(renumber)?;
         }
         self.views.iter_mut().try_for_each(|view| renumber(&mut view.id))?;
+        let sets = self.views.iter_mut().filter_map(|view| view.materialized.as_mut());
+        for materialized in sets {
+            // Its table may have been dropped.
+            materialized.set.take_if(|(table, _)| renumber(table).is_err());
+        }
+        for kept in self.buckets.iter_mut().filter_map(|bucket| bucket.thin.as_mut()) {
+            kept.sets.retain_mut(|(table, _)| renumber(table).is_ok());
+        }
         for role in self.tenants.iter_mut().flat_map(|tenant| tenant.roles.values_mut()) {
             role.grants.retain_mut(|grant| match &mut grant.object {
                 GrantObject::Table(id) => renumber(id).is_ok(),

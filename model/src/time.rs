@@ -77,6 +77,31 @@ pub enum Span {
     Ns(i64),
 }
 
+impl Ord for Span {
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        let key = |span: &Self| match *span {
+            Self::Ns(ns) => (false, ns),
+            Self::Infinite => (true, 0),
+        };
+        key(self).cmp(&key(other))
+    }
+}
+
+impl PartialOrd for Span {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// Writes a duration in one unit, so that [`parse_span`] reads the same again.
+pub fn exact_span(span: Span) -> String {
+    let Span::Ns(ns) = span else { return "INF".to_owned() };
+    let mut units = UNITS.iter().filter(|(_, length)| *length <= DAY);
+    let whole = units.find(|(_, length)| ns % length == 0);
+    let (unit, length) = whole.map_or(("ns", 1), |(names, length)| (names[0], *length));
+    format!("{}{unit}", ns / length)
+}
+
 /// Reads a duration such as `'1d'`, `'2y1M'`, `'1h 30m'`, `'inf'`; a bare number means days. One of more than 292 years
 /// has no end.
 ///

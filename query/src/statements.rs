@@ -13,6 +13,7 @@ pub(crate) mod explain;
 pub(crate) mod external;
 pub(crate) mod jobs;
 pub(crate) mod lock;
+mod materialized;
 pub(crate) mod nodes;
 pub(crate) mod output;
 pub(crate) mod policies;

@@ -45,7 +45,7 @@ use execution::cancellation::interruptible;
 use execution::stages;
 use execution::storage_error::storage_error;
 use execution::table::BoundValues;
-use execution::table::context::{ScanContext, TransactionScans};
+use execution::table::context::{ScanContext, ScanNotices, TransactionScans};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use sql::column_names::{names, renamed};
@@ -65,6 +65,7 @@ use values::types::NUMERIC;
 use crate::planning::missing_functions::with_stand_in;
 use crate::planning::parameters::parameters_of;
 use crate::state::Session;
+use crate::state::notice::Notice;
 use instance::database::threads::{leave_connection_thread, run_inline_first};
 use instance::settings::STAGE_ROWS;
 
@@ -256,6 +257,7 @@ impl Session {
             if !scans.view.confirm().await.map_err(storage_error)? {
                 continue;
             }
+            self.tell_of_scans(&scans);
             if !plan_cache::reads_little(&plan) {
                 leave_connection_thread().await;
             }
@@ -286,7 +288,11 @@ impl Session {
     }
 
     fn scan_context(&self, transaction: Option<TransactionScans>) -> Arc<ScanContext> {
-        Arc::new(ScanContext { view: self.database().cluster().read_view(), transaction })
+        Arc::new(ScanContext {
+            view: self.database().cluster().read_view(),
+            transaction,
+            notices: ScanNotices::default(),
+        })
     }
 
     /// Plans a query so that its scans see each transaction of others whole or not at all.
@@ -300,12 +306,21 @@ impl Session {
         state.config_mut().set_extension(Arc::clone(&scans));
         // The view limits the attempts.
         loop {
+            let opened =
+                state.config().get_extension::<ScanContext>().unwrap_or_else(|| Arc::clone(&scans));
+            // Those of a kept plan that did not fit.
+            opened.notices.take();
             let plan = self.physical_plan_in(state, query, params.to_vec(), modifiers).await?;
             if scans.view.confirm().await.map_err(storage_error)? {
+                self.tell_of_scans(&opened);
                 return Ok(plan);
             }
             state.config_mut().set_extension(self.row_scans());
         }
+    }
+
+    fn tell_of_scans(&self, scans: &ScanContext) {
+        scans.notices.take().into_iter().for_each(|text| self.notice(Notice::plain(text)));
     }
 
     /// Makes the state of a query that other nodes may do a part of.

@@ -11,6 +11,7 @@ mod files;
 pub mod insert;
 pub mod latest_on;
 pub mod limits;
+mod materialized;
 mod nodes;
 mod ordinary;
 mod prepared;
@@ -380,6 +381,7 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
     let p = &mut parser.parser;
     let (first, second) = (word(p, 0), word(p, 1));
     match (first.as_str(), second.as_str()) {
+        _ if materialized::is_next(p, &first, &second) => materialized::statement(p),
         ("CREATE" | "ALTER" | "DROP", "PLACEMENT" | "PLACEMENT_POLICY") => nodes::policy(p),
         ("CREATE", "RULE") => schedules::create_rule(p),
         ("DROP", "RULE") => schedules::drop_rule(p),

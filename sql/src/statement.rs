@@ -361,6 +361,13 @@ pub enum Show {
     Databases,
     /// Tables of a database, else of the session's.
     Tables(Option<String>),
+    /// The answer to a function of TimescaleDB that adds or removes the refresh policy of a materialized view.
+    RefreshPolicy {
+        /// The function.
+        function: &'static str,
+        /// The view.
+        view: Vec<String>,
+    },
     /// Tenants.
     Tenants,
     /// Users.

@@ -28,6 +28,7 @@ use datafusion::physical_plan::{
 
 use crate::plan_nodes::{only, recomputed};
 use crate::rules::same_names::{PUSHES_FILTERS, PUSHES_PROJECTIONS, WhereNamesDiffer};
+use crate::window_states::WindowStates;
 
 /// The rule that decides which side a join holds; what comes after it relies on orders.
 const JOIN_SELECTION: &str = "join_selection";
@@ -36,7 +37,7 @@ const JOIN_SELECTION: &str = "join_selection";
 #[derive(Debug)]
 struct FalseOrders;
 
-/// Returns DataFusion's rules for physical plans, with this one where orders begin to matter.
+/// Returns DataFusion's rules for physical plans, with this one where orders begin to matter, and [`WindowStates`] first.
 pub fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     let mut rules = PhysicalOptimizer::new().rules;
     let selection = rules.iter().position(|rule| rule.name() == JOIN_SELECTION);
@@ -47,6 +48,7 @@ pub fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
             *rule = Arc::new(WhereNamesDiffer(Arc::clone(rule)));
         }
     }
+    rules.insert(0, Arc::new(WindowStates));
     rules
 }
 

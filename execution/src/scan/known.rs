@@ -45,7 +45,8 @@ impl KnownRows {
 impl TskvScanExec {
     /// Returns whether so much lies in row groups that need perhaps not be read that it is worth asking.
     pub(crate) fn may_know_groups(&self) -> bool {
-        let is_whole = self.limit.is_none() && !self.last_rows && self.node.is_none();
+        let is_whole =
+            self.limit.is_none() && !self.last_rows && self.node.is_none() && !self.is_of_states();
         if !is_whole || self.has_left_out || self.rows_expected() < KNOWN_ROWS_MIN {
             return false;
         }
@@ -92,19 +93,24 @@ impl TskvScanExec {
         rest
     }
 
+    /// Returns what a column of its rows is; `None` in a scan of states.
+    fn column(&self, at: usize) -> Option<&ScanColumn> {
+        self.request.columns.get(at).filter(|_| !self.is_of_states())
+    }
+
     /// Returns whether a column is the time.
     pub fn is_time(&self, at: usize) -> bool {
-        matches!(self.request.columns.get(at), Some(ScanColumn::Time))
+        matches!(self.column(at), Some(ScanColumn::Time))
     }
 
     /// Returns whether a column is a tag.
     pub fn is_tag(&self, at: usize) -> bool {
-        matches!(self.request.columns.get(at), Some(ScanColumn::Tag(_)))
+        matches!(self.column(at), Some(ScanColumn::Tag(_)))
     }
 
     /// Returns the type of a column that is a field, and its place among the fields.
     pub fn field(&self, at: usize) -> Option<(usize, ValueType)> {
-        let ScanColumn::Field(_, value_type) = self.request.columns.get(at)? else { return None };
+        let ScanColumn::Field(_, value_type) = self.column(at)? else { return None };
         let before = self.request.columns[..at].iter();
         let fields = before.filter(|column| matches!(column, ScanColumn::Field(..)));
         Some((fields.count(), *value_type))

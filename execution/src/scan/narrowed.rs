@@ -24,7 +24,7 @@ impl TskvScanExec {
 
     /// Returns the scan of the rows within some times; `None` where it is not of all rows, or not of this node.
     pub(crate) fn within(&self, times: TimeRange) -> Option<Self> {
-        if self.last_rows || self.limit.is_some() {
+        if self.last_rows || self.limit.is_some() || self.is_of_states() {
             return None;
         }
         let mut narrowed = self.clone();
@@ -41,7 +41,7 @@ impl TskvScanExec {
     pub(crate) fn by_first_tag(&self) -> Option<Self> {
         let is_enough =
             |scan: &Scan| matches!(scan, Scan::Here(scan) if scan.first_tag_is_unique());
-        if !self.partitions.iter().flatten().all(is_enough) {
+        if self.is_of_states() || !self.partitions.iter().flatten().all(is_enough) {
             return None;
         }
         let [order] = &*self.orderings() else { return None };

@@ -42,6 +42,8 @@ struct Counts {
     groups: Count,
     groups_all: Count,
     vectors: Count,
+    /// Stored states, and the rows that they stand for.
+    states: Option<(Count, Count)>,
 }
 
 impl Reading {
@@ -64,8 +66,15 @@ impl Reading {
                 groups: count("row_groups_read"),
                 groups_all: count("row_groups_all"),
                 vectors: count("vectors_read"),
+                states: None,
             },
         }
+    }
+
+    /// Adds the metrics of a scan of window states.
+    pub(super) fn count_states(&mut self, (metrics, partition): (&ExecutionPlanMetricsSet, usize)) {
+        let count = |name: &'static str| MetricBuilder::new(metrics).counter(name, partition);
+        self.counts.states = Some((count("states_read"), count("rows_in_states")));
     }
 
     /// Reads on a thread of its own, a little ahead of who polls.
@@ -113,6 +122,10 @@ impl Reading {
             self.counts.groups.add(read.groups);
             self.counts.groups_all.add(read.groups_all);
             self.counts.vectors.add(read.vectors);
+            if let Some((states, rows)) = &self.counts.states {
+                states.add(read.states);
+                rows.add(read.state_rows);
+            }
         }
     }
 }

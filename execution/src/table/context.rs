@@ -1,10 +1,14 @@
 //! What the scans of one query share: the changes of its transaction, and one view of the commits of others.
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use cluster::{HeldChange, ReadMark, ReadView};
 use model::{DatabaseId, TableId, TimeRange};
+use parking_lot::Mutex;
+
+use crate::window_states::history::ScanNotice;
 
 /// An extension of the session's configuration, made for each query.
 #[derive(Debug)]
@@ -13,6 +17,29 @@ pub struct ScanContext {
     pub view: ReadView,
     /// `None` outside of a transaction.
     pub transaction: Option<TransactionScans>,
+    /// What the scans have to tell the user.
+    pub notices: ScanNotices,
+}
+
+/// The notices of a query's scans.
+#[derive(Debug, Default)]
+pub struct ScanNotices(Mutex<Vec<ScanNotice>>);
+
+impl ScanNotices {
+    /// A subquery may open scans for each outer row.
+    const MAX: usize = 256;
+
+    pub(crate) fn add(&self, notice: ScanNotice) {
+        let mut notices = self.0.lock();
+        if notices.len() < Self::MAX {
+            notices.push(notice);
+        }
+    }
+
+    /// Returns those of the scans that were opened since the last call, each text once.
+    pub fn take(&self) -> BTreeSet<String> {
+        self.0.lock().drain(..).filter_map(|notice| notice.lock().take()).collect()
+    }
 }
 
 /// The part that a transaction has in the scans of a query.

@@ -209,7 +209,7 @@ const WHOLE: DataType = DataType::Decimal128(20, 0);
 /// Aggregates that come to the same in any order. DataFusion gives the keys of ORDER BY to those of groups as
 /// further arguments, which ends in a panic or in partial results of the wrong shape (its issue 25401).
 const ORDERLESS: [&str; 30] = [
-    "approx_distinct",
+    "approx_count_distinct",
     "approx_median",
     "avg",
     "bit_and",

@@ -244,6 +244,11 @@ pub(crate) fn instant_of() -> ScalarUDF {
     ScalarUDF::from(InstantOf { signature })
 }
 
+/// Returns the zone that [`TIMEZONE`] takes a name for.
+pub fn zone_named(name: &str) -> Option<Zone> {
+    Zone::named(&east(name))
+}
+
 /// Returns a zone that is an offset as ISO 8601 writes it: here, as in POSIX, `+02` is two hours west.
 fn east(name: &str) -> Cow<'_, str> {
     match name.split_at_checked(1) {
@@ -379,7 +384,7 @@ impl ScalarUDFImpl for TimeZoneFunction {
         let moved = zones.iter().zip(times).map(|(name, ns)| {
             let (Some(name), Some(ns)) = (name, ns) else { return Ok(None) };
             if last.as_ref().is_none_or(|(known, _)| *known != name) {
-                let zone = Zone::named(&east(name)).ok_or_else(|| {
+                let zone = zone_named(name).ok_or_else(|| {
                     Error::new("22023", format!("time zone \"{name}\" not recognized"))
                 })?;
                 last = Some((name, zone));

@@ -11,7 +11,7 @@ pub fn time_text(ns: i64) -> String {
 }
 
 /// What a database is told to do, as columns.
-pub const OPTIONS: [&str; 11] = [
+pub const OPTIONS: [&str; 13] = [
     "ttl",
     "shard",
     "vnode_duration",
@@ -23,6 +23,8 @@ pub const OPTIONS: [&str; 11] = [
     "wal_sync",
     "strict_write",
     "max_cache_readers",
+    "windows",
+    "downsample",
 ];
 
 /// Returns the values of [`OPTIONS`].
@@ -39,6 +41,8 @@ pub fn options_in_words(options: &DatabaseOptions) -> Vec<String> {
         "true".to_owned(),
         options.strict_write.to_string(),
         options.max_cache_readers.map(|count| count.to_string()).unwrap_or_default(),
+        if options.windows_off { "off" } else { "on" }.to_owned(),
+        options.downsample.to_string(),
     ]
 }
 

@@ -6,7 +6,8 @@ use model::placement::bucket_range;
 use model::{BucketId, DatabaseId, ErrorKind, NodeId, ReplicaSetId, TimeRange, VnodeId};
 
 use crate::catalog::{
-    Bucket, Catalog, Database, Entity, Key, PlacementPolicy, ReplicaSet, VnodePlace, VnodeState,
+    Bucket, Catalog, Database, Entity, Expiry, Key, PlacementPolicy, ReplicaSet, VnodePlace,
+    VnodeState,
 };
 use crate::command::Reply;
 use crate::error::{Error, Result};
@@ -52,7 +53,8 @@ pub(super) fn create_bucket(
     let shards = 0..database.options.shards;
     let replica_sets = shards.map(|_| new_set(catalog, policy, nodes, replicas, changes));
     let replica_sets = replica_sets.collect::<Result<_>>()?;
-    let bucket = Bucket { id, database: database.id, times, replica_sets, ending: None };
+    let bucket =
+        Bucket { id, database: database.id, times, replica_sets, ending: None, thin: None };
     changes.put(Entity::Bucket(bucket));
     changes.put(Entity::Database(database));
     Ok(Reply::Bucket(id))
@@ -73,7 +75,14 @@ pub(super) fn create_table_set(
     let replica_sets = vec![new_set(catalog, policy, nodes, replicas, changes)?];
     changes.counters.bucket += 1;
     let (id, times) = (BucketId(changes.counters.bucket), TimeRange::EMPTY);
-    changes.put(Entity::Bucket(Bucket { id, database, times, replica_sets, ending: None }));
+    changes.put(Entity::Bucket(Bucket {
+        id,
+        database,
+        times,
+        replica_sets,
+        ending: None,
+        thin: None,
+    }));
     Ok(())
 }
 
@@ -132,6 +141,9 @@ pub(super) fn begin_end(
     changes: &mut Changes,
 ) -> Result<()> {
     let mut bucket = bucket_by_id(catalog, id)?;
+    if bucket.thin.is_some() {
+        return Err(Error::refused(ErrorKind::Conflict, format!("bucket {id} is downsampled")));
+    }
     // Where that is as it would end anyway, its replica sets have to be told so, too.
     let until = bucket.ending.map_or(until, |before| before.max(until));
     bucket.ending = Some(until.min(bucket.times.max));
@@ -158,6 +170,26 @@ pub(super) fn end_bucket(
     bucket.ending = None;
     changes.put(Entity::Bucket(bucket));
     Ok(())
+}
+
+/// The sender's catalog may be older than a DOWNSAMPLE.
+pub(super) fn drop_bucket(catalog: &Catalog, id: BucketId, changes: &mut Changes) {
+    let is_kept =
+        |bucket: &Bucket| bucket.thin.is_some() || !catalog.retained(bucket.database).is_empty();
+    if !catalog.bucket(id).is_some_and(|bucket| is_kept(bucket)) {
+        changes.delete(Key::Bucket(id));
+    }
+}
+
+pub(super) fn expire(catalog: &Catalog, id: BucketId, now: i64, changes: &mut Changes) {
+    let Some(bucket) = catalog.bucket(id) else { return };
+    match catalog.expiry(bucket, now) {
+        Some(Expiry::Drop) => changes.delete(Key::Bucket(id)),
+        Some(Expiry::Thin(kept)) => {
+            changes.put(Entity::Bucket(Bucket { thin: Some(kept), ..Bucket::clone(bucket) }));
+        }
+        None => {}
+    }
 }
 
 fn check_bucket_limits(catalog: &Catalog, database: &mut Database, now: i64) -> Result<()> {

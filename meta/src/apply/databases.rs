@@ -4,7 +4,8 @@ use model::time::Span;
 use model::{DatabaseId, ErrorKind, TenantId};
 
 use crate::catalog::{
-    Catalog, Database, DatabaseOptions, Entity, GrantObject, Key, Precision, Retention, Tenant,
+    Catalog, Database, DatabaseOptions, Downsample, Entity, GrantObject, Key, Precision, Retention,
+    Tenant,
 };
 use crate::command::{Command, DatabaseChange};
 use crate::error::{Error, Result};
@@ -115,15 +116,25 @@ pub(super) fn check_limits(
     if before.is_none_or(|before| before.replicas != options.replicas) {
         check_limit("max_replicate_number", limits.replicas, options.replicas as usize)?;
     }
-    if before.is_some_and(|before| before.ttl == options.ttl) {
-        return Ok(());
+    if before.is_none_or(|before| before.ttl != options.ttl) {
+        check_age(tenant, options.ttl)?;
     }
-    let days = match options.ttl {
+    match options.downsample.longest() {
+        Some(keep) if before.is_none_or(|before| before.downsample != options.downsample) => {
+            check_age(tenant, keep)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses to keep anything for longer than a tenant may.
+pub(super) fn check_age(tenant: &Tenant, keep: Span) -> Result<()> {
+    let days = match keep {
         Span::Infinite => usize::MAX,
         // A part of a day is one more.
         Span::Ns(ttl) => usize::try_from((ttl - 1).div_euclid(DAY_NS) + 1).unwrap_or(0),
     };
-    check_limit("max_retention_time", limits.retention_days, days)
+    check_limit("max_retention_time", tenant.limits.retention_days, days)
 }
 
 /// Returns the options of a database made without any, as far as a tenant's limits let them be.
@@ -150,6 +161,8 @@ pub(crate) fn default_options() -> DatabaseOptions {
         wal_max_file_bytes: None,
         max_cache_readers: None,
         placement: None,
+        windows_off: false,
+        downsample: Downsample::default(),
     }
 }
 
@@ -214,6 +227,8 @@ fn alter_database(
         DatabaseChange::StrictWrite(strict) => options.strict_write = *strict,
         DatabaseChange::MaxMemcache(bytes) => options.max_memcache_bytes = Some(*bytes),
         DatabaseChange::WalMaxFile(bytes) => options.wal_max_file_bytes = Some(*bytes),
+        DatabaseChange::Windows(are_on) => options.windows_off = !are_on,
+        DatabaseChange::Downsample(steps) => options.downsample = *steps,
         DatabaseChange::Placement(policy) => options.placement = *policy,
     }
     check_options(options)?;

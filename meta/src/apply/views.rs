@@ -2,15 +2,19 @@
 
 use model::{DatabaseId, ErrorKind, TableId};
 
-use crate::catalog::{Catalog, Entity, Key, View};
+use crate::catalog::{Catalog, Entity, Key, Materialized, View};
 use crate::error::{Error, Result};
 
 use super::comments::has_subject;
-use super::databases::database_of;
+use super::databases::{check_age, database_of};
+use super::tables::table_of;
+use super::tenants::tenant_of;
 use super::{Changes, check_name};
 
 /// The most views of a database.
 const VIEWS_MAX: usize = 10_000;
+/// The most window sets of a table.
+const WINDOW_SETS_MAX: usize = 16;
 
 /// A view to be made.
 pub(super) struct NewView {
@@ -31,7 +35,8 @@ pub(super) fn create_view(
     check_name("table", &name)?;
     database_of(catalog, database)?;
     let old = catalog.view(database, &name);
-    let replaces = old.is_none_or(|old| replace && old.external == external);
+    let replaces =
+        old.is_none_or(|old| replace && old.external == external && old.materialized.is_none());
     let other = catalog.relation(database, &name).or(catalog.table_of_index(database, &name));
     if other.is_some() || !replaces {
         return Err(Error::exists("table", &name));
@@ -49,7 +54,41 @@ pub(super) fn create_view(
     };
     let mut comments = old.map(|old| old.comments.clone()).unwrap_or_default();
     comments.retain(|(subject, _)| has_subject(&columns, subject));
-    changes.put(Entity::View(View { id, database, name, columns, comments, definition, external }));
+    changes.put(Entity::View(View {
+        id,
+        database,
+        name,
+        columns,
+        comments,
+        definition,
+        external,
+        materialized: None,
+    }));
+    Ok(())
+}
+
+pub(super) fn materialize(
+    catalog: &Catalog,
+    (database, name): (DatabaseId, &str),
+    materialized: Materialized,
+    changes: &mut Changes,
+) -> Result<()> {
+    let view = catalog.view(database, name).filter(|view| !view.external);
+    let view = view.ok_or_else(|| Error::not_found("table", name))?;
+    if let Some((table, _)) = &materialized.set {
+        let table = table_of(catalog, *table)?;
+        if catalog.views_with_sets(table.id).filter(|other| other.id != view.id).count()
+            >= WINDOW_SETS_MAX
+        {
+            let message =
+                format!("table \"{}\" has {WINDOW_SETS_MAX} materialized views", table.name);
+            return Err(Error::refused(ErrorKind::LimitReached, message));
+        }
+    }
+    if let Some(ttl) = materialized.ttl {
+        check_age(tenant_of(catalog, database_of(catalog, database)?.tenant)?, ttl)?;
+    }
+    changes.put(Entity::View(View { materialized: Some(materialized), ..View::clone(view) }));
     Ok(())
 }
 

@@ -2,8 +2,8 @@
 
 use sql::statement::definition::CommentedOn;
 use sql::statement::definition::{
-    AlterDatabaseOption, AlterTableAction, Definition, GrantStatement, GrantedOn, TenantAction,
-    UserAction, UserOptions,
+    AlterDatabaseOption, AlterTableAction, Definition, GrantStatement, GrantedOn, MaterializedView,
+    TenantAction, UserAction, UserOptions,
 };
 use sql::statement::{CopyIntoWhat, NodeStatement, Statement};
 use values::error::Result;
@@ -116,6 +116,7 @@ fn of_data(definition: &Definition) -> String {
         }
         Definition::DropRule { name: rule, .. } => format!("DROP RULE {}", dotted(rule)),
         Definition::DropSchedule { name: of, .. } => format!("DROP SCHEDULE {}", name(of)),
+        Definition::Materialized(view) => of_materialized(view),
         Definition::DropView { names, .. } => format!("DROP VIEW {}", listed(names)),
         Definition::DropTable { names, .. } => format!("DROP TABLE {}", listed(names)),
         Definition::AlterTable { name: table, actions, ordinary, .. } => {
@@ -173,6 +174,17 @@ fn of_column(action: &AlterTableAction) -> String {
     }
 }
 
+fn of_materialized(view: &MaterializedView) -> String {
+    let object = match view {
+        MaterializedView::Create { name, query, .. } => format!("{} AS {query}", dotted(name)),
+        MaterializedView::Alter { name, .. } | MaterializedView::Refresh { name, .. } => {
+            dotted(name)
+        }
+        MaterializedView::Drop { names, .. } => listed(names),
+    };
+    format!("{} {object}", view.tag())
+}
+
 fn option_name(option: &AlterDatabaseOption) -> &'static str {
     match option {
         AlterDatabaseOption::Ttl(_) => "TTL",
@@ -188,6 +200,8 @@ fn option_name(option: &AlterDatabaseOption) -> &'static str {
         AlterDatabaseOption::Placement(_) => "PLACEMENT_POLICY",
         AlterDatabaseOption::RetentionPolicy(_) => "RETENTION_POLICY",
         AlterDatabaseOption::DefaultRetentionPolicy(_) => "DEFAULT_RETENTION_POLICY",
+        AlterDatabaseOption::Windows(_) => "WINDOWS",
+        AlterDatabaseOption::Downsample(_) => "DOWNSAMPLE",
         AlterDatabaseOption::WalSync => "WAL_SYNC",
     }
 }

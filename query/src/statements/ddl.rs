@@ -22,6 +22,7 @@ use crate::statements::ddl::ordinary::drop_with_ordinary;
 use crate::statements::ddl::ordinary::is_ordinary;
 use crate::statements::external;
 use crate::statements::lock;
+use crate::statements::materialized;
 use crate::statements::output::Output;
 use crate::statements::roles;
 use crate::statements::schedules;
@@ -62,6 +63,7 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
         Def::CreateRule(_) | Def::DropRule { .. } | Def::DropSchedule { .. } => {
             Box::pin(schedules::define(session, definition)).await
         }
+        Def::Materialized(view) => Box::pin(materialized::define(session, view)).await,
         Def::Grant(statement) => roles::grant(session, statement).await,
         Def::Membership(membership) => roles::change_membership(session, membership).await,
         Def::CreateDatabase { .. }
@@ -93,7 +95,7 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
         Def::DropTable { names, if_exists, cascade } => {
             match names.iter().any(|name| is_ordinary(session, name)) {
                 true => drop_with_ordinary(session, names, (*if_exists, *cascade)).await,
-                false => tables::drop_tables(session, names, *if_exists).await,
+                false => tables::drop_tables(session, names, (*if_exists, *cascade)).await,
             }
         }
     }

@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use datafusion::arrow::datatypes::DataType;
 use meta::{Catalog, Database, GrantObject, PlacementPolicy, Tenant, User, View};
-use model::time::Span;
+use model::time::{Span, exact_span};
 use model::{Codec, Column, ColumnKind, TableSchema};
 use ordinary::written::dump::{Numbers, statements};
 use values::error::{Error, Result};
@@ -43,22 +43,6 @@ pub(crate) async fn ddl_lines(session: &Session, tenants: &[String]) -> Result<V
         tenant_lines(&catalog, tenant, &numbers, &mut lines);
     }
     Ok(lines.into_iter().map(|line| vec![line]).collect())
-}
-
-/// Writes a span in the one unit that says it exactly: months and years are read as others than they are told.
-pub(super) fn exact(span: Span) -> String {
-    let Span::Ns(ns) = span else { return "INF".to_owned() };
-    let units = [
-        ("d", 86_400_000_000_000),
-        ("h", 3_600_000_000_000),
-        ("m", 60_000_000_000),
-        ("s", 1_000_000_000),
-        ("ms", 1_000_000),
-        ("us", 1_000),
-    ];
-    let whole = units.into_iter().find(|(_, length)| ns % length == 0);
-    let (unit, length) = whole.unwrap_or(("ns", 1));
-    format!("{}{unit}", ns / length)
 }
 
 fn user_line(user: &User) -> String {
@@ -96,7 +80,7 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
     let name = quoting::name(&tenant.name);
     let mut options = vec![format!("comment = {}", quoting::text(&tenant.comment))];
     if let Some(ns) = tenant.drop_after_ns {
-        options.push(format!("drop_after = {}", quoting::text(&exact(Span::Ns(ns)))));
+        options.push(format!("drop_after = {}", quoting::text(&exact_span(Span::Ns(ns)))));
     }
     let limits = tenant.limits.named().into_iter();
     let limits = limits.filter_map(|(name, most)| Some(format!("{name} = {}", most?)));
@@ -172,11 +156,11 @@ fn rule_line(catalog: &Catalog, rule: &meta::ScheduleDefinition) -> Option<Strin
 
 fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String>) {
     let (name, options) = (quoting::name(&database.name), &database.options);
-    let duration = exact(Span::Ns(options.vnode_duration_ns));
+    let duration = exact_span(Span::Ns(options.vnode_duration_ns));
     let mut created = format!(
         "CREATE DATABASE IF NOT EXISTS {name} WITH TTL {} SHARD {} VNODE_DURATION {} REPLICA {} \
          PRECISION '{}' STRICT_WRITE '{}'",
-        quoting::text(&exact(options.ttl)),
+        quoting::text(&exact_span(options.ttl)),
         options.shards,
         quoting::text(&duration),
         options.replicas,
@@ -198,16 +182,26 @@ fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String
     if let Some(policy) = options.placement.and_then(|id| catalog.policy_by_id(id)) {
         put(&mut created, format_args!(" PLACEMENT_POLICY {}", quoting::name(&policy.name)));
     }
+    let mut rollups = Vec::new();
+    if options.windows_off {
+        rollups.push("WINDOWS 'off'".to_owned());
+    }
+    if !options.downsample.is_off() {
+        rollups.push(format!("DOWNSAMPLE '{}'", options.downsample));
+    }
+    rollups.iter().for_each(|option| put(&mut created, format_args!(" {option}")));
     lines.push(created);
     if database.name == meta::FIRST_DATABASE {
         // It came with its tenant.
         let changes = [
-            format!("TTL {}", quoting::text(&exact(options.ttl))),
+            format!("TTL {}", quoting::text(&exact_span(options.ttl))),
             format!("SHARD {}", options.shards),
             format!("VNODE_DURATION {}", quoting::text(&duration)),
             format!("REPLICA {}", options.replicas),
             format!("STRICT_WRITE '{}'", options.strict_write),
         ];
+        // DOWNSAMPLE comes before the TTL, or buckets could expire in between.
+        let changes = rollups.into_iter().chain(changes);
         lines.extend(changes.map(|change| format!("ALTER DATABASE {name} SET {change}")));
     }
     let meta::Retention { name: own, is_dropped, default, .. } = &database.retention;
@@ -291,6 +285,11 @@ fn view_line(catalog: &Catalog, view: &View) -> Option<String> {
     }
     let columns: Vec<String> = view.columns.iter().map(|(name, _)| quoting::name(name)).collect();
     let columns = columns.join(", ");
+    if let Some(materialized) = &view.materialized {
+        let ttl = materialized.ttl.map(|ttl| format!(" WITH (ttl = '{}')", exact_span(ttl)));
+        let head = format!("CREATE MATERIALIZED VIEW IF NOT EXISTS {name} ({columns})");
+        return Some(format!("{head}{} AS {}", ttl.unwrap_or_default(), view.definition));
+    }
     Some(format!("CREATE OR REPLACE VIEW {name} ({columns}) AS {}", view.definition))
 }
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use instance::access::{Need, Object};
 use instance::catalog::descriptions::time_text;
 use meta::{Catalog, Command, Schedule, ScheduleDefinition, ScheduleKind};
-use model::time::Span;
+use model::time::{Span, exact_span};
 use session::Session;
 use sql::statement::definition::{Definition, NewRule};
 use values::error::{Error, Result};
 
 use crate::statements::ddl::{skip, submit};
-use crate::statements::dump::exact;
+
 use crate::statements::output::Output;
 
 /// Columns of SHOW SCHEDULES.
@@ -142,7 +142,7 @@ fn line(catalog: &Catalog, schedule: &Schedule, now: i64) -> Vec<String> {
         definition.kind.name().to_owned(),
         database.map(|database| database.name.clone()).unwrap_or_default(),
         catalog.user_by_id(definition.owner).map(|user| user.name.clone()).unwrap_or_default(),
-        exact(Span::Ns(definition.every_ns)),
+        exact_span(Span::Ns(definition.every_ns)),
         progress.succeeded.map(time_text).unwrap_or_default(),
         time_text(next),
         progress.skipped.to_string(),

@@ -11,6 +11,7 @@ use values::error::{Error, Result};
 
 use crate::statements::dump;
 use crate::statements::dump::constraints;
+use crate::statements::materialized;
 use crate::statements::output::Output;
 use crate::statements::policies;
 use crate::statements::running::query_lines;
@@ -31,6 +32,7 @@ pub(crate) fn schema(shown: &Show) -> SchemaRef {
         Show::Ddl(_) => &["ddl"],
         Show::Databases => &["database_name"],
         Show::Tables(_) => &["table_name"],
+        Show::RefreshPolicy { function, .. } => &[*function],
         Show::Tenants => &["tenant_name", "comment"],
         Show::Users => &["user_name", "is_admin", "comment"],
         Show::Database(_) => &OPTIONS,
@@ -158,6 +160,11 @@ fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
             let database = session.user_database(&name)?.id;
             let tables = catalog.relations(database).filter(|one| one.sequence().is_none());
             tables.map(|table| vec![table.name.clone()]).collect()
+        }
+        Show::RefreshPolicy { function, view } => {
+            materialized::refresh(session, view)?;
+            // TimescaleDB answers the first with the number of a job.
+            vec![vec![if function.starts_with("add") { "0" } else { "" }.to_owned()]]
         }
         Show::Tenants => {
             session.check(Need::Administer)?;

@@ -130,6 +130,17 @@ pub(crate) async fn create_view(
     replace: bool,
     query: &ast::Query,
 ) -> Result<Output> {
+    session.submit_all(vec![view_command(session, (name, columns), replace, query).await?]).await?;
+    Ok(Output::Done("CREATE VIEW"))
+}
+
+/// Checks the query of a view, and returns the command that creates it.
+pub(super) async fn view_command(
+    session: &Session,
+    (name, columns): (&[String], &[String]),
+    replace: bool,
+    query: &ast::Query,
+) -> Result<Command> {
     let (database, name) = session.split_table(name)?;
     let database = session.user_database(&database)?.id;
     session.check(Need::Define(Object::database(database)))?;
@@ -160,16 +171,7 @@ pub(crate) async fn create_view(
         definition = format!("SELECT {names} FROM ({definition}) AS {}", quoting::name(name));
     }
     let name = name.to_owned();
-    let command = Command::CreateView {
-        database,
-        name,
-        columns: named,
-        definition,
-        replace,
-        external: false,
-    };
-    session.submit_all(vec![command]).await?;
-    Ok(Output::Done("CREATE VIEW"))
+    Ok(Command::CreateView { database, name, columns: named, definition, replace, external: false })
 }
 
 /// Returns the columns of a query, which must have no parameters.
@@ -203,6 +205,10 @@ pub(crate) async fn drop_views(
             Some(view) if view.external => {
                 let error = Error::new("42809", format!("\"{name}\" is not a view"));
                 return Err(error.hint("DROP TABLE"));
+            }
+            Some(view) if view.materialized.is_some() => {
+                let error = Error::new("42809", format!("\"{name}\" is not a view"));
+                return Err(error.hint("DROP MATERIALIZED VIEW"));
             }
             Some(view) => {
                 session.check(Need::Define(Object::database(view.database)))?;

@@ -148,6 +148,7 @@ impl Session {
             return Some((plan, kept.modifiers.clone()));
         }
         cache.misses.fetch_add(1, Ordering::Relaxed);
+        scans.notices.take();
         self.plan_newly(&asked, known).await
     }
 

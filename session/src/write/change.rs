@@ -8,6 +8,7 @@
 //! until they are committed. In a transaction they are held, and COMMIT checks what was read.
 
 pub mod changed;
+mod downsampled;
 mod keyless;
 mod whole;
 
@@ -37,6 +38,7 @@ use crate::state::Session;
 use crate::state::transaction::checks::{Expected, Matched, Reading, ReadingLeaders};
 use crate::state::transaction::held::{deletes, points_of, writes};
 use crate::write::change::changed::{Assignments, Changed};
+use crate::write::change::downsampled::History;
 use crate::write::change::whole::stored_part;
 use crate::write::coalesce::coalesce_batches;
 use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX, convert, in_column};
@@ -94,6 +96,10 @@ pub(super) fn compute_unlocked<'a>(
 ) -> BoxFuture<'a, Result<Computed>> {
     Box::pin(async move {
         let (changed, assignments) = session.writable(statement)?;
+        if let Some(history) = History::of(session, &changed, assignments.is_none(), params).await?
+        {
+            return history.compute(session, (&changed, assignments.as_ref()), params).await;
+        }
         if assignments.is_none() && !changed.needs_whole_rows() {
             let rows = changed.rows(&[]);
             let count = session.count(&rows, params).await?;
@@ -184,10 +190,17 @@ impl Session {
         // What WHERE says of times may depend on the clock: later attempts lock them all.
         let times = if attempt > 1 { TimeRange::ALL } else { times_read(&plan, &changed)? };
         drop(plan);
+        let history = History::of(self, &changed, assignments.is_none(), params).await?;
+        let times = history.as_ref().map_or(times, |history| history.locked_with(times));
         let lock = self.lock(changed.table(), times).await?;
-        let Computed { changes, rows, .. } = match tombstone {
-            Some(all) => Computed::of_tombstone(all, self.count(&changed.rows(&[]), params).await?),
-            None => self.compute(&changed, assignments.as_ref(), params).await?,
+        let Computed { changes, rows, .. } = match (history, tombstone) {
+            (Some(history), _) => {
+                history.compute(self, (&changed, assignments.as_ref()), params).await?
+            }
+            (None, Some(all)) => {
+                Computed::of_tombstone(all, self.count(&changed.rows(&[]), params).await?)
+            }
+            (None, None) => self.compute(&changed, assignments.as_ref(), params).await?,
         };
         if !changes.iter().filter_map(points_of).all(|points| times.covers(&points.time_range())) {
             return Err(Error::new(LOCK_LOST, "rows of other times have come to match"));

@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use meta::{Precision, SystemRole};
+use meta::{Downsample, Precision, SystemRole};
 use model::size::parse_bytes;
 use model::time::{Span, parse_span};
 use values::error::{Error, nearest};
@@ -21,6 +21,7 @@ use crate::statement::ordinary::{Ddl, ObjectKind};
 
 /// Options whose machinery does not exist yet: named, so that nobody believes they work.
 const OPTIONS_LATER: [&str; 1] = ["COOLING_DURATION"];
+
 
 pub(super) fn if_not_exists(p: &mut Parser<'_>) -> bool {
     take_all(p, &["IF", "NOT", "EXISTS"])
@@ -191,7 +192,7 @@ fn database_options(p: &mut Parser<'_>) -> Parsed<Vec<AlterDatabaseOption>> {
     Ok(options)
 }
 
-const DATABASE_OPTIONS: [&str; 13] = [
+const DATABASE_OPTIONS: [&str; 15] = [
     "TTL",
     "SHARD",
     "VNODE_DURATION",
@@ -205,6 +206,8 @@ const DATABASE_OPTIONS: [&str; 13] = [
     "WAL_MAX_FILE_SIZE",
     "MAX_CACHE_READERS",
     "PLACEMENT_POLICY",
+    "WINDOWS",
+    "DOWNSAMPLE",
 ];
 
 fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
@@ -249,6 +252,11 @@ fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
             Ok(AlterDatabaseOption::RetentionPolicy(policy))
         }
         "DEFAULT_RETENTION_POLICY" => Ok(AlterDatabaseOption::DefaultRetentionPolicy(name(p)?)),
+        "WINDOWS" => windows(p),
+        "DOWNSAMPLE" => {
+            let steps = Downsample::parse(&p.parse_literal_string()?).map_err(invalid)?;
+            Ok(AlterDatabaseOption::Downsample(steps))
+        }
         "WAL_SYNC" => {
             if boolean(p)? {
                 return Ok(AlterDatabaseOption::WalSync);
@@ -266,6 +274,16 @@ fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
                 None => error.hint(format!("options are {}", DATABASE_OPTIONS.join(", "))),
             }
             .into())
+        }
+    }
+}
+
+fn windows(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
+    match p.next_token().token.to_string().to_ascii_lowercase().trim_matches('\'') {
+        "on" => Ok(AlterDatabaseOption::Windows(true)),
+        "off" => Ok(AlterDatabaseOption::Windows(false)),
+        other => {
+            Err(Error::new("22023", format!("WINDOWS \"{other}\" is neither on nor off")).into())
         }
     }
 }
@@ -289,7 +307,7 @@ fn bytes(p: &mut Parser<'_>, option: &str) -> Parsed<u64> {
     Ok(bytes)
 }
 
-fn span(p: &mut Parser<'_>) -> Parsed<Span> {
+pub(super) fn span(p: &mut Parser<'_>) -> Parsed<Span> {
     let found = p.next_token();
     let text = match &found.token {
         Token::SingleQuotedString(text) | Token::Number(text, _) => text.clone(),

@@ -73,6 +73,7 @@ pub enum Definition {
         names: Vec<Vec<String>>,
         if_exists: bool,
     },
+    Materialized(MaterializedView),
     Grant(GrantStatement),
     Membership(Membership),
     CreateDatabase {
@@ -255,6 +256,54 @@ impl std::fmt::Debug for UserOptions {
     }
 }
 
+/// A statement about materialized views.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MaterializedView {
+    Create {
+        name: Vec<String>,
+        columns: Vec<String>,
+        if_not_exists: bool,
+        options: ViewOptions,
+        query: Box<ast::Query>,
+    },
+    /// `SET (…)` or `RESET (…)`.
+    Alter {
+        name: Vec<String>,
+        if_exists: bool,
+        options: ViewOptions,
+    },
+    Drop {
+        names: Vec<Vec<String>>,
+        if_exists: bool,
+    },
+    /// REFRESH, or TimescaleDB's CALL for it.
+    Refresh {
+        name: Vec<String>,
+        tag: &'static str,
+    },
+}
+
+/// The options of a materialized view.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ViewOptions {
+    /// The age up to which its states outlive the rows; `Some(None)` resets it.
+    pub ttl: Option<Option<Span>>,
+    /// Whether anything was said of when it is filled or refreshed.
+    pub names_refresh: bool,
+}
+
+impl MaterializedView {
+    /// Returns the command tag.
+    pub fn tag(&self) -> &'static str {
+        match self {
+            Self::Create { .. } => "CREATE MATERIALIZED VIEW",
+            Self::Alter { .. } => "ALTER MATERIALIZED VIEW",
+            Self::Drop { .. } => "DROP MATERIALIZED VIEW",
+            Self::Refresh { tag, .. } => tag,
+        }
+    }
+}
+
 /// An option of a database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AlterDatabaseOption {
@@ -274,6 +323,9 @@ pub enum AlterDatabaseOption {
     RetentionPolicy(Option<String>),
     /// The name of the retention policy that InfluxDB's clients use if they name none.
     DefaultRetentionPolicy(String),
+    /// Whether window states are written and used.
+    Windows(bool),
+    Downsample(meta::Downsample),
     /// Writes are always synced: it may be said, not changed.
     WalSync,
 }

@@ -26,9 +26,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("influxql", &[]),
     ("promql", &[]),
     ("values", &["model", "intake"]),
-    ("expressions", &["model", "intake", "values"]),
+    ("expressions", &["model", "states", "intake", "values"]),
     ("sql", &["model", "meta", "values", "expressions"]),
-    ("execution", &["model", "meta", "cluster", "values", "expressions"]),
+    ("execution", &["model", "states", "meta", "cluster", "values", "expressions"]),
     (
         "ordinary",
         &["model", "meta", "cluster", "values", "expressions", "sql", "execution", "intake"],

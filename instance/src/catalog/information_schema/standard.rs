@@ -100,7 +100,7 @@ impl Source<'_> {
             let (kind, takes_rows) = match one.kind {
                 RelationKind::Table => ("BASE TABLE", "YES"),
                 RelationKind::Temporary => ("LOCAL TEMPORARY", "YES"),
-                RelationKind::View => ("VIEW", "NO"),
+                RelationKind::View | RelationKind::MaterializedView(_) => ("VIEW", "NO"),
                 RelationKind::External => ("FOREIGN", "NO"),
                 RelationKind::Sequence => continue,
             };

@@ -26,11 +26,23 @@ pub(super) fn add(rows: &mut Rows<'_>, name: &str, objects: &Objects, exported: 
             }
         }
         "pg_views" => {
-            for one in objects.relations.iter().filter(|one| one.definition.is_some()) {
+            for one in objects.relations.iter().filter(|one| one.kind == RelationKind::View) {
                 rows.add([
                     ("schemaname", (&one.schema_name).into()),
                     ("viewname", (&one.name).into()),
                     ("viewowner", OWNER.into()),
+                    ("definition", one.definition.as_ref().into()),
+                ]);
+            }
+        }
+        "pg_matviews" => {
+            for one in objects.relations.iter().filter(|one| one.letter() == "m") {
+                rows.add([
+                    ("schemaname", (&one.schema_name).into()),
+                    ("matviewname", (&one.name).into()),
+                    ("matviewowner", OWNER.into()),
+                    ("hasindexes", false.into()),
+                    ("ispopulated", true.into()),
                     ("definition", one.definition.as_ref().into()),
                 ]);
             }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::sql::parser::Statement as DfStatement;
 use meta::Catalog;
+use model::time::Span;
 use model::{ColumnKind, DatabaseId, TableId, TenantId, UserId};
 use sql::column_names::{names, renamed};
 use sql::parser::parse_one;
@@ -70,6 +71,8 @@ pub enum RelationKind {
     Temporary,
     External,
     View,
+    /// With the `ttl` that it may have.
+    MaterializedView(Option<Span>),
     Sequence,
 }
 
@@ -147,6 +150,7 @@ impl Relation {
     pub(crate) fn letter(&self) -> &'static str {
         match self.kind {
             RelationKind::View => "v",
+            RelationKind::MaterializedView(_) => "m",
             RelationKind::Sequence => "S",
             RelationKind::Table | RelationKind::Temporary | RelationKind::External => "r",
         }
@@ -341,7 +345,11 @@ fn of_table(
 fn of_view(database: &Arc<meta::Database>, view: &Arc<meta::View>) -> Relation {
     let columns = columns_of(&view_schema(view));
     let (definition, reads) = (!view.external).then(|| view_query(view)).unzip();
-    let kind = if view.external { RelationKind::External } else { RelationKind::View };
+    let kind = match &view.materialized {
+        Some(materialized) => RelationKind::MaterializedView(materialized.ttl),
+        None if view.external => RelationKind::External,
+        None => RelationKind::View,
+    };
     Relation {
         oid: relation_oid(view.id),
         schema: schema_oid(database.id),

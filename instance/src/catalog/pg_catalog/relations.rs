@@ -1,5 +1,6 @@
 //! The rows of a tenant's tables, views, columns, keys and schemas, in the tables that describe them by OID.
 
+use model::time::exact_span;
 use std::collections::HashMap;
 
 use values::error::Result;
@@ -101,13 +102,20 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
             ("relispopulated", true.into()),
         ]
     };
-    let is_view = one.kind == RelationKind::View;
+    let is_view = one.definition.is_some();
     let (is_table, parts) = (one.letter() == "r", &one.parts);
     // A view reads with the privileges of its user.
     let acl =
         one.object.filter(|_| is_table).and_then(|table| acl::of_table(&objects.roles, table));
     let has_time = parts.is_ordinary && one.columns.iter().any(|column| column.name == "time");
     let checks = parts.constraints.iter().filter(|constraint| constraint.condition().is_some());
+    let options = match one.kind {
+        RelationKind::MaterializedView(Some(ttl)) => {
+            Cell::array([format!("ttl={}", exact_span(ttl))])
+        }
+        _ if has_time => Cell::array([ORDINARY_OPTION]),
+        _ => Cell::NULL,
+    };
     let own = [
         ("relacl", Cell::texts(acl.as_deref())),
         ("reltype", if parts.sequence.is_some() { 0 } else { one.row_type() }.into()),
@@ -119,7 +127,7 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
         ("relhasrules", is_view.into()),
         ("relhastriggers", parts.has_references.into()),
         ("relreplident", if is_table { "d" } else { "n" }.into()),
-        ("reloptions", if has_time { Cell::array([ORDINARY_OPTION]) } else { Cell::NULL }),
+        ("reloptions", options),
     ];
     rows.add(common(one.oid, (&one.name).into()).into_iter().chain(own));
     for index in &parts.indexes {
@@ -297,7 +305,7 @@ fn dependencies(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
     if let Some(Numbering { owner: Some((table, place)), is_identity, .. }) = &one.parts.sequence {
         add((PG_CLASS, one.oid), (PG_CLASS, *table, *place), if *is_identity { "i" } else { "a" });
     }
-    if one.kind == RelationKind::View {
+    if one.definition.is_some() {
         add((PG_REWRITE, one.view_rule()), (PG_CLASS, one.oid, 0), "i");
     }
     for name in &one.reads {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use backup::{Removed, Wanted};
 use instance::access::Need;
 use meta::{Schedule, ScheduleDefinition, ScheduleKind};
-use model::time::Span;
+use model::time::{Span, exact_span};
 use session::Session;
 use session::state::notice::Notice;
 use sql::parser::parse_one;
@@ -16,7 +16,6 @@ use values::error::{Error, Result};
 use values::quoting;
 
 use super::{backed_up, backup_error, begin, is_name, named_store, open};
-use crate::statements::dump::exact;
 use crate::statements::output::Output;
 
 /// How long a run waits for another backup in its store.
@@ -37,7 +36,7 @@ pub(super) async fn create(
     backup::list_names(&open(session, statement).await?).await.map_err(backup_error)?;
     let what =
         database_name.map_or("ALL".to_owned(), |name| format!("DATABASE {}", quoting::name(name)));
-    let clause = |word: &str, ns| format!(" {word} '{}'", exact(Span::Ns(ns)));
+    let clause = |word: &str, ns| format!(" {word} '{}'", exact_span(Span::Ns(ns)));
     let keep = keep_ns.map(|ns| clause("KEEP", ns)).unwrap_or_default();
     let (who, name) =
         (session.identity(), format!("backup_{}_to_{store}", database_name.unwrap_or("all")));

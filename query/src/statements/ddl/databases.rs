@@ -1,8 +1,8 @@
 //! Databases: made, changed, dropped at once or after a while, brought back.
 
-use meta::{Catalog, Command, DatabaseChange, DatabaseOptions, Precision, Retention};
+use meta::{Catalog, Command, DatabaseChange, DatabaseOptions, Downsample, Precision, Retention};
 use model::PolicyId;
-use model::time::Span;
+use model::time::{Span, exact_span};
 use sql::statement::definition::{AlterDatabaseOption, Definition, DropSpelling};
 use values::error::{Error, Result};
 use values::interval::DAY_NS;
@@ -11,12 +11,18 @@ use crate::statements::ddl::not_dropped;
 use crate::statements::ddl::restore;
 use crate::statements::ddl::skip;
 use crate::statements::ddl::submit;
+use crate::statements::materialized::check_nodes;
 use crate::statements::output::Output;
 use crate::statements::policies::policy_of;
 use instance::access::{Need, Object};
 use session::Session;
+use session::state::notice::Notice;
 
 const HOUR_NS: i64 = 3_600 * 1_000_000_000;
+/// A query over all downsampled times should open about so many buckets: each costs a cluster a round trip.
+const THIN_BUCKETS: i64 = 60;
+/// ALTER DATABASE warns of more.
+const THIN_BUCKETS_MANY: i64 = 4 * THIN_BUCKETS;
 
 pub(super) async fn define_database(session: &Session, definition: &Definition) -> Result<Output> {
     let catalog = session.catalog();
@@ -29,6 +35,10 @@ pub(super) async fn define_database(session: &Session, definition: &Definition) 
             }
             let options = options_of(options, &catalog)?;
             check_replicas(options.replicas, &catalog)?;
+            if options.windows_off || !options.downsample.is_off() {
+                check_nodes(session, "WINDOWS or DOWNSAMPLE").await?;
+                advise_on_downsampling(session, &options);
+            }
             let name = name.clone();
             submit(session, Command::CreateDatabase { tenant, name, options }, "CREATE DATABASE")
                 .await
@@ -111,6 +121,17 @@ async fn alter_database(
         AlterDatabaseOption::StrictWrite(strict) => DatabaseChange::StrictWrite(strict),
         AlterDatabaseOption::MaxMemcacheSize(bytes) => DatabaseChange::MaxMemcache(bytes),
         AlterDatabaseOption::WalMaxFileSize(bytes) => DatabaseChange::WalMaxFile(bytes),
+        AlterDatabaseOption::Windows(are_on) => {
+            check_nodes(session, "WINDOWS").await?;
+            DatabaseChange::Windows(are_on)
+        }
+        AlterDatabaseOption::Downsample(downsample) => {
+            check_nodes(session, "DOWNSAMPLE").await?;
+            let before = session.user_database(name)?.options;
+            advise_on_downsampling(session, &DatabaseOptions { downsample, ..before });
+            warn_of_loss(session, &before, downsample);
+            DatabaseChange::Downsample(downsample)
+        }
         AlterDatabaseOption::WalSync => return Ok(Output::Done("ALTER DATABASE")),
         AlterDatabaseOption::Precision(_) => return Err(fixed("PRECISION")),
         AlterDatabaseOption::MemcachePartitions(_) => {
@@ -129,6 +150,45 @@ async fn define_retention(
     let (tenant, database) = (database.tenant, database.name.clone());
     submit(session, Command::DefineRetention { tenant, database, retention }, "ALTER DATABASE")
         .await
+}
+
+/// Tells of steps that have no effect, and of buckets that are too short for them.
+fn advise_on_downsampling(session: &Session, options: &DatabaseOptions) {
+    for tier in options.downsample.tiers().filter(|tier| tier.keep <= options.ttl) {
+        let [step, keep] = [Span::Ns(tier.step_ns), tier.keep].map(exact_span);
+        let message =
+            format!("DOWNSAMPLE step {step} has no effect until the TTL is shorter than {keep}");
+        session.notice(Notice::plain(message));
+    }
+    if let Some(Span::Ns(keep)) = options.downsample.longest()
+        && keep / options.vnode_duration_ns.max(1) > THIN_BUCKETS_MANY
+    {
+        let buckets = keep / options.vnode_duration_ns.max(1);
+        let better = exact_span(Span::Ns(bucket_length(keep / THIN_BUCKETS)));
+        let message = format!(
+            "DOWNSAMPLE will keep {buckets} buckets, which slows long queries: consider VNODE_DURATION '{better}'"
+        );
+        session.notice(Notice::plain(message));
+    }
+}
+
+/// Warns if new steps keep less than the present ones.
+fn warn_of_loss(session: &Session, before: &DatabaseOptions, after: Downsample) {
+    for old in before.downsample.tiers().filter(|old| old.keep > before.ttl) {
+        let covering = after.tiers().filter(|new| new.step_ns <= old.step_ns);
+        let left = covering.map(|new| new.keep).fold(before.ttl, Span::max);
+        if left < old.keep {
+            let [step, left] = [Span::Ns(old.step_ns), left].map(exact_span);
+            let message =
+                format!("windows of {step} that are older than {left} will be removed for good");
+            session.notice(Notice::warning("01000", message));
+        }
+    }
+}
+
+/// Rounds a length of buckets down to whole days, or up to an hour.
+fn bucket_length(ns: i64) -> i64 {
+    if ns >= DAY_NS { ns / DAY_NS * DAY_NS } else { ns.max(HOUR_NS) }
 }
 
 /// Returns the placement policy of that name; none where it is empty.
@@ -170,6 +230,8 @@ pub(crate) fn options_of(
         wal_max_file_bytes: None,
         max_cache_readers: None,
         placement: None,
+        windows_off: false,
+        downsample: Downsample::default(),
     };
     for (at, option) in options.iter().enumerate() {
         let same = |other: &AlterDatabaseOption| {
@@ -194,6 +256,8 @@ pub(crate) fn options_of(
             }
             AlterDatabaseOption::WalMaxFileSize(bytes) => read.wal_max_file_bytes = Some(bytes),
             AlterDatabaseOption::MaxCacheReaders(count) => read.max_cache_readers = Some(count),
+            AlterDatabaseOption::Windows(are_on) => read.windows_off = !are_on,
+            AlterDatabaseOption::Downsample(steps) => read.downsample = steps,
             AlterDatabaseOption::WalSync => {}
             AlterDatabaseOption::RetentionPolicy(_)
             | AlterDatabaseOption::DefaultRetentionPolicy(_) => {
@@ -202,7 +266,13 @@ pub(crate) fn options_of(
         }
     }
     if read.vnode_duration_ns == 0 {
-        read.vnode_duration_ns = bucket_duration_ns(read.ttl);
+        // Downsampled buckets stay for long, so they had better be few.
+        let for_states = match read.downsample.longest() {
+            Some(Span::Ns(keep)) => bucket_length(keep / THIN_BUCKETS).min(365 * DAY_NS),
+            Some(Span::Infinite) => 90 * DAY_NS,
+            None => 0,
+        };
+        read.vnode_duration_ns = bucket_duration_ns(read.ttl).max(for_states);
     }
     Ok(read)
 }

@@ -80,7 +80,7 @@ pub(super) async fn drop_with_ordinary(
                 names.iter().cloned().partition(|name| is_ordinary(session, name));
             let kind = ObjectKind::Table;
             apply_ddl(session, &Ddl::Drop { kind, names, if_exists, cascade }).await?;
-            tables::drop_tables(session, &others, if_exists).await
+            tables::drop_tables(session, &others, (if_exists, cascade)).await
         })
     };
     let first = names.iter().find(|name| is_ordinary(session, name));

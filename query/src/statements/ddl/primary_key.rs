@@ -44,6 +44,14 @@ pub(super) async fn add_primary_key(
         return Err(Error::unsupported("ADD PRIMARY KEY while some nodes run an older version")
             .hint("upgrade all nodes"));
     }
+    let catalog = session.catalog();
+    if catalog.has_thin_buckets(database.id) || catalog.views_with_sets(table.id).next().is_some() {
+        // The table is made anew of its rows.
+        return Err(Error::unsupported(
+            "ADD PRIMARY KEY to a table with downsampled times or a materialized view",
+        )
+        .hint("create a table with the key, and fill it with INSERT ... SELECT"));
+    }
     let name = format!("__add_primary_key_{}", table.id);
     let key_name = checked_key_name(session, (&database, &table.name), key_name, Some(&name))?;
     // A crash may have left one.

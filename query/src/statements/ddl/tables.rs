@@ -141,7 +141,7 @@ pub(super) async fn create_table_like(
 pub(super) async fn drop_tables(
     session: &Session,
     names: &[Vec<String>],
-    if_exists: bool,
+    (if_exists, cascade): (bool, bool),
 ) -> Result<Output> {
     let there = |name: &[String]| {
         session.temporary.named(name).is_some() || session.external(name).is_some()
@@ -162,6 +162,19 @@ pub(super) async fn drop_tables(
         match session.user_table(name) {
             Ok((database, table)) => {
                 session.check(Need::Define(Object::table(database.id, table.id)))?;
+                for view in session.catalog().views_with_sets(table.id) {
+                    let dependent = format!("materialized view {}", view.name);
+                    if !cascade {
+                        let message = format!(
+                            "cannot drop table {} because {dependent} depends on it",
+                            table.name
+                        );
+                        return Err(Error::new("2BP01", message)
+                            .hint("use DROP TABLE ... CASCADE to drop it too"));
+                    }
+                    session.notice(Notice::plain(format!("drop cascades to {dependent}")));
+                    commands.push(Command::DropView { view: view.id });
+                }
                 commands.push(Command::DropTable { table: table.id });
             }
             Err(_) if if_exists => {
@@ -410,6 +423,9 @@ async fn rename_view(session: &Session, view: &View, to: &str) -> Result<Output>
     };
     let mut commands = vec![made, Command::DropView { view: view.id }];
     commands.extend(comments::commands((view.database, to), &view.comments));
+    if let Some(materialized) = view.materialized.clone() {
+        commands.push(Command::Materialize { database: view.database, name: to.to_owned(), materialized });
+    }
     session.submit_all(commands).await?;
     Ok(Output::Done(ALTER))
 }

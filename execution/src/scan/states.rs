@@ -1,0 +1,217 @@
+//! A scan that yields window states instead of rows, and the choice between the two.
+
+use std::sync::Arc;
+
+use cluster::{Scan, ScanColumn, StatePart, StateRequest, StateShare};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::common::stats::Precision;
+use datafusion::common::{Result, Statistics};
+use meta::States;
+use model::schema::time_type;
+use model::windows::WindowSet;
+use model::{ColumnId, TableId, TimeRange, ValueType};
+use values::interval::DAY_NS;
+
+use crate::scan::{TskvScanExec, ordering, partition, properties};
+use crate::window_states::grain::{Grain, gcd};
+use crate::window_states::history::History;
+
+/// The times, 1987 to 2100, for whose time zones the step of a window set must do. Older offsets are too odd.
+const WINDOW_SET_TIMES: TimeRange = TimeRange { min: 6_209 * DAY_NS, max: 47_482 * DAY_NS };
+/// A window set of shorter steps would be as large as the rows.
+const WINDOW_SET_STEP_MIN_NS: i64 = 1_000_000_000;
+
+/// A part of the states of a field.
+pub(crate) type FieldPart = (ColumnId, ValueType, StatePart);
+
+/// The columns that every state has, between its tags and its parts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StateColumn {
+    /// It goes by the name `time`.
+    FirstTime,
+    LastTime,
+    Rows,
+}
+
+impl StateColumn {
+    pub(crate) const COUNT: usize = 3;
+}
+
+/// The states that the aggregation above a scan could take instead of rows.
+#[derive(Clone, Debug)]
+pub(crate) struct StateQuery {
+    pub(crate) grain: Grain,
+    /// Whether it groups by windows of time, so that history adds groups instead of changing their numbers.
+    pub(crate) has_windows: bool,
+    pub(crate) parts: Vec<FieldPart>,
+}
+
+/// What a scan knows about the use of states.
+#[derive(Clone, Debug)]
+pub(crate) struct StateUse {
+    /// Whether the database lets stored states stand for rows that are there.
+    pub(crate) is_on: bool,
+    /// The times of the query's filters, whatever the TTL.
+    pub(crate) asked: TimeRange,
+    /// The times of the buckets that are read.
+    pub(crate) bucket_times: TimeRange,
+    /// The table's tags, in order.
+    pub(crate) tags: Vec<String>,
+    pub(crate) history: Option<History>,
+    pub(crate) query: Option<Arc<StateQuery>>,
+    /// Present if states are read.
+    pub(crate) reading: Option<StateReading>,
+}
+
+/// The states that a scan yields.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StateReading {
+    pub(crate) step_ns: Option<i64>,
+    /// About how many rows stored states stand for.
+    pub(crate) rows: usize,
+    /// How many of its scans are of times past the TTL or of downsampled buckets.
+    pub(crate) history: usize,
+}
+
+impl Default for StateUse {
+    fn default() -> Self {
+        Self {
+            is_on: false,
+            asked: TimeRange::EMPTY,
+            bucket_times: TimeRange::EMPTY,
+            tags: Vec::new(),
+            history: None,
+            query: None,
+            reading: None,
+        }
+    }
+}
+
+impl TskvScanExec {
+    pub(crate) fn with_state_use(self, states: StateUse) -> Self {
+        Self { states, ..self }
+    }
+
+    /// Returns whether it yields states.
+    pub(crate) fn is_of_states(&self) -> bool {
+        self.states.reading.is_some()
+    }
+
+    pub(crate) fn can_yield_states(&self) -> bool {
+        self.limit.is_none()
+            && !self.last_rows
+            && self.request.values.is_empty()
+            && !self.is_of_states()
+    }
+
+    /// Returns the times that the filters name, if downsampled ones are among them.
+    pub fn times_with_history(&self) -> Option<TimeRange> {
+        self.states.history.as_ref().map(|_| self.states.asked)
+    }
+
+    /// Returns the scan of states if these spare half of the rows or there is history to read; else the scan of rows.
+    pub(crate) fn for_states(mut self, query: Arc<StateQuery>) -> Result<Self> {
+        self.states.query = Some(Arc::clone(&query));
+        let history =
+            self.states.history.as_ref().filter(|history| history.is_open && query.has_windows);
+        let times = self.states.bucket_times.intersect(&self.request.times);
+        let times = history.map_or(times, |history| times.hull(&history.times()));
+        let step_ns = query.grain.step_within(times);
+        let request = StateRequest { step_ns, parts: query.parts.clone() };
+        let need =
+            step_ns.map(|step_ns| States::Set(self.request.table, self.set_for(&query, step_ns)));
+        let mut scans =
+            history.zip(need).map(|(history, need)| history.take_for(&need)).unwrap_or_default();
+        let history = scans.len();
+        if history == 0 && !self.states.is_on {
+            return Ok(self);
+        }
+        let all = scans.iter().chain(self.partitions.iter().flatten());
+        let shares: Option<Vec<StateShare>> = all.map(|scan| scan.state_share(&request)).collect();
+        let Some(shares) = shares else { return Ok(self) };
+        let rows: usize = shares.iter().map(|share| share.in_states).sum();
+        let rows_all: usize = shares.iter().map(|share| share.rows).sum();
+        if history == 0 && (rows == 0 || rows * 2 < rows_all) {
+            return Ok(self);
+        }
+        scans.extend(std::mem::take(&mut self.partitions).into_iter().flatten());
+        let states = states_about(&scans, step_ns, times).min(rows_all.max(rows));
+        self.partitions =
+            partition(scans.into_iter().map(|scan| scan.only_states(&request)).collect());
+        self.schema = self.state_schema(&query.parts);
+        let orderings = ordering(&self.schema, &self.partitions, &self.states.tags)?;
+        self.properties = properties(&self.schema, self.partitions.len(), orderings);
+        let statistics = Statistics::new_unknown(&self.schema);
+        self.statistics = Arc::new(statistics.with_num_rows(Precision::Inexact(states)));
+        self.states.reading = Some(StateReading { step_ns, rows, history });
+        Ok(self)
+    }
+
+    /// Returns the window set that would answer the aggregation above, if that is by windows of time.
+    pub(crate) fn window_set(&self) -> Option<(TableId, WindowSet)> {
+        let query = self.states.query.as_ref().filter(|query| query.has_windows)?;
+        let step_ns = gcd(query.grain.step_within(WINDOW_SET_TIMES)?, DAY_NS);
+        (step_ns >= WINDOW_SET_STEP_MIN_NS)
+            .then(|| (self.request.table, self.set_for(query, step_ns)))
+    }
+
+    fn set_for(&self, query: &StateQuery, step_ns: i64) -> WindowSet {
+        let filter = &self.request.filter;
+        let read = self.request.columns.iter().filter_map(|column| match column {
+            ScanColumn::Tag(id) => Some(*id),
+            ScanColumn::Time | ScanColumn::Field(..) => None,
+        });
+        let tested =
+            filter.terms.iter().map(|term| term.0).chain(filter.tests.iter().map(|test| test.0));
+        let mut set = WindowSet {
+            step_ns,
+            tags: read.chain(tested).collect(),
+            fields: Vec::new(),
+            sketches: Vec::new(),
+        };
+        set.tags.sort_unstable();
+        set.tags.dedup();
+        for (id, value_type, part) in &query.parts {
+            set.fields.push((*id, *value_type));
+            if let StatePart::Sketch(kind) = part {
+                set.sketches.push((*id, *kind));
+            }
+        }
+        set.fields.sort_unstable_by_key(|(id, _)| *id);
+        set.fields.dedup();
+        set.sketches.sort_unstable_by_key(|(id, kind)| (*id, *kind as u8));
+        set
+    }
+
+    /// Returns the schema of its states, with times in the zone of its rows.
+    fn state_schema(&self, parts: &[FieldPart]) -> SchemaRef {
+        let columns = || self.request.columns.iter().zip(self.schema.fields());
+        let time = columns().find(|(column, _)| **column == ScanColumn::Time);
+        let time = time.map_or_else(time_type, |(_, field)| field.data_type().clone());
+        let tags = columns().filter(|(column, _)| matches!(column, ScanColumn::Tag(_)));
+        let mut fields: Vec<Field> = tags.map(|(_, field)| field.as_ref().clone()).collect();
+        fields.push(Field::new("time", time.clone(), false));
+        fields.push(Field::new("max(time)", time.clone(), false));
+        fields.push(Field::new("count(*)", DataType::Int64, false));
+        for (id, value_type, part) in parts {
+            let field =
+                columns().find(|(column, _)| **column == ScanColumn::Field(*id, *value_type));
+            let name = format!("{part:?}({})", field.map_or("", |(_, field)| field.name()));
+            let data_type = match part.data_type(*value_type) {
+                Some(DataType::Timestamp(..)) => time.clone(),
+                other => other.unwrap_or(DataType::Null),
+            };
+            fields.push(Field::new(name, data_type, true));
+        }
+        Arc::new(Schema::new(fields))
+    }
+}
+
+/// Returns about how many states scans yield, if their series have rows at all times.
+fn states_about(scans: &[Scan], step_ns: Option<i64>, times: TimeRange) -> usize {
+    let series = scans.iter().map(|scan| scan.counts().series);
+    let windows =
+        step_ns.map_or(0, |step_ns| times.max.abs_diff(times.min) / step_ns.unsigned_abs());
+    let windows = usize::try_from(windows).unwrap_or(usize::MAX);
+    windows.saturating_mul(series.clone().max().unwrap_or(0)).saturating_add(series.sum())
+}

@@ -1,0 +1,55 @@
+//! The times that a comparison of a window's start leaves, as in a filter on the time column of a materialized view.
+
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Expr, Operator};
+use expressions::rules::timestamps::TIMEZONE;
+use model::TimeRange;
+use values::interval::DAY_NS;
+
+/// No zone is so far from UTC, and none has moved its clocks by more.
+const ZONE_NS: i64 = 2 * DAY_NS;
+
+/// Returns a range with all times for which `window op literal` may hold; `None` if `window` is no window of the time.
+pub(super) fn times(window: &Expr, op: Operator, literal: &ScalarValue) -> Option<TimeRange> {
+    let ScalarValue::TimestampNanosecond(Some(start), _) = literal else { return None };
+    let (before, after) = distance(window).filter(|_| !matches!(window, Expr::Column(_)))?;
+    let (min, max) = (start.saturating_sub(before), start.saturating_add(after));
+    match op {
+        Operator::Eq => Some(TimeRange { min, max }),
+        Operator::Gt | Operator::GtEq => Some(TimeRange { min, max: i64::MAX }),
+        Operator::Lt | Operator::LtEq => Some(TimeRange { min: i64::MIN, max }),
+        _ => None,
+    }
+}
+
+/// Returns how far the time of a row can be before and after the value of an expression of it.
+fn distance(expr: &Expr) -> Option<(i64, i64)> {
+    let call = match expr {
+        Expr::Column(column) => return (column.name == "time").then_some((0, 0)),
+        Expr::ScalarFunction(call) => call,
+        _ => return None,
+    };
+    let [Expr::Literal(first, _), time, ..] = call.args.as_slice() else { return None };
+    let (before, after) = match (call.name(), first) {
+        ("date_bin", ScalarValue::IntervalMonthDayNano(Some(width))) => {
+            let days = i64::from(width.months) * 31 + i64::from(width.days);
+            let length = days.checked_mul(DAY_NS)?.checked_add(width.nanoseconds)?;
+            (0, Some(length - 1).filter(|_| length > 0)?)
+        }
+        ("date_trunc", unit) => {
+            let days = match unit.try_as_str()??.to_ascii_lowercase().as_str() {
+                "second" | "minute" | "hour" | "day" => 1,
+                "week" => 7,
+                "month" => 31,
+                "quarter" => 92,
+                "year" => 366,
+                _ => return None,
+            };
+            (0, days * DAY_NS + ZONE_NS - 1)
+        }
+        (TIMEZONE, _) => (ZONE_NS, ZONE_NS),
+        _ => return None,
+    };
+    let inner = distance(time)?;
+    Some((before.checked_add(inner.0)?, after.checked_add(inner.1)?))
+}

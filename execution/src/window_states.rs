@@ -1,0 +1,215 @@
+//! A rule: aggregates by windows of time and tags are computed from window states instead of rows.
+//!
+//! The first half of such an aggregation becomes a scan of states and a projection that makes a partial result of each
+//! state. Storage folds the rows that no stored state covers, so the result is always that of the rows. The rule runs
+//! before all others, while plans are still plain; they then work with the order and the size of the states.
+//!
+//! | module      | holds                                                  |
+//! |-------------|--------------------------------------------------------|
+//! | `grain`     | the windows within which an expression does not change |
+//! | `functions` | the partial results of aggregate functions             |
+//! | `digests`   | stored t-digests as DataFusion's partial results       |
+//! | `history`   | what outlives the TTL                                  |
+
+mod digests;
+mod functions;
+pub(crate) mod grain;
+pub(crate) mod history;
+
+use std::sync::Arc;
+
+use cluster::ScanColumn;
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::config::ConfigOptions;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use model::TableId;
+use model::windows::WindowSet;
+use values::error::Error;
+
+use crate::scan::TskvScanExec;
+use crate::scan::states::StateQuery;
+use crate::window_states::functions::StateFunction;
+use crate::window_states::grain::Grain;
+
+type Expression = Arc<dyn PhysicalExpr>;
+
+/// Has aggregations read window states.
+#[derive(Debug)]
+pub struct WindowStates;
+
+impl PhysicalOptimizerRule for WindowStates {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        _: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        plan.transform_up(|node| match Rollup::of(&node) {
+            Some(rollup) => rollup.plan(&node).map(Transformed::yes),
+            None => Ok(Transformed::no(node)),
+        })
+        .data()
+    }
+
+    fn name(&self) -> &'static str {
+        "window_states"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// Returns the window set that answers a plan's only aggregation by windows of time, with its table.
+pub fn window_set_of(plan: &Arc<dyn ExecutionPlan>) -> Option<(TableId, WindowSet)> {
+    let scans = crate::plan_template::scans(plan);
+    let mut sets = scans.iter().filter_map(TskvScanExec::window_set);
+    let first = sets.next()?;
+    sets.next().is_none().then_some(first)
+}
+
+/// The first half of an aggregation that states can answer. Expressions are over the columns of the scan.
+struct Rollup {
+    scan: TskvScanExec,
+    filters: Vec<Expression>,
+    keys: Vec<Expression>,
+    functions: Vec<StateFunction>,
+    query: StateQuery,
+}
+
+impl Rollup {
+    fn of(node: &Arc<dyn ExecutionPlan>) -> Option<Self> {
+        let aggregate = node.downcast_ref::<AggregateExec>()?;
+        let groups = aggregate.group_expr();
+        let is_first_half = *aggregate.mode() == AggregateMode::Partial && aggregate.limit_options().is_none();
+        if !is_first_half || !(groups.is_single() || groups.is_empty()) {
+            return None;
+        }
+        let input = Input::of(aggregate.input())?;
+        let scan = input.scan;
+        let keys = groups.expr().iter().map(|(key, _)| input.over_scan(key));
+        let keys: Vec<Expression> = keys.collect::<Option<_>>()?;
+        let mut grain = Grain::of_all(&keys, scan)?;
+        let has_windows = grain.is_of_time();
+        grain.join(Grain::of_all(&input.filters, scan)?);
+        let functions = aggregate.aggr_expr().iter().zip(aggregate.filter_expr());
+        let functions = functions.map(|(function, filter)| StateFunction::of(function, filter.as_ref(), &input));
+        let functions: Vec<StateFunction> = functions.collect::<Option<_>>()?;
+        // The newest rows, the index and the statistics of row groups answer these with less.
+        let is_cheap = !functions.iter().any(StateFunction::needs_all_rows)
+            || (!functions.iter().any(StateFunction::is_sketch)
+                && ((keys.is_empty() && scan.is_known())
+                    || (input.filters.is_empty() && scan.may_know_groups())));
+        if !scan.can_yield_states() || (!grain.is_of_time() && is_cheap) {
+            return None;
+        }
+        let mut parts = Vec::new();
+        for part in functions.iter().flat_map(StateFunction::parts) {
+            if !parts.contains(&part) {
+                parts.push(part);
+            }
+        }
+        let query = StateQuery { grain, has_windows, parts };
+        Some(Self { scan: scan.clone(), filters: input.filters, keys, functions, query })
+    }
+
+    /// Returns what takes the place of the aggregation. Where states spare too little, that is the aggregation
+    /// itself; its scan then remembers the query, so that a kept plan is not used once they do.
+    fn plan(self, node: &Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+        let Self { scan: rows, filters, keys, functions, query } = self;
+        let scan = rows.clone().for_states(Arc::new(query.clone()))?;
+        if !scan.is_of_states() {
+            let scan: Arc<dyn ExecutionPlan> = Arc::new(scan);
+            let put = |node: Arc<dyn ExecutionPlan>| match node.is::<TskvScanExec>() {
+                true => Ok(Transformed::new(Arc::clone(&scan), true, TreeNodeRecursion::Stop)),
+                false => Ok(Transformed::no(node)),
+            };
+            return Arc::clone(node).transform_down(put).data();
+        }
+        let schema = scan.schema();
+        let mut plan: Arc<dyn ExecutionPlan> = Arc::new(scan);
+        for filter in filters {
+            plan = Arc::new(FilterExec::try_new(over_states(filter, &rows)?, plan)?);
+        }
+        let keys = keys.into_iter().map(|key| over_states(key, &rows));
+        let mut columns = keys.collect::<Result<Vec<_>>>()?;
+        for function in &functions {
+            columns.extend(function.partial_result(&query.parts, &schema)?);
+        }
+        let wanted = node.schema();
+        let names = wanted.fields().iter().map(|field| field.name().clone());
+        let named: Vec<(Expression, String)> = columns.into_iter().zip(names).collect();
+        Ok(Arc::new(ProjectionExec::try_new(named, plan)?))
+    }
+}
+
+/// Filters and projections over a scan.
+struct Input<'a> {
+    scan: &'a TskvScanExec,
+    /// What each of their columns is.
+    columns: Vec<Expression>,
+    /// In the order in which rows pass them.
+    filters: Vec<Expression>,
+}
+
+impl<'a> Input<'a> {
+    fn of(node: &'a Arc<dyn ExecutionPlan>) -> Option<Self> {
+        if let Some(scan) = node.downcast_ref::<TskvScanExec>() {
+            let schema = scan.schema();
+            let columns = schema.fields().iter().enumerate();
+            let columns = columns.map(|(at, field)| Arc::new(Column::new(field.name(), at)) as _);
+            return Some(Self { scan, columns: columns.collect(), filters: Vec::new() });
+        }
+        if let Some(projection) = node.downcast_ref::<ProjectionExec>() {
+            let below = Self::of(projection.input())?;
+            let columns = projection.expr().iter().map(|column| below.over_scan(&column.expr));
+            let columns = columns.collect::<Option<_>>()?;
+            return Some(Self { columns, ..below });
+        }
+        let filter = node.downcast_ref::<FilterExec>();
+        let filter =
+            filter.filter(|filter| filter.projection().is_none() && node.fetch().is_none())?;
+        let mut below = Self::of(filter.input())?;
+        below.filters.push(below.over_scan(filter.predicate())?);
+        Some(below)
+    }
+
+    /// Returns an expression of its columns as one of the scan's.
+    fn over_scan(&self, expr: &Expression) -> Option<Expression> {
+        with_columns(Arc::clone(expr), |column| self.columns.get(column.index()).cloned()).ok()
+    }
+}
+
+/// Returns an expression of a scan's tags and time as one of its states, whose first row stands for all.
+fn over_states(expr: Expression, rows: &TskvScanExec) -> Result<Expression> {
+    let columns = &rows.request().columns;
+    let tags = |before: usize| {
+        columns[..before].iter().filter(|one| matches!(one, ScanColumn::Tag(_))).count()
+    };
+    with_columns(expr, |column| {
+        let place = match columns.get(column.index())? {
+            ScanColumn::Tag(_) => tags(column.index()),
+            ScanColumn::Time => tags(columns.len()),
+            ScanColumn::Field(..) => return None,
+        };
+        Some(Arc::new(Column::new(column.name(), place)))
+    })
+}
+
+fn with_columns(
+    expr: Expression,
+    find: impl Fn(&Column) -> Option<Expression>,
+) -> Result<Expression> {
+    let put = |expr: Expression| match expr.downcast_ref::<Column>().map(&find) {
+        Some(Some(found)) => Ok(Transformed::yes(found)),
+        Some(None) => Err(Error::internal(format!("{expr} is no column of the scan")).into()),
+        None => Ok(Transformed::no(expr)),
+    };
+    expr.transform_up(put).data()
+}

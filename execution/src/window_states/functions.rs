@@ -1,0 +1,196 @@
+//! Which parts of window states an aggregate function needs, and its partial result as expressions of them.
+
+use std::sync::Arc;
+
+use cluster::{ScanColumn, StatePart};
+use datafusion::arrow::datatypes::{DataType, Schema};
+use datafusion::common::Result;
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
+use datafusion::physical_expr::expressions::{
+    BinaryExpr, CastExpr, Column, IsNotNullExpr, Literal, case, is_not_null, lit,
+};
+use expressions::functions::distinct::APPROX_COUNT_DISTINCT;
+use model::windows::SketchKind;
+use model::{ColumnId, ValueType};
+use values::error::Error;
+
+use crate::scan::states::{FieldPart, StateColumn};
+use crate::window_states::{Expression, Input, digests};
+
+type Field = (ColumnId, ValueType);
+
+/// An aggregate function that states answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StateFunction {
+    /// One of the columns that every state has: `count(*)`, `min(time)`, `max(time)`.
+    Own(StateColumn),
+    /// A part that is the partial result as it is: `count`, `sum`, `min`, `max` or a distinct count of a field.
+    Part(Field, StatePart),
+    Mean(Field),
+    /// The value of a field in the first or the last row, or in that which has one.
+    Edge {
+        field: Field,
+        is_last: bool,
+        skips_nulls: bool,
+    },
+    Percentile(Field),
+}
+
+impl StateFunction {
+    /// Returns `None` if states do not answer the function, or it has partial results of other types.
+    pub(super) fn of(function: &AggregateFunctionExpr, filter: Option<&Expression>, input: &Input<'_>) -> Option<Self> {
+        let arguments = function.expressions();
+        let argument = input.over_scan(arguments.first()?)?;
+        let column = |expr: &Expression| {
+            input.scan.request().columns.get(expr.downcast_ref::<Column>()?.index())
+        };
+        let field = |expr: &Expression| match column(expr)? {
+            ScanColumn::Field(id, value_type) => Some((*id, *value_type)),
+            ScanColumn::Time | ScanColumn::Tag(_) => None,
+        };
+        let number = || {
+            let cast = argument.downcast_ref::<CastExpr>();
+            let cast = cast.filter(|cast| *cast.cast_type() == DataType::Float64);
+            let found = field(cast.map_or(&argument, CastExpr::expr));
+            found.filter(|(_, value_type)| value_type.arrow().is_numeric())
+        };
+        let is_time = column(&argument) == Some(&ScanColumn::Time);
+        let is_constant =
+            argument.downcast_ref::<Literal>().is_some_and(|one| !one.value().is_null());
+        let found = match (function.fun().name(), arguments.len(), function.order_bys()) {
+            ("count", 1, []) if is_time || is_constant => Self::Own(StateColumn::Rows),
+            ("min", 1, []) if is_time => Self::Own(StateColumn::FirstTime),
+            ("max", 1, []) if is_time => Self::Own(StateColumn::LastTime),
+            ("count", 1, []) => Self::Part(field(&argument)?, StatePart::Count),
+            ("sum", 1, []) => Self::Part(field(&argument)?, StatePart::Sum),
+            ("min", 1, []) => Self::Part(field(&argument)?, StatePart::Min),
+            ("max", 1, []) => Self::Part(field(&argument)?, StatePart::Max),
+            ("avg", 1, []) => Self::Mean(number()?),
+            (APPROX_COUNT_DISTINCT, 1, []) => {
+                Self::Part(field(&argument)?, StatePart::Sketch(SketchKind::Distinct))
+            }
+            // A third argument asks for another size of digest than the stored one.
+            ("approx_percentile_cont", 2, _) | ("approx_median", 1, _) => {
+                Self::Percentile(number()?)
+            }
+            (name @ ("first_value" | "last_value"), 1, [order])
+                if column(&input.over_scan(&order.expr)?) == Some(&ScanColumn::Time) =>
+            {
+                let is_last = (name == "last_value") != order.options.descending;
+                Self::Edge {
+                    field: field(&argument)?,
+                    is_last,
+                    skips_nulls: function.ignore_nulls(),
+                }
+            }
+            _ => return None,
+        };
+        let found = match filter {
+            _ if function.is_distinct() => return None,
+            None => found,
+            Some(filter) => {
+                let filter = input.over_scan(filter)?;
+                found.where_not_null(field(filter.downcast_ref::<IsNotNullExpr>()?.arg())?)?
+            }
+        };
+        let states = function.state_fields().ok()?;
+        let types: Vec<&DataType> = states.iter().map(|field| field.data_type()).collect();
+        let has_parts = found.parts().iter().all(|(_, of, part)| part.data_type(*of).is_some());
+        (has_parts && found.has_types(&types)).then_some(found)
+    }
+
+    /// Returns the function with `FILTER (WHERE field IS NOT NULL)`.
+    fn where_not_null(self, tested: Field) -> Option<Self> {
+        match self {
+            Self::Own(StateColumn::Rows) => Some(Self::Part(tested, StatePart::Count)),
+            Self::Own(StateColumn::FirstTime) => Some(Self::Part(tested, StatePart::FirstTime)),
+            Self::Own(StateColumn::LastTime) => Some(Self::Part(tested, StatePart::LastTime)),
+            Self::Edge { field, is_last, .. } => (field == tested).then_some(Self::Edge { field, is_last, skips_nulls: true }),
+            Self::Part(field, _) | Self::Mean(field) | Self::Percentile(field) => (field == tested).then_some(self),
+        }
+    }
+
+    fn has_types(self, types: &[&DataType]) -> bool {
+        match (self, types) {
+            (Self::Own(StateColumn::Rows), [DataType::Int64])
+            | (
+                Self::Own(StateColumn::FirstTime | StateColumn::LastTime),
+                [DataType::Timestamp(..)],
+            )
+            | (Self::Part(_, StatePart::FirstTime | StatePart::LastTime), [DataType::Timestamp(..)])
+            | (Self::Mean(_), [DataType::UInt64, DataType::Float64]) => true,
+            (Self::Part((_, of), part), [one]) => part.data_type(of).as_ref() == Some(*one),
+            (
+                Self::Edge { field: (_, of), .. },
+                [one, DataType::Timestamp(..), DataType::Boolean],
+            ) => **one == of.arrow(),
+            (Self::Percentile(_), types) => types.iter().copied().eq(&digests::types()),
+            _ => false,
+        }
+    }
+
+    /// Returns whether it depends on more than the last row of each series.
+    pub(super) fn needs_all_rows(&self) -> bool {
+        !matches!(self, Self::Own(StateColumn::LastTime) | Self::Edge { is_last: true, skips_nulls: false, .. })
+    }
+
+    pub(super) fn is_sketch(&self) -> bool {
+        matches!(self, Self::Percentile(_) | Self::Part(_, StatePart::Sketch(_)))
+    }
+
+    /// Returns the parts that it needs.
+    pub(super) fn parts(&self) -> Vec<FieldPart> {
+        let ((id, value_type), parts) = match *self {
+            Self::Own(_) => return Vec::new(),
+            Self::Part(field, part) => (field, vec![part]),
+            Self::Mean(field) => (field, vec![StatePart::Count, StatePart::Sum]),
+            Self::Edge { field, is_last: false, .. } => {
+                (field, vec![StatePart::First, StatePart::FirstTime])
+            }
+            Self::Edge { field, is_last: true, .. } => {
+                (field, vec![StatePart::Last, StatePart::LastTime])
+            }
+            Self::Percentile(field) => (field, vec![StatePart::Sketch(SketchKind::Percentiles)]),
+        };
+        parts.into_iter().map(|part| (id, value_type, part)).collect()
+    }
+
+    /// Returns the columns of its partial result, over states in a schema that ends with `parts`.
+    pub(super) fn partial_result(
+        &self,
+        parts: &[FieldPart],
+        schema: &Schema,
+    ) -> Result<Vec<Expression>> {
+        let column = |at: usize| Arc::new(Column::new(schema.field(at).name(), at)) as Expression;
+        let first_part = schema.fields().len() - parts.len();
+        let own = |which: StateColumn| column(first_part - StateColumn::COUNT + which as usize);
+        let found =
+            self.parts().into_iter().filter_map(|part| parts.iter().position(|one| *one == part));
+        let found: Vec<Expression> = found.map(|at| column(first_part + at)).collect();
+        let cast = |expr: &Expression, to| {
+            Arc::new(CastExpr::new(Arc::clone(expr), to, None)) as Expression
+        };
+        let only_if = |condition, value| case(None, vec![(condition, value)], None);
+        Ok(match (*self, found.as_slice()) {
+            (Self::Own(which), []) => vec![own(which)],
+            (Self::Part(..), [_]) => found,
+            // A count of 0 would make the mean of no values NaN instead of NULL.
+            (Self::Mean(_), [count, sum]) => vec![
+                only_if(is_not_null(Arc::clone(sum))?, cast(count, DataType::UInt64))?,
+                cast(sum, DataType::Float64),
+            ],
+            (Self::Edge { skips_nulls: true, .. }, [value, time]) => {
+                vec![Arc::clone(value), Arc::clone(time), is_not_null(Arc::clone(value))?]
+            }
+            (Self::Edge { is_last, .. }, [value, time]) => {
+                let edge =
+                    own(if is_last { StateColumn::LastTime } else { StateColumn::FirstTime });
+                let is_at_edge = BinaryExpr::new(Arc::clone(time), Operator::Eq, Arc::clone(&edge));
+                vec![only_if(Arc::new(is_at_edge), Arc::clone(value))?, edge, lit(true)]
+            }
+            (Self::Percentile(_), [sketch]) => digests::partial_result(sketch, schema)?,
+            _ => return Err(Error::internal("a part of the states was not asked for").into()),
+        })
+    }
+}

@@ -1,0 +1,178 @@
+//! The grain of an expression: the windows of time within which it has one value for a series.
+
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Volatility;
+use datafusion::physical_expr::ScalarFunctionExpr;
+use datafusion::physical_expr::expressions::{CastExpr, Column, Literal};
+use datafusion::physical_plan::ExecutionPlan;
+use expressions::rules::timestamps::{TIMEZONE, zone_named};
+use model::TimeRange;
+use values::interval::DAY_NS;
+use values::time_zone::Zone;
+
+use crate::plan_template::is_slot;
+use crate::scan::TskvScanExec;
+use crate::window_states::Expression;
+
+const SECOND_NS: i64 = 1_000_000_000;
+/// No zone has changed its clocks twice within this time.
+const ZONE_SAMPLE_NS: i64 = 3 * DAY_NS;
+
+/// Windows that begin at multiples of a step since the epoch, by the clocks of some zones.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Grain {
+    /// 0 if time does not matter.
+    step_ns: i64,
+    zones: Vec<Zone>,
+}
+
+impl Grain {
+    /// Returns the grain of expressions together; `None` if one depends on a field, on the exact time or on chance.
+    pub(super) fn of_all<'a>(
+        exprs: impl IntoIterator<Item = &'a Expression>,
+        scan: &TskvScanExec,
+    ) -> Option<Self> {
+        let mut grain = Self::default();
+        for expr in exprs {
+            grain.join(Self::of(expr, scan)?);
+        }
+        Some(grain)
+    }
+
+    fn of(expr: &Expression, scan: &TskvScanExec) -> Option<Self> {
+        if let Some(column) = expr.downcast_ref::<Column>() {
+            return scan.is_tag(column.index()).then(Self::default);
+        }
+        let call = expr.downcast_ref::<ScalarFunctionExpr>();
+        if call.is_some_and(|call| call.fun().signature().volatility == Volatility::Volatile) {
+            return is_slot(expr).then(Self::default);
+        }
+        Self::of_window(expr, scan).or_else(|| Self::of_all(expr.children(), scan))
+    }
+
+    /// Returns the grain of `date_bin`, of `date_trunc` or of a cast to a date, of the time itself.
+    fn of_window(expr: &Expression, scan: &TskvScanExec) -> Option<Self> {
+        let by_the_clock = |step_ns, time: &Expression| {
+            let mut zones = zones_of_time(time, scan)?;
+            if let DataType::Timestamp(_, Some(zone)) = time.data_type(&scan.schema()).ok()? {
+                zones.push(Zone::named(&zone)?);
+            }
+            Some(Self { step_ns, zones })
+        };
+        if let Some(cast) = expr.downcast_ref::<CastExpr>() {
+            return by_the_clock(DAY_NS, cast.expr())
+                .filter(|_| *cast.cast_type() == DataType::Date32);
+        }
+        let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
+        match (call.name(), call.args()) {
+            ("date_trunc", [unit, time]) => by_the_clock(unit_step(text(unit)?)?, time),
+            ("date_bin", [width, time, origin @ ..]) => {
+                let origin = match origin.first().map(literal) {
+                    None => 0,
+                    Some(Some(ScalarValue::TimestampNanosecond(Some(origin), _))) => *origin,
+                    Some(_) => return None,
+                };
+                let step_ns = gcd(width_step(literal(width)?)?, origin);
+                Some(Self { step_ns, zones: zones_of_time(time, scan)? })
+            }
+            _ => None,
+        }
+    }
+
+    /// Makes it the grain of both.
+    pub(super) fn join(&mut self, other: Self) {
+        self.step_ns = gcd(self.step_ns, other.step_ns);
+        self.zones.extend(other.zones);
+    }
+
+    pub(super) fn is_of_time(&self) -> bool {
+        self.step_ns != 0
+    }
+
+    /// Returns the longest step in UTC whose windows lie within these at some times; `None` if time does not matter.
+    pub(crate) fn step_within(&self, times: TimeRange) -> Option<i64> {
+        let zones = self.zones.iter().filter(|zone| !zone.is_utc() && !times.is_empty());
+        let step_ns = zones.fold(self.step_ns, |step, zone| gcd(step, zone_step(zone, times)));
+        self.is_of_time().then_some(step_ns)
+    }
+}
+
+/// Returns the zones whose offsets an expression adds to the time of rows; `None` if it is anything else.
+fn zones_of_time(expr: &Expression, scan: &TskvScanExec) -> Option<Vec<Zone>> {
+    if let Some(column) = expr.downcast_ref::<Column>() {
+        return scan.is_time(column.index()).then(Vec::new);
+    }
+    // Between zones, and from one to none, a cast keeps the number.
+    let is_instant = |expr: &Expression| {
+        let found = expr.data_type(&scan.schema());
+        matches!(found, Ok(DataType::Timestamp(TimeUnit::Nanosecond, Some(_))))
+    };
+    if let Some(cast) = expr.downcast_ref::<CastExpr>() {
+        let is_time = matches!(cast.cast_type(), DataType::Timestamp(TimeUnit::Nanosecond, _));
+        return zones_of_time(cast.expr(), scan).filter(|_| is_time && is_instant(cast.expr()));
+    }
+    let call = expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == TIMEZONE)?;
+    let [zone, time] = call.args() else { return None };
+    let mut zones = zones_of_time(time, scan).filter(|_| is_instant(time))?;
+    zones.push(zone_named(text(zone)?)?);
+    Some(zones)
+}
+
+/// Returns the longest step that divides every offset of a zone within some times, and every instant at which it changes.
+fn zone_step(zone: &Zone, times: TimeRange) -> i64 {
+    let (mut at, mut offset) = (times.min, zone.offset_at(times.min));
+    let mut step_ns = i64::from(offset) * SECOND_NS;
+    while at < times.max {
+        let mut next = at.saturating_add(ZONE_SAMPLE_NS).min(times.max);
+        if zone.offset_at(next) != offset {
+            while next - at > 1 {
+                let middle = i64::midpoint(at, next);
+                if zone.offset_at(middle) == offset { at = middle } else { next = middle }
+            }
+            offset = zone.offset_at(next);
+            step_ns = gcd(gcd(step_ns, next), i64::from(offset) * SECOND_NS);
+        }
+        at = next;
+    }
+    step_ns
+}
+
+/// Returns a step that divides all windows of a unit of `date_trunc`.
+fn unit_step(unit: &str) -> Option<i64> {
+    match unit.to_ascii_lowercase().as_str() {
+        "second" => Some(SECOND_NS),
+        "minute" => Some(60 * SECOND_NS),
+        "hour" => Some(3_600 * SECOND_NS),
+        "day" | "week" | "month" | "quarter" | "year" => Some(DAY_NS),
+        _ => None,
+    }
+}
+
+/// Returns a step that divides all windows of a width of `date_bin`.
+fn width_step(width: &ScalarValue) -> Option<i64> {
+    let ScalarValue::IntervalMonthDayNano(Some(width)) = width else { return None };
+    let ns = i64::from(width.days).checked_mul(DAY_NS)?.checked_add(width.nanoseconds)?;
+    match (width.months, ns) {
+        (0, 1..) => Some(ns),
+        (1.., 0) => Some(DAY_NS),
+        _ => None,
+    }
+}
+
+fn literal(expr: &Expression) -> Option<&ScalarValue> {
+    Some(expr.downcast_ref::<Literal>()?.value())
+}
+
+fn text(expr: &Expression) -> Option<&str> {
+    literal(expr)?.try_as_str()?
+}
+
+/// Returns the greatest common divisor; that of a number and 0 is the number, without its sign.
+pub(crate) fn gcd(a: i64, b: i64) -> i64 {
+    let (mut a, mut b) = (a.unsigned_abs(), b.unsigned_abs());
+    while b != 0 {
+        (a, b) = (b, a % b);
+    }
+    i64::try_from(a).unwrap_or(1)
+}

@@ -1,0 +1,240 @@
+//! What a table keeps of the rows that have outlived the TTL, and what a query is told if it cannot use that.
+//!
+//! Only aggregations by windows of time read history. Whether one fits is known after its scans are opened, so the
+//! logical plan marks the scans that may be such; all others do not wake old buckets.
+
+use std::sync::Arc;
+
+use cluster::{Scan, ScanPart};
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::datasource::{provider_as_source, source_as_provider};
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use meta::{Catalog, Retained, States};
+use model::time::{Span, exact_span};
+use model::{TableSchema, TimeRange};
+use parking_lot::Mutex;
+
+use crate::table::TskvTable;
+use crate::window_states::grain::gcd;
+
+/// What a scan has to tell its user; a rule may change it until the plan is complete.
+pub(crate) type ScanNotice = Arc<Mutex<Option<String>>>;
+
+/// Times past the TTL during which the same states are kept.
+#[derive(Debug)]
+pub(crate) struct Band {
+    pub(crate) times: TimeRange,
+    states: Vec<States>,
+}
+
+/// The part of a scan that has only window states, or has rows that only they may be made of.
+#[derive(Clone, Debug)]
+pub(crate) struct History {
+    table: String,
+    /// The times of the query's filters.
+    asked: TimeRange,
+    /// Whether the scans of its bands were opened.
+    pub(crate) is_open: bool,
+    parts: Vec<Part>,
+    /// The longest steps that would do are named to the user.
+    states: Vec<States>,
+    notice: ScanNotice,
+}
+
+#[derive(Clone, Debug)]
+struct Part {
+    scan: Scan,
+    /// The times of its bucket.
+    times: TimeRange,
+    /// What the settings keep at its age; `None` within the TTL.
+    wanted: Option<Vec<States>>,
+    /// What the bucket has; `None` while it has rows.
+    kept: Option<Vec<States>>,
+}
+
+/// Returns the bands of a table that overlap `expired` and have buckets, newest first.
+pub(crate) fn bands(
+    catalog: &Catalog,
+    table: &TableSchema,
+    expired: TimeRange,
+    now: i64,
+) -> Vec<Band> {
+    let mut retained = catalog.retained(table.database);
+    retained.retain(|one| one.states.are_of(table.id));
+    retained.sort_by_key(|one| one.keep);
+    // Bands meet where the windows of all steps do, so that none is counted twice.
+    let unit_ns = retained
+        .iter()
+        .map(|one| one.states.step_ns())
+        .fold(1, |unit, step| unit / gcd(unit, step) * step);
+    let (mut bands, mut rest) = (Vec::new(), expired);
+    for (at, one) in retained.iter().enumerate() {
+        let oldest = one.oldest(now, unit_ns);
+        let times = rest.intersect(&TimeRange { min: oldest, max: i64::MAX });
+        if !times.is_empty() && !catalog.buckets(table.database, times).is_empty() {
+            let states = retained[at..].iter().map(|Retained { states, .. }| states.clone());
+            bands.push(Band { times, states: states.collect() });
+        }
+        let Some(before) = oldest.checked_sub(1) else { break };
+        rest.max = rest.max.min(before);
+    }
+    bands
+}
+
+/// Returns what the downsampled bucket of a part has; `None` if it has rows.
+pub(crate) fn kept_in(
+    catalog: &Catalog,
+    table: &TableSchema,
+    part: &ScanPart,
+) -> Option<Vec<States>> {
+    let mut kept =
+        States::all_of(catalog.bucket_of(table.database, part.times.min)?.thin.as_ref()?);
+    kept.retain(|states| states.are_of(table.id));
+    Some(kept)
+}
+
+impl History {
+    /// Begins with the bands of a scan and its downsampled buckets within the TTL, which a raised TTL leaves.
+    /// Returns `None` if there are neither.
+    pub(crate) fn new(
+        catalog: &Catalog,
+        (table, asked): (&TableSchema, TimeRange),
+        bands: &[Band],
+        thin: Vec<ScanPart>,
+    ) -> Option<Self> {
+        let mut history = Self {
+            table: table.name.clone(),
+            asked,
+            is_open: false,
+            parts: Vec::new(),
+            states: bands.iter().flat_map(|band| band.states.clone()).collect(),
+            notice: ScanNotice::default(),
+        };
+        history.add(catalog, table, None, thin);
+        history
+            .states
+            .extend(history.parts.iter().flat_map(|part| part.kept.iter().flatten().cloned()));
+        if history.states.is_empty() {
+            return None;
+        }
+        *history.notice.lock() = Some(history.left_out("its older times", &history.states));
+        Some(history)
+    }
+
+    /// Adds the scans of a band.
+    pub(crate) fn add(
+        &mut self,
+        catalog: &Catalog,
+        table: &TableSchema,
+        band: Option<&Band>,
+        parts: Vec<ScanPart>,
+    ) {
+        for part in parts.into_iter().filter(|part| part.scan.counts().series > 0) {
+            let (kept, wanted) =
+                (kept_in(catalog, table, &part), band.map(|band| band.states.clone()));
+            self.parts.push(Part { scan: part.scan, times: part.times, wanted, kept });
+        }
+    }
+
+    pub(crate) fn notice(&self) -> ScanNotice {
+        Arc::clone(&self.notice)
+    }
+
+    /// Returns the times of its buckets.
+    pub(crate) fn times(&self) -> TimeRange {
+        let all = self.parts.iter().fold(TimeRange::EMPTY, |all, part| all.hull(&part.times));
+        all.intersect(&self.asked)
+    }
+
+    /// Returns the scans that can give the states a query needs, and notes what is to be said of the others.
+    pub(crate) fn take_for(&self, need: &States) -> Vec<Scan> {
+        let has = |states: &Option<Vec<States>>| {
+            states.as_ref().is_none_or(|all| all.iter().any(|one| one.cover(need)))
+        };
+        let (usable, others): (Vec<&Part>, Vec<&Part>) =
+            self.parts.iter().partition(|part| has(&part.wanted) && has(&part.kept));
+        let lacking = others.iter().filter_map(|part| part.kept.as_ref().or(part.wanted.as_ref()));
+        let lacking: Vec<States> = lacking.flatten().cloned().collect();
+        let which = if usable.is_empty() { "its older times" } else { "its oldest times" };
+        *self.notice.lock() = match lacking.is_empty() {
+            true => usable.iter().find_map(|part| self.rounded(part, need)),
+            false => Some(self.left_out(which, &lacking)),
+        };
+        usable.into_iter().map(|part| part.scan.clone()).collect()
+    }
+
+    /// Says so if a bound of the query's times lies within a window of a downsampled bucket.
+    fn rounded(&self, part: &Part, need: &States) -> Option<String> {
+        let fitting = part.kept.as_ref()?.iter().filter(|states| states.cover(need));
+        let step_ns = fitting.map(States::step_ns).min()?;
+        let cuts =
+            |bound: i64| part.times.min < bound && bound <= part.times.max && bound % step_ns != 0;
+        (cuts(self.asked.min) || cuts(self.asked.max.saturating_add(1))).then(|| {
+            format!(
+                "table \"{}\" is downsampled: a window of {} counts whole if it starts within the time range, and else not at all",
+                self.table,
+                exact_span(Span::Ns(step_ns))
+            )
+        })
+    }
+
+    fn left_out(&self, which: &str, states: &[States]) -> String {
+        let steps = states.iter().filter(|one| matches!(one, States::Step(_)));
+        let advice = match steps.map(States::step_ns).max() {
+            Some(step_ns) => format!(
+                "group by a multiple of {} and by tags, with count, sum, avg, min, max, first or last of fields",
+                exact_span(Span::Ns(step_ns))
+            ),
+            None => "query a materialized view that keeps them".to_owned(),
+        };
+        format!(
+            "table \"{}\" is downsampled, and this statement leaves out {which}: to include them, {advice}",
+            self.table
+        )
+    }
+}
+
+/// Marks the scans right below an aggregation that groups by something made of the time.
+pub(crate) fn mark_windowed(plan: LogicalPlan) -> Result<LogicalPlan> {
+    plan.transform_up_with_subqueries(|node| {
+        let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
+        let has_columns = aggregate.group_expr.iter().any(Expr::any_column_refs);
+        if !has_columns {
+            return Ok(Transformed::no(node));
+        }
+        node.map_children(|input| input.transform_down(mark_scan))
+    })
+    .data()
+}
+
+/// Returns whether a plan reads a table that has history.
+pub(crate) fn may_have_history(plan: &LogicalPlan) -> Result<bool> {
+    let mut found = false;
+    plan.apply_with_subqueries(|node| {
+        if let LogicalPlan::TableScan(scan) = node
+            && let Ok(provider) = source_as_provider(&scan.source)
+        {
+            found |= provider.downcast_ref::<TskvTable>().is_some_and(TskvTable::may_have_history);
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(found)
+}
+
+fn mark_scan(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let mut scan = match node {
+        LogicalPlan::TableScan(scan) => scan,
+        LogicalPlan::Filter(_) | LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) => {
+            return Ok(Transformed::no(node));
+        }
+        other => return Ok(Transformed::new(other, false, TreeNodeRecursion::Jump)),
+    };
+    let provider = source_as_provider(&scan.source).ok();
+    let table = provider.as_ref().and_then(|provider| provider.downcast_ref::<TskvTable>());
+    let reads_time = scan.projected_schema.has_column_with_unqualified_name("time");
+    if let Some(table) = table.filter(|_| reads_time) {
+        scan.source = provider_as_source(Arc::new(table.with_history()));
+    }
+    Ok(Transformed::yes(LogicalPlan::TableScan(scan)))
+}

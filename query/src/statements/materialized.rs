@@ -1,0 +1,178 @@
+//! Materialized views: a view that is always exact, and a window set on its table that makes it fast.
+//!
+//! Nothing is ever refreshed. The statements that would are accepted, so that scripts for other systems run.
+
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast;
+use execution::window_states::window_set_of;
+use instance::access::{Need, Object};
+use meta::{Command, Materialized, View};
+use model::DatabaseId;
+use model::time::Span;
+use session::Session;
+use session::planning;
+use session::state::notice::Notice;
+use sql::ast::of_query;
+use sql::statement::definition::{MaterializedView, ViewOptions};
+use values::error::{Error, Result};
+
+use crate::statements::ddl::skip;
+use crate::statements::output::Output;
+use crate::statements::views::view_command;
+
+const KIND: &str = "materialized view";
+/// What a query must be like for window states to answer it.
+const FITTING: &str = "group one series table of the same database by a window of time and by tags, filter by tags and time, \
+    and take count, sum, avg, min, max, first, last, approx_percentile_cont or approx_distinct of fields";
+
+/// Runs a statement about materialized views.
+pub(super) async fn define(session: &Session, statement: &MaterializedView) -> Result<Output> {
+    let tag = statement.tag();
+    match statement {
+        MaterializedView::Create { name, columns, if_not_exists, options, query } => {
+            let (database, own) = place(session, name)?;
+            let catalog = session.catalog();
+            if *if_not_exists
+                && (catalog.view(database, own).is_some()
+                    || catalog.relation(database, own).is_some())
+            {
+                return Ok(skip(session, "relation", own, "already exists", tag));
+            }
+            let created = view_command(session, (name, columns), false, query).await?;
+            let materialized = materialize(session, (database, own), *options, query).await?;
+            session.submit_all(vec![created, materialized]).await?;
+        }
+        MaterializedView::Alter { name, if_exists, options } => {
+            let Some(view) = find(session, name, *if_exists, tag)? else {
+                return Ok(Output::Done(tag));
+            };
+            alter(session, &view, *options).await?;
+        }
+        MaterializedView::Drop { names, if_exists } => {
+            let found =
+                names.iter().filter_map(|name| find(session, name, *if_exists, tag).transpose());
+            let drops = found.map(|view| Ok(Command::DropView { view: view?.id }));
+            session.submit_all(drops.collect::<Result<_>>()?).await?;
+        }
+        MaterializedView::Refresh { name, .. } => refresh(session, name)?,
+    }
+    Ok(Output::Done(tag))
+}
+
+/// Checks that a materialized view exists, and says that it needs no refresh.
+pub(super) fn refresh(session: &Session, name: &[String]) -> Result<()> {
+    find(session, name, false, "")?.iter().for_each(|view| note_up_to_date(session, &view.name));
+    Ok(())
+}
+
+/// Refuses window states while some node could not read them.
+pub(super) async fn check_nodes(session: &Session, what: &str) -> Result<()> {
+    if session.database().cluster().has_transactions().await {
+        return Ok(());
+    }
+    session.check_all_read(|reads| reads.catalog >= meta::Formats::WINDOW_STATES).await?;
+    let message = format!("{what} needs all nodes upgraded, and a catalog that takes changes");
+    Err(Error::new("55000", message).hint("look at SHOW NODES, and try again"))
+}
+
+async fn materialize(
+    session: &Session,
+    (database, name): (DatabaseId, &str),
+    options: ViewOptions,
+    query: &ast::Query,
+) -> Result<Command> {
+    check_nodes(session, "CREATE MATERIALIZED VIEW").await?;
+    let plan =
+        planning::physical_plan(session, &of_query(Box::new(query.clone())), Vec::new()).await?;
+    let catalog = session.catalog();
+    let is_here =
+        |table| catalog.table_by_id(table).is_some_and(|table| table.database == database);
+    let set = window_set_of(&plan).filter(|(table, _)| is_here(*table));
+    let materialized = Materialized { set, ttl: options.ttl.flatten() };
+    check_ttl(session, (database, name), &materialized)?;
+    if materialized.set.is_none() {
+        let message = format!(
+            "{KIND} \"{name}\" stores nothing, and runs its query each time: to store states, {FITTING}"
+        );
+        session.notice(Notice::plain(message));
+    } else if options.names_refresh {
+        note_up_to_date(session, name);
+    }
+    Ok(Command::Materialize { database, name: name.to_owned(), materialized })
+}
+
+async fn alter(session: &Session, view: &View, options: ViewOptions) -> Result<()> {
+    if options.names_refresh {
+        note_up_to_date(session, &view.name);
+    }
+    let Some(ttl) = options.ttl else { return Ok(()) };
+    let materialized = Materialized { set: view.window_set().cloned(), ttl };
+    check_ttl(session, (view.database, &view.name), &materialized)?;
+    let command =
+        Command::Materialize { database: view.database, name: view.name.clone(), materialized };
+    session.submit_all(vec![command]).await
+}
+
+/// Refuses a `ttl` that nothing could be kept for, and tells of one that makes no difference.
+fn check_ttl(
+    session: &Session,
+    (database, name): (DatabaseId, &str),
+    view: &Materialized,
+) -> Result<()> {
+    let Some(ttl) = view.ttl else { return Ok(()) };
+    if view.set.is_none() {
+        let message = format!("{KIND} \"{name}\" cannot have a ttl: its query needs the rows");
+        return Err(Error::new("0A000", message).hint(FITTING));
+    }
+    let of_rows = session
+        .catalog()
+        .database_by_id(database)
+        .map_or(Span::Infinite, |found| found.options.ttl);
+    if ttl <= of_rows {
+        let message = format!(
+            "the ttl of {KIND} \"{name}\" has no effect until the TTL of its database is shorter"
+        );
+        session.notice(Notice::plain(message));
+    }
+    Ok(())
+}
+
+fn note_up_to_date(session: &Session, name: &str) {
+    session.notice(Notice::plain(format!(
+        "{KIND} \"{name}\" is always up to date: it needs no refresh"
+    )));
+}
+
+/// Returns the database and the own name of a view, if the user may define there.
+fn place<'a>(session: &Session, name: &'a [String]) -> Result<(DatabaseId, &'a str)> {
+    let (database, own) = session.split_table(name)?;
+    let database = session.user_database(&database)?.id;
+    session.check(Need::Define(Object::database(database)))?;
+    Ok((database, own))
+}
+
+/// Returns a materialized view that the user may change; `None` if it is missing and may be.
+fn find(
+    session: &Session,
+    name: &[String],
+    if_exists: bool,
+    tag: &'static str,
+) -> Result<Option<Arc<View>>> {
+    let (catalog, whole) = (session.catalog(), name.join("."));
+    if !if_exists || session.user_database(&session.split_table(name)?.0).is_ok() {
+        let (database, own) = place(session, name)?;
+        let view = catalog.view(database, own);
+        if let Some(view) = view.filter(|view| view.materialized.is_some()) {
+            return Ok(Some(Arc::clone(view)));
+        }
+        if view.is_some() || catalog.relation(database, own).is_some() {
+            return Err(Error::new("42809", format!("\"{own}\" is not a {KIND}")));
+        }
+    }
+    if !if_exists {
+        return Err(Error::new("42P01", format!("{KIND} \"{whole}\" does not exist")));
+    }
+    drop(skip(session, KIND, &whole, "does not exist", tag));
+    Ok(None)
+}

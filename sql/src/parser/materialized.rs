@@ -1,0 +1,158 @@
+//! Reads the statements about materialized views, also as TimescaleDB spells them.
+
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+use values::error::Error;
+
+use crate::dialect::DIALECT;
+use crate::parser::definition::{cascade, definition, if_exists, if_not_exists, names, span};
+use crate::parser::{Parsed, expect, object_name, tables, take, take_all, word};
+use crate::statement::definition::{Definition, MaterializedView, ViewOptions};
+use crate::statement::{Show, Statement};
+
+/// TimescaleDB's functions for refresh policies.
+const POLICY_FUNCTIONS: [&str; 2] =
+    ["add_continuous_aggregate_policy", "remove_continuous_aggregate_policy"];
+/// TimescaleDB's options that change no result here.
+const TIMESCALE_OPTIONS: [&str; 5] =
+    ["continuous", "materialized_only", "create_group_indexes", "finalized", "compress"];
+
+/// Returns whether the statement ahead is one that [`statement`] reads.
+pub(super) fn is_next(p: &Parser<'_>, first: &str, second: &str) -> bool {
+    let is_call = || p.peek_nth_token_ref(2).token == Token::LParen;
+    match first {
+        "CREATE" | "ALTER" | "DROP" | "REFRESH" => second == "MATERIALIZED",
+        "CALL" => second == "REFRESH_CONTINUOUS_AGGREGATE" && is_call(),
+        "SELECT" => policy_function(second).is_some() && is_call(),
+        _ => false,
+    }
+}
+
+fn policy_function(name: &str) -> Option<&'static str> {
+    POLICY_FUNCTIONS.into_iter().find(|function| function.eq_ignore_ascii_case(name))
+}
+
+pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
+    let (first, second) = (word(p, 0), word(p, 1));
+    p.advance_token();
+    p.advance_token();
+    if let Some(function) = policy_function(&second) {
+        return Ok(Statement::Show(Show::RefreshPolicy { function, view: view_of_call(p)? }));
+    }
+    if first != "CALL" {
+        expect(p, "VIEW")?;
+    }
+    let view = match first.as_str() {
+        "CALL" => MaterializedView::Refresh { name: view_of_call(p)?, tag: "CALL" },
+        "CREATE" => create(p)?,
+        "ALTER" => return alter(p),
+        "DROP" => {
+            let if_exists = if_exists(p);
+            let mut names = vec![object_name(p)?];
+            while p.consume_token(&Token::Comma) {
+                names.push(object_name(p)?);
+            }
+            cascade(p);
+            MaterializedView::Drop { names, if_exists }
+        }
+        _ => {
+            take(p, "CONCURRENTLY");
+            let name = object_name(p)?;
+            with_data(p);
+            MaterializedView::Refresh { name, tag: "REFRESH MATERIALIZED VIEW" }
+        }
+    };
+    definition(Definition::Materialized(view))
+}
+
+fn create(p: &mut Parser<'_>) -> Parsed<MaterializedView> {
+    let if_not_exists = if_not_exists(p);
+    let name = object_name(p)?;
+    let columns = if p.peek_token_ref().token == Token::LParen { names(p)? } else { Vec::new() };
+    let mut options = if take(p, "WITH") { options(p, "WITH")? } else { ViewOptions::default() };
+    expect(p, "AS")?;
+    let query = p.parse_query()?;
+    options.names_refresh |= with_data(p);
+    Ok(MaterializedView::Create { name, columns, if_not_exists, options, query })
+}
+
+/// Reads SET and RESET of options. All else is as for a table.
+fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
+    let start = p.index();
+    let if_exists = if_exists(p);
+    let name = object_name(p)?;
+    let verb = word(p, 0);
+    if ["SET", "RESET"].contains(&verb.as_str()) && p.peek_nth_token_ref(1).token == Token::LParen {
+        p.advance_token();
+        let options = options(p, &verb)?;
+        return definition(Definition::Materialized(MaterializedView::Alter {
+            name,
+            if_exists,
+            options,
+        }));
+    }
+    while p.index() > start {
+        p.prev_token();
+    }
+    tables::alter(p)
+}
+
+/// Takes `WITH [NO] DATA`. Returns whether it was there.
+fn with_data(p: &mut Parser<'_>) -> bool {
+    take_all(p, &["WITH", "DATA"]) || take_all(p, &["WITH", "NO", "DATA"])
+}
+
+/// Reads the list of options after WITH, SET or RESET.
+fn options(p: &mut Parser<'_>, verb: &str) -> Parsed<ViewOptions> {
+    let mut options = ViewOptions::default();
+    p.expect_token(&Token::LParen)?;
+    loop {
+        let name = object_name(p)?;
+        match name.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
+            ["ttl"] if verb == "RESET" => options.ttl = Some(None),
+            ["ttl"] => {
+                p.expect_token(&Token::Eq)?;
+                options.ttl = Some(Some(span(p)?));
+            }
+            ["timescaledb" | "tsdb", option] if TIMESCALE_OPTIONS.contains(option) => {
+                if p.consume_token(&Token::Eq) {
+                    p.parse_expr()?;
+                }
+                options.names_refresh = true;
+            }
+            _ => {
+                let message = format!("unrecognized parameter \"{}\"", name.join("."));
+                return Err(Error::new("22023", message)
+                    .hint("a materialized view has the option ttl")
+                    .into());
+            }
+        }
+        if !p.consume_token(&Token::Comma) {
+            p.expect_token(&Token::RParen)?;
+            return Ok(options);
+        }
+    }
+}
+
+/// Reads the arguments of a call, of which only the first matters: the name of a view, as a text.
+fn view_of_call(p: &mut Parser<'_>) -> Parsed<Vec<String>> {
+    p.expect_token(&Token::LParen)?;
+    if take(p, "CONTINUOUS_AGGREGATE") {
+        p.expect_token(&Token::RArrow)?;
+    }
+    let text = p.parse_literal_string()?;
+    let mut depth = 1_usize;
+    while depth > 0 {
+        let found = p.next_token();
+        match found.token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth -= 1,
+            Token::EOF | Token::SemiColon => return Err(p.expected::<()>(")", found).into()),
+            _ => {}
+        }
+    }
+    let mut name = Parser::new(&DIALECT).try_with_sql(&text)?;
+    let view = object_name(&mut name)?;
+    name.expect_token(&Token::EOF)?;
+    Ok(view)
+}
