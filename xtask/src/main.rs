@@ -78,6 +78,7 @@ fn main() -> ExitCode {
                 && test("a_flipped_bit_anywhere", &[("CNOSDB_FLIPS", "5000")])
                 && test("a_server_with_a_flipped_bit", &[("CNOSDB_SERVER_FLIPS", "100")])
                 && test("random_queries_answer", &[("CNOSDB_RANDOM_QUERIES", "2000")])
+                && test("queries_from_states_equal", &[("CNOSDB_STATE_QUERIES", "100000")])
                 && test("a_follower_that_pauses", &[("CNOSDB_PAUSES", "50")])
                 && test("random_transactions_are", &[("CNOSDB_SCRIPT_STATEMENTS", "50000")])
                 && test("random_statements_are", &[("CNOSDB_COMPARED_STATEMENTS", "100000")])

@@ -9,6 +9,7 @@
     reason = "tests say what they want, and stop where they do not get it"
 )]
 
+mod downsampling;
 mod schedules;
 
 use meta::{Command, MetaMachine, MetaNode, MetaStore, Reply};

@@ -43,6 +43,7 @@ mod random_queries;
 mod reads;
 mod released;
 mod schedules;
+mod rollups;
 mod secrets;
 mod stages;
 mod start;

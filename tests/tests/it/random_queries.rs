@@ -3,6 +3,8 @@
 //!
 //! `CNOSDB_RANDOM_QUERIES` sets how many, `CNOSDB_RANDOM_SEED` where the random numbers begin (docs/testing.md).
 
+mod states;
+
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -417,7 +419,7 @@ async fn aggregates_out_of_statistics_are_those_of_the_rows() {
     let client = connect(server.port).await.unwrap();
     let columns = "f DOUBLE, i BIGINT, u BIGINT UNSIGNED, b BOOLEAN, s STRING, TAGS(host, region)";
     let long = format!(
-        "CREATE DATABASE d; SET search_path = d; CREATE TABLE t ({columns});
+        "CREATE DATABASE d WITH WINDOWS 'off'; SET search_path = d; CREATE TABLE t ({columns});
          INSERT INTO t (time, host, region, f, i, u, b, s)
          SELECT {} + n * INTERVAL '10 seconds', 'h' || h, CASE h WHEN 1 THEN 'eu' WHEN 2 THEN 'us' END,
              CASE WHEN n % 5 > 0 THEN n % 800 / 4.0 END, CASE WHEN n < 20000 THEN n - 9000 END, n % 30,

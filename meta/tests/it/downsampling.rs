@@ -1,0 +1,97 @@
+//! The fate of old buckets as TTL, DOWNSAMPLE and materialized views change. Time is a number of days.
+
+use meta::{Catalog, Command, DatabaseChange, Downsample, NewNode, NodeRoles};
+use model::time::{Span, exact_span, parse_span};
+use model::{BucketId, DatabaseId, NodeId};
+
+const DAY: i64 = 86_400 * 1_000_000_000;
+const DATABASE: DatabaseId = DatabaseId(1);
+const BUCKET: BucketId = BucketId(1);
+
+/// A database whose only bucket is day 0.
+struct OneDay(Catalog);
+
+impl OneDay {
+    fn new(ttl: &str, steps: &str) -> Self {
+        let mut day = Self(Catalog::default());
+        day.apply(&Command::Bootstrap { verifier: None });
+        day.apply(&Command::RegisterNode(NewNode {
+            identity: "0".repeat(32),
+            known_as: None,
+            addr: String::new(),
+            name: "one".to_owned(),
+            zone: String::new(),
+            roles: NodeRoles { meta: true, data: true, query: true },
+            reads: meta::Formats::OWN,
+        }));
+        day.alter(DatabaseChange::VnodeDuration(DAY));
+        day.apply(&Command::CreateBucket {
+            database: DATABASE,
+            time: 0,
+            nodes: vec![NodeId(1)],
+            now: 0,
+        });
+        day.set(ttl, steps);
+        day
+    }
+
+    fn apply(&mut self, command: &Command) {
+        self.0 = self.0.with(command).unwrap();
+    }
+
+    fn alter(&mut self, change: DatabaseChange) {
+        self.apply(&Command::AlterDatabase { database: DATABASE, change });
+    }
+
+    fn set(&mut self, ttl: &str, steps: &str) {
+        self.alter(DatabaseChange::Downsample(Downsample::parse(steps).unwrap()));
+        self.alter(DatabaseChange::Ttl(parse_span(ttl).unwrap()));
+    }
+
+    /// Returns what is left of the bucket on a day.
+    fn on(&mut self, day: i64) -> String {
+        self.apply(&Command::ExpireBucket { bucket: BUCKET, now: day * DAY });
+        let Some(bucket) = self.0.bucket(BUCKET) else { return "nothing".to_owned() };
+        let Some(kept) = &bucket.thin else { return "rows".to_owned() };
+        kept.steps_ns.iter().map(|step| exact_span(Span::Ns(*step))).collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[test]
+fn each_step_goes_when_the_whole_bucket_is_older_than_it_is_kept() {
+    let mut day = OneDay::new("10d", "5m:20d, 1h:30d");
+    let left = [10, 11, 20, 21, 30, 31].map(|on| day.on(on));
+    assert_eq!(left, ["rows", "5m 1h", "5m 1h", "1h", "1h", "nothing"]);
+}
+
+#[test]
+fn asking_for_finer_or_other_steps_keeps_what_is_left() {
+    for steps in ["5m:100d", "90m:100d", "1m:50d, 2h:100d"] {
+        let mut day = OneDay::new("10d", "1h:30d");
+        assert_eq!(day.on(11), "1h");
+        day.set("10d", steps);
+        assert!(day.on(40).starts_with("1h"), "{steps}");
+    }
+}
+
+#[test]
+fn a_raised_ttl_keeps_downsampled_buckets_whatever_the_steps() {
+    let mut day = OneDay::new("10d", "1h:30d");
+    assert_eq!(day.on(11), "1h");
+    day.set("100d", "off");
+    assert_eq!([day.on(100), day.on(101)], ["1h", "nothing"]);
+}
+
+#[test]
+fn a_node_that_does_not_know_of_downsample_yet_drops_nothing() {
+    let mut day = OneDay::new("10d", "1h:30d");
+    day.apply(&Command::DropBucket { bucket: BUCKET });
+    assert_eq!(day.on(11), "1h");
+}
+
+#[test]
+fn steps_are_written_as_they_are_read() {
+    let steps = Downsample::parse(" 1h:INF,5m : 1y").unwrap();
+    assert_eq!(steps.to_string(), "5m:365d, 1h:INF");
+    assert_eq!(Downsample::parse(&steps.to_string()), Ok(steps));
+}

@@ -1,0 +1,174 @@
+//! Window states from outside: what EXPLAIN shows, what users are told, and downsampling through crashes.
+
+use std::sync::mpsc;
+
+use tests::Server;
+use tokio_postgres::{AsyncMessage, Client, NoTls};
+
+use crate::nodes::{Nodes, assert_replicas_agree, lines};
+
+/// A connection that keeps its notices.
+struct Listener {
+    client: Client,
+    notices: mpsc::Receiver<String>,
+}
+
+impl Listener {
+    async fn connect(port: u16) -> Self {
+        let mut config = tokio_postgres::Config::new();
+        let config = config.host("127.0.0.1").port(port).user("root").dbname("cnosdb");
+        let (client, mut connection) = config.connect(NoTls).await.unwrap();
+        let (sender, notices) = mpsc::sync_channel(1_000);
+        tokio::spawn(async move {
+            while let Some(Ok(message)) =
+                std::future::poll_fn(|context| connection.poll_message(context)).await
+            {
+                if let AsyncMessage::Notice(notice) = message {
+                    sender.try_send(notice.message().to_owned()).unwrap();
+                }
+            }
+        });
+        Self { client, notices }
+    }
+
+    /// Runs a statement and returns its notices.
+    async fn run(&self, sql: &str) -> String {
+        self.notices.try_iter().for_each(drop);
+        lines(&self.client, sql).await;
+        self.notices.try_iter().collect::<Vec<_>>().join("\n")
+    }
+
+    async fn is_told(&self, sql: &str, words: &str) {
+        let told = self.run(sql).await;
+        assert!(told.contains(words) && told.is_empty() == words.is_empty(), "{sql}: {told:?}");
+    }
+
+    async fn plan(&self, query: &str) -> String {
+        lines(&self.client, &format!("EXPLAIN {query}")).await.concat().concat()
+    }
+}
+
+/// Creates `cpu` in a database, with a row of each of two hosts every `seconds` during the `days` before today.
+async fn fill(client: &Client, database: &str, (days, seconds): (i64, i64)) {
+    lines(client, &format!("CREATE TABLE {database}.cpu (v DOUBLE, TAGS(host, region))")).await;
+    let insert = format!(
+        "INSERT INTO {database}.cpu (time, host, region, v)
+         SELECT date_trunc('day', now()) - n * INTERVAL '{seconds} seconds', 'h' || h, 'eu', (n * 7919 + h) % 1000 / 4.0
+         FROM generate_series(1, {days} * 86400 / {seconds}) AS a(n), generate_series(0, 1) AS b(h)"
+    );
+    lines(client, &insert).await;
+}
+
+#[tokio::test]
+async fn states_are_used_after_compaction_unless_windows_are_off() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let user = Listener::connect(server.port).await;
+    fill(&user.client, "public", (2, 10)).await;
+    let daily = "SELECT date_trunc('day', time), avg(v) FROM cpu GROUP BY 1";
+    let median =
+        "SELECT date_trunc('day', time), approx_median(v) FROM cpu WHERE region = 'eu' GROUP BY 1";
+    assert!(!user.plan(daily).await.contains("window_states"));
+    user.run("COMPACT DATABASE public").await;
+    assert!(user.plan(daily).await.contains("window_states=[step=1d"));
+    assert!(!user.plan(&daily.replace("day", "minute")).await.contains("window_states"));
+    assert!(!user.plan(median).await.contains("window_states"));
+
+    let view = "CREATE MATERIALIZED VIEW hourly WITH (timescaledb.continuous) AS
+        SELECT time_bucket('1 hour', time) AS hour, region, approx_percentile_cont(v, 0.9) FROM cpu GROUP BY 1, 2 WITH NO DATA";
+    user.is_told(view, "always up to date").await;
+    user.is_told(
+        "CREATE MATERIALIZED VIEW high AS SELECT time, v FROM cpu WHERE v > 9",
+        "stores nothing",
+    )
+    .await;
+    user.run("COMPACT DATABASE public").await;
+    assert!(user.plan(median).await.contains("window_states"));
+    assert!(
+        user.plan("SELECT * FROM hourly WHERE hour > now() + INTERVAL '400 days'")
+            .await
+            .contains("buckets=0 of")
+    );
+
+    user.run("ALTER DATABASE public SET WINDOWS 'off'").await;
+    assert!(!user.plan(daily).await.contains("window_states"));
+}
+
+#[tokio::test]
+async fn statements_that_leave_out_downsampled_times_say_so() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let user = Listener::connect(server.port).await;
+    user.run("ALTER DATABASE public SET VNODE_DURATION '2d'").await;
+    fill(&user.client, "public", (8, 600)).await;
+    user.is_told("ALTER DATABASE public SET DOWNSAMPLE '1h:30d'", "no effect until the TTL").await;
+    user.run("ALTER DATABASE public SET TTL '3d'").await;
+    user.run("COMPACT DATABASE public").await;
+    let by = |window: &str, filter: &str| {
+        format!("SELECT date_bin('{window}', time), max(v) FROM cpu {filter} GROUP BY 1")
+    };
+    // Planned anew, then kept.
+    for _ in 0..3 {
+        user.is_told(&by("2 hours", ""), "").await;
+        user.is_told(&by("30 minutes", ""), "group by a multiple of 1h").await;
+        user.is_told(&by("30 minutes", "WHERE time > now() - INTERVAL '2 days'"), "").await;
+        user.is_told(&by("30 minutes", "WHERE time > now() - INTERVAL '5 days'"), "leaves out")
+            .await;
+        user.is_told(&by("1 day", "WHERE v > 3"), "leaves out").await;
+        user.is_told("SELECT count(*) FROM cpu", "leaves out").await;
+    }
+    let odd = "WHERE time >= date_trunc('day', now()) - INTERVAL '7 days 10 minutes'";
+    user.is_told(&by("1 day", odd), "counts whole if it starts within").await;
+    user.is_told("UPDATE cpu SET v = 1 WHERE v > 240", "stay as they are").await;
+    user.is_told("DELETE FROM cpu WHERE host = 'h1'", "deleted too").await;
+    user.is_told("ALTER DATABASE public SET DOWNSAMPLE '1h:40d'", "").await;
+    user.is_told(
+        "ALTER DATABASE public SET DOWNSAMPLE '1d:40d'",
+        "windows of 1h that are older than 3d",
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn downsampled_days_equal_those_of_the_rows_on_every_node_and_after_a_crash() {
+    let mut nodes = Nodes::start(3);
+    let client = nodes.client(0).await;
+    lines(
+        &client,
+        "CREATE DATABASE d WITH VNODE_DURATION '3d' REPLICA 3 DOWNSAMPLE '10m:6d, 1h:30d'",
+    )
+    .await;
+    fill(&client, "d", (9, 60)).await;
+    let by = |window: &str| {
+        format!(
+            "SELECT date_bin('{window}', time), host, count(*), avg(v), min(v), first(time, v), max(time)
+             FROM d.cpu GROUP BY 1, 2 ORDER BY 1 DESC, 2"
+        )
+    };
+    let (days, tens) =
+        (lines(&client, &by("1 day")).await, lines(&client, &by("10 minutes")).await);
+    lines(&client, "COMPACT DATABASE d").await;
+    let bytes = async |client: &Client| -> u64 {
+        lines(client, "SHOW COMPACTIONS")
+            .await
+            .iter()
+            .map(|line| line[4].parse::<u64>().unwrap())
+            .sum()
+    };
+    let before = bytes(&client).await;
+    // The edge lies within a window of each step.
+    lines(&client, "ALTER DATABASE d SET TTL '2d 7m'").await;
+    assert_eq!(lines(&client, &by("1 day")).await, days);
+    lines(&client, "COMPACT DATABASE d").await;
+    assert!(bytes(&client).await < before, "no rows were removed");
+    assert_replicas_agree(&client, 3).await;
+    (0..3).for_each(|node| nodes.kill(node));
+    nodes.restart_all();
+    for node in 0..3 {
+        let client = nodes.client(node).await;
+        assert_eq!(lines(&client, &by("1 day")).await, days);
+        let left = lines(&client, &by("10 minutes")).await;
+        assert!((5 * 288..=7 * 288).contains(&left.len()), "{} windows of ten minutes", left.len());
+        assert_eq!(left, tens[..left.len()]);
+    }
+}
