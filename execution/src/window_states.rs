@@ -87,7 +87,8 @@ impl Rollup {
     fn of(node: &Arc<dyn ExecutionPlan>) -> Option<Self> {
         let aggregate = node.downcast_ref::<AggregateExec>()?;
         let groups = aggregate.group_expr();
-        let is_first_half = *aggregate.mode() == AggregateMode::Partial && aggregate.limit_options().is_none();
+        let is_first_half =
+            *aggregate.mode() == AggregateMode::Partial && aggregate.limit_options().is_none();
         if !is_first_half || !(groups.is_single() || groups.is_empty()) {
             return None;
         }
@@ -99,7 +100,8 @@ impl Rollup {
         let has_windows = grain.is_of_time();
         grain.join(Grain::of_all(&input.filters, scan)?);
         let functions = aggregate.aggr_expr().iter().zip(aggregate.filter_expr());
-        let functions = functions.map(|(function, filter)| StateFunction::of(function, filter.as_ref(), &input));
+        let functions = functions
+            .map(|(function, filter)| StateFunction::of(function, filter.as_ref(), &input));
         let functions: Vec<StateFunction> = functions.collect::<Option<_>>()?;
         // The newest rows, the index and the statistics of row groups answer these with less.
         let is_cheap = !functions.iter().any(StateFunction::needs_all_rows)

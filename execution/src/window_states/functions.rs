@@ -39,7 +39,11 @@ pub(super) enum StateFunction {
 
 impl StateFunction {
     /// Returns `None` if states do not answer the function, or it has partial results of other types.
-    pub(super) fn of(function: &AggregateFunctionExpr, filter: Option<&Expression>, input: &Input<'_>) -> Option<Self> {
+    pub(super) fn of(
+        function: &AggregateFunctionExpr,
+        filter: Option<&Expression>,
+        input: &Input<'_>,
+    ) -> Option<Self> {
         let arguments = function.expressions();
         let argument = input.over_scan(arguments.first()?)?;
         let column = |expr: &Expression| {
@@ -106,8 +110,12 @@ impl StateFunction {
             Self::Own(StateColumn::Rows) => Some(Self::Part(tested, StatePart::Count)),
             Self::Own(StateColumn::FirstTime) => Some(Self::Part(tested, StatePart::FirstTime)),
             Self::Own(StateColumn::LastTime) => Some(Self::Part(tested, StatePart::LastTime)),
-            Self::Edge { field, is_last, .. } => (field == tested).then_some(Self::Edge { field, is_last, skips_nulls: true }),
-            Self::Part(field, _) | Self::Mean(field) | Self::Percentile(field) => (field == tested).then_some(self),
+            Self::Edge { field, is_last, .. } => {
+                (field == tested).then_some(Self::Edge { field, is_last, skips_nulls: true })
+            }
+            Self::Part(field, _) | Self::Mean(field) | Self::Percentile(field) => {
+                (field == tested).then_some(self)
+            }
         }
     }
 
@@ -118,7 +126,10 @@ impl StateFunction {
                 Self::Own(StateColumn::FirstTime | StateColumn::LastTime),
                 [DataType::Timestamp(..)],
             )
-            | (Self::Part(_, StatePart::FirstTime | StatePart::LastTime), [DataType::Timestamp(..)])
+            | (
+                Self::Part(_, StatePart::FirstTime | StatePart::LastTime),
+                [DataType::Timestamp(..)],
+            )
             | (Self::Mean(_), [DataType::UInt64, DataType::Float64]) => true,
             (Self::Part((_, of), part), [one]) => part.data_type(of).as_ref() == Some(*one),
             (
@@ -132,7 +143,10 @@ impl StateFunction {
 
     /// Returns whether it depends on more than the last row of each series.
     pub(super) fn needs_all_rows(&self) -> bool {
-        !matches!(self, Self::Own(StateColumn::LastTime) | Self::Edge { is_last: true, skips_nulls: false, .. })
+        !matches!(
+            self,
+            Self::Own(StateColumn::LastTime) | Self::Edge { is_last: true, skips_nulls: false, .. }
+        )
     }
 
     pub(super) fn is_sketch(&self) -> bool {

@@ -22,7 +22,6 @@ use crate::statement::ordinary::{Ddl, ObjectKind};
 /// Options whose machinery does not exist yet: named, so that nobody believes they work.
 const OPTIONS_LATER: [&str; 1] = ["COOLING_DURATION"];
 
-
 pub(super) fn if_not_exists(p: &mut Parser<'_>) -> bool {
     take_all(p, &["IF", "NOT", "EXISTS"])
 }
