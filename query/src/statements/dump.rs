@@ -146,10 +146,10 @@ fn object_name(catalog: &Catalog, object: GrantObject) -> Option<String> {
 
 fn rule_line(catalog: &Catalog, rule: &meta::ScheduleDefinition) -> Option<String> {
     let database = quoting::name(&catalog.database_by_id(rule.database?)?.name);
-    let (name, every) = (quoting::name(&rule.name), exact(Span::Ns(rule.every_ns)));
+    let (name, every) = (quoting::name(&rule.name), exact_span(Span::Ns(rule.every_ns)));
     let mut line = format!("CREATE RULE IF NOT EXISTS {database}.{name} EVERY '{every}'");
     if rule.delay_ns > 0 {
-        put(&mut line, format_args!(" DELAY '{}'", exact(Span::Ns(rule.delay_ns))));
+        put(&mut line, format_args!(" DELAY '{}'", exact_span(Span::Ns(rule.delay_ns))));
     }
     Some(format!("{line} AS PROMQL {}", quoting::text(&rule.text)))
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster::{ReadOptions, Scan, ScanColumn, ScanPart, ScanRequest, SeriesFilter, TagTest};
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use execution::storage_error::storage_error;
-use execution::table::context::{OpenedScan, ScanContext};
+use execution::table::context::{OpenedScan, ScanContext, ScanNotices};
 use futures::future::BoxFuture;
 use model::schema::time_type;
 use model::time::Span;
@@ -32,7 +32,11 @@ pub(super) struct Opened {
 impl Scope {
     /// Returns the context of scans that are not part of a statement of SQL.
     pub(super) fn scan_context(&self) -> ScanContext {
-        ScanContext { view: self.instance.cluster().read_view(), transaction: None }
+        ScanContext {
+            notices: ScanNotices::default(),
+            view: self.instance.cluster().read_view(),
+            transaction: None,
+        }
     }
 
     /// Opens the scans of a table's tags, and of its metrics if samples are wanted.

@@ -424,7 +424,11 @@ async fn rename_view(session: &Session, view: &View, to: &str) -> Result<Output>
     let mut commands = vec![made, Command::DropView { view: view.id }];
     commands.extend(comments::commands((view.database, to), &view.comments));
     if let Some(materialized) = view.materialized.clone() {
-        commands.push(Command::Materialize { database: view.database, name: to.to_owned(), materialized });
+        commands.push(Command::Materialize {
+            database: view.database,
+            name: to.to_owned(),
+            materialized,
+        });
     }
     session.submit_all(commands).await?;
     Ok(Output::Done(ALTER))
