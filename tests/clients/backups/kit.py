@@ -66,8 +66,8 @@ class Cluster:
 
     def wait_for_catalog(self):
         """Waits until every node keeps the catalog, so that any one may be killed."""
-        with self.connect() as db:
-            wait_until(lambda: all("learner" not in str(row) and "joining" not in str(row) for row in rows(db, "SHOW NODES")))
+        voters = "{" + ", ".join(str(node + 1) for node in range(len(self.ports))) + "}"
+        wait_until(lambda: voters in (self.folder / "log0").read_text())
 
     def staged(self):
         return list(self.folder.glob("data*/restore/*"))
