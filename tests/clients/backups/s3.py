@@ -4,6 +4,7 @@
 """
 
 import concurrent.futures
+import contextlib
 import http.client
 import http.server
 import logging
@@ -29,8 +30,10 @@ class Proxy(http.server.BaseHTTPRequestHandler):
             if name.lower() not in ("content-length", "connection", "transfer-encoding", "date", "server"):
                 self.send_header(name, value)
         self.send_header("Content-Length", str(len(body) if length is None else length))
-        self.end_headers()
-        self.wfile.write(body)
+        # The server hangs up on a request whose statement has ended.
+        with contextlib.suppress(ConnectionError):
+            self.end_headers()
+            self.wfile.write(body)
 
     def ask_store(self):
         store = http.client.HTTPConnection("127.0.0.1", Proxy.port)

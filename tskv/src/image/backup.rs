@@ -188,6 +188,9 @@ impl StagedImage {
 
     fn renumber_files(&self, whole: &mut VersionEdit, ids: &TableIds) -> Result<()> {
         let disk = &*self.disk;
+        if let Some(kept) = whole.closed.as_mut().map(Arc::make_mut) {
+            kept.sets.retain_mut(|(table, _)| ids.get(table).map(|id| *table = *id).is_some());
+        }
         for entry in std::mem::take(&mut whole.files) {
             if tsm::renumber(disk, &file_path(&self.folder, entry.number), ids)? {
                 whole.files.push(entry);
