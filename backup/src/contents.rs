@@ -132,7 +132,11 @@ impl Backup {
             return Ok(Some(backup).filter(holds));
         }
         for name in list_names(store).await?.iter().rev() {
-            let list = read_list(store, name).await?;
+            let list = match read_list(store, name).await {
+                // It was dropped since the listing.
+                Err(Error::NotFound(_)) => continue,
+                read => read?,
+            };
             if visible(&list.scope) {
                 let backup = Self::open(store, list).await?;
                 if holds(&backup) {

@@ -100,7 +100,7 @@ impl Excerpt {
         self.databases.retain(|one| {
             one.id == database.id
                 || (one.tenant == database.tenant
-                    && one.drop_at.is_none()
+                    && one.drop_at == database.drop_at
                     && one.name.starts_with(&prefix))
         });
         let kept: BTreeSet<DatabaseId> = self.databases.iter().map(|one| one.id).collect();

@@ -60,7 +60,7 @@ impl Restore {
         let (staging, mut notices) = (job.cluster.begin_staging().await?, Vec::new());
         let fetching = Fetching::new(job, backup, &staging);
         let commands = if old.is_series() {
-            Box::pin(fetching.copy_series(&images, old, new)).await
+            Box::pin(fetching.copy_series(&images, (old, new), &mut notices)).await
         } else {
             Box::pin(fetching.copy_ordinary(images.first().copied(), (old, new), &mut notices))
                 .await
@@ -88,8 +88,8 @@ impl Fetching<'_> {
     async fn copy_series(
         &self,
         images: &[&SetImage],
-        old: &Table,
-        new: &NewTable,
+        (old, new): (&Table, &NewTable),
+        notices: &mut Vec<String>,
     ) -> Result<Vec<Command>> {
         let Job { meta, cluster, .. } = self.job;
         let Reply::Table(id) = meta.submit(&Command::ReserveTable).await? else {
@@ -109,6 +109,11 @@ impl Fetching<'_> {
         }
         for image in images {
             let (vnode, request) = (self.open(image).await?, scan_of(old, times));
+            if vnode.kept_states().is_some() && notices.is_empty() {
+                let notice =
+                    "downsampled windows are not restored with a table: restore its database";
+                notices.push(notice.to_owned());
+            }
             self.copy_rows(blocking(move || vnode.scan(request)).await??, table).await?;
         }
         let mut commands = vec![

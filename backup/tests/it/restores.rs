@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use backup::{Backup, Progress, Wanted};
-use cluster::RowChange;
+use backup::{Backup, Job, Progress, Wanted};
+use bytes::Bytes;
+use cluster::{RowChange, RowChanges, Transaction};
 use meta::Command;
-use model::TimeRange;
+use model::ordinary::{OrdinaryTable, Relation};
+use model::series_key::hash_bytes;
+use model::{TableId, TimeRange};
 use tskv::SeriesFilter;
 
 use crate::node::{DAY, Row, TestNode, files_below, newest, points, sample, store_at};
@@ -97,6 +100,47 @@ async fn a_table_is_restored_into_a_database_with_other_shards() {
     assert_eq!(node.rows(("public", "before")).await, rows);
     assert_eq!(node.state().0["public"], ["before"]);
     assert!(node.state().1.is_empty());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_ordinary_table_in_a_file_of_several_chunks_comes_back() {
+    let (node, folder) = (TestNode::new().await, tempfile::tempdir().unwrap());
+    let (Job { cluster, meta, .. }, public) = (&node.job, node.database("public").unwrap().id);
+    meta.submit(&Command::ReserveIds { count: 1 }).await.unwrap();
+    let (id, name) = (TableId(1), "t".to_owned());
+    let relation = Box::new(Relation::Table(OrdinaryTable::default()));
+    let key =
+        |table: TableId, row: u32| Bytes::from([table.0, 0, row].map(u32::to_be_bytes).concat());
+    let noise = |row: u32| -> Bytes {
+        let word = |at: u32| hash_bytes(&(u64::from(row) << 32 | u64::from(at)).to_le_bytes());
+        (0..1 << 14).flat_map(|at| word(at).to_le_bytes()).collect()
+    };
+    let values: Vec<Option<Bytes>> = (0..72).map(noise).map(Some).collect();
+    let writes = (0..).map(|row| key(id, row)).zip(values.clone()).collect();
+    let create = Transaction {
+        rows: vec![(public, RowChanges { writes, ..RowChanges::default() })],
+        catalog: vec![Command::CreateRelation { id, database: public, name, relation }],
+        ..Transaction::default()
+    };
+    cluster.commit(create).await.unwrap();
+    let store = store_at(folder.path()).await;
+    assert!(node.back_up(&store, None).await.bytes > 9 << 20);
+    let backup = newest(&store).await.unwrap();
+    node.restore(&backup, "public", "copy").await.unwrap();
+    node.stage_table(&backup, ("public", "t"), ("public", "u"))
+        .await
+        .unwrap()
+        .commit()
+        .await
+        .unwrap();
+    for (database, name) in [("copy", "t"), ("public", "u")] {
+        let database = node.database(database).unwrap().id;
+        let table = meta.catalog().relation(database, name).unwrap().id;
+        let snapshot = cluster.table_snapshot(database, None).await.unwrap();
+        let keys: Vec<Bytes> = (0..72).map(|row| key(table, row)).collect();
+        assert!(snapshot.get(&keys).await.unwrap() == values);
+    }
     node.stop().await;
 }
 

@@ -34,7 +34,7 @@ pub struct Moment {
 }
 
 impl Cluster {
-    /// Pins replica sets, each at the vnode that is named if it can. No writer is held back for longer than `patience`.
+    /// Pins replica sets, each at the vnode that is named if it can. The locks are given up after `patience`.
     ///
     /// # Errors
     /// `Unavailable` if that is not enough, or if a lock is lost: try again.

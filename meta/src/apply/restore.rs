@@ -3,7 +3,7 @@
 //! Tables and vnodes arrive under reserved ids, because files that name them are staged before. All other ids are
 //! given here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
     BucketId, DatabaseId, ErrorKind, PolicyId, ReplicaSetId, ScheduleId, TableId, TenantId, UserId,
@@ -47,10 +47,9 @@ pub(super) fn restore(
         Some(tenant) => restore_databases(catalog, tenant, &excerpt, changes)?,
         None => restore_cluster(catalog, &excerpt, changes)?,
     };
-    let is_taken = |id| {
-        catalog.table_by_id(id).is_some()
-            || catalog.all_databases().any(|of| catalog.views(of.id).any(|view| view.id == id))
-    };
+    let views = catalog.all_databases().flat_map(|database| catalog.views(database.id));
+    let views: BTreeSet<TableId> = views.map(|view| view.id).collect();
+    let is_taken = |id| catalog.table_by_id(id).is_some() || views.contains(&id);
     if let Some(id) = excerpt.table_ids().into_iter().find(|id| is_taken(*id)) {
         return Err(Error::refused(ErrorKind::Conflict, format!("table id {id} is not reserved")));
     }
