@@ -70,7 +70,7 @@ def test_grafana_checks_the_source_and_draws_panels():
     assert api("query", query="1+1", time=4) == {"resultType": "scalar", "result": [4, "2"]}
     build = api("status/buildinfo")
     assert build["version"].startswith("3.") and "features" not in build
-    form = dict(query="sum by (job) (rate(requests_total[1m0s]))", start=T + 60, end=T + 75.5, step="15.5", timeout="60s")
+    form = dict(query="round(sum by (job) (rate(requests_total[1m0s])), 0.001)", start=T + 60, end=T + 75.5, step="15.5", timeout="60s")
     points = lambda value: f'"values":[[{T + 60},"{value}"],[{T + 75}.500,"{value}"]]'
     result = f'[{{"metric":{{"job":"api"}},{points(3)}}},{{"metric":{{"job":"web"}},{points(4)}}}]'
     text = send(200, "/api/v1/query_range", "POST", data=form).text
@@ -123,7 +123,7 @@ def test_promtool_queries_a_database_named_in_the_path():
     url, times = f"{URL}/db/a%20b+c", [f"--start={T}", f"--end={T + 30}"]
     assert promtool("instant", f"--time={T}", url, "heat") == f'heat{{room="x"}} => 21.5 @[{T}]\n'
     assert promtool("range", *times, "--step=30s", url, "0 - heat") == f'{{room="x"}} =>\n-21.5 @[{T}]\n-21.5 @[{T + 30}]\n'
-    assert promtool("series", "--match=heat", url) == '{__name__="heat", room="x"}\n'
+    assert promtool("series", "--match=heat", *times, url) == '{__name__="heat", room="x"}\n'
     assert promtool("labels", *times, url, "room") == "x\n"
     send(200, "/-/healthy"), send(200, "/-/ready")
 
@@ -132,7 +132,7 @@ def test_vmalert_evaluates_rules_and_writes_their_results():
     answer = send(200, "/api/v1/query?query=up+%3D%3D+1&step=60s&time=2023-11-14T22:13:20Z&nocache=1", "POST").json()
     assert answer["data"]["result"][0]["value"] == [T, "1"]
     with tempfile.NamedTemporaryFile("w", suffix=".yml") as rules:
-        rule = {"record": "job:requests:rate1m", "expr": "sum by (job) (rate(requests_total[1m]))"}
+        rule = {"record": "job:requests:rate1m", "expr": "round(sum by (job) (rate(requests_total[1m])), 0.001)"}
         json.dump({"groups": [{"name": "jobs", "interval": "30s", "rules": [rule]}]}, rules)
         rules.flush()
         replay = ["-replay.timeFrom=2023-11-14T22:14:00Z", "-replay.timeTo=2023-11-14T22:15:20Z", "-replay.rulesDelay=0s"]
@@ -209,6 +209,12 @@ def test_memory_counts_against_the_tenant():
     sql("CREATE DATABASE d", "tenant=small")
     assert values("count_over_time(vector(1)[1h:1s])", tenant="small", db="d") == {"": "3600"}
     fails(503, "unavailable", "memory", query="count_over_time(vector(1)[10d:1s])", tenant="small", db="d")
+
+
+def test_a_query_that_reaches_into_downsampled_times_gets_a_warning():
+    sql("CREATE DATABASE thinned WITH TTL '7d' DOWNSAMPLE '1h:365d'")
+    warnings = lambda query: send(200, "/db/thinned/api/v1/query", params=dict(query=query)).json().get("warnings", [])
+    assert warnings("up[6d]") == [] and "downsampled" in warnings("up[8d]")[0]
 
 
 def test_a_large_answer_is_one_member_of_gzip():

@@ -114,7 +114,7 @@ impl Scope {
         opened: impl AsRef<[Vec<Opened>]> + Send + 'static,
     ) -> Result<Evaluated> {
         let threads = self.instance.template().config().target_partitions();
-        let memory = self.memory();
+        let (memory, warning) = (self.memory(), self.downsampled_warning(&query));
         let failure = Arc::clone(&memory.failure);
         let evaluate = move |budget: &Budget| {
             let met_empty_tag = AtomicBool::new(false);
@@ -134,7 +134,8 @@ impl Scope {
             }
             query.evaluate(&mut Reader { merges_sparse: true, ..reader }, budget).map_err(error)
         };
-        let answer = self.blocking(&memory, evaluate).await?;
+        let mut answer = self.blocking(&memory, evaluate).await?;
+        answer.warnings.extend(warning);
         Ok(Evaluated { answer, _memory: memory })
     }
 

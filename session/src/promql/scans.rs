@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use model::schema::time_type;
 use model::time::Span;
 use model::{ColumnId, TimeRange};
-use promql::{Matcher, Test};
+use promql::{Matcher, Query, Test};
 use values::error::Result;
 
 use crate::promql::Scope;
@@ -39,6 +39,24 @@ impl Scope {
         }
     }
 
+    /// Returns the time before which rows have outlived the TTL.
+    fn oldest_ns(&self, database: &meta::Database) -> i64 {
+        match database.options.ttl {
+            Span::Infinite => i64::MIN,
+            Span::Ns(ttl) => self.instance.old_by_ns().saturating_sub(ttl),
+        }
+    }
+
+    /// Returns a warning if a query reaches into times of which only downsampled history is kept.
+    pub(super) fn downsampled_warning(&self, query: &Query) -> Option<String> {
+        let database = self.database().ok()?;
+        let start_ms = query.selections().iter().map(|it| *it.times_ms.start()).min()?;
+        let is_too_old = start_ms.saturating_mul(MS_NS) < self.oldest_ns(database);
+        (is_too_old && !self.catalog.retained(database.id).is_empty()).then(|| {
+            "samples older than the TTL are downsampled, and PromQL does not read them".to_owned()
+        })
+    }
+
     /// Opens the scans of a table's tags, and of its metrics if samples are wanted.
     pub(super) fn open<'a>(
         &'a self,
@@ -50,11 +68,7 @@ impl Scope {
         let max = times_ms.end().saturating_mul(MS_NS).saturating_add(MS_NS - 1);
         Box::pin(async move {
             let (database, cluster) = (self.database()?, self.instance.cluster());
-            let oldest = match database.options.ttl {
-                Span::Infinite => i64::MIN,
-                Span::Ns(ttl) => cluster.old_by_ns().saturating_sub(ttl),
-            };
-            let times = TimeRange { min: min.max(oldest), max };
+            let times = TimeRange { min: min.max(self.oldest_ns(database)), max };
             if times.min > times.max {
                 return Ok(Opened { selected, scans: Vec::new() });
             }
