@@ -110,7 +110,7 @@ class Folders(Case):
         self.same(stored(name), EXPECTED["other", "month"])
 
     def test_the_folder_of_a_database_or_policy_finds_its_wal(self):
-        self.same(stored(load("influxdb/data/telegraf")), AUTOGEN)
+        self.same(stored(load("influxdb/data/other")), EXPECTED["other", "month"])
         name = load(f"file://{folder.resolve()}/influxdb/data/telegraf/week/")
         self.same(stored(name), EXPECTED["telegraf", "week"])
         self.assertEqual([policy[:2] for policy in policies(http_url, name)], [["week", "168h0m0s"]])
@@ -182,7 +182,7 @@ class Text(Case):
             self.assertEqual(db.execute(f"SELECT x, u FROM {name}.m").fetchall(), [(3, 2**64 - 1)])
             self.assertEqual(db.execute(f'SELECT x FROM "{name}/long term".m').fetchall(), [(1,)])
         self.refused("22023", "name one of 'a', 'b'", load, save(EXPORT))
-        self.refused("22P04", "", load, save(gzip.compress(EXPORT.encode())[:-20]), ", database = 'a'")
+        self.refused("58030", "unexpected end of file", load, save(gzip.compress(EXPORT.encode())[:-20]), ", database = 'a'")
 
     def test_a_bad_line_is_named(self):
         self.refused("22P04", r'file "d\d+": a line has no timestamp, line 2', load, save("m x=1 1\nm x=2\n"))

@@ -26,6 +26,8 @@ use super::{Message, NAMED_MAX, Outbox, Reader, Request, policy_named};
 /// The most files of shards.
 const FILES_MAX: usize = 500_000;
 const META_DB: &str = "meta.db";
+/// The only file of a shard whose rows are all still in the WAL.
+const FIELDS_IDX: &str = "fields.idx";
 
 /// The files of an installation, of one of its databases, or of one policy.
 pub(super) struct Folder {
@@ -45,8 +47,7 @@ impl Folder {
     ) -> Result<Option<Self>> {
         let store = Arc::clone(&location.store);
         let mut folder = Self { store, files: Vec::new(), meta: None, named: Vec::new() };
-        folder.list(&location.path).await?;
-        let Some(first) = folder.files.first().map(|file| file.path.clone()) else {
+        let Some(first) = folder.list(&location.path).await? else {
             return Ok(folder.meta.is_some().then_some(folder));
         };
         // A path ends in `data/database/policy/shard/file`; the location may reach into that.
@@ -63,7 +64,7 @@ impl Folder {
         for sibling in [[&root, &["wal"][..], below].concat(), [&root, &["meta"][..]].concat()] {
             let url = sibling.join("/");
             match locate(session.database(), session.identity(), &url, &copy.connection).await {
-                Ok(sibling) => folder.list(&sibling.path).await?,
+                Ok(sibling) => drop(folder.list(&sibling.path).await?),
                 // The warnings about missing files tell the user.
                 Err(error) => tracing::debug!(%error, url, "a folder of InfluxDB is not allowed"),
             }
@@ -71,8 +72,9 @@ impl Folder {
         Ok(Some(folder))
     }
 
-    async fn list(&mut self, place: &Path) -> Result<()> {
-        let mut listed = self.store.list(Some(place));
+    /// Adds the files below a place. Returns the path of any file of a shard.
+    async fn list(&mut self, place: &Path) -> Result<Option<String>> {
+        let (mut listed, mut of_shard) = (self.store.list(Some(place)), None);
         while let Some(ObjectMeta { location, size, .. }) =
             listed.try_next().await.map_err(files_error)?
         {
@@ -83,14 +85,17 @@ impl Folder {
                     return Err(error.hint("name the folder of one installation"));
                 }
             } else if shard_file(&file.path).is_some() {
+                of_shard.get_or_insert_with(|| file.path.clone());
                 self.files.push(file);
+            } else if location.filename() == Some(FIELDS_IDX) {
+                of_shard.get_or_insert(file.path);
             }
             if self.files.len() > FILES_MAX {
                 let error = Error::new("54000", format!("there are more than {FILES_MAX} files"));
                 return Err(error.hint("load the folders of the retention policies one by one"));
             }
         }
-        Ok(())
+        Ok(of_shard)
     }
 
     pub(super) fn reader(
