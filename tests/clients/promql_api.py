@@ -135,7 +135,7 @@ def test_vmalert_evaluates_rules_and_writes_their_results():
         rule = {"record": "job:requests:rate1m", "expr": "round(sum by (job) (rate(requests_total[1m])), 0.001)"}
         json.dump({"groups": [{"name": "jobs", "interval": "30s", "rules": [rule]}]}, rules)
         rules.flush()
-        replay = ["-replay.timeFrom=2023-11-14T22:14:00Z", "-replay.timeTo=2023-11-14T22:15:20Z", "-replay.rulesDelay=0s"]
+        replay = ["-replay.timeFrom=2023-11-14T22:14:00Z", "-replay.timeTo=2023-11-14T22:15:20Z", "-replay.rulesDelay=0s", "-datasource.queryStep=30s"]
         command = ["vmalert", f"-rule={rules.name}", f"-datasource.url={URL}", f"-remoteWrite.url={URL}", "-httpListenAddr=127.0.0.1:0", *replay]
         subprocess.run(command, capture_output=True, check=True)
     assert values("job:requests:rate1m", time=T + 120) == {"job:requests:rate1m,api": "3", "job:requests:rate1m,web": "4"}
@@ -181,7 +181,9 @@ def test_errors_have_the_shape_and_words_of_prometheus():
 
 
 def test_a_named_metric_needs_the_right_and_a_pattern_finds_only_what_may_be_read():
-    sql("CREATE USER viewer PASSWORD 'secret'; CREATE ROLE sees_up; GRANT READ ON TABLE public.up TO sees_up")
+    sql("CREATE USER viewer PASSWORD 'secret'")
+    sql("CREATE ROLE sees_up")
+    sql("GRANT READ ON TABLE public.up TO sees_up")
     sql("ALTER TENANT cnosdb ADD USER viewer AS sees_up")
     viewer = ("viewer", "secret")
     assert list(values('count by (__name__) ({job="api"})', auth=viewer)) == ["up"]
