@@ -26,7 +26,8 @@ pub fn too_many_relations() -> Error {
 /// # Errors
 /// 54001.
 pub fn check_relations(statement: &mut ast::Statement) -> Result<()> {
-    let mut tables = Tables { scopes: Vec::new(), visit: |_: &[String], _: &mut _| Ok(()) };
+    let visit = |_: &[String], _: &mut _| Ok(());
+    let mut tables = Tables { scopes: Vec::new(), visit, visits_promql: false };
     match visit_mut(statement, &mut tables) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
@@ -42,7 +43,21 @@ pub fn each_table<T: VisitMut>(
     node: &mut T,
     visit: impl FnMut(&[String], &mut ast::TableFactor) -> Result<()>,
 ) -> Result<()> {
-    match visit_mut(node, &mut Tables { scopes: Vec::new(), visit }) {
+    match visit_mut(node, &mut Tables { scopes: Vec::new(), visit, visits_promql: false }) {
+        ControlFlow::Break(error) => Err(error),
+        ControlFlow::Continue(()) => Ok(()),
+    }
+}
+
+/// Visits all that belongs to a database: the tables, as [`each_table`] does, and the calls of `promql()`.
+///
+/// # Errors
+/// The first that `visit` gives.
+pub fn each_source<T: VisitMut>(
+    node: &mut T,
+    visit: impl FnMut(&[String], &mut ast::TableFactor) -> Result<()>,
+) -> Result<()> {
+    match visit_mut(node, &mut Tables { scopes: Vec::new(), visit, visits_promql: true }) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
@@ -52,6 +67,7 @@ struct Tables<F> {
     /// The queries around the place that the walk is at.
     scopes: Vec<Scope>,
     visit: F,
+    visits_promql: bool,
 }
 
 struct Scope {
@@ -149,11 +165,15 @@ impl<F: FnMut(&[String], &mut ast::TableFactor) -> Result<()>> VisitorMut for Ta
         if let Err(error) = self.count(factor) {
             return ControlFlow::Break(error);
         }
-        let ast::TableFactor::Table { name, args: None, .. } = factor else {
+        let ast::TableFactor::Table { name, args, .. } = factor else {
             return ControlFlow::Continue(());
         };
+        let (is_call, last) = (args.is_some(), name.0.last().and_then(|part| part.as_ident()));
+        if is_call && !(self.visits_promql && last.is_some_and(|last| fold(last) == "promql")) {
+            return ControlFlow::Continue(());
+        }
         let visited = parts(name).and_then(|name| match name.as_slice() {
-            [one] if self.hide(one) => Ok(()),
+            [one] if !is_call && self.hide(one) => Ok(()),
             name => (self.visit)(name, factor),
         });
         match visited {

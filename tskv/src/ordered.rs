@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use arrow::array::builder::NullBufferBuilder;
-use arrow::array::{Array, ArrayRef, DictionaryArray, StringArray, UInt32Array};
+use arrow::array::{Array, ArrayRef, AsArray, DictionaryArray, StringArray, UInt32Array};
 use arrow::buffer::{OffsetBuffer, ScalarBuffer};
 use model::series_key::tags;
 use model::{ColumnId, TableId};
@@ -103,6 +103,11 @@ impl OrderedSeries {
         Arc::new(DictionaryArray::new(keys, Arc::clone(&self.texts[number]) as ArrayRef))
     }
 
+    /// Returns the dictionary of a tag for the same rows as that of another tag.
+    pub(crate) fn dictionary_like(&self, number: usize, other: &ArrayRef) -> ArrayRef {
+        other.as_any_dictionary().with_values(Arc::clone(&self.texts[number]) as ArrayRef)
+    }
+
     /// Returns the texts of a tag for rows of the series at these places: each text once, then as often as its
     /// series has rows. `number` counts the tags wanted.
     pub(crate) fn texts(&self, number: usize, places: &[u32]) -> ArrayRef {
@@ -161,7 +166,6 @@ fn values_of<'a>(keys: &'a [Arc<[u8]>], wanted: &[ColumnId]) -> Vec<Option<&'a s
 
 #[cfg(test)]
 mod tests {
-    use arrow::array::AsArray;
     use arrow::compute::cast;
     use arrow::datatypes::DataType;
 

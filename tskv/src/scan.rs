@@ -447,8 +447,13 @@ impl VnodeScan {
             }
         };
         let tags = self.request.tag_fields().enumerate();
+        // Making a dictionary checks every key, so all tags share those of the first.
+        let mut first = None;
         let columns = tags.map(|(number, field)| match field.data_type() {
-            DataType::Dictionary(..) => series.dictionary(number, &places),
+            DataType::Dictionary(..) => {
+                let first = first.get_or_insert_with(|| series.dictionary(number, &places));
+                series.dictionary_like(number, first)
+            }
             _ => series.texts(number, &places),
         });
         Ok(columns.collect())

@@ -12,7 +12,7 @@ use model::DeclaredType;
 use model::{Codec, ColumnKind, ValueType};
 use sql::ast::{of_query, quoted};
 use sql::parser::parse_one;
-use sql::relations::each_table;
+use sql::relations::each_source;
 use sql::statement::ordinary::{Ddl, NewTable, TableKind};
 use sql::statement::{Statement, TableAs};
 use sql::written::written;
@@ -307,7 +307,7 @@ fn qualify(
     tenants: &[String],
     own: &TemporaryTables,
 ) -> Result<()> {
-    each_table(query, |found, factor| {
+    each_source(query, |found, factor| {
         if own.named(found).is_some() {
             return Err(Error::unsupported("a view of a temporary table"));
         }

@@ -50,11 +50,20 @@ impl TableFunctionImpl for PromqlFunction {
         &self,
         call: TableFunctionArgs<'_, '_>,
     ) -> PlanResult<Arc<dyn TableProvider>> {
+        let (mut scope, mut arguments) = (self.scope.clone(), call.exprs());
+        // This is how `sql::desugar` writes `database.promql(…)`.
+        if let [Expr::Literal(ScalarValue::Boolean(_), _), Expr::Literal(name, _), rest @ ..] =
+            arguments
+            && let Some(name) = name.try_as_str().flatten()
+        {
+            name.clone_into(&mut scope.database_name);
+            arguments = rest;
+        }
         let began = call.session().execution_props().query_execution_start_time;
         let now_ns = began.and_then(|began| began.timestamp_nanos_opt());
         let query =
-            self.query(call.exprs(), now_ns.unwrap_or_else(|| self.scope.instance.now_ns()))?;
-        let selected = self.scope.select_all(&query)?;
+            self.query(arguments, now_ns.unwrap_or_else(|| self.scope.instance.now_ns()))?;
+        let selected = scope.select_all(&query)?;
         let names = |tables: &Vec<Arc<Selected>>| -> BTreeSet<String> {
             tables.iter().flat_map(|table| table.label_names()).map(str::to_owned).collect()
         };
@@ -62,7 +71,7 @@ impl TableFunctionImpl for PromqlFunction {
         let mut fields = vec![Field::new("time", self.time_type(), false)];
         fields.extend(labels.into_iter().map(|it| Field::new(tag_of(it), DataType::Utf8, true)));
         fields.push(Field::new(VALUE, DataType::Float64, false));
-        let (scope, schema) = (self.scope.clone(), Arc::new(Schema::new(fields)));
+        let schema = Arc::new(Schema::new(fields));
         Ok(Arc::new(PromqlTable { scope, query: Arc::new(query), selected, schema }))
     }
 }

@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{self, Visitor, VisitorMut};
 use values::error::{Error, Result};
 
-use crate::ast::{cast_to, template};
-use crate::desugar::{function, literal_text, plain};
+use crate::ast::{cast_to, parts, template};
+use crate::desugar::{function, literal_text, plain, text};
 use crate::parser::catalog_queries::PG_CATALOG;
 use crate::parser::fold;
 use crate::visit::{visit, visit_mut};
@@ -72,6 +72,11 @@ pub(super) fn factor(factor: &mut ast::TableFactor) -> Result<()> {
         return Ok(());
     }
     if let Some(args) = args
+        && called == "promql"
+    {
+        return database_as_arguments(name, &mut args.args);
+    }
+    if let Some(args) = args
         && called == SERIES[0]
     {
         align(&mut args.args);
@@ -83,6 +88,24 @@ pub(super) fn factor(factor: &mut ast::TableFactor) -> Result<()> {
         let name = alias.name.clone();
         alias.columns.push(ast::TableAliasColumnDef { name, data_type: None });
     }
+    Ok(())
+}
+
+/// Writes `database.promql(…)` as `promql(true, 'database', …)`: the planner knows functions in FROM by one name only.
+fn database_as_arguments(
+    name: &mut ast::ObjectName,
+    args: &mut Vec<ast::FunctionArg>,
+) -> Result<()> {
+    match parts(name)?.as_slice() {
+        [_] => {}
+        [database, _] => {
+            let mark = ast::Expr::Value(ast::Value::Boolean(true).with_empty_span());
+            let unnamed = |expr| ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr));
+            args.splice(0..0, [mark, text(database)].map(unnamed));
+        }
+        _ => return Err(Error::syntax("write promql(…) or database.promql(…)")),
+    }
+    *name = ast::ObjectName::from(vec![ast::Ident::new("promql")]);
     Ok(())
 }
 
@@ -183,7 +206,7 @@ fn add_seconds(expr: &mut ast::Expr) {
     let is_to_the_minute =
         |text: &&str| text.len() == 16 && text.bytes().filter(|byte| *byte == b':').count() == 1;
     if let Some(minutes) = literal_text(expr).filter(is_to_the_minute) {
-        *expr = crate::desugar::text(&format!("{minutes}:00"));
+        *expr = text(&format!("{minutes}:00"));
     }
 }
 

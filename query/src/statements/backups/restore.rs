@@ -9,7 +9,7 @@ use session::Session;
 use session::planning::views::query_of;
 use session::state::notice::Notice;
 use sql::ast::quoted;
-use sql::relations::each_table;
+use sql::relations::each_source;
 use sql::statement::backups::{BackupStatement, Restored};
 use sql::written::written;
 use values::error::{Error, Result};
@@ -144,7 +144,7 @@ fn reading_copy(view: &View, (old, new): (&str, &str)) -> Result<String> {
             database.strip_prefix(old).filter(|rest| rest.is_empty() || rest.starts_with('/'));
         policy.map(|policy| quoted(&format!("{new}{policy}")))
     };
-    each_table(query.as_mut(), |found, factor| {
+    each_source(query.as_mut(), |found, factor| {
         if let ([database, table], ast::TableFactor::Table { name, .. }) = (found, factor)
             && let Some(database) = renamed(database)
         {
