@@ -135,10 +135,11 @@ def test_each_statement_needs_the_rights_of_sql():
 
 
 def test_tags_of_declared_types_are_texts():
-    sql("CREATE TABLE typed (v DOUBLE, TAGS(sensor BIGINT, day DATE))")
-    write("/write?db=public", "typed,sensor=7,day=2026-01-01 v=1 1\ntyped,sensor=8 v=2 1\ntyped v=4 1")
-    assert run("SHOW SERIES FROM typed WHERE sensor =~ /^(7|x)$/", "public") == [["typed,day=2026-01-01,sensor=7"]]
-    run("DROP SERIES FROM typed WHERE sensor != '8'", "public")
+    sql("CREATE TABLE typed (v DOUBLE, TAGS(sensor BIGINT, day DATE, id UUID))")
+    uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
+    write("/write?db=public", f"typed,sensor=7,day=2026-01-01,id={uuid} v=1 1\ntyped,sensor=8 v=2 1\ntyped v=4 1")
+    assert run("SHOW SERIES FROM typed WHERE sensor =~ /^(7|x)$/", "public") == [[f"typed,day=2026-01-01,id={uuid},sensor=7"]]
+    run("DROP SERIES FROM typed WHERE sensor != '8' AND day != 'x' AND id != 'x'", "public")
     assert sql("SELECT v FROM typed") == ["2.0"]
 
 
