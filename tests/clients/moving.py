@@ -184,6 +184,9 @@ class Text(Case):
         self.refused("22023", "name one of 'a', 'b'", load, save(EXPORT))
         self.refused("58030", "unexpected end of file", load, save(gzip.compress(EXPORT.encode())[:-20]), ", database = 'a'")
 
+    def test_an_empty_file_gives_an_empty_database(self):
+        self.assertEqual(stored(load(save(""))), set())
+
     def test_a_bad_line_is_named(self):
         self.refused("22P04", r'file "d\d+": a line has no timestamp, line 2', load, save("m x=1 1\nm x=2\n"))
 

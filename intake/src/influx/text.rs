@@ -24,6 +24,7 @@ use crate::input::Input;
 
 /// The most fields of a line.
 const FIELDS_MAX: usize = 4_096;
+const CARRIAGE_RETURNS: &str = "lines end with a carriage return alone";
 
 /// What a header says. The joiner is flushed before each.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +95,7 @@ impl TextReader {
             };
             let text = String::from_utf8_lossy(rest[..len].trim_ascii()).into_owned();
             if text.contains('\r') {
-                let error = Error::format("lines end with a carriage return alone");
+                let error = Error::format(CARRIAGE_RETURNS);
                 return Err(error.on_line(self.line).hint("save the file with Unix line ends"));
             }
             (self.input.at, self.line) = (self.input.at + len, self.line + 1);
@@ -125,7 +126,11 @@ impl TextReader {
     fn read_values(&mut self, joiner: &mut Joiner<'_>) -> Result<()> {
         let (all, has_ended) = (self.input.rest(), self.input.has_ended());
         let whole = memchr::memrchr(b'\n', all).map_or(0, |at| at + 1);
-        let mut rest = if has_ended && !self.is_export { all } else { &all[..whole] };
+        // No digit can be missing from a timestamp that has the most there are.
+        let ends_in_time =
+            all.last_chunk::<19>().is_some_and(|end| end.iter().all(u8::is_ascii_digit));
+        let mut rest =
+            if has_ended && (!self.is_export || ends_in_time) { all } else { &all[..whole] };
         let (mut fields, mut read) = (Fields::new(), 0);
         while has_values(rest) {
             let number = self.line;
@@ -203,7 +208,10 @@ fn parse_line<'a>(
     let end = memchr(b'\n', rest).map_or(rest.len(), |at| at + 1);
     let time = match rest[..end].trim_ascii() {
         [] => return Err("a line has no timestamp"),
-        digits => number::<i64>(digits).ok_or("a timestamp is not a whole number")?,
+        digits => number::<i64>(digits).ok_or_else(|| match digits.contains(&b'\r') {
+            true => CARRIAGE_RETURNS,
+            false => "a timestamp is not a whole number",
+        })?,
     };
     let time = time.checked_mul(unit_ns).ok_or("a timestamp is out of range for its precision")?;
     Ok(Some(Line { series, time, len: text.len() - rest.len() + end }))

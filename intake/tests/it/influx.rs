@@ -445,6 +445,7 @@ fn invalid_lines_are_refused_with_their_number() {
         ("m s=\"a\"b 1", "followed by"),
         ("m s=\"open 1", "closing quote"),
         ("# one\r# two", "carriage return"),
+        ("m f=1 1\rm f=2 2", "carriage return"),
     ] {
         let error = load_text(format!("m s=\"a\nb\" 1\n\n{line}\n").as_bytes(), 5).unwrap_err();
         assert!(
@@ -454,6 +455,8 @@ fn invalid_lines_are_refused_with_their_number() {
     }
     let cut = load_text(EXPORT.trim_end().as_bytes(), 5).unwrap_err();
     assert_eq!(cut.message, "the export ends in the middle of a line, line 17");
+    let whole = load_text(format!("{EXPORT}m f=1 1700000000000000000").as_bytes(), 5).unwrap();
+    assert_eq!(whole.values().len(), 7);
 }
 
 #[test]

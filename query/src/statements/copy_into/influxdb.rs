@@ -115,7 +115,9 @@ pub(super) async fn import(session: &Arc<Session>, copy: &CopyInto, name: &str) 
         while let Some(message) = messages.recv().await {
             target.take(message).await?;
         }
-        reading.await.map_err(Error::internal)?
+        reading.await.map_err(Error::internal)??;
+        // Files without rows give an empty database.
+        target.define(Vec::new()).await
     };
     let stored = stored.await;
     target.finish(stored)
