@@ -5,6 +5,7 @@
 
 import gzip
 import json
+import random
 import struct
 import subprocess
 import sys
@@ -220,13 +221,16 @@ def test_a_query_that_reaches_into_downsampled_times_gets_a_warning():
 
 
 def test_a_large_answer_is_one_member_of_gzip():
-    write([({"__name__": "many", "n": f"{n:03}"}, [(T * 1_000, n / 7)]) for n in range(200)])
+    # Values that hardly pack fill the buffers of the packer.
+    draw = random.Random(34)
+    numbers = [[draw.random() for _ in range(300)] for _ in range(200)]
+    write([({"__name__": "many", "n": f"{n:03}"}, [((T + at) * 1_000, value) for at, value in enumerate(row)]) for n, row in enumerate(numbers)])
     ask = lambda coding: send(200, f"/api/v1/query_range?query=many&start={T}&end={T + 299}&step=1", headers={"Accept-Encoding": coding}, stream=True)
     plain, packed = ask("identity").raw.read(), ask("gzip").raw.read()
     member = zlib.decompressobj(31)
     assert member.decompress(packed) == plain == gzip.decompress(packed) and member.eof and not member.unused_data
     result = json.loads(plain)["data"]["result"]
-    assert [(len(one["values"]), float(one["values"][-1][1])) for one in result] == [(300, n / 7) for n in range(200)]
+    assert [[float(value) for _, value in one["values"]] for one in result] == numbers
 
 
 set_up()

@@ -1,11 +1,10 @@
 //! Gzip on several threads. Each piece is deflated alone; together they are one gzip member, which browsers need.
 
-use std::io::{Result, Write};
+use std::io::Result;
 
 use axum::body::Body;
 use bytes::Bytes;
-use flate2::write::DeflateEncoder;
-use flate2::{Compression, Crc};
+use flate2::{Compress, Compression, Crc, FlushCompress};
 use futures::{Stream, StreamExt, stream};
 
 use crate::pack::threads;
@@ -36,10 +35,17 @@ pub(super) fn gzip(body: Body) -> impl Stream<Item = std::result::Result<Bytes, 
 
 /// Returns blocks that end on a byte and do not end the stream, and the checksum of the piece.
 fn deflated(piece: &[u8]) -> Result<(Vec<u8>, Crc)> {
-    let mut encoder = DeflateEncoder::new(Vec::with_capacity(piece.len() / 2), Compression::fast());
-    encoder.write_all(piece)?;
-    encoder.flush()?;
+    let (mut deflate, mut out) = (Compress::new(Compression::fast(), false), Vec::new());
+    // The flush is complete only when it leaves room in the output.
+    while out.len() == out.capacity() || deflate.total_in() < piece.len() as u64 {
+        out.reserve(piece.len() / 2 + 64);
+        deflate.compress_vec(
+            &piece[deflate.total_in() as usize..],
+            &mut out,
+            FlushCompress::Sync,
+        )?;
+    }
     let mut crc = Crc::new();
     crc.update(piece);
-    Ok((std::mem::take(encoder.get_mut()), crc))
+    Ok((out, crc))
 }
