@@ -17,6 +17,8 @@ import requests
 import servers
 
 http = requests.Session()
+# Looking for proxies takes longer than a request.
+http.trust_env = False
 differences = []
 
 LINES = r"""

@@ -11,6 +11,8 @@ import requests
 
 URL = f"http://127.0.0.1:{sys.argv[1]}"
 http = requests.Session()
+# Looking for proxies takes longer than a request.
+http.trust_env = False
 
 
 def results(text, db="", **options):

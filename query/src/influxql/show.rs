@@ -42,11 +42,14 @@ pub(super) async fn measurements(
     let found = shown(session, show, defaults, Policies::All)?;
     let mut names = Vec::new();
     if let Some(test) = condition(session, show.condition.as_ref())?.rest {
-        let (keys, everything) = (variables(Some(&test)), condition(session, None)?);
+        let keys = variables(Some(&test));
+        // One value that passes is enough for these, so the others need not be read.
+        let needs_one = matches!(test, Expr::Binary(_, Operator::Equal | Operator::Matches, _));
+        let read = condition(session, needs_one.then_some(&test))?;
         let is_tested = |key: &str| keys.iter().any(|variable| variable.name == key);
         for (name, tables) in readable(session, found)? {
             let budget = &mut Budget::default();
-            let mut values = values_of(session, &tables, &is_tested, &everything, budget).await?;
+            let mut values = values_of(session, &tables, &is_tested, &read, budget).await?;
             values.entry(NAME.to_owned()).or_insert_with(|| BTreeSet::from([name.clone()]));
             if holds_for_measurement(&test, &values) {
                 names.push(name);
