@@ -91,6 +91,21 @@ fn the_last_value_of_a_series_that_lacks_the_field_is_null() {
 }
 
 #[test]
+fn windows_of_downsampled_times_are_answered_also_with_a_limit() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    post(&server, "/query", "q=CREATE DATABASE old");
+    post(&server, "/write?db=old&precision=s", "m v=1 10\nm v=3 20\nm v=5 3610");
+    sql(&server, "ALTER DATABASE old SET DOWNSAMPLE '5m:INF'");
+    sql(&server, "ALTER DATABASE old SET TTL '1d'");
+    sql(&server, "COMPACT DATABASE old");
+    assert!(!post(&server, "/query?db=old", "q=SELECT v FROM m").contains("series"));
+    let text = "q=SELECT mean(v), last(v) FROM m WHERE time < 2h GROUP BY time(1h) LIMIT 1";
+    let answer = post(&server, "/query?db=old&epoch=s", text);
+    assert!(answer.contains(r#""values":[[0,2,3]]"#), "{answer}");
+}
+
+#[test]
 fn windows_are_aggregated_by_sql_unless_pushdown_is_off() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());

@@ -109,7 +109,8 @@ impl<'a> Reader<'a> {
             Some(Shortcut::Windows { ascending }) => {
                 match self.time(self.sql.edge(ascending)).await? {
                     Some(edge) => Some(self.within(self.read.leading_windows(edge), meter).await?),
-                    None => return Ok(Collector::new(self.read)),
+                    // Downsampled times have windows without rows.
+                    None => None,
                 }
             }
             Some(Shortcut::Rows { count, ascending }) => {
