@@ -126,14 +126,42 @@ def no_child_outlives_its_parent(one, other):
 
 
 @scenario
-def a_child_conflicts_with_its_parents_key_alone(one, other):
-    one.execute("BEGIN; INSERT INTO child (parent) VALUES (1)")
-    other.execute("UPDATE counter SET n = 7 WHERE id = 1")
-    one.execute("COMMIT; BEGIN; INSERT INTO child (parent) VALUES (2)")
-    other.execute("DELETE FROM counter WHERE id = 2")
-    with fails("40001"):
-        one.execute("COMMIT")
-    assert rows(other, "SELECT parent FROM child") == [(1,)]
+def a_child_and_its_parents_key_wait_for_each_other(one, other):
+    child, delete = "INSERT INTO child (parent) VALUES (1)", "DELETE FROM counter WHERE id = 1"
+    other.execute("SET lock_timeout = '20ms'")
+    one.execute("BEGIN; " + child)
+    other.execute(f"UPDATE counter SET n = 7; INSERT INTO counter VALUES (1, 0) ON CONFLICT DO NOTHING; {child}; DELETE FROM child")
+    for waiter in (delete, "UPDATE counter SET id = 5 WHERE id = 1"):
+        with fails("55P03"):
+            other.execute(waiter)
+    one.execute("ROLLBACK; BEGIN; " + delete)
+    with fails("55P03"):
+        other.execute(child)
+    one.execute("ROLLBACK")
+    other.execute("RESET lock_timeout")
+    for holder, waiter in ((child, delete), (delete, child)):
+        one.execute("DELETE FROM child")
+        one.execute("BEGIN; " + holder)
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            waited = pool.submit(other.execute, waiter)
+            one.execute("COMMIT")
+            with fails("23503"):
+                waited.result()
+
+
+@scenario
+def a_statement_that_runs_again_for_a_new_table_counts_once(one, other):
+    other.execute("BEGIN")
+    for number in range(10):
+        one.execute(f"CREATE VIEW new{number} AS SELECT 1")
+        other.execute(f"UPDATE counter SET n = n + 1 WHERE id = 1 RETURNING (SELECT * FROM new{number})")
+        one.execute(f"DROP VIEW new{number}")
+    # This one has written its row when it fails.
+    other.execute("SAVEPOINT p")
+    with fails("42P01"):
+        other.execute("UPDATE counter SET n = n + 1 WHERE id = 1 RETURNING (SELECT * FROM unknown)")
+    other.execute("ROLLBACK TO p; COMMIT")
+    assert value(one, "SELECT n FROM counter WHERE id = 1") == 10
 
 
 @scenario

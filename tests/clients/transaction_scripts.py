@@ -17,7 +17,10 @@ TABLES = """CREATE TABLE keyed (time timestamptz, k text, n bigint, s text, PRIM
     CREATE TABLE keyless (time timestamptz, k text, n bigint, s text);
     CREATE TABLE plain (who int, k text, n int CHECK (n < 12), PRIMARY KEY (who, k));
     CREATE TABLE child (who int, k text, n int, UNIQUE (who, n),
-        FOREIGN KEY (who, k) REFERENCES plain ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED)"""
+        FOREIGN KEY (who, k) REFERENCES plain ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED);
+    CREATE TABLE shared (id int PRIMARY KEY, n int); CREATE INDEX ON shared (n);
+    CREATE TABLE refers (who int, id int REFERENCES shared, PRIMARY KEY (who, id));
+    INSERT INTO shared SELECT n, n FROM generate_series(0, 5) AS g(n)"""
 FAILING = "SELECT 1 / 0"
 
 
@@ -59,7 +62,7 @@ class Script:
         )
 
     def ordinary(self):
-        # Foreign keys conflict at COMMIT where PostgreSQL waits, so each connection changes its own rows, and reads all.
+        # Deferred foreign keys conflict at COMMIT where PostgreSQL waits, so each connection changes its own rows, and reads all.
         key, number = self.one(*"abc"), self.random.randrange(9)
         row, own = f"({self.who}, '{key}', {number})", f"who = {self.who} AND {self.one(f'n > {number}', f'k = {key!r}')}"
         return self.one(
@@ -72,6 +75,21 @@ class Script:
             f"DELETE FROM {self.one('plain', 'child')} WHERE {own} RETURNING *",
             "SELECT * FROM plain FULL JOIN child USING (who, k)",
             f"SELECT * FROM child WHERE {own}",
+        )
+
+    def shared(self):
+        """Both connections change the same rows and refer to them."""
+        key, number = self.random.randrange(6), self.one("NULL", *"1234")
+        order = f"n {self.one('', 'DESC', 'NULLS FIRST', 'DESC NULLS LAST')}, id {self.one('', 'DESC')}"
+        return self.one(
+            f"INSERT INTO shared VALUES ({key}, {number}) ON CONFLICT (id) DO UPDATE SET n = excluded.n",
+            f"UPDATE shared SET n = {number} WHERE id = {key}",
+            f"DELETE FROM shared WHERE id = {key}",
+            f"INSERT INTO refers SELECT {self.who}, id FROM shared WHERE id = {key}",
+            f"DELETE FROM refers WHERE who = {self.who}",
+            f"SELECT * FROM shared ORDER BY {order} LIMIT {key + 1}",
+            f"SELECT {self.one('min', 'max')}(n) FROM shared",
+            f"SELECT * FROM shared LEFT JOIN refers USING (id) WHERE n = {number}",
         )
 
     def read(self):
@@ -106,7 +124,7 @@ class Script:
         if draw < 22:
             return self.one("COMMIT", "COMMIT", "COMMIT", "ROLLBACK", "SAVEPOINT p", "SAVEPOINT p", "ROLLBACK TO p", "RELEASE p")
         if self.random.randrange(3) == 0:
-            return self.ordinary()
+            return self.one(self.ordinary, self.shared)()
         return self.write() if draw < 68 else self.read() if draw < 95 else self.define()
 
 
@@ -145,7 +163,7 @@ def main(url, seed, count):
         for _ in range(count):
             who = turns.randrange(2)
             step(who, scripts[who].next(theirs[who].info.transaction_status.name))
-        for statement in ("COMMIT", "SELECT * FROM keyed", "SELECT * FROM keyless", "SELECT * FROM own0", "SELECT * FROM own1", "SELECT * FROM plain", "SELECT * FROM child"):
+        for statement in ("COMMIT", "SELECT * FROM keyed", "SELECT * FROM keyless", "SELECT * FROM own0", "SELECT * FROM own1", "SELECT * FROM plain", "SELECT * FROM child", "SELECT * FROM shared", "SELECT * FROM refers"):
             step(0, statement)
             step(1, statement)
     print("ok")

@@ -70,6 +70,29 @@ def a_statement_runs_again_with_its_own_settings_and_temporary_rows(one, other):
 
 
 @scenario
+def a_statement_that_fails_when_it_runs_again_fails_the_commit(one, other):
+    one.execute("BEGIN; INSERT INTO log VALUES ('2026-01-01Z', 1); UPDATE t SET n = 100 / n WHERE k = 'a'")
+    other.execute("UPDATE t SET n = 0 WHERE k = 'a'")
+    with fails("22012"):
+        one.execute("COMMIT")
+    assert one.info.transaction_status.name == "IDLE" and value(one, "SELECT count(*) FROM log") == 0
+    has(one, a=0, b=2)
+
+
+@scenario
+def a_copy_that_began_before_set_not_null_stores_no_null(one, other):
+    for table, key in (("t", "k"), ("log", "s")):
+        with fails("40001"), other.cursor().copy(f"COPY {table} (time, {key}, n) FROM STDIN") as copy:
+            one.execute(f"ALTER TABLE {table} ALTER n SET NOT NULL")
+            copy.write("2026-01-01Z\tc\t\\N\n")
+        assert value(one, f"SELECT count(*) FROM {table} WHERE n IS NULL") == 0
+    with other.cursor().copy("COPY t (time, k, n, s) FROM STDIN") as copy:
+        one.execute("ALTER TABLE t ALTER k SET NOT NULL")
+        copy.write("2026-01-01Z\tc\t3\tx\n")
+    has(one, a=1, b=2, c=3)
+
+
+@scenario
 def a_value_that_the_client_has_seen_is_not_revised(one, other):
     for seen in (" RETURNING n", "; SELECT n FROM t", "; INSERT INTO log SELECT time, n FROM t"):
         one.execute("BEGIN; UPDATE t SET n = n + 100 WHERE k = 'a'" + seen)

@@ -1,15 +1,17 @@
 //! Transactions of the real coordinator, catalog and recovery, under crashes, partitions, flushes and ends of buckets.
 //!
-//! Each transaction adds a row to a ledger, and every read must agree with the ledger that it sees. The seed decides
-//! workload and faults; the catalog's store uses real threads, so a run does not repeat exactly.
+//! Each transaction adds a row to a ledger, and every read must agree with the ledger that it sees. A seed decides
+//! one fault and the workload around it. Nearly all time goes to unoptimized Raft, so a cluster is founded once for
+//! several seeds, and every core runs clusters. The catalog's store uses real threads, so a run does not repeat exactly.
 
 mod nodes;
 mod ordinary;
 mod table_sets;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use cluster::{
@@ -38,7 +40,7 @@ const LEDGER: &str = "ledger";
 const MIXED: i64 = ACCOUNTS + 1;
 /// One of this many transactions also creates a table.
 const DDL_EVERY: i64 = 7;
-const FAULTS: usize = 5;
+const SEEDS_OF_CLUSTER: u64 = 10;
 
 struct Bank {
     nodes: Nodes,
@@ -46,7 +48,8 @@ struct Bank {
     reads: AtomicI64,
     /// Whether a transaction committed, if its client was told or a reader saw it.
     known: Mutex<BTreeMap<i64, bool>>,
-    is_over: AtomicBool,
+    /// The seed whose turn it is; 0 at the end.
+    seed: AtomicU64,
 }
 
 fn create(name: String) -> Command {
@@ -204,8 +207,12 @@ impl Bank {
         cluster.commit(transaction).await.map(|()| true)
     }
 
-    async fn client(&self, mut random: StdRng) {
-        while !self.is_over.load(Ordering::Relaxed) {
+    async fn client(&self, stream: u64) {
+        let (mut drawn_for, mut random) = (0, random_of(0, stream));
+        while let seed @ 1.. = self.seed.load(Ordering::Relaxed) {
+            if seed != drawn_for {
+                (drawn_for, random) = (seed, random_of(seed, stream));
+            }
             sleep(Duration::from_millis(random.random_range(1..300))).await;
             let Some((cluster, power)) = self.nodes.get(ALL[random.random_range(0..3)]) else {
                 continue;
@@ -222,9 +229,11 @@ impl Bank {
         }
     }
 
-    async fn faults(&self, mut random: StdRng) {
+    async fn faults(&self, seeds: Range<u64>) {
         let wires = &self.nodes.wires;
-        for _ in 0..FAULTS {
+        for seed in seeds {
+            self.seed.store(seed, Ordering::Relaxed);
+            let mut random = random_of(seed, 0);
             sleep(Duration::from_millis(random.random_range(300..1_200))).await;
             let node = ALL[random.random_range(0..3)];
             let time = Duration::from_millis(random.random_range(1..2_500));
@@ -234,7 +243,7 @@ impl Bank {
                 drop(timeout(time, join_all(ALL.map(flush))).await);
             }
             let fault = random.random_range(0..7);
-            println!("fault {fault} of node {node} for {time:?}, after {:?} operations", self.next);
+            println!("seed {seed}: fault {fault} of node {node} for {time:?}, after {:?} operations", self.next);
             match fault {
                 0 | 1 => self.nodes.crash(node, random.random(), time).await,
                 2 => {
@@ -256,13 +265,17 @@ impl Bank {
             sleep(if fault > 3 { time } else { time / 4 }).await;
             wires.heal();
         }
-        self.is_over.store(true, Ordering::Relaxed);
+        self.seed.store(0, Ordering::Relaxed);
     }
 }
 
+fn random_of(seed: u64, stream: u64) -> StdRng {
+    StdRng::seed_from_u64(seed << 8 | stream)
+}
+
 /// Returns the numbers of commits and of reads.
-async fn run(seed: u64) -> (usize, i64) {
-    let nodes = Nodes::found(seed, Arc::new(Trace::new())).await;
+async fn run(seeds: Range<u64>) -> (usize, i64) {
+    let nodes = Nodes::found(seeds.start, Arc::new(Trace::new())).await;
     let options = [DatabaseChange::Shards(3), DatabaseChange::Replicas(3)];
     let options = options.map(|change| Command::AlterDatabase { database: DATABASE, change });
     let tables = (1..=rows::TABLE.0).map(|id| create(format!("first{id}")));
@@ -277,27 +290,34 @@ async fn run(seed: u64) -> (usize, i64) {
         next: 1.into(),
         reads: 0.into(),
         known: Mutex::default(),
-        is_over: false.into(),
+        seed: seeds.start.into(),
     };
-    let random = |stream: u64| StdRng::seed_from_u64(seed << 8 | stream);
-    tokio::join!(
-        Box::pin(bank.faults(random(0))),
-        join_all((1..6).map(|client| bank.client(random(client))))
-    );
-    sleep(Duration::from_secs(12)).await;
+    tokio::join!(Box::pin(bank.faults(seeds)), join_all((1..6).map(|client| bank.client(client))));
+    // Granted only once nothing is prepared. While it is held, nothing more commits.
+    let (first, _) = bank.nodes.get(ALL[0]).unwrap();
+    let _lock = until_ok(|| first.lock_for_change(DATABASE, TimeRange::ALL)).await;
     let mut seen = BTreeSet::new();
     for node in ALL {
         let (cluster, _) = bank.nodes.get(node).unwrap();
-        // Granted only once nothing is prepared.
-        let _lock = cluster.lock_for_change(DATABASE, TimeRange::ALL).await.unwrap();
-        seen = bank.check(&cluster, ReadFrom::Any { stale: Duration::ZERO }).await.unwrap();
+        seen = until_ok(|| bank.check(&cluster, ReadFrom::Any { stale: Duration::ZERO })).await;
     }
+    bank.nodes.meta().refresh().await;
     let catalog = bank.nodes.meta().catalog();
     for number in (0..bank.next.into_inner()).step_by(DDL_EVERY as usize) {
         let has_table = catalog.table(DATABASE, &format!("t{number}")).is_some();
         assert_eq!(has_table, seen.contains(&number), "the table of transaction {number}");
     }
     (seen.len(), bank.reads.into_inner())
+}
+
+/// Waits for nodes that are still recovering; [`simulate`] limits the wait.
+async fn until_ok<T, F: Future<Output = cluster::Result<T>>>(attempt: impl Fn() -> F) -> T {
+    loop {
+        match Box::pin(attempt()).await {
+            Ok(done) => return done,
+            Err(_) => sleep(Duration::from_millis(200)).await,
+        }
+    }
 }
 
 fn simulate<T>(seed: u64, work: impl Future<Output = T>) -> T {
@@ -312,12 +332,24 @@ fn simulate<T>(seed: u64, work: impl Future<Output = T>) -> T {
 
 #[test]
 fn no_fault_splits_a_transaction_or_loses_an_update() {
-    let (first, mut all) = (crate::number("CNOSDB_SIM_FIRST", 1), 0);
-    for seed in first..first + crate::number("CNOSDB_BANK_SEEDS", 2) {
-        println!("seed {seed}");
-        let (commits, reads) = simulate(seed, run(seed));
-        println!("{commits} commits, {reads} reads");
-        all += commits;
-    }
-    assert!(all > 10, "hardly anything was done");
+    let first = crate::number("CNOSDB_SIM_FIRST", 1).max(1);
+    let (next, end) = (AtomicU64::new(first), first + crate::number("CNOSDB_BANK_SEEDS", 200));
+    let clusters = || {
+        let mut all = 0;
+        while let start = next.fetch_add(SEEDS_OF_CLUSTER, Ordering::Relaxed)
+            && start < end
+        {
+            let seeds = start..end.min(start + SEEDS_OF_CLUSTER);
+            let (commits, reads) = simulate(start, run(seeds.clone()));
+            println!("seeds {seeds:?}: {commits} commits, {reads} reads");
+            all += commits;
+        }
+        all
+    };
+    let all: usize = std::thread::scope(|scope| {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(clusters)).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap()).sum()
+    });
+    assert!(all as u64 > end - first, "hardly anything was done");
 }

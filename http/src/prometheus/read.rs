@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, AsArray};
-use arrow::datatypes::{Float64Type, TimestampNanosecondType};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Float64Type, TimestampNanosecondType};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
@@ -68,11 +69,11 @@ fn condition(matcher: &Matcher, column: &str) -> Result<String, Failure> {
     let value = &matcher.value;
     let anchored = || quoting::text(&format!("^(?:{value})$"));
     Ok(match matcher.kind {
-        0 if value.is_empty() => format!("coalesce({column}, '') = ''"),
+        0 if value.is_empty() => format!("coalesce(CAST({column} AS TEXT), '') = ''"),
         0 => format!("{column} = {}", quoting::text(value)),
-        1 => format!("coalesce({column}, '') <> {}", quoting::text(value)),
-        2 => format!("coalesce({column}, '') ~ {}", anchored()),
-        3 => format!("coalesce({column}, '') !~ {}", anchored()),
+        1 => format!("coalesce(CAST({column} AS TEXT), '') <> {}", quoting::text(value)),
+        2 => format!("coalesce(CAST({column} AS TEXT), '') ~ {}", anchored()),
+        3 => format!("coalesce(CAST({column} AS TEXT), '') !~ {}", anchored()),
         other => return Err(Failure::bad_request(format!("matcher of kind {other}"))),
     })
 }
@@ -150,8 +151,10 @@ async fn read_table(
         take(left, batch.num_rows() * SAMPLE_BYTES)?;
         let values = batch.column(0).as_primitive::<Float64Type>();
         let times = batch.column(tags.len() + 1).as_primitive::<TimestampNanosecondType>();
-        let texts: Vec<_> =
-            (0..tags.len()).map(|at| batch.column(at + 1).as_string::<i32>()).collect();
+        // A tag may be a number or a date.
+        let texts = batch.columns()[1..=tags.len()].iter().map(|tag| cast(tag, &DataType::Utf8));
+        let texts = texts.collect::<Result<Vec<_>, _>>().map_err(query::Error::from)?;
+        let texts: Vec<_> = texts.iter().map(AsArray::as_string::<i32>).collect();
         for row in 0..batch.num_rows() {
             let value = |at: usize| texts[at].is_valid(row).then(|| texts[at].value(row));
             let same = current.as_ref().is_some_and(|current| {

@@ -85,3 +85,17 @@ fn mutated_commands_and_lists_never_panic() {
         }
     }
 }
+
+#[test]
+fn the_format_of_a_file_is_that_of_the_fixture() {
+    let fixture = include_bytes!("../fixtures/sample.rows");
+    let stored = Snapshot::new([Arc::new(open(fixture).unwrap())], []);
+    let map = sample();
+    let all = |snapshot: &Snapshot| snapshot.scan(&KeyRange::ALL, usize::MAX).unwrap().entries;
+    assert_eq!(all(&stored), all(&map.snapshot()));
+    // By key, the stored filter decides whether a block is read.
+    assert_eq!(stored.get(&[key(1, 79)]).unwrap(), [Some(vec![79; 200].into())]);
+    let written = read_file(&map.disk, map.files[0].path()).unwrap();
+    if let Ok(to) = std::env::var("FIXTURE_TO") { std::fs::write(to, &written).unwrap(); }
+    assert_eq!(written[..], fixture[..]);
+}

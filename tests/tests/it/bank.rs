@@ -1,4 +1,4 @@
-//! Eight clients move money between 100 accounts in four shards on three nodes, which are killed in turn.
+//! Eight clients move money between 100 accounts on three nodes, which are killed and cut off in turn.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,12 +19,15 @@ const ACCOUNTS: usize = 100;
 const CLIENTS: u64 = 8;
 /// Commits between two faults.
 const COMMITS: usize = 6;
+/// A client leaves a node that takes longer, as one that is cut off does.
+const PATIENCE: Duration = Duration::from_secs(5);
 /// Both are 0: money is conserved, and the ledger has the transfers that the accounts have counted.
 const AUDIT: &str = "SELECT CAST(sum(balance) AS BIGINT), \
     CAST(sum(debits) - (SELECT count(*) FROM c.ledger) AS BIGINT) FROM c.accounts";
 
 #[derive(Default)]
 struct Bank {
+    is_ordinary: bool,
     ports: Mutex<Vec<u16>>,
     next: AtomicUsize,
     /// Whether a transfer committed, if its client was told.
@@ -43,10 +46,12 @@ impl Bank {
             let Ok(client) = connect(ports[random.random_range(0..ports.len())]).await else {
                 continue;
             };
-            if let Err(error) = self.visit(&client, &mut random).await {
-                let code = error.code().map_or("closed", SqlState::code);
-                *self.errors.lock().entry(code.to_owned()).or_default() += 1;
-            }
+            let code = match tokio::time::timeout(PATIENCE, self.visit(&client, &mut random)).await {
+                Ok(Ok(())) => continue,
+                Ok(Err(error)) => error.code().map_or("closed", SqlState::code).to_owned(),
+                Err(_) => "no answer".to_owned(),
+            };
+            *self.errors.lock().entry(code).or_default() += 1;
         }
     }
 
@@ -56,17 +61,19 @@ impl Bank {
             // Half of them compete for a few accounts.
             let accounts = if number.is_multiple_of(2) { ACCOUNTS } else { 4 };
             let [from, to] = [(); 2].map(|()| random.random_range(0..accounts));
+            let first = if self.is_ordinary { "id" } else { "time" };
             let transfer = format!(
                 "BEGIN;
                  UPDATE c.accounts SET balance = balance - {number}, debits = debits + 1 WHERE id = '{from}';
                  UPDATE c.accounts SET balance = balance + {number} WHERE id = '{to}';
-                 INSERT INTO c.ledger (time, payer, payee, amount) VALUES ({number}, '{from}', {to}, {number})"
+                 INSERT INTO c.ledger ({first}, payer, payee, amount) VALUES ({number}, '{from}', {to}, {number})"
             );
             self.told.lock().insert(number, false);
             client.batch_execute(&transfer).await?;
+            self.told.lock().remove(&number);
             client.batch_execute("COMMIT").await.inspect_err(|error| {
-                if error.code().is_none_or(|code| code.code() == "40003") {
-                    self.told.lock().remove(&number);
+                if error.code().is_some_and(|code| code.code() != "40003") {
+                    self.told.lock().insert(number, false);
                 }
             })?;
             self.told.lock().insert(number, true);
@@ -88,20 +95,39 @@ impl Bank {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn money_is_conserved_and_no_transfer_is_lost_while_nodes_are_killed() {
+    let tables = "CREATE TABLE c.accounts (balance BIGINT, debits BIGINT, TAGS(id));
+        CREATE TABLE c.ledger (payee BIGINT, amount BIGINT, TAGS(payer));
+        INSERT INTO c.accounts (time, id, balance, debits) SELECT 0, n::text, 0, 0";
+    run_bank(tables, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn money_is_conserved_in_ordinary_tables_while_nodes_are_killed_and_cut_off() {
+    let tables = "CREATE TABLE c.accounts (id int PRIMARY KEY, balance bigint, debits bigint);
+        CREATE TABLE c.ledger (id int PRIMARY KEY, payer int REFERENCES c.accounts, payee int, amount bigint);
+        INSERT INTO c.accounts SELECT n, 0, 0";
+    run_bank(tables, true).await;
+}
+
+/// `CNOSDB_BANK_KILLS` sets the number of rounds of faults.
+async fn run_bank(tables: &str, is_ordinary: bool) {
     let kills: usize = std::env::var("CNOSDB_BANK_KILLS").map_or(1, |kills| kills.parse().unwrap());
-    let mut nodes = Nodes::start(3);
+    let mut nodes = Nodes::start_separable(3);
     let client = nodes.client(0).await;
     lines(&client, "CREATE DATABASE c WITH REPLICA 3 SHARD 4").await;
-    lines(&client, "CREATE TABLE c.accounts (balance BIGINT, debits BIGINT, TAGS(id))").await;
-    lines(&client, "CREATE TABLE c.ledger (payee BIGINT, amount BIGINT, TAGS(payer))").await;
-    let rows = (0..ACCOUNTS).map(|id| format!("(0, '{id}', 0, 0)")).collect::<Vec<_>>().join(", ");
-    lines(&client, &format!("INSERT INTO c.accounts (time, id, balance, debits) VALUES {rows}"))
-        .await;
-    let bank = Arc::new(Bank { ports: Mutex::new(nodes.ports()), ..Bank::default() });
+    lines(&client, &format!("{tables} FROM generate_series(0, {ACCOUNTS} - 1) AS g(n)")).await;
+    let bank = Arc::new(Bank { is_ordinary, ports: Mutex::new(nodes.ports()), ..Bank::default() });
     let clients: Vec<_> =
         (0..CLIENTS).map(|seed| tokio::spawn(Arc::clone(&bank).run(seed))).collect();
     bank.wait_for_commits(&nodes).await;
     for kill in 0..kills {
+        if is_ordinary {
+            let leader = crate::cluster::leader(&nodes, kill % 3).await.unwrap_or(0);
+            nodes.cut_off(leader);
+            bank.wait_for_commits(&nodes).await;
+            nodes.reconnect(leader);
+            bank.wait_for_commits(&nodes).await;
+        }
         nodes.kill(kill % 3);
         bank.wait_for_commits(&nodes).await;
         nodes.restart(kill % 3);

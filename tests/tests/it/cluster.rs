@@ -19,7 +19,7 @@ fn kills() -> usize {
 }
 
 /// Returns the node that leads the catalog, or a replica set, counted from 0.
-async fn leader(nodes: &Nodes, from: usize) -> Option<usize> {
+pub(crate) async fn leader(nodes: &Nodes, from: usize) -> Option<usize> {
     let client = nodes.client(from).await;
     let sets = lines(&client, "SHOW REPLICAS").await;
     let starred = sets.first()?[1].split(',').find(|node| node.ends_with('*'))?;

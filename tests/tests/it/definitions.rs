@@ -72,3 +72,31 @@ async fn concurrent_ddl_leaves_no_reference_to_a_dropped_object() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_that_is_newer_than_a_restored_catalog_can_be_dropped() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, dump) = (folder.path().join("data"), folder.path().join("dump"));
+    let catalog = |verb: &str| {
+        let mut command = std::process::Command::new(tests::binary("cnosdb"));
+        let done = command.args(["catalog", verb]).args([&data, &dump]).output().unwrap();
+        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    };
+    let create = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)";
+    for (statement, is_dumped) in [(create, true), ("TRUNCATE t", false)] {
+        let server = Server::start(&data);
+        run(&connect(&server).await, statement).await.unwrap();
+        assert!(server.stop());
+        if is_dumped {
+            catalog("dump");
+        }
+    }
+    std::fs::remove_dir_all(data.join("meta")).unwrap();
+    catalog("restore");
+    let server = Server::start(&data);
+    let client = connect(&server).await;
+    assert_eq!(run(&client, "SELECT * FROM t").await.unwrap_err(), "40001");
+    run(&client, "DROP TABLE t").await.unwrap();
+    run(&client, create).await.unwrap();
+    assert_eq!(count(&client).await, 1);
+}

@@ -15,6 +15,20 @@ use crate::writers::{ROWS, STEP, connect, read, rows_after};
 
 const WRITERS: i64 = 8;
 
+/// A library that breaks a node's connections from and to the ports that are in the file `FLAG`.
+const CUTTING: &str = "#define _GNU_SOURCE\n#include <errno.h>\n#include <fcntl.h>\n#include <netinet/in.h>\n\
+    #include <stdlib.h>\n#include <sys/syscall.h>\n#include <sys/uio.h>\n#include <unistd.h>\n\
+    static int is_cut(int socket) {\n\
+    unsigned short ports[16]; struct sockaddr_in own, other; socklen_t size = sizeof own;\n\
+    int flag = open(getenv(\"FLAG\"), O_RDONLY); if (flag < 0) return 0;\n\
+    int count = read(flag, ports, sizeof ports) / 2; close(flag);\n\
+    if (getsockname(socket, &own, &size) || own.sin_family != AF_INET || getpeername(socket, &other, &size)) return 0;\n\
+    while (count-- > 0) if (ports[count] == own.sin_port || ports[count] == other.sin_port) return errno = ECONNRESET;\n\
+    return 0; }\n\
+    ssize_t recv(int s, void *to, size_t len, int how) { return is_cut(s) ? -1 : syscall(SYS_recvfrom, s, to, len, how, 0, 0); }\n\
+    ssize_t send(int s, const void *from, size_t len, int how) { return is_cut(s) ? -1 : syscall(SYS_sendto, s, from, len, how, 0, 0); }\n\
+    ssize_t writev(int s, const struct iovec *from, int count) { return is_cut(s) ? -1 : syscall(SYS_writev, s, from, count); }\n";
+
 /// Nodes of one cluster. A node keeps folder and rpc port over its restarts.
 pub(crate) struct Nodes {
     folder: tempfile::TempDir,
@@ -49,6 +63,21 @@ impl Nodes {
         nodes.library = Some(tests::library(nodes.folder.path(), source));
         (0..count).for_each(|_| nodes.add());
         nodes
+    }
+
+    /// Starts so many nodes that can be cut off from each other.
+    pub(crate) fn start_separable(count: usize) -> Self {
+        Self::start_preloaded(count, CUTTING)
+    }
+
+    /// Cuts a separable node off from the others. Its clients still reach it.
+    pub(crate) fn cut_off(&self, node: usize) {
+        let ports: Vec<u8> = self.rpc_ports.iter().flat_map(|port| port.to_be_bytes()).collect();
+        std::fs::write(self.flag(node), ports).unwrap();
+    }
+
+    pub(crate) fn reconnect(&self, node: usize) {
+        std::fs::remove_file(self.flag(node)).unwrap();
     }
 
     /// Returns the path that a node finds in `FLAG`.

@@ -331,6 +331,25 @@ fn keys_are_dropped_only_once_the_flushed_fence_has_left_them() {
 }
 
 #[test]
+fn a_merge_of_row_files_asks_for_room_unless_it_removes_keys() {
+    let catalog = Arc::new(Mutex::new(defined(1)));
+    let seen = Arc::clone(&catalog);
+    let schemas = Schemas::new(move |_| seen.lock().clone());
+    let mut store = TestVnode::open_with(&SimDisk::default(), 1, schemas).unwrap();
+    for round in 1..=3 {
+        store.propose(commit(round.into(), Vec::new(), vec![fence(1), put(key(1, round), "x")])).unwrap();
+        store.flush().unwrap();
+    }
+    let vnode = store.vnode();
+    assert_eq!(vnode.bytes_to_rewrite(CompactionWish::Whole), vnode.size().file_bytes);
+    *catalog.lock() = defined(2);
+    store.propose(commit(4, Vec::new(), vec![fence(2)])).unwrap();
+    store.flush().unwrap();
+    assert!(store.vnode().compaction_is_due(CompactionWish::Whole));
+    assert_eq!(store.vnode().bytes_to_rewrite(CompactionWish::Whole), 0);
+}
+
+#[test]
 fn files_stay_few_and_deleted_rows_free_their_space() {
     let mut store = TestVnode::open(&SimDisk::default()).unwrap();
     for round in 0..128 {
