@@ -96,6 +96,5 @@ fn the_format_of_a_file_is_that_of_the_fixture() {
     // By key, the stored filter decides whether a block is read.
     assert_eq!(stored.get(&[key(1, 79)]).unwrap(), [Some(vec![79; 200].into())]);
     let written = read_file(&map.disk, map.files[0].path()).unwrap();
-    if let Ok(to) = std::env::var("FIXTURE_TO") { std::fs::write(to, &written).unwrap(); }
     assert_eq!(written[..], fixture[..]);
 }
