@@ -67,6 +67,7 @@ pub mod extremes;
 mod format;
 mod geometry;
 mod guarded;
+pub mod enums;
 mod hashes;
 mod histogram;
 mod interval_sums;
@@ -131,6 +132,7 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(texts::scalar());
     all.extend(hashes::scalar());
     all.push(uuids::scalar());
+    all.extend(enums::scalar());
     all.extend(degrees::scalar());
     all.extend(made_times::scalar());
     all.extend(percentiles::scalar());

@@ -4,6 +4,7 @@ pub mod checked_arithmetic;
 pub mod computed_groups;
 pub mod correlated_keys;
 mod effects;
+pub mod enum_orders;
 pub mod float_join_keys;
 pub mod interval_orders;
 pub(crate) mod newer_zones;

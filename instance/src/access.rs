@@ -226,6 +226,7 @@ mod tests {
             Definition::Materialized(view) => view.tag(),
             Definition::CreateTable { .. } | Definition::CreateTableLike { .. } => "create table",
             Definition::AlterTable { .. } | Definition::Owner { .. } => "alter table",
+            Definition::Enum { action, .. } => action.tag(),
             Definition::Comment { .. } => "comment",
             Definition::DropTable { .. } => "drop table",
             Definition::Ordinary(ddl) => ddl.tag(),

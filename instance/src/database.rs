@@ -291,6 +291,7 @@ fn until_coercion() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
         Arc::new(expressions::rules::computed_groups::ComputedGroups),
         Arc::new(expressions::rules::numeric_sums::NumericSums),
         Arc::new(expressions::rules::random_once::RandomOnce),
+        Arc::new(expressions::rules::enum_orders::EnumOrders),
         Arc::new(expressions::rules::interval_orders::IntervalOrders),
         Arc::new(expressions::rules::object_values::ObjectValues),
         Arc::new(expressions::rules::untyped_literals::UntypedLiterals),

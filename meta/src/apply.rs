@@ -5,6 +5,7 @@
 mod buckets;
 mod comments;
 mod databases;
+mod enums;
 mod nodes;
 mod policies;
 mod relations;
@@ -135,7 +136,8 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::ReserveForRestore { tables, vnodes } => {
             return restore::reserve(tables, vnodes, changes);
         }
-        Command::CreateTable { .. }
+        Command::DefineEnum { .. }
+        | Command::CreateTable { .. }
         | Command::CreateRelation { .. }
         | Command::MarkUndecided { .. }
         | Command::AlterTable { .. }
@@ -192,6 +194,9 @@ fn define_relation(catalog: &Catalog, command: Command, changes: &mut Changes) -
         Command::DropTable { table } => drop_table(catalog, table, changes)?,
         Command::CreateTableSet { database, nodes } => {
             create_table_set(catalog, database, &nodes, changes)?;
+        }
+        Command::DefineEnum { database, name, old, new } => {
+            enums::define_enum(catalog, (database, name), (old, new), changes)?;
         }
         Command::DropView { view } => changes.delete(Key::View(view)),
         Command::Comment { database, relation, text } => {

@@ -257,6 +257,9 @@ pub struct Database {
     /// What COMMENT ON has said.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
+    /// The types that CREATE TYPE has defined.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub enums: Vec<model::ordinary::EnumType>,
 }
 
 /// A table, with its schema.

@@ -262,6 +262,17 @@ pub enum Command {
         #[serde(default)]
         external: bool,
     },
+    /// Creates, extends or drops an enum.
+    DefineEnum {
+        /// Its database.
+        database: DatabaseId,
+        /// Its name.
+        name: String,
+        /// The labels that it must have now; `None` if it must not exist.
+        old: Option<Vec<String>>,
+        /// Its new labels, which include the old ones; `None` drops it.
+        new: Option<Vec<String>>,
+    },
     /// Sets or removes a comment.
     Comment {
         /// The database that it is on, or whose relation it is on.

@@ -118,6 +118,19 @@ pub enum ColumnType {
     Jsonb,
     /// An array of one dimension.
     Array(Box<ColumnType>),
+    /// An enum of the table's database, as the catalog has it now. Values are stored as their labels.
+    Enum(Box<EnumType>),
+}
+
+/// What `CREATE TYPE … AS ENUM` has defined.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EnumType {
+    /// Its name, which no other type of the database has.
+    pub name: String,
+    /// Tells it from those for its OID.
+    pub number: u16,
+    /// Its values in their order.
+    pub labels: Vec<String>,
 }
 
 /// An index.
@@ -254,6 +267,25 @@ impl OrdinaryTable {
         self.indexes.iter().find(|index| index.kind == IndexKind::PrimaryKey)
     }
 
+    /// Gives the columns of enums the present definitions of their types.
+    ///
+    /// # Errors
+    /// The name of a type that is not among them.
+    pub fn resolve_enums(&mut self, types: &[EnumType]) -> Result<(), String> {
+        for column in &mut self.columns {
+            if let ColumnType::Enum(own) = &mut column.column_type {
+                let found = types.iter().find(|one| one.name == own.name);
+                own.as_mut().clone_from(found.ok_or_else(|| own.name.clone())?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a column of an enum.
+    pub fn column_of_enum(&self, name: &str) -> Option<&OrdinaryColumn> {
+        self.columns.iter().find(|column| matches!(&column.column_type, ColumnType::Enum(own) if own.name == name))
+    }
+
     /// Hands out a space.
     pub fn new_space(&mut self) -> SpaceId {
         self.next_space += 1;
@@ -320,6 +352,7 @@ impl ColumnType {
             Self::Uuid => "uuid",
             Self::Json => "json",
             Self::Jsonb => "jsonb",
+            Self::Enum(own) => return format!("\"{}\"", own.name.replace('"', "\"\"")),
             Self::Array(element) => return format!("{}[]", element.sql()),
         }
         .to_owned()

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use model::ordinary::{ColumnType, OrdinaryColumn, OrdinaryTable};
+use values::enums;
 use values::pg_type::{self, pg_metadata};
 
 /// The digits of a `numeric` without a precision: in all, and behind the point.
@@ -25,6 +26,7 @@ pub fn field(column: &OrdinaryColumn) -> Field {
         ColumnType::Uuid => pg_type::UUID,
         ColumnType::Json => pg_type::JSON,
         ColumnType::Jsonb => pg_type::JSONB,
+        ColumnType::Enum(ref own) => return field.with_metadata(enums::metadata(enums::definition(own))),
         _ => return field,
     };
     field.with_metadata(pg_metadata(oid))
@@ -49,6 +51,7 @@ pub fn arrow_type(column_type: &ColumnType) -> DataType {
         | ColumnType::Varchar(_)
         | ColumnType::Char(_)
         | ColumnType::Uuid
+        | ColumnType::Enum(_)
         | ColumnType::Json
         | ColumnType::Jsonb => pg_type::TEXT,
         ColumnType::Numeric(digits) => {

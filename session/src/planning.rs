@@ -48,6 +48,7 @@ use execution::table::BoundValues;
 use execution::table::context::{ScanContext, ScanNotices, TransactionScans};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
+use model::ordinary::EnumType;
 use sql::column_names::{names, renamed};
 use sql::desugar::any_all;
 use sql::nesting;
@@ -415,10 +416,26 @@ impl Session {
         let mut query = query.clone();
         self.temporary.qualify(&mut query)?;
         self.expand_all(&mut query)?;
+        let catalog = self.catalog();
+        if catalog.databases(self.identity().tenant).any(|database| !database.enums.is_empty()) {
+            sql::enum_casts::rewrite(&mut query, &|name| self.enum_named(&catalog, name));
+        }
         let arrays = any_all::expand(&mut query, params)?;
         let query = rewrite_query(query, &|table| columns_and_key(state, table))?;
         self.check_names(state, &query)?;
         Ok((query, arrays))
+    }
+
+    /// Finds the type of a cast. Views and defaults name theirs without a database, so a name that the session's database
+    /// lacks means the only type of the tenant that has it.
+    fn enum_named(&self, catalog: &meta::Catalog, name: &[String]) -> Option<EnumType> {
+        let (database, bare) = self.split_table(name).ok()?;
+        let of = |database: &meta::Database| database.enums.iter().find(|one| one.name == bare).cloned();
+        let tenant = self.identity().tenant;
+        catalog.database(tenant, &database).and_then(|database| of(database)).or_else(|| {
+            let mut all = catalog.databases(tenant).filter_map(|database| of(database));
+            all.next().filter(|_| name.len() == 1 && all.next().is_none())
+        })
     }
 
     /// Adds to the error of a function that does not exist how it was called.

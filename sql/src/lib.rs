@@ -32,6 +32,7 @@ pub mod dialect;
 mod grouped_keys;
 pub mod integer_columns;
 pub mod locking;
+pub mod enum_casts;
 pub mod nesting;
 pub mod normalize;
 pub mod parameters;

@@ -6,6 +6,7 @@ pub mod catalog_queries;
 mod channels;
 mod copy;
 mod definition;
+mod enums;
 mod external;
 mod files;
 pub mod insert;

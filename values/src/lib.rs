@@ -16,6 +16,7 @@ pub mod bytes;
 pub mod date_style;
 pub mod date_time;
 pub mod declared;
+pub mod enums;
 pub mod error;
 pub mod geometry;
 pub mod infinity;

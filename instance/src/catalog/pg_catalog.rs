@@ -22,6 +22,7 @@
 
 pub mod acl;
 mod comments;
+mod enums;
 mod constraints;
 mod definitions;
 pub mod exported;

@@ -129,7 +129,9 @@ fn type_is_visible(call: &Call<'_>) -> Answer {
         return Ok(text(truth(found.schema != exported()?.information_schema)));
     }
     let objects = names.system.objects();
-    Ok(objects.owning(oid).map(|found| truth(found.schema_name == names.schema)))
+    let schema = objects.enum_by_oid(oid).map(|found| &found.schema_name);
+    let schema = schema.or_else(|| objects.owning(oid).map(|found| &found.schema_name));
+    Ok(schema.map(|schema| truth(*schema == names.schema)))
 }
 
 fn index_definition_of(call: &Call<'_>) -> Answer {

@@ -197,7 +197,7 @@ pub(super) fn new_database(
         options,
         bucket_minute,
         drop_at: None,
-        comment: None,
+        comment: None, enums: Vec::new(),
         retention,
     };
     changes.put(Entity::Database(database));

@@ -43,7 +43,7 @@ pub(super) fn create_relation(
     if !(1..=changes.counters.table).contains(&id.0) || catalog.table_by_id(id).is_some() {
         return Err(Error::refused(ErrorKind::Conflict, format!("table id {id} is not reserved")));
     }
-    let table = TableSchema {
+    let mut table = TableSchema {
         id,
         database,
         name,
@@ -59,6 +59,7 @@ pub(super) fn create_relation(
     if table.is_series() {
         return Err(other_kind(&table));
     }
+    super::enums::resolve(&mut table, &database_of(catalog, database)?.enums)?;
     check_definition(catalog, &table)?;
     changes.put(Entity::Table(table));
     Ok(())
@@ -88,6 +89,7 @@ pub(super) fn define(
         _ => return Err(other_kind(table)),
     }
     (table.columns, table.keyless, table.relation) = (Vec::new(), false, Some(relation));
+    super::enums::resolve(table, &database_of(catalog, table.database)?.enums)?;
     check_definition(catalog, table)
 }
 

@@ -75,6 +75,7 @@ pub(super) fn is_assignable(from: &ColumnType, to: &ColumnType) -> bool {
     use ColumnType::{Array, Date, Interval, Json, Jsonb, Time, Timestamp, TimestampTz};
     match (from, to) {
         (Array(from), Array(to)) => is_assignable(from, to),
+        (ColumnType::Enum(from), ColumnType::Enum(to)) => from.name == to.name,
         (Date | Timestamp | TimestampTz, Date | Timestamp | TimestampTz)
         | (Timestamp | TimestampTz | Interval, Time)
         | (Time, Interval)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meta::{AlterTable, Command};
 use model::ordinary::{OrdinaryColumn, OrdinaryTable, Relation, Sequence};
 use model::{DatabaseId, TableId, TableSchema};
-use sql::statement::ordinary::ObjectKind;
+use sql::statement::ordinary::{ObjectKind, unknown_type};
 use values::error::{Error, Result};
 
 use super::{Plan, RowsChange, Scope, Step};
@@ -191,7 +191,13 @@ impl<'a> Draft<'a> {
         Ok(id)
     }
 
-    pub(super) fn save(&mut self, table: Table) -> Result<()> {
+    pub(super) fn save(&mut self, mut table: Table) -> Result<()> {
+        let database = self.scope.catalog.database_by_id(table.database);
+        let enums = database.map_or(&[][..], |database| &database.enums);
+        table.definition.resolve_enums(enums).map_err(|name| {
+            let hint = unknown_type(&name).hint.unwrap_or_default();
+            Error::new("42704", format!("type \"{name}\" does not exist")).hint(hint)
+        })?;
         self.define(table.id, Relation::Table(table.definition))
     }
 

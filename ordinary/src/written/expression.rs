@@ -61,6 +61,8 @@ pub(super) fn literal(text: &str, column_type: &ColumnType) -> Option<String> {
             "0" | "f" | "false" | "n" | "no" | "off" => "false".to_owned(),
             _ => return None,
         },
+        // Without the name of its type, which would depend on the search path.
+        ColumnType::Enum(_) => quoting::text(&text),
         ColumnType::I32 if text.parse::<i32>().is_ok_and(|number| number >= 0) => text,
         _ => format!("{}::{}", quoting::text(&text), unbounded(column_type)),
     })

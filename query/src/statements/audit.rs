@@ -127,6 +127,7 @@ fn of_data(definition: &Definition) -> String {
             format!("ALTER TABLE {} {}", dotted(table), changes.join(", "))
         }
         Definition::Ordinary(ddl) => ddl.to_string(),
+        Definition::Enum { names, action } => format!("{} {}", action.tag(), listed(names)),
         Definition::Comment { on: CommentedOn::Database(of), .. } => {
             format!("COMMENT ON {}", name(of))
         }

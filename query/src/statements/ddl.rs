@@ -2,6 +2,7 @@
 
 pub(crate) mod comments;
 pub(crate) mod databases;
+pub(crate) mod enums;
 pub(crate) mod ordinary;
 mod primary_key;
 mod restore;
@@ -90,6 +91,7 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
             Box::pin(undecided::alter_any_table(session, (name, *if_exists), actions, ordinary))
                 .await
         }
+        Def::Enum { names, action } => enums::define(session, names, action).await,
         Def::Comment { on, text } => comments::comment(session, on, text.clone()).await,
         Def::Owner { object, user } => set_owner(session, object, user.as_deref()),
         Def::DropTable { names, if_exists, cascade } => {

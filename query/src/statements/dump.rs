@@ -14,7 +14,7 @@ use ordinary::written::dump::{Numbers, statements};
 use values::error::{Error, Result};
 use values::quoting;
 
-use crate::statements::ddl::comments;
+use crate::statements::ddl::{comments, enums};
 use crate::statements::external::CLAUSES;
 use crate::statements::temporary::define::sql_type_of;
 use instance::access::Need;
@@ -101,6 +101,7 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
     }
     for database in catalog.databases(tenant.id) {
         database_lines(catalog, database, lines);
+        lines.extend(enums::statements(database));
         lines.extend(statements(catalog, database.id, numbers));
     }
     // Behind all they may read: in the order they were made.

@@ -23,6 +23,9 @@ use execution::scan::{ScanLayout, TskvScanExec};
 use execution::statistics_aggregate;
 use execution::table::context::ScanContext;
 use execution::table::{BoundValues, ReadOptions};
+use datafusion::logical_expr::Expr;
+use expressions::functions::enums;
+use expressions::rules::walk::for_each_expression;
 use ordinary::read::RowScanExec;
 use parking_lot::Mutex;
 use sql::normalize::{Constant, NormalizedQuery, normalize};
@@ -329,7 +332,10 @@ impl Session {
             return Ok(None);
         }
         let (plan, arrays) = self.plan_in(&state, &asked.query, Some(asked.params)).await?;
-        if !arrays.is_empty() || !plan_template::is_immutable(&plan)? || lists::meet(&plan)? {
+        // The type of a cast may be extended or dropped while the tables stay as they are.
+        let mut casts_to_enum = false;
+        for_each_expression(&plan, |expr| casts_to_enum |= matches!(expr, Expr::ScalarFunction(one) if one.name() == enums::CAST))?;
+        if casts_to_enum || !arrays.is_empty() || !plan_template::is_immutable(&plan)? || lists::meet(&plan)? {
             return Ok(None);
         }
         let types = plan.get_parameter_types()?;

@@ -9,7 +9,7 @@ use values::error::{Error, nearest};
 
 use crate::parser::ordinary::{indexes, refused, sequences};
 use crate::parser::{
-    Failure, Parsed, count, expect, external, name, object_name, skip, tables, take, take_all,
+    Failure, Parsed, count, enums, expect, external, name, object_name, skip, tables, take, take_all,
     temporary, tenants, word,
 };
 use crate::statement::Statement;
@@ -77,9 +77,8 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
         "INDEX" => indexes::create(p, false),
         "UNIQUE" if take(p, "INDEX") => indexes::create(p, true),
         "SEQUENCE" => sequences::create(p),
-        "TYPE" | "DOMAIN" => {
-            Err(refused(format!("CREATE {what}"), "use a built-in type with a CHECK constraint"))
-        }
+        "TYPE" => enums::create(p),
+        "DOMAIN" => Err(refused("CREATE DOMAIN", "use a built-in type with a CHECK constraint")),
         "TRIGGER" => Err(refused("CREATE TRIGGER", "use defaults and foreign key actions")),
         "EXTERNAL" => external::create(p),
         "VIEW" => create_view(p, false),
@@ -365,6 +364,7 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
         }
         "TABLE" | "VIEW" => tables::alter(p),
         "INDEX" => indexes::alter(p),
+        "TYPE" => enums::alter(p),
         "SEQUENCE" => sequences::alter(p),
         other => Err(Error::unsupported(format!("ALTER {other}")).into()),
     }
@@ -441,6 +441,7 @@ pub(super) fn drop_object(p: &mut Parser<'_>) -> Parsed<Statement> {
     let if_exists = if_exists(p);
     let dropped = match what.as_str() {
         "TENANT" => Definition::DropTenant { name: name(p)?, if_exists, after: after(p)? },
+        "TYPE" => return enums::drop_types(p, if_exists),
         "USER" => Definition::DropUser { name: name(p)?, if_exists },
         "ROLE" => Definition::DropRole { name: name(p)?, if_exists },
         "DATABASE" | "SCHEMA" => {

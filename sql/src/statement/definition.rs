@@ -122,6 +122,11 @@ pub enum Definition {
         /// The same for an ordinary table.
         ordinary: Result<Vec<TableAction>>,
     },
+    /// CREATE, ALTER or DROP TYPE.
+    Enum {
+        names: Vec<Vec<String>>,
+        action: EnumAction,
+    },
     /// COMMENT ON; `None` removes the comment.
     Comment {
         on: CommentedOn,
@@ -137,6 +142,28 @@ pub enum Definition {
         if_exists: bool,
         cascade: bool,
     },
+}
+
+/// What is done with an enum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EnumAction {
+    Create { labels: Vec<String>, if_not_exists: bool },
+    /// ADD VALUE: at the end, or beside a label, after it if the flag is set.
+    Add { label: String, if_not_exists: bool, beside: Option<(String, bool)> },
+    /// OWNER TO, which changes nothing.
+    Owner,
+    Drop { if_exists: bool },
+}
+
+impl EnumAction {
+    /// Returns the command tag.
+    pub fn tag(&self) -> &'static str {
+        match self {
+            Self::Create { .. } => "CREATE TYPE",
+            Self::Add { .. } | Self::Owner => "ALTER TYPE",
+            Self::Drop { .. } => "DROP TYPE",
+        }
+    }
 }
 
 /// What COMMENT ON names.

@@ -168,8 +168,10 @@ impl Source<'_> {
 
     fn column<'a>(&'a self, at: usize, column: &'a Attribute) -> [Named<'a>; 20] {
         let found = self.exported.type_by_oid(column.type_oid);
+        let own = self.objects.enum_by_oid(column.type_oid);
         let data_type = match found {
             Some(found) if found.is_array => Some("ARRAY".to_owned()),
+            _ if own.is_some() => Some("USER-DEFINED".to_owned()),
             _ => types::written(self.exported, column.type_oid, None),
         };
         let (precision, radix, scale) = match column.type_oid {
@@ -201,8 +203,8 @@ impl Source<'_> {
             ("numeric_scale", scale.into()),
             ("datetime_precision", time.into()),
             ("udt_catalog", (&self.system.name).into()),
-            ("udt_schema", "pg_catalog".into()),
-            ("udt_name", found.map(|found| &found.name).into()),
+            ("udt_schema", own.map_or("pg_catalog", |own| &own.schema_name).into()),
+            ("udt_name", own.map(|own| &own.defined.name).or(found.map(|found| &found.name)).into()),
             ("dtd_identifier", (at + 1).into()),
             ("is_self_referencing", "NO".into()),
             ("is_identity", yes_or_no(column.generation.is_some())),

@@ -14,6 +14,7 @@ use ordinary::written::{Writer, columns_in, generation, referred_columns};
 use values::pg_type as pg;
 
 use crate::access::Object;
+use crate::catalog::pg_catalog::enums::enum_oid;
 use crate::catalog::pg_catalog::exported::exported;
 use crate::catalog::pg_catalog::names::is_plain;
 use crate::catalog::pg_catalog::objects::{
@@ -31,7 +32,7 @@ pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Rel
         tables.flat_map(|table| &table.foreign_keys).map(|key| key.parent).collect();
     let relation = |one: &Arc<TableSchema>| {
         let (kind, columns, parts) = if let Some(table) = one.ordinary() {
-            let columns = table.columns.iter().map(|column| attribute(table, column)).collect();
+            let columns = table.columns.iter().map(|column| attribute(database, table, column)).collect();
             let has_references = parents.contains(&one.id) || !table.foreign_keys.is_empty();
             (RelationKind::Table, columns, Parts { has_references, ..parts(catalog, table) })
         } else {
@@ -67,7 +68,7 @@ fn type_oid(column_type: &ColumnType) -> i32 {
         ColumnType::F32 => pg::FLOAT4,
         ColumnType::F64 => pg::FLOAT8,
         ColumnType::Numeric(_) => pg::NUMERIC,
-        ColumnType::Text => pg::TEXT,
+        ColumnType::Text | ColumnType::Enum(_) => pg::TEXT,
         ColumnType::Varchar(_) => pg::VARCHAR,
         ColumnType::Char(_) => BPCHAR,
         ColumnType::Bytes => pg::BYTEA,
@@ -89,7 +90,7 @@ fn type_oid(column_type: &ColumnType) -> i32 {
     }
 }
 
-fn attribute(table: &OrdinaryTable, column: &OrdinaryColumn) -> Attribute {
+fn attribute(database: &meta::Database, table: &OrdinaryTable, column: &OrdinaryColumn) -> Attribute {
     let element = match &column.column_type {
         ColumnType::Array(element) => element.as_ref(),
         other => other,
@@ -98,7 +99,10 @@ fn attribute(table: &OrdinaryTable, column: &OrdinaryColumn) -> Attribute {
     let writer = Writer { table, is_plain, is_pretty: false };
     Attribute {
         name: column.name.clone(),
-        type_oid: type_oid(&column.column_type),
+        type_oid: match &column.column_type {
+ ColumnType::Enum(own) => enum_oid(database.id, own),
+ other => type_oid(other),
+ },
         digits: match element {
             ColumnType::Numeric(Some((precision, scale))) => {
                 Some(((*precision).into(), (*scale).into()))

@@ -111,8 +111,12 @@ impl CatalogNames {
             [schema, name] => (schema, name),
             _ => return Ok(None),
         };
+        let objects = self.system.objects();
+        if let Some(found) = objects.enums.iter().find(|one| one.schema_name == *schema && one.defined.name == *name) {
+            return Ok(Some(found.oid));
+        }
         let is_typed = |one: &&Relation| one.parts.sequence.is_none();
-        Ok(self.system.objects().relation(schema, name).filter(is_typed).map(Relation::row_type))
+        Ok(objects.relation(schema, name).filter(is_typed).map(Relation::row_type))
     }
 
     /// Finds a function by its name, or by its name and the types of its arguments.
@@ -174,6 +178,9 @@ impl CatalogNames {
             return Some(name);
         }
         let objects = self.system.objects();
+        if let Some(found) = objects.enum_by_oid(oid) {
+            return Some(self.qualified(&found.schema_name, &found.defined.name));
+        }
         let found = objects.owning(oid).filter(|found| found.row_type() == oid)?;
         Some(self.qualified(&found.schema_name, &found.name))
     }

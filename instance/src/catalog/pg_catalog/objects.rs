@@ -21,6 +21,7 @@ use values::quoting;
 
 use crate::access::{Identity, Object};
 use crate::catalog::pg_catalog::comments::{Descriptions, descriptions};
+use crate::catalog::pg_catalog::enums::{Enum, enums};
 use crate::catalog::pg_catalog::parts::Parts;
 use crate::catalog::pg_catalog::{acl, definitions};
 use crate::catalog::temporary::TEMPORARY_SCHEMA;
@@ -184,6 +185,7 @@ pub struct Objects {
     pub relations: Vec<Relation>,
     pub roles: Vec<acl::Role>,
     pub(crate) descriptions: Descriptions,
+    pub(crate) enums: Vec<Enum>,
     /// The places in `relations`, by OID.
     places: HashMap<i32, usize>,
     /// The OIDs of relations, by the OIDs of their indexes and constraints.
@@ -202,6 +204,7 @@ impl Objects {
                 database: Some(database.id),
                 acl: acl::of_schema(&made.roles, database),
             });
+            made.enums.extend(enums(database));
             let defined = definitions::relations(catalog, database);
             let indexes = defined.iter().flat_map(|one| &one.parts.indexes);
             let tables = catalog.relations(database.id).map(|table| table.name.as_str());
@@ -244,6 +247,10 @@ impl Objects {
 
     pub fn relation(&self, schema: &str, name: &str) -> Option<&Relation> {
         self.by_oid(self.oid_of(schema, name)?)
+    }
+
+    pub(crate) fn enum_by_oid(&self, oid: i32) -> Option<&Enum> {
+        self.enums.iter().find(|one| one.oid == oid)
     }
 
     /// Returns a relation by its OID.

@@ -4,7 +4,7 @@ use model::time::exact_span;
 use std::collections::HashMap;
 
 use values::error::Result;
-use values::pg_type::{TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY};
+use values::pg_type::{OID, TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY};
 
 use crate::catalog::pg_catalog::exported::Exported;
 use crate::catalog::pg_catalog::objects::{
@@ -13,7 +13,7 @@ use crate::catalog::pg_catalog::objects::{
 use crate::catalog::pg_catalog::parts::{Numbering, Reference};
 use crate::catalog::pg_catalog::rows::{Cell, Rows};
 use crate::catalog::pg_catalog::types::{BPCHAR, HEADER};
-use crate::catalog::pg_catalog::{acl, constraints, sequences};
+use crate::catalog::pg_catalog::{acl, constraints, enums, sequences};
 
 /// The access methods of tables and of indexes.
 const HEAP: i32 = 2;
@@ -57,7 +57,11 @@ pub(super) fn add(
             let layouts = layouts(exported);
             objects.relations.iter().for_each(|one| attributes(rows, one, &layouts));
         }
-        "pg_type" => objects.relations.iter().for_each(|one| row_type(rows, one)),
+        "pg_type" => {
+            objects.relations.iter().for_each(|one| row_type(rows, one));
+            enums::types(rows, &objects.enums);
+        }
+        "pg_enum" => enums::labels(rows, &objects.enums),
         "pg_attrdef" => objects.relations.iter().for_each(|one| defaults(rows, one)),
         "pg_index" => constraints::indexes(rows, &objects.relations, exported),
         "pg_sequence" => objects.relations.iter().for_each(|one| sequences::options(rows, one)),
@@ -160,7 +164,8 @@ fn attributes(rows: &mut Rows<'_>, one: &Relation, layouts: &Layouts) {
         let has_default = column.default.is_some() || column.serial().is_some();
         let identity = column.generation.filter(|_| is_own);
         let identity = identity.map(|when| if when == "ALWAYS" { "a" } else { "d" });
-        let layout = layouts.get(&column.type_oid);
+        // An enum is laid out as an OID.
+        let layout = layouts.get(&column.type_oid).or_else(|| layouts.get(&OID));
         let part = |at: usize| layout.map(|layout| layout[at].as_str()).into();
         rows.add([
             ("attrelid", oid.into()),

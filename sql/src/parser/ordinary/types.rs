@@ -4,10 +4,11 @@ use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo,
 };
 use datafusion::sql::sqlparser::parser::Parser;
-use model::ordinary::ColumnType;
+use model::ordinary::{ColumnType, EnumType};
 use values::error::{Error, Result};
 
 use crate::parser::{Parsed, take, word};
+use crate::statement::ordinary::unknown_type;
 
 /// The most digits of a numeric.
 const PRECISION_MAX: u64 = 38;
@@ -60,11 +61,11 @@ fn converted(written: &DataType) -> Result<ColumnType> {
         Sql::JSON => ColumnType::Json,
         Sql::JSONB => ColumnType::Jsonb,
         Sql::Array(ArrayElemTypeDef::SquareBracket(element, _)) => array_of(element)?,
-        other => {
-            let hint = "ordinary tables have boolean, numbers, texts, bytea, date, time, timestamp, interval, uuid, \
-                        json and arrays; for an enum use text with CHECK (column IN (…))";
-            return Err(Error::unsupported(format!("type {other}")).hint(hint));
+        Sql::Custom(name, arguments) if arguments.is_empty() => {
+            let name = crate::ast::parts(name)?.pop().unwrap_or_default();
+            ColumnType::Enum(Box::new(EnumType { name, ..EnumType::default() }))
         }
+        other => return Err(unknown_type(other)),
     })
 }
 
@@ -73,6 +74,7 @@ fn array_of(element: &DataType) -> Result<ColumnType> {
         ColumnType::Array(_) => {
             Err(Error::unsupported("a column of arrays of several dimensions").hint("use jsonb"))
         }
+        ColumnType::Enum(own) => Err(unknown_type(format!("{}[]", own.name))),
         element => Ok(ColumnType::Array(Box::new(element))),
     }
 }

@@ -1,0 +1,46 @@
+//! The values of enum types are texts. The metadata of their fields has the name of the type and its labels.
+
+use std::collections::HashMap;
+
+use datafusion::arrow::datatypes::{DataType, Field};
+use model::ordinary::EnumType;
+
+use crate::error::{Error, Result};
+
+/// The key in the metadata.
+const KEY: &str = "enum";
+/// No name and no label has it.
+const SEPARATOR: char = '\u{1f}';
+
+/// Returns a type as one text, its definition.
+pub fn definition(own: &EnumType) -> String {
+    own.labels.iter().fold(own.name.clone(), |mut text, label| {
+        text.push(SEPARATOR);
+        text + label
+    })
+}
+
+/// Returns the metadata of a field of a type.
+pub fn metadata(definition: String) -> HashMap<String, String> {
+    HashMap::from([(KEY.to_owned(), definition)])
+}
+
+/// Returns the definition of a field's type, if that is an enum.
+pub fn definition_of(field: &Field) -> Option<&str> {
+    field.metadata().get(KEY).filter(|_| *field.data_type() == DataType::Utf8).map(String::as_str)
+}
+
+/// Returns where a label stands in a definition.
+///
+/// # Errors
+/// 22P02 for a text that is no label.
+pub fn position(definition: &str, label: &str) -> Result<usize> {
+    let mut parts = definition.split(SEPARATOR);
+    let name = parts.next().unwrap_or_default();
+    parts.position(|one| one == label).ok_or_else(|| invalid(name, label))
+}
+
+/// Returns the error of a text that is no label of a type.
+pub fn invalid(name: &str, text: &str) -> Error {
+    Error::new("22P02", format!("invalid input value for enum {name}: \"{text}\""))
+}
