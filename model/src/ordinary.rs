@@ -275,7 +275,7 @@ impl OrdinaryTable {
         for column in &mut self.columns {
             if let ColumnType::Enum(own) = &mut column.column_type {
                 let found = types.iter().find(|one| one.name == own.name);
-                own.as_mut().clone_from(found.ok_or_else(|| own.name.clone())?);
+                **own = found.cloned().ok_or_else(|| own.name.clone())?;
             }
         }
         Ok(())
@@ -283,7 +283,9 @@ impl OrdinaryTable {
 
     /// Returns a column of an enum.
     pub fn column_of_enum(&self, name: &str) -> Option<&OrdinaryColumn> {
-        self.columns.iter().find(|column| matches!(&column.column_type, ColumnType::Enum(own) if own.name == name))
+        self.columns
+            .iter()
+            .find(|column| matches!(&column.column_type, ColumnType::Enum(own) if own.name == name))
     }
 
     /// Hands out a space.

@@ -26,7 +26,9 @@ pub fn field(column: &OrdinaryColumn) -> Field {
         ColumnType::Uuid => pg_type::UUID,
         ColumnType::Json => pg_type::JSON,
         ColumnType::Jsonb => pg_type::JSONB,
-        ColumnType::Enum(ref own) => return field.with_metadata(enums::metadata(enums::definition(own))),
+        ColumnType::Enum(ref own) => {
+            return field.with_metadata(enums::metadata(enums::definition(own)));
+        }
         _ => return field,
     };
     field.with_metadata(pg_metadata(oid))

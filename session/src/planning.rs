@@ -430,7 +430,8 @@ impl Session {
     /// lacks means the only type of the tenant that has it.
     fn enum_named(&self, catalog: &meta::Catalog, name: &[String]) -> Option<EnumType> {
         let (database, bare) = self.split_table(name).ok()?;
-        let of = |database: &meta::Database| database.enums.iter().find(|one| one.name == bare).cloned();
+        let of =
+            |database: &meta::Database| database.enums.iter().find(|one| one.name == bare).cloned();
         let tenant = self.identity().tenant;
         catalog.database(tenant, &database).and_then(|database| of(database)).or_else(|| {
             let mut all = catalog.databases(tenant).filter_map(|database| of(database));

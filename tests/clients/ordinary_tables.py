@@ -165,6 +165,20 @@ def a_statement_that_runs_again_for_a_new_table_counts_once(one, other):
 
 
 @scenario
+def explain_names_the_index_and_how_few_rows_it_reads(one, other):
+    one.execute("INSERT INTO counter SELECT n, n FROM generate_series(3, 300) AS g(n); INSERT INTO child (parent) SELECT id FROM counter")
+    for query, read in (
+        ("SELECT * FROM counter WHERE id = 7", "index=counter_pkey, rows=1"),
+        ("SELECT * FROM counter WHERE n % 2 = 1 ORDER BY id DESC LIMIT 3", "index=counter_pkey, rows=3"),
+        ("SELECT max(id) FROM child", "index=child_pkey, rows=1"),
+        ("SELECT * FROM counter JOIN child ON child.id = counter.id WHERE n IN (5, 6)", "index=child_pkey, rows=2"),
+        ("SELECT (SELECT count(*) FROM child WHERE id = c.n) FROM counter c WHERE id > 296", "index=child_pkey, rows=4"),
+    ):
+        plan = str(rows(one, "EXPLAIN " + query))
+        assert read + "\\n" in plan, plan
+
+
+@scenario
 def a_new_foreign_key_or_index_stops_older_transactions(one, other):
     for definition in ("CREATE INDEX ON counter (n)", "CREATE TABLE follower (parent int REFERENCES counter)"):
         one.execute("BEGIN; DELETE FROM counter WHERE id = 1")
@@ -250,7 +264,7 @@ def series_and_ordinary_rows_commit_together(one, other):
     one.execute(both.format(1) + "; SAVEPOINT p; DELETE FROM child; DELETE FROM readings; ROLLBACK TO p")
     assert rows(other, counts) == [(0, 0)]
     one.execute("COMMIT;" + both.format(2))
-    other.execute("DELETE FROM counter WHERE id = 2")
+    other.execute("CREATE INDEX ON child (id, parent)")
     with fails("40001"):
         one.execute("COMMIT")
     assert rows(other, counts) == [(1, 1)]

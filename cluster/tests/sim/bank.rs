@@ -243,7 +243,10 @@ impl Bank {
                 drop(timeout(time, join_all(ALL.map(flush))).await);
             }
             let fault = random.random_range(0..7);
-            println!("seed {seed}: fault {fault} of node {node} for {time:?}, after {:?} operations", self.next);
+            println!(
+                "seed {seed}: fault {fault} of node {node} for {time:?}, after {:?} operations",
+                self.next
+            );
             match fault {
                 0 | 1 => self.nodes.crash(node, random.random(), time).await,
                 2 => {

@@ -84,6 +84,10 @@ impl ScalarUDFImpl for OfLabel {
         let rank = |label| position(definition, label).map(|at| at as i32);
         let ranks = texts.as_string::<i32>().iter().map(|label| label.map(rank).transpose());
         let ranks = ranks.collect::<values::error::Result<Int32Array>>()?;
-        Ok(ColumnarValue::Array(if self.gives == Gives::Rank { Arc::new(ranks) as ArrayRef } else { texts }))
+        Ok(ColumnarValue::Array(if self.gives == Gives::Rank {
+            Arc::new(ranks) as ArrayRef
+        } else {
+            texts
+        }))
     }
 }

@@ -5,7 +5,9 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecu
 use datafusion::common::{DFSchema, Result};
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, Between, InList};
-use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, SortExpr};
+use datafusion::logical_expr::{
+    BinaryExpr, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, SortExpr,
+};
 use datafusion::optimizer::AnalyzerRule;
 use values::enums::definition_of;
 use values::error::Error;
@@ -25,10 +27,14 @@ impl AnalyzerRule for EnumOrders {
         let rewritten = plan.transform_up_with_subqueries(|plan| {
             let schema = columns_read(&plan)?;
             // The columns below may have gained or lost their types.
-            let mut plan = rewrite_expressions(plan, |expr| rewrite(expr, &schema))?.data.recompute_schema()?;
+            let mut plan = rewrite_expressions(plan, |expr| rewrite(expr, &schema))?
+                .data
+                .recompute_schema()?;
             match &mut plan {
                 LogicalPlan::Sort(sort) => rank_keys(&mut sort.expr, &schema),
-                LogicalPlan::Distinct(Distinct::On(on)) => on.sort_expr.iter_mut().for_each(|keys| rank_keys(keys, &schema)),
+                LogicalPlan::Distinct(Distinct::On(on)) => {
+                    on.sort_expr.iter_mut().for_each(|keys| rank_keys(keys, &schema))
+                }
                 _ => {}
             }
             Ok(Transformed::yes(plan))
@@ -47,7 +53,9 @@ fn has_enums(plan: &LogicalPlan) -> Result<bool> {
         found |= node.schema().fields().iter().any(|field| definition_of(field).is_some());
         Ok(TreeNodeRecursion::Continue)
     })?;
-    for_each_expression(plan, |expr| found |= matches!(expr, Expr::ScalarFunction(one) if one.name() == CAST))?;
+    for_each_expression(plan, |expr| {
+        found |= matches!(expr, Expr::ScalarFunction(one) if one.name() == CAST)
+    })?;
     Ok(found)
 }
 
@@ -101,7 +109,9 @@ fn rewrite(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         },
         Expr::AggregateFunction(one) => rank_aggregate(one, schema),
         Expr::WindowFunction(one) => {
-            if matches!(one.fun.name(), "min" | "max") && first_enum(&one.params.args, schema).is_some() {
+            if matches!(one.fun.name(), "min" | "max")
+                && first_enum(&one.params.args, schema).is_some()
+            {
                 return refuse(one.fun.name());
             }
             rank_keys(&mut one.params.order_by, schema);

@@ -22,9 +22,9 @@
 
 pub mod acl;
 mod comments;
-mod enums;
 mod constraints;
 mod definitions;
+mod enums;
 pub mod exported;
 pub mod listings;
 pub mod names;

@@ -9,7 +9,7 @@ use values::pg_type::{
 
 use crate::catalog::pg_catalog::exported::{FunctionRow, PG_CATALOG_OID, exported};
 use crate::catalog::pg_catalog::listings::{full_name, index_definition, own_index_definition};
-use crate::catalog::pg_catalog::relations::NEXT_VALUE;
+use crate::catalog::pg_catalog::relations::{NEXT_VALUE, PG_CLASS};
 use crate::catalog::pg_catalog::rows::text_array;
 use crate::catalog::pg_catalog::types;
 use crate::functions::lookups::{Answer, Call, Lookup};
@@ -247,7 +247,9 @@ fn description(call: &Call<'_>, part: i32, table: &str) -> Answer {
     let (exported, oid) = (exported()?, call.number(0).unwrap_or_default());
     let table = exported.relation_named(PG_CATALOG_OID, table).map(|found| found.oid);
     let objects = call.session.names.system.objects();
-    let (first, last) = table.map_or((0, i32::MAX), |table| (table, table));
+    // A schema may have the OID of a table, which is more likely meant.
+    let likely = table.or_else(|| objects.by_oid(oid).map(|_| PG_CLASS));
+    let (first, last) = likely.map_or((0, i32::MAX), |table| (table, table));
     let own = objects.descriptions.range((oid, part, first)..=(oid, part, last)).next();
     Ok(own
         .map(|(_, text)| text.as_str())

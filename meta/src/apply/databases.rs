@@ -197,7 +197,8 @@ pub(super) fn new_database(
         options,
         bucket_minute,
         drop_at: None,
-        comment: None, enums: Vec::new(),
+        comment: None,
+        enums: Vec::new(),
         retention,
     };
     changes.put(Entity::Database(database));

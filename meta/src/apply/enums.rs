@@ -74,7 +74,8 @@ fn check_labels(labels: &[String]) -> Result<()> {
     let mut seen = BTreeSet::new();
     for label in labels {
         if label.len() > LABEL_BYTES_MAX || label.contains(char::is_control) {
-            let message = format!("label {label:?} has over {LABEL_BYTES_MAX} bytes, or a control character");
+            let message =
+                format!("label {label:?} has over {LABEL_BYTES_MAX} bytes, or a control character");
             return Err(Error::refused(ErrorKind::InvalidInput, message));
         }
         if !seen.insert(label) {

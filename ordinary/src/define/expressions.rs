@@ -72,7 +72,10 @@ impl Probe {
 
 fn may_be(found: &ColumnType, wanted: &ColumnType) -> bool {
     match (found, wanted) {
-        (ColumnType::Text, ColumnType::Uuid | ColumnType::Json | ColumnType::Jsonb | ColumnType::Enum(_)) => true,
+        (
+            ColumnType::Text,
+            ColumnType::Uuid | ColumnType::Json | ColumnType::Jsonb | ColumnType::Enum(_),
+        ) => true,
         (ColumnType::Array(found), ColumnType::Array(wanted)) => may_be(found, wanted),
         _ => is_assignable(found, wanted),
     }

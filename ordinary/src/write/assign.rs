@@ -174,10 +174,12 @@ fn read(texts: &StringArray, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
         ColumnType::Char(length) => {
             mapped(texts, |text| Ok(fitted(text, *length, to)?.trim_end_matches(' ').into()))
         }
-        ColumnType::Enum(own) => mapped(texts, |text| match own.labels.iter().any(|label| label == text) {
-            true => Ok(text.into()),
-            false => Err(values::enums::invalid(&own.name, text)),
-        }),
+        ColumnType::Enum(own) => {
+            mapped(texts, |text| match own.labels.iter().any(|label| label == text) {
+                true => Ok(text.into()),
+                false => Err(values::enums::invalid(&own.name, text)),
+            })
+        }
         ColumnType::Uuid => mapped(texts, |text| uuid(text).map(Cow::from)),
         ColumnType::Json => mapped(texts, |text| json::parse(text).map(|_| text.into())),
         ColumnType::Jsonb => mapped(texts, |text| json::canonical(text).map(Cow::from)),

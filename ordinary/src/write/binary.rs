@@ -20,9 +20,11 @@ pub(super) fn text_of(bytes: &[u8], column_type: &ColumnType) -> Option<String> 
         ColumnType::F32 => format!("{:e}", f32::from_be_bytes(bytes.try_into().ok()?)),
         ColumnType::F64 => format!("{:e}", f64::from_be_bytes(bytes.try_into().ok()?)),
         ColumnType::Numeric(_) => numeric_text(bytes)?,
-        ColumnType::Text | ColumnType::Varchar(_) | ColumnType::Char(_) | ColumnType::Enum(_) | ColumnType::Json => {
-            text(bytes)?
-        }
+        ColumnType::Text
+        | ColumnType::Varchar(_)
+        | ColumnType::Char(_)
+        | ColumnType::Enum(_)
+        | ColumnType::Json => text(bytes)?,
         ColumnType::Jsonb => text(bytes.strip_prefix(&[1])?)?,
         ColumnType::Uuid => hex(),
         ColumnType::Bytes => format!("\\x{}", hex()),

@@ -16,6 +16,7 @@ use std::sync::{Arc, OnceLock};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{ScalarValue, TableReference};
 use datafusion::execution::{SessionState, TaskContext};
+use datafusion::logical_expr::Expr;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::sql::parser::Statement as DfStatement;
 use execution::plan_template::{self, lists};
@@ -23,7 +24,6 @@ use execution::scan::{ScanLayout, TskvScanExec};
 use execution::statistics_aggregate;
 use execution::table::context::ScanContext;
 use execution::table::{BoundValues, ReadOptions};
-use datafusion::logical_expr::Expr;
 use expressions::functions::enums;
 use expressions::rules::walk::for_each_expression;
 use ordinary::read::RowScanExec;
@@ -334,8 +334,14 @@ impl Session {
         let (plan, arrays) = self.plan_in(&state, &asked.query, Some(asked.params)).await?;
         // The type of a cast may be extended or dropped while the tables stay as they are.
         let mut casts_to_enum = false;
-        for_each_expression(&plan, |expr| casts_to_enum |= matches!(expr, Expr::ScalarFunction(one) if one.name() == enums::CAST))?;
-        if casts_to_enum || !arrays.is_empty() || !plan_template::is_immutable(&plan)? || lists::meet(&plan)? {
+        for_each_expression(&plan, |expr| {
+            casts_to_enum |= matches!(expr, Expr::ScalarFunction(one) if one.name() == enums::CAST)
+        })?;
+        if casts_to_enum
+            || !arrays.is_empty()
+            || !plan_template::is_immutable(&plan)?
+            || lists::meet(&plan)?
+        {
             return Ok(None);
         }
         let types = plan.get_parameter_types()?;

@@ -28,6 +28,7 @@ use crate::state::Session;
 use crate::state::transaction::held::{Holder, LOAD_BYTES_MAX, points_bytes, writes};
 use crate::write::defaults::Defaults;
 use crate::write::insert::in_column;
+use instance::catalog::deferred::catalog_conflict;
 use instance::access::Object;
 use instance::database::Database;
 use instance::database::quotas::Admission;
@@ -512,7 +513,12 @@ fn store_atomically<'a>(
         target.intake.account(points.iter().map(size).collect()).await?;
         let mut changes = writes(target.database.id, points);
         if let Some(holder) = &target.intake.holder {
-            changes = holder.add(changes, &database.catalog(), consistency)?;
+            // COMMIT compares with the table as it is in this catalog; the rows may be made for an older one.
+            let (catalog, old) = (database.catalog(), &target.table);
+            if catalog.table_by_id(old.id).is_some_and(|new| new.stricter_than(old).next().is_some()) {
+                return Err(catalog_conflict(format!("table \"{}\" was altered", old.name)));
+            }
+            changes = holder.add(changes, &catalog, consistency)?;
             holder.spill(database.cluster()).await?;
         }
         if changes.is_empty() {

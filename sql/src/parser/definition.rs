@@ -9,8 +9,8 @@ use values::error::{Error, nearest};
 
 use crate::parser::ordinary::{indexes, refused, sequences};
 use crate::parser::{
-    Failure, Parsed, count, enums, expect, external, name, object_name, skip, tables, take, take_all,
-    temporary, tenants, word,
+    Failure, Parsed, count, enums, expect, external, name, object_name, skip, tables, take,
+    take_all, temporary, tenants, word,
 };
 use crate::statement::Statement;
 use crate::statement::definition::{

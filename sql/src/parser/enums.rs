@@ -31,8 +31,13 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
         let hint = "create another type, and convert columns with ALTER TABLE … TYPE … USING";
         return Err(refused("ALTER TYPE without ADD VALUE", hint));
     }
-    let (if_not_exists, label, is_after) = (if_not_exists(p), p.parse_literal_string()?, take(p, "AFTER"));
-    let beside = if is_after || take(p, "BEFORE") { Some((p.parse_literal_string()?, is_after)) } else { None };
+    let (if_not_exists, label, is_after) =
+        (if_not_exists(p), p.parse_literal_string()?, take(p, "AFTER"));
+    let beside = if is_after || take(p, "BEFORE") {
+        Some((p.parse_literal_string()?, is_after))
+    } else {
+        None
+    };
     definition(Definition::Enum { names, action: EnumAction::Add { label, if_not_exists, beside } })
 }
 

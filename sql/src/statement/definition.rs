@@ -147,12 +147,21 @@ pub enum Definition {
 /// What is done with an enum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EnumAction {
-    Create { labels: Vec<String>, if_not_exists: bool },
+    Create {
+        labels: Vec<String>,
+        if_not_exists: bool,
+    },
     /// ADD VALUE: at the end, or beside a label, after it if the flag is set.
-    Add { label: String, if_not_exists: bool, beside: Option<(String, bool)> },
+    Add {
+        label: String,
+        if_not_exists: bool,
+        beside: Option<(String, bool)>,
+    },
     /// OWNER TO, which changes nothing.
     Owner,
-    Drop { if_exists: bool },
+    Drop {
+        if_exists: bool,
+    },
 }
 
 impl EnumAction {

@@ -46,7 +46,8 @@ impl Bank {
             let Ok(client) = connect(ports[random.random_range(0..ports.len())]).await else {
                 continue;
             };
-            let code = match tokio::time::timeout(PATIENCE, self.visit(&client, &mut random)).await {
+            let code = match tokio::time::timeout(PATIENCE, self.visit(&client, &mut random)).await
+            {
                 Ok(Ok(())) => continue,
                 Ok(Err(error)) => error.code().map_or("closed", SqlState::code).to_owned(),
                 Err(_) => "no answer".to_owned(),

@@ -72,3 +72,24 @@ fn line_protocol_keeps_defaults_and_not_null() {
     let rows = send("POST /api/v1/sql?db=public", "SELECT host, v, n FROM m ORDER BY time");
     assert!(rows.body.contains("none,1.0,5\nb,3.0,4\n"), "{}", rows.body);
 }
+
+#[tokio::test]
+async fn objects_of_json_fill_an_ordinary_table_with_defaults_digits_documents_and_arrays() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    let objects = r#"{"price": 1234567890123456789.01, "j": {"b": [1], "a": 2}}
+        {"name": null, "a": ["x\"y", null, "\u00e9"]}
+        {"Name": "third"}"#;
+    let files = folder.path().join("files/cnosdb");
+    std::fs::create_dir_all(&files).unwrap();
+    std::fs::write(files.join("rows.json"), objects).unwrap();
+    let client = crate::primary_key::connect(&server).await;
+    let load = "CREATE TABLE t (id serial PRIMARY KEY, name text DEFAULT 'none', price numeric(21, 2), j jsonb, a text[]);
+        COPY INTO t FROM 'rows.json'; SELECT * FROM t ORDER BY id";
+    let expected = [
+        ["1", "none", "1234567890123456789.01", r#"{"a": 2, "b": [1]}"#, ""],
+        ["2", "", "", "", r#"{"x\"y",NULL,é}"#],
+        ["3", "third", "", "", ""],
+    ];
+    assert_eq!(crate::nodes::lines(&client, load).await, expected);
+}

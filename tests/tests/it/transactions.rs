@@ -60,7 +60,11 @@ async fn a_first_message_without_the_catalog_is_warned_that_it_is_not_atomic() {
     let mut psql = std::process::Command::new("psql");
     let url = format!("postgresql://root@127.0.0.1:{}/cnosdb", nodes.port(0));
     let message = "CREATE TEMP TABLE kept AS SELECT 1; SELECT 1 / 0";
-    let output = psql.args(["-X", "-v", "VERBOSITY=verbose", "-c", message, &url]).output().unwrap();
+    let output =
+        psql.args(["-X", "-v", "VERBOSITY=verbose", "-c", message, &url]).output().unwrap();
     let told = String::from_utf8_lossy(&output.stderr);
-    assert!(told.contains("25000: this statement commits by itself") && told.contains("22012"), "{told}");
+    assert!(
+        told.contains("25000: this statement commits by itself") && told.contains("22012"),
+        "{told}"
+    );
 }

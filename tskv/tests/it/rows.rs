@@ -337,7 +337,9 @@ fn a_merge_of_row_files_asks_for_room_unless_it_removes_keys() {
     let schemas = Schemas::new(move |_| seen.lock().clone());
     let mut store = TestVnode::open_with(&SimDisk::default(), 1, schemas).unwrap();
     for round in 1..=3 {
-        store.propose(commit(round.into(), Vec::new(), vec![fence(1), put(key(1, round), "x")])).unwrap();
+        store
+            .propose(commit(round.into(), Vec::new(), vec![fence(1), put(key(1, round), "x")]))
+            .unwrap();
         store.flush().unwrap();
     }
     let vnode = store.vnode();

@@ -204,7 +204,10 @@ impl Source<'_> {
             ("datetime_precision", time.into()),
             ("udt_catalog", (&self.system.name).into()),
             ("udt_schema", own.map_or("pg_catalog", |own| &own.schema_name).into()),
-            ("udt_name", own.map(|own| &own.defined.name).or(found.map(|found| &found.name)).into()),
+            (
+                "udt_name",
+                own.map(|own| &own.defined.name).or(found.map(|found| &found.name)).into(),
+            ),
             ("dtd_identifier", (at + 1).into()),
             ("is_self_referencing", "NO".into()),
             ("is_identity", yes_or_no(column.generation.is_some())),

@@ -32,7 +32,8 @@ pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Rel
         tables.flat_map(|table| &table.foreign_keys).map(|key| key.parent).collect();
     let relation = |one: &Arc<TableSchema>| {
         let (kind, columns, parts) = if let Some(table) = one.ordinary() {
-            let columns = table.columns.iter().map(|column| attribute(database, table, column)).collect();
+            let columns =
+                table.columns.iter().map(|column| attribute(database, table, column)).collect();
             let has_references = parents.contains(&one.id) || !table.foreign_keys.is_empty();
             (RelationKind::Table, columns, Parts { has_references, ..parts(catalog, table) })
         } else {
@@ -90,7 +91,11 @@ fn type_oid(column_type: &ColumnType) -> i32 {
     }
 }
 
-fn attribute(database: &meta::Database, table: &OrdinaryTable, column: &OrdinaryColumn) -> Attribute {
+fn attribute(
+    database: &meta::Database,
+    table: &OrdinaryTable,
+    column: &OrdinaryColumn,
+) -> Attribute {
     let element = match &column.column_type {
         ColumnType::Array(element) => element.as_ref(),
         other => other,
@@ -100,9 +105,9 @@ fn attribute(database: &meta::Database, table: &OrdinaryTable, column: &Ordinary
     Attribute {
         name: column.name.clone(),
         type_oid: match &column.column_type {
- ColumnType::Enum(own) => enum_oid(database.id, own),
- other => type_oid(other),
- },
+            ColumnType::Enum(own) => enum_oid(database.id, own),
+            other => type_oid(other),
+        },
         digits: match element {
             ColumnType::Numeric(Some((precision, scale))) => {
                 Some(((*precision).into(), (*scale).into()))

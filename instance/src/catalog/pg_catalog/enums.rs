@@ -60,7 +60,9 @@ pub(super) fn types(rows: &mut Rows<'_>, enums: &[Enum]) {
 }
 
 pub(super) fn labels(rows: &mut Rows<'_>, enums: &[Enum]) {
-    let all = enums.iter().flat_map(|one| one.defined.labels.iter().zip(1_i32..).map(move |label| (one, label)));
+    let all = enums
+        .iter()
+        .flat_map(|one| one.defined.labels.iter().zip(1_i32..).map(move |label| (one, label)));
     for ((one, (label, place)), oid) in all.zip(FIRST..) {
         rows.add([
             ("oid", oid.into()),

@@ -112,7 +112,9 @@ impl CatalogNames {
             _ => return Ok(None),
         };
         let objects = self.system.objects();
-        if let Some(found) = objects.enums.iter().find(|one| one.schema_name == *schema && one.defined.name == *name) {
+        if let Some(found) =
+            objects.enums.iter().find(|one| one.schema_name == *schema && one.defined.name == *name)
+        {
             return Ok(Some(found.oid));
         }
         let is_typed = |one: &&Relation| one.parts.sequence.is_none();

@@ -27,7 +27,7 @@ pub(crate) const NEXT_VALUE: &str = "{NEXTVAL} ";
 const ORDINARY_OPTION: &str = "fillfactor=100";
 
 /// The system tables that `pg_depend` and `pg_description` refer to.
-pub(super) const PG_CLASS: i32 = 1_259;
+pub(crate) const PG_CLASS: i32 = 1_259;
 const PG_ATTRDEF: i32 = 2_604;
 pub(super) const PG_CONSTRAINT: i32 = 2_606;
 pub(super) const PG_NAMESPACE: i32 = 2_615;

@@ -13,7 +13,11 @@ use instance::catalog::pg_catalog::exported::exported;
 use instance::catalog::pg_catalog::types;
 use session::Session;
 
-pub(super) async fn define(session: &Session, names: &[Vec<String>], action: &EnumAction) -> Result<Output> {
+pub(super) async fn define(
+    session: &Session,
+    names: &[Vec<String>],
+    action: &EnumAction,
+) -> Result<Output> {
     let mut commands = Vec::new();
     for name in names {
         let command = command(session, name, action)?;
@@ -36,12 +40,18 @@ fn command(session: &Session, name: &[String], action: &EnumAction) -> Result<Op
         Ok(None)
     };
     let new = match (action, &old) {
-        (EnumAction::Create { labels, .. }, None) if types::find(exported()?, name).is_none() => Some(labels.clone()),
-        (EnumAction::Create { if_not_exists: true, .. }, _) => return skipped("type", name, "already exists"),
+        (EnumAction::Create { labels, .. }, None) if types::find(exported()?, name).is_none() => {
+            Some(labels.clone())
+        }
+        (EnumAction::Create { if_not_exists: true, .. }, _) => {
+            return skipped("type", name, "already exists");
+        }
         (EnumAction::Create { .. }, _) => {
             return Err(Error::new("42710", format!("type \"{name}\" already exists")));
         }
-        (EnumAction::Drop { if_exists: true }, None) => return skipped("type", name, "does not exist"),
+        (EnumAction::Drop { if_exists: true }, None) => {
+            return skipped("type", name, "does not exist");
+        }
         (_, None) => return Err(Error::new("42704", format!("type \"{name}\" does not exist"))),
         (EnumAction::Owner, _) => return Ok(None),
         (EnumAction::Drop { .. }, _) => check_unused(session, &database, name).map(|()| None)?,
@@ -52,7 +62,8 @@ fn command(session: &Session, name: &[String], action: &EnumAction) -> Result<Op
             let place = |(other, is_after): &(String, bool)| {
                 let message = || format!("\"{other}\" is not an existing enum label");
                 let at = old.iter().position(|one| one == other);
-                at.map(|at| at + usize::from(*is_after)).ok_or_else(|| Error::new("22023", message()))
+                at.map(|at| at + usize::from(*is_after))
+                    .ok_or_else(|| Error::new("22023", message()))
             };
             let mut labels = old.clone();
             labels.insert(beside.as_ref().map_or(Ok(old.len()), place)?, label.clone());
@@ -67,7 +78,10 @@ fn check_unused(session: &Session, database: &Database, name: &str) -> Result<()
         if let Some(column) = table.ordinary().and_then(|table| table.column_of_enum(name)) {
             let message = format!("cannot drop type {name} because other objects depend on it");
             return Err(Error::new("2BP01", message)
-                .detail(format!("column {} of table {} depends on type {name}", column.name, table.name))
+                .detail(format!(
+                    "column {} of table {} depends on type {name}",
+                    column.name, table.name
+                ))
                 .hint("drop the column first, or change its type"));
         }
     }
