@@ -28,8 +28,8 @@ use crate::state::Session;
 use crate::state::transaction::held::{Holder, LOAD_BYTES_MAX, points_bytes, writes};
 use crate::write::defaults::Defaults;
 use crate::write::insert::in_column;
-use instance::catalog::deferred::catalog_conflict;
 use instance::access::Object;
+use instance::catalog::deferred::catalog_conflict;
 use instance::database::Database;
 use instance::database::quotas::Admission;
 use instance::database::running::Running;
@@ -515,7 +515,10 @@ fn store_atomically<'a>(
         if let Some(holder) = &target.intake.holder {
             // COMMIT compares with the table as it is in this catalog; the rows may be made for an older one.
             let (catalog, old) = (database.catalog(), &target.table);
-            if catalog.table_by_id(old.id).is_some_and(|new| new.stricter_than(old).next().is_some()) {
+            if catalog
+                .table_by_id(old.id)
+                .is_some_and(|new| new.stricter_than(old).next().is_some())
+            {
                 return Err(catalog_conflict(format!("table \"{}\" was altered", old.name)));
             }
             changes = holder.add(changes, &catalog, consistency)?;
