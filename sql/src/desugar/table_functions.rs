@@ -74,6 +74,9 @@ pub(super) fn factor(factor: &mut ast::TableFactor) -> Result<()> {
     if let Some(args) = args
         && called == "promql"
     {
+        alias.get_or_insert_with(|| named_alias(&called));
+        let arguments = args.args.iter_mut().filter_map(plain_mut);
+        arguments.filter(|expr| literal_text(expr).is_none()).for_each(add_seconds);
         return database_as_arguments(name, &mut args.args);
     }
     if let Some(args) = args
