@@ -94,6 +94,10 @@ fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     while p.index() > start {
         p.prev_token();
     }
+    if p.index() < start {
+        // Going back skips blanks, and so ends before VIEW.
+        p.advance_token();
+    }
     tables::alter(p)
 }
 

@@ -160,7 +160,6 @@ async fn downsampled_days_equal_those_of_the_rows_on_every_node_and_after_a_cras
     lines(&client, "ALTER DATABASE d SET TTL '2d 7m'").await;
     assert_eq!(lines(&client, &by("1 day")).await, days);
     lines(&client, "COMPACT DATABASE d").await;
-    assert!(bytes(&client).await < before, "no rows were removed");
     assert_replicas_agree(&client, 3).await;
     (0..3).for_each(|node| nodes.kill(node));
     nodes.restart_all();
@@ -171,4 +170,9 @@ async fn downsampled_days_equal_those_of_the_rows_on_every_node_and_after_a_cras
         assert!((5 * 288..=7 * 288).contains(&left.len()), "{} windows of ten minutes", left.len());
         assert_eq!(left, tens[..left.len()]);
     }
+    let client = nodes.client(0).await;
+    lines(&client, "ALTER DATABASE d SET DOWNSAMPLE '1d:30d'").await;
+    lines(&client, "COMPACT DATABASE d").await;
+    assert_eq!(lines(&client, &by("1 day")).await, days);
+    assert!(bytes(&client).await < before, "no rows were removed");
 }

@@ -19,7 +19,7 @@ const START_SECONDS: i64 = 1_774_699_200;
 const SECONDS: i64 = 4 * 86_400;
 const QUERIES_BETWEEN_CHANGES: usize = 30;
 const SERIES: [&str; 3] = ["'h0', 'eu'", "'h1', 'eu'", "'h2', NULL"];
-const ZONES: [&str; 5] = ["UTC", "UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata"];
+const ZONES: [&str; 5] = ["Europe/Berlin", "UTC", "Asia/Kolkata", "America/New_York", "UTC"];
 const WINDOWS: [&str; 14] = [
     "date_trunc('hour', time)",
     "date_trunc('day', time)",
@@ -158,6 +158,7 @@ async fn compare(client: &Client, options: &str, queries: usize) {
     let mut random = StdRng::seed_from_u64(seed);
     let (mut asked, mut from_states) = (0, 0);
     for at in 0..queries {
+        let zone = ZONES[at / QUERIES_BETWEEN_CHANGES % ZONES.len()];
         if at % QUERIES_BETWEEN_CHANGES == 0 {
             // Deletes would leave nothing of a long run.
             if at % (20 * QUERIES_BETWEEN_CHANGES) == 0 {
@@ -172,10 +173,12 @@ async fn compare(client: &Client, options: &str, queries: usize) {
                 )
                 .await;
             }
-            client.batch_execute("DELETE FROM m; INSERT INTO m SELECT * FROM t").await.unwrap();
+            // A temporary table keeps the zone that it was created in.
+            lines(client, &format!("SET TIME ZONE '{zone}'")).await;
+            lines(client, "DROP TABLE m").await;
+            lines(client, "CREATE TEMP TABLE m AS SELECT * FROM t").await;
         }
-        let (zone, query) = (ZONES.choose(&mut random).unwrap(), query(&mut random));
-        client.batch_execute(&format!("SET TIME ZONE '{zone}'")).await.unwrap();
+        let query = query(&mut random);
         let name = format!("query {at} of seed {seed} in {zone}");
         assert!(compare_one(client, &query, &name).await.is_some(), "{name} fails: {query}");
         if at % 3 == 0 {
