@@ -5,6 +5,7 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, TableFactor, VisitorMut};
@@ -163,12 +164,10 @@ impl<'a> Change<'a> {
             let keys = table.row_keys(&old.ids);
             ctx.lock(&keys).await?;
             let kept = self.assignments.is_some().then_some(&new);
-            ctx.lock_references(table, Some(&old.rows), kept).await?;
-            let mut writer = Writer::open(ctx, table.schema.database).await?;
-            writer.enter(table).await?;
-            let values = writer.access.get(&keys).await?;
-            if values.iter().zip(&stored).any(|(now, seen)| now.as_ref() != Some(&seen.value)) {
-                return Err(stale());
+            let mut writer = unchanged(ctx, table, (&keys, &stored)).await?;
+            // Only now: a statement that started again with these locks could wait for a row whose holder wants them.
+            if ctx.lock_references(table, Some(&old.rows), kept).await? {
+                writer = unchanged(ctx, table, (&keys, &stored)).await?;
             }
             writer.replace(table, &old, kept).await?;
             writer.finish().await?;
@@ -221,6 +220,21 @@ impl<'a> Change<'a> {
         }
         names
     }
+}
+
+/// Takes a snapshot in which the rows of these keys are still as a query saw them.
+async fn unchanged<'a>(
+    ctx: &'a Context<'a>,
+    table: &Table<'_>,
+    (keys, seen): (&[Bytes], &[StoredRow]),
+) -> Result<Writer<'a>> {
+    let mut writer = Writer::open(ctx, table.schema.database).await?;
+    writer.enter(table).await?;
+    let values = writer.access.get(keys).await?;
+    if values.iter().zip(seen).any(|(now, seen)| now.as_ref() != Some(&seen.value)) {
+        return Err(stale());
+    }
+    Ok(writer)
 }
 
 /// Shortens `database.table.column`: the query reads the changed table under an alias.

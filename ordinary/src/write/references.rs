@@ -73,14 +73,15 @@ impl Reference {
 impl Context<'_> {
     /// Locks the keys that a change of rows takes from parents, and shares those that it gives to children. So a parent's
     /// delete and a new child wait for each other. Deferred foreign keys lock nothing, as in PostgreSQL before COMMIT.
+    /// Returns whether there were any.
     pub(super) async fn lock_references(
         &self,
         table: &Table<'_>,
         old: Option<&RecordBatch>,
         new: Option<&RecordBatch>,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         if old.or(new).is_none_or(|rows| rows.num_rows() > LOCKED_KEYS_MAX) {
-            return Ok(());
+            return Ok(false);
         }
         // The locks of the keys that some columns have in `rows` and not in `others`.
         let names = |key: &ForeignKey, columns: &[ColumnId], rows, others: Option<&RecordBatch>| {
@@ -107,12 +108,13 @@ impl Context<'_> {
                 referred.extend(names(key, &key.columns, new, old)?);
             }
         }
+        let has_any = !(removed.is_empty() && referred.is_empty());
         for (mode, mut names) in [(LockMode::Exclusive, removed), (LockMode::Shared, referred)] {
             names.sort_unstable();
             names.dedup();
             self.lock_in(mode, &names).await?;
         }
-        Ok(())
+        Ok(has_any)
     }
 }
 
