@@ -4,6 +4,7 @@
     stores.py use URL PORT         copies rows out and back through the server at URL, an address of PostgreSQL
 """
 
+import pathlib
 import sys
 import threading
 
@@ -69,6 +70,15 @@ def use(url, port):
             assert db.execute(f"COPY INTO back FROM '{target}' {connection} FILE_FORMAT = (type = '{form}')").rowcount == ROWS
             sums = "SELECT count(*), count(s), sum(n), max(v), min(s), count(DISTINCT k) FROM "
             assert db.execute(sums + "m").fetchall() == db.execute(sums + "back").fetchall(), form
+        # The folder of an InfluxDB; its WAL and its policies lie beside the location.
+        fixture = pathlib.Path(__file__).resolve().parents[2] / "intake/tests/data/influxdb"
+        for path in filter(pathlib.Path.is_file, fixture.rglob("*")):
+            s3.put_object(Bucket="bucket", Key=f"influxdb/{path.relative_to(fixture)}", Body=path.read_bytes())
+        db.execute(f"COPY INTO DATABASE moved FROM 's3://bucket/influxdb/data/telegraf/autogen' {connection}")
+        lines = "FILE_FORMAT = (type = 'LINE_PROTOCOL')"
+        db.execute(f"COPY INTO 's3://bucket/moved.lp.gz' FROM DATABASE moved {connection} {lines}")
+        db.execute(f"COPY INTO DATABASE again FROM 's3://bucket/moved.lp.gz' {connection}")
+        assert db.execute("SELECT count(usage), count(ticks), (SELECT v FROM again.reborn) FROM again.cpu").fetchall() == [(1244, 2350, "text")]
         # A statement that fails after it has sent rows leaves nothing.
         failing = "SELECT 1000 / (value - 1400000) AS x, repeat('x', 100) || value AS y FROM generate_series(1, 2000000) AS g(value)"
         try:

@@ -31,7 +31,7 @@ pub(super) async fn outcome_of(database: &Arc<Database>, run: &Run) -> Outcome {
     let Err(error) = caught(supervised(database, run)).await else { return Outcome::Done };
     let message = format!("{}: {}", error.sqlstate, error.message);
     // Nodes, stores and room on disks come back; a limit that a run exceeds does not pass.
-    let may_pass = ["08", "40", "55P03", "57P03", "53100", "58030"];
+    let may_pass = ["08", "40", "55P03", "57P03", "53000", "53100", "58030"];
     match may_pass.iter().any(|class| error.sqlstate.starts_with(class)) {
         true => Outcome::Interrupted(message),
         false => Outcome::Failed(message),

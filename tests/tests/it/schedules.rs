@@ -100,7 +100,9 @@ async fn no_run_is_lost_while_each_of_three_nodes_is_killed() {
         nodes.kill(node);
         set_ahead(&nodes, 3, runs);
         wait_for(&client, &format!("SELECT count(*) >= {runs} FROM d.tick"), "t").await;
-        nodes.restart(node);
+        if node < 2 {
+            nodes.restart(node);
+        }
     }
     let has_no_gap = "SELECT (max(value) - min(value)) / 60 + 1 = count(*), \
         bool_and(value = extract(epoch FROM time)) FROM d.tick";
