@@ -33,7 +33,9 @@ impl AnalyzerRule for EnumOrders {
             match &mut plan {
                 LogicalPlan::Sort(sort) => rank_keys(&mut sort.expr, &schema),
                 LogicalPlan::Distinct(Distinct::On(on)) => {
-                    on.sort_expr.iter_mut().for_each(|keys| rank_keys(keys, &schema))
+                    // The order must begin with these expressions.
+                    on.on_expr.iter_mut().for_each(|key| rank(key, &schema));
+                    on.sort_expr.iter_mut().for_each(|keys| rank_keys(keys, &schema));
                 }
                 _ => {}
             }
@@ -67,12 +69,14 @@ fn first_enum<'a>(all: impl IntoIterator<Item = &'a Expr>, schema: &DFSchema) ->
     all.into_iter().find_map(|expr| enum_of(expr, schema))
 }
 
-fn rank_keys(keys: &mut [SortExpr], schema: &DFSchema) {
-    for key in keys {
-        if let Some(own) = enum_of(&key.expr, schema) {
-            key.expr = call(Gives::Rank, std::mem::take(&mut key.expr), &own);
-        }
+fn rank(expr: &mut Expr, schema: &DFSchema) {
+    if let Some(own) = enum_of(expr, schema) {
+        *expr = call(Gives::Rank, std::mem::take(expr), &own);
     }
+}
+
+fn rank_keys(keys: &mut [SortExpr], schema: &DFSchema) {
+    keys.iter_mut().for_each(|key| rank(&mut key.expr, schema));
 }
 
 fn rewrite(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
