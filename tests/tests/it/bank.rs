@@ -19,8 +19,6 @@ const ACCOUNTS: usize = 100;
 const CLIENTS: u64 = 8;
 /// Commits between two faults.
 const COMMITS: usize = 6;
-/// A client leaves a node that takes longer, as one that is cut off does.
-const PATIENCE: Duration = Duration::from_secs(5);
 /// Both are 0: money is conserved, and the ledger has the transfers that the accounts have counted.
 const AUDIT: &str = "SELECT CAST(sum(balance) AS BIGINT), \
     CAST(sum(debits) - (SELECT count(*) FROM c.ledger) AS BIGINT) FROM c.accounts";
@@ -29,6 +27,8 @@ const AUDIT: &str = "SELECT CAST(sum(balance) AS BIGINT), \
 struct Bank {
     is_ordinary: bool,
     ports: Mutex<Vec<u16>>,
+    /// The port of a node that is cut off. Most clients avoid it; the others wait there.
+    cut_off: Mutex<Option<u16>>,
     next: AtomicUsize,
     /// Whether a transfer committed, if its client was told.
     told: Mutex<BTreeMap<usize, bool>>,
@@ -42,17 +42,15 @@ impl Bank {
     async fn run(self: Arc<Self>, seed: u64) {
         let mut random = StdRng::seed_from_u64(seed);
         while !self.is_over.load(Ordering::SeqCst) {
-            let ports = self.ports.lock().clone();
+            let mut ports = self.ports.lock().clone();
+            ports.retain(|port| seed < 2 || Some(*port) != *self.cut_off.lock());
             let Ok(client) = connect(ports[random.random_range(0..ports.len())]).await else {
                 continue;
             };
-            let code = match tokio::time::timeout(PATIENCE, self.visit(&client, &mut random)).await
-            {
-                Ok(Ok(())) => continue,
-                Ok(Err(error)) => error.code().map_or("closed", SqlState::code).to_owned(),
-                Err(_) => "no answer".to_owned(),
-            };
-            *self.errors.lock().entry(code).or_default() += 1;
+            if let Err(error) = self.visit(&client, &mut random).await {
+                let code = error.code().map_or("closed", SqlState::code);
+                *self.errors.lock().entry(code.to_owned()).or_default() += 1;
+            }
         }
     }
 
@@ -124,9 +122,11 @@ async fn run_bank(tables: &str, is_ordinary: bool) {
     for kill in 0..kills {
         if is_ordinary {
             let leader = crate::cluster::leader(&nodes, kill % 3).await.unwrap_or(0);
+            *bank.cut_off.lock() = Some(nodes.port(leader));
             nodes.cut_off(leader);
             bank.wait_for_commits(&nodes).await;
             nodes.reconnect(leader);
+            *bank.cut_off.lock() = None;
             bank.wait_for_commits(&nodes).await;
         }
         nodes.kill(kill % 3);
