@@ -145,7 +145,7 @@ fn read_segment(
             found.is_closed = header.len == 0;
             found.next_batch = Some(header.number + 1);
         }
-        if found.bad.is_none() && bytes.iter().skip(offset as usize).any(|byte| *byte != 0) {
+        if found.bad.is_none() && !are_zeros(bytes.get(offset as usize..).unwrap_or_default()) {
             let reason = "unreadable batch header".to_owned();
             found.bad = Some((Place { segment, offset }, reason));
         }
@@ -158,6 +158,12 @@ fn read_segment(
         }
         None => Ok(()),
     }
+}
+
+/// Compares block by block: the unused part of a segment can be 64 MiB.
+fn are_zeros(bytes: &[u8]) -> bool {
+    const ZEROS: [u8; 4_096] = [0; 4_096];
+    bytes.chunks(ZEROS.len()).all(|block| block == &ZEROS[..block.len()])
 }
 
 fn whole_header(bytes: &[u8], at: Place, found: &Found) -> Option<BatchHeader> {
