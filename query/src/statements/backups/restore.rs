@@ -32,14 +32,8 @@ pub(super) async fn restore(
     what: &Restored,
     name: Option<&str>,
 ) -> Result<Output> {
-    let need = match what {
-        Restored::All => Need::Administer,
-        Restored::Database(..) => Need::Govern,
-        Restored::Table(_, new) => {
-            Need::Define(Object::database(session.user_database(&session.split_table(new)?.0)?.id))
-        }
-    };
-    session.check(need)?;
+    // Definitions and files are taken as they are, and whoever can write to a store can make up a backup.
+    session.check(Need::Administer)?;
     let source =
         Source { session, store: open(session, statement).await?, job: begin(session)?, name };
     let (backup, mut staged) = match what {
@@ -48,7 +42,7 @@ pub(super) async fn restore(
         Restored::Table(old, new) => Box::pin(source.table(old, new)).await,
     }?;
     // Hours may have passed.
-    session.check(need)?;
+    session.check(Need::Administer)?;
     if let Some(running) = session.running_now().upgrade() {
         running.begin_to_apply()?;
     }
