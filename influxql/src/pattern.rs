@@ -9,6 +9,8 @@ use crate::error::{Result, invalid};
 
 /// The size of one compiled regular expression.
 const COMPILED_BYTES_MAX: usize = 2 << 20;
+/// The Unicode classes of one expression. Each takes kilobytes before the size is checked.
+const CLASSES_MAX: usize = 100;
 /// The characters that have a meaning outside of a class.
 const SPECIAL: &str = r"\.+*?()|[]{}^$";
 
@@ -19,6 +21,9 @@ pub struct Pattern(Arc<(String, Regex)>);
 impl Pattern {
     /// Compiles the text between the slashes.
     pub fn new(text: &str) -> Result<Self> {
+        if text.matches(r"\p").chain(text.matches(r"\P")).count() > CLASSES_MAX {
+            return invalid("error parsing regexp: expression too large");
+        }
         match RegexBuilder::new(&translate(text)).size_limit(COMPILED_BYTES_MAX).build() {
             Ok(regex) => Ok(Self(Arc::new((text.to_owned(), regex)))),
             Err(error) => invalid(format!("error parsing regexp: {}", describe(&error, text))),

@@ -100,6 +100,11 @@ fn alternatives(pattern: &str) -> Option<Vec<String>> {
 
 /// Compiles a pattern that must match a whole value. A dot matches line breaks too.
 pub(crate) fn anchored(pattern: &str) -> Result<Regex, String> {
+    /// Each Unicode class takes kilobytes before the size is checked.
+    const CLASSES_MAX: usize = 100;
+    if pattern.matches(r"\p").chain(pattern.matches(r"\P")).count() > CLASSES_MAX {
+        return Err("error parsing regexp: expression too large".to_owned());
+    }
     let translated = translated(pattern);
     let compile = |text: &str| {
         RegexBuilder::new(text).size_limit(REGEX_BYTES_MAX).build().map_err(|error| {

@@ -29,6 +29,7 @@ struct Parser<'a> {
     nesting: usize,
     selectors: usize,
     matchers: usize,
+    regexes: usize,
     duration_operands: usize,
 }
 
@@ -45,7 +46,8 @@ pub(crate) fn parse(text: &str) -> Result<Expr> {
         let message = "unknown position: parse error: no expression found in input";
         return Err(Error::Invalid(message.to_owned()));
     }
-    let mut parser = Parser { cursor, nesting: 0, selectors: 0, matchers: 0, duration_operands: 0 };
+    let mut parser =
+        Parser { cursor, nesting: 0, selectors: 0, matchers: 0, regexes: 0, duration_operands: 0 };
     let expr = parser.expression(0)?;
     if parser.cursor.rest().is_empty() { Ok(expr) } else { Err(parser.cursor.unexpected("")) }
 }

@@ -97,8 +97,14 @@ async fn texts(call: &Call, label: Option<&str>, url: Option<&str>) -> Answered 
 fn listed(parameters: &Parameters) -> Result<Listed, Failure> {
     /// Each selector is matched against all tables.
     const SELECTORS_MAX: usize = 100;
+    /// Of all selectors together.
+    const REGEXES_MAX: usize = 256;
     if parameters.all("match[]").count() > SELECTORS_MAX {
         return Err(invalid("match[]", format!("there are more than {SELECTORS_MAX} selectors")));
+    }
+    if parameters.all("match[]").flat_map(|one| one.matches('~')).count() > REGEXES_MAX {
+        let message = format!("there are more than {REGEXES_MAX} regular expressions");
+        return Err(invalid("match[]", message));
     }
     let selectors: Result<Vec<_>, _> =
         parameters.all("match[]").map(promql::parse_selector).collect();

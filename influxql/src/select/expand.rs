@@ -13,6 +13,8 @@ use crate::statement::Field;
 
 /// The number of fields of a statement and its subqueries once its wildcards are expanded.
 const FIELDS_MAX: usize = 10_000;
+/// The text of a field that a wildcard or pattern makes many of.
+const REPEATED_BYTES_MAX: usize = 16 << 10;
 
 /// The names that the sources of a query have.
 #[derive(Default)]
@@ -36,8 +38,15 @@ pub(super) fn expand(query: &mut Query<'_>, tables: &[Table], count: &mut usize)
         });
     }
     let columns = names.columns(&query.dimensions);
+    let longest_name = columns.iter().map(|column| column.name.len()).max().unwrap_or(0);
     let mut fields = Vec::new();
     for field in std::mem::take(&mut query.fields) {
+        let repeats = field.expr.contains(|one| matches!(one, Expr::Wildcard(_) | Expr::Regex(_)));
+        let own_bytes = || field.alias.len() + field.expr.to_string().len();
+        if repeats && longest_name + own_bytes() > REPEATED_BYTES_MAX {
+            let message = format!("a wildcard repeats more than {REPEATED_BYTES_MAX} bytes");
+            return Err(Error::Limit(message));
+        }
         fields.extend(expand_field(field, &columns)?);
         if *count + fields.len() > FIELDS_MAX {
             return Err(Error::Limit(format!("query selects more than {FIELDS_MAX} fields")));

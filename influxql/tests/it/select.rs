@@ -104,6 +104,7 @@ fn plans_that_would_be_huge_are_refused() {
     for text in [
         format!("SELECT v FROM m{}", ", m".repeat(1_000)),
         format!("SELECT *{} FROM m", ", *".repeat(2_000)),
+        format!("SELECT max(*) AS {} FROM m", "a".repeat(20_000)),
         format!("SELECT {} FROM m WHERE v = 0{}", sums.join(", "), " OR v = 1".repeat(1_000)),
     ] {
         assert!(matches!(run(POINTS, &text, Meter::new(|_| Ok(()))), Err(Error::Limit(_))));
@@ -184,4 +185,10 @@ fn extreme_times_and_arguments_do_not_overflow() {
             }
         }
     }
+}
+
+#[test]
+fn a_pattern_with_too_many_unicode_classes_is_refused() {
+    let pattern = |classes: usize| influxql::Pattern::new(&format!("[{}]", r"\pL".repeat(classes)));
+    assert!(pattern(100).is_ok() && pattern(101).is_err());
 }

@@ -2,7 +2,7 @@
 
 use crate::error::Result;
 use crate::labels::{NAME, quoted};
-use crate::matcher::Matcher;
+use crate::matcher::{Matcher, Test};
 use crate::parse::Parser;
 use crate::steps::TIME_MS_MAX;
 use crate::syntax::{At, Expr, Node, Selector, Shift, Subquery};
@@ -10,6 +10,8 @@ use crate::syntax::{At, Expr, Node, Selector, Shift, Subquery};
 /// The most selectors and the most matchers of a query.
 const SELECTORS_MAX: usize = 1_000;
 const MATCHERS_MAX: usize = 5_000;
+/// Compiled regular expressions of a query: each may take megabytes.
+const REGEXES_MAX: usize = 256;
 
 impl Parser<'_> {
     /// Parses the matchers in braces, if any, after an optional name.
@@ -65,6 +67,11 @@ impl Parser<'_> {
             true => Matcher::regex(&name, &value).map_err(|why| self.cursor.error(start, why))?,
             false => Matcher::equal(&name, &value),
         };
+        self.regexes += usize::from(matches!(matcher.test, Test::Matches(_)));
+        if self.regexes > REGEXES_MAX {
+            let message = format!("the query has more than {REGEXES_MAX} regular expressions");
+            return Err(self.cursor.error(start, message));
+        }
         Ok(Matcher { is_negated: operator.starts_with('!'), ..matcher })
     }
 

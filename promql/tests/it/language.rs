@@ -186,3 +186,11 @@ fn limit_ratio_and_limitk_take_their_share() {
         [7, 100, 0]
     );
 }
+
+#[test]
+fn regular_expressions_are_limited_in_number_and_in_unicode_classes() {
+    let many = |count: usize| promql::format(&format!("m{{{}}}", "a=~'x.',".repeat(count)));
+    assert!(many(256).is_ok() && many(257).is_err());
+    let large = |count: usize| promql::format(&format!("m{{a=~`[{}]`}}", r"\pL".repeat(count)));
+    assert!(large(100).is_ok() && large(101).is_err());
+}

@@ -7,7 +7,7 @@
 //! | `12.50::numeric(9, 2)`        | `'12.50'::numeric(9, 2)`: by way of no double |
 //! | `1e-3::numeric`               | `'0.001'::numeric(4, 3)`                      |
 //! | `x::varchar(2)`, `x::char(2)` | `left(x::text, 2)`                            |
-//! | `'…'::uuid`                   | the text, once it is known to be one          |
+//! | `x::uuid`                     | the text in the spelling that is stored       |
 //! | `x::json`, `x::jsonb`         | x, once it is known to be JSON                |
 //! | `x::regclass`, `x::oid` …     | a call: its result is no plain number         |
 
@@ -70,7 +70,13 @@ pub(super) fn cast(expr: &mut Expr) -> Result<()> {
                     **inner = crate::desugar::text(&uuid(text)?);
                     Ok(())
                 }
-                None => Ok(()),
+                // NULL, or a parameter that takes its type from this cast.
+                None if matches!(**inner, Expr::Value(_)) => Ok(()),
+                None => {
+                    let whole = cast_to(inner.as_ref().clone(), DataType::Text);
+                    **inner = function("__uuid", vec![whole]);
+                    Ok(())
+                }
             };
         }
         DataType::Numeric(digits) | DataType::Decimal(digits) | DataType::Dec(digits) => {

@@ -2,7 +2,7 @@
 
 use backup::{Backup, Job, NewTable, Restore, Scope, Store};
 use datafusion::sql::sqlparser::ast;
-use instance::access::{Need, Object};
+use instance::access::Need;
 use instance::catalog::descriptions::time_text;
 use meta::View;
 use session::Session;

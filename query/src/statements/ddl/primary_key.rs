@@ -10,7 +10,7 @@ use datafusion::arrow::datatypes::Int64Type;
 use futures::{StreamExt, TryStreamExt};
 use meta::{AlterTable, Command, MetaClient, NewColumn};
 use model::time::Span;
-use model::{Codec, Column, ColumnKind, TableSchema, ValueType};
+use model::{Codec, Column, ColumnKind, TableSchema, TimeRange, ValueType};
 use sql::parser::parse_one;
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -32,6 +32,21 @@ struct Unfinished {
     copy: Option<Arc<TableSchema>>,
 }
 
+/// Returns whether a table may have more than a copy of its rows would: window sets, or times past the TTL that are
+/// downsampled or wait for it.
+pub(super) fn outlives_rows(session: &Session, table: &TableSchema) -> bool {
+    let (catalog, now) = (session.catalog(), session.database().cluster().old_by_ns());
+    let ttl = catalog.database_by_id(table.database).map(|database| database.options.ttl);
+    let has_expired = |ttl: i64| {
+        let expired = TimeRange { max: now.saturating_sub(ttl), ..TimeRange::ALL };
+        !catalog.buckets(table.database, expired).is_empty()
+    };
+    catalog.has_thin_buckets(table.database)
+        || catalog.views_with_sets(table.id).next().is_some()
+        || (!catalog.retained(table.database).is_empty()
+            && matches!(ttl, Some(Span::Ns(ttl)) if has_expired(ttl)))
+}
+
 pub(super) async fn add_primary_key(
     session: &Arc<Session>,
     (database, table): (Arc<meta::Database>, &TableSchema),
@@ -44,8 +59,7 @@ pub(super) async fn add_primary_key(
         return Err(Error::unsupported("ADD PRIMARY KEY while some nodes run an older version")
             .hint("upgrade all nodes"));
     }
-    let catalog = session.catalog();
-    if catalog.has_thin_buckets(database.id) || catalog.views_with_sets(table.id).next().is_some() {
+    if outlives_rows(session, table) {
         // The table is made anew of its rows.
         return Err(Error::unsupported(
             "ADD PRIMARY KEY to a table with downsampled times or a materialized view",

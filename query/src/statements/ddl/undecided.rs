@@ -18,7 +18,7 @@ use sql::statement::ordinary::TableAction;
 use values::error::{Error, Result};
 use values::quoting::{self, dotted};
 
-use super::primary_key::swap;
+use super::primary_key::{outlives_rows, swap};
 use crate::statements::ddl::ordinary::apply_ddl;
 use crate::statements::ddl::ordinary::apply_step;
 use crate::statements::ddl::ordinary::in_transaction;
@@ -98,7 +98,17 @@ pub(super) async fn decide(
     if count_checked(session, table, &any).await? > 0 {
         return Ok(false);
     }
+    check_only_rows(session, table)?;
     apply_step(session, step, &[]).await.map(|()| true)
+}
+
+/// Refuses to make a table ordinary that would lose downsampled times.
+fn check_only_rows(session: &Session, table: &TableSchema) -> Result<()> {
+    if !undecided::lacks_time(table) && outlives_rows(session, table) {
+        let what = "making a table ordinary that may have downsampled times or a materialized view";
+        return Err(Error::unsupported(what).hint("create it with USING heap"));
+    }
+    Ok(())
 }
 
 /// Counts the rows of a query of a series table. COMMIT fails if they are others by then.
@@ -123,6 +133,7 @@ async fn decide_with_rows(
     table: &TableSchema,
 ) -> Result<()> {
     session.check(Need::Define(Object::database(table.database)))?;
+    check_only_rows(session, table)?;
     let mut step = undecided::decision(table).ok_or_else(|| Error::internal("it is decided"))?;
     let copy = step.new.as_mut().ok_or_else(|| Error::internal("a table was planned"))?;
     (copy.id, copy.version) = (reserve_ids(session, 1).await?, 1);
