@@ -144,7 +144,7 @@ mod tests {
     fn help_is_found_by_first_words() {
         assert!(STATEMENTS.is_sorted_by_key(|(name, _)| *name));
         assert!(of("create tab").starts_with("CREATE TABLE"));
-        assert_eq!(of("copy").lines().count(), 3);
+        assert_eq!(of("copy").lines().count(), 4);
         assert!(of("delete from x").starts_with("DELETE"));
         assert!(of("").contains("TRUNCATE"));
         assert!(of("nothing").starts_with("no statement"));

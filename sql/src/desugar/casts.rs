@@ -64,21 +64,7 @@ pub(super) fn cast(expr: &mut Expr) -> Result<()> {
             let whole = cast_to(inner.as_ref().clone(), DataType::Text);
             function("left", vec![whole, crate::desugar::number(*length)])
         }
-        DataType::Uuid => {
-            return match literal_text(inner) {
-                Some(text) => {
-                    **inner = crate::desugar::text(&uuid(text)?);
-                    Ok(())
-                }
-                // NULL, or a parameter that takes its type from this cast.
-                None if matches!(**inner, Expr::Value(_)) => Ok(()),
-                None => {
-                    let whole = cast_to(inner.as_ref().clone(), DataType::Text);
-                    **inner = function("__uuid", vec![whole]);
-                    Ok(())
-                }
-            };
-        }
+        DataType::Uuid => return spell_as_uuid(inner),
         DataType::Numeric(digits) | DataType::Decimal(digits) | DataType::Dec(digits) => {
             exact(inner)?;
             if let (ast::ExactNumberInfo::None, Some((all, behind))) = (&*digits, digits_of(inner))
@@ -98,6 +84,16 @@ pub(super) fn cast(expr: &mut Expr) -> Result<()> {
         _ => return Ok(()),
     };
     *expr = rewritten;
+    Ok(())
+}
+
+fn spell_as_uuid(value: &mut Expr) -> Result<()> {
+    *value = match literal_text(value) {
+        Some(written) => text(&uuid(written)?),
+        // NULL, or a parameter that takes its type from the cast.
+        None if matches!(value, Expr::Value(_)) => return Ok(()),
+        None => function("__uuid", vec![cast_to(value.clone(), DataType::Text)]),
+    };
     Ok(())
 }
 
