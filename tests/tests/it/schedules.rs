@@ -94,17 +94,19 @@ async fn no_run_is_lost_while_each_of_three_nodes_is_killed() {
     let client = nodes.client(0).await;
     lines(&client, "CREATE DATABASE d WITH REPLICA 3").await;
     lines(&client, "CREATE RULE d.tick EVERY '1m' AS PROMQL 'time()'").await;
-    for node in 0..3 {
+    // The first node goes last, and after a first run: the others get their votes a moment after they join.
+    set_ahead(&nodes, 3, 1);
+    wait_for(&client, "SELECT count(*) >= 1 FROM d.tick", "t").await;
+    for (node, runs) in [(1, 5), (2, 10), (0, 15)] {
         let client = nodes.client((node + 1) % 3).await;
-        let runs = 5 * (node as u64 + 1);
         nodes.kill(node);
         set_ahead(&nodes, 3, runs);
         wait_for(&client, &format!("SELECT count(*) >= {runs} FROM d.tick"), "t").await;
-        if node < 2 {
+        if node > 0 {
             nodes.restart(node);
         }
     }
     let has_no_gap = "SELECT (max(value) - min(value)) / 60 + 1 = count(*), \
         bool_and(value = extract(epoch FROM time)) FROM d.tick";
-    assert_eq!(lines(&nodes.client(0).await, has_no_gap).await, [["t", "t"]]);
+    assert_eq!(lines(&nodes.client(1).await, has_no_gap).await, [["t", "t"]]);
 }
