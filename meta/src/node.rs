@@ -34,6 +34,10 @@ const ROUND: Duration = Duration::from_millis(500);
 const LOG_ENTRIES: u64 = 1_000;
 /// How long a new member may take to have the catalog.
 const JOIN_PATIENCE: Duration = Duration::from_secs(60);
+/// How long a new member waits for its vote before it serves clients without one.
+const VOTE_PATIENCE: Duration = Duration::from_secs(10);
+/// How long the leader waits for a new member's log before it leaves the promotion to a later round.
+const CATCH_UP_PATIENCE: Duration = Duration::from_millis(400);
 /// A pause before another member is asked.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -120,7 +124,8 @@ impl MetaNode {
         self.client.clone()
     }
 
-    /// Waits until this node's catalog knows the node itself, and somebody leads.
+    /// Waits until this node's catalog knows the node itself, and the node has its vote if it is to have one.
+    /// So three nodes that are ready survive the loss of any one.
     ///
     /// # Errors
     /// `Unavailable` where that takes longer than a minute.
@@ -128,12 +133,17 @@ impl MetaNode {
         Box::pin(async move {
             let mut catalog = self.client.watch();
             let known = catalog.wait_for(|catalog| catalog.node(node).is_some());
-            match tokio::time::timeout(JOIN_PATIENCE, known).await {
-                Ok(Ok(_)) => Ok(()),
-                Ok(Err(_)) | Err(_) => {
-                    Err(Error::Unavailable("no meta member sent the catalog in time".to_owned()))
-                }
+            let known = tokio::time::timeout(JOIN_PATIENCE, known).map(|known| {
+                known.ok()?.ok().map(|catalog| keepers(&catalog).contains(&node.0))
+            });
+            let late = || Error::Unavailable("no meta member sent the catalog in time".to_owned());
+            let is_keeper = known.await.ok_or_else(late)?;
+            if let Some(group) = self.group.as_ref().filter(|_| is_keeper)
+                && let Err(error) = group.wait_for_vote(VOTE_PATIENCE).await
+            {
+                tracing::warn!(%error, "this node has no vote in the catalog's group yet");
             }
+            Ok(())
         })
     }
 
@@ -228,9 +238,14 @@ async fn keep_members(group: Arc<Group>, catalog: watch::Receiver<Arc<Catalog>>)
     }
 }
 
+/// Returns the nodes that are to vote.
+fn keepers(catalog: &Catalog) -> BTreeSet<u64> {
+    let able = catalog.nodes().filter(|node| node.roles.meta);
+    able.take(MEMBERS_MAX).map(|node| node.id.0).collect()
+}
+
 async fn change_members(group: &Group, catalog: &Catalog) -> replication::Result<()> {
-    let keepers = catalog.nodes().filter(|node| node.roles.meta).map(|node| node.id);
-    let wanted: BTreeSet<u64> = keepers.take(MEMBERS_MAX).map(|node| node.0).collect();
+    let wanted = keepers(catalog);
     let status = group.status();
     if wanted.is_empty() {
         return Ok(());
@@ -239,8 +254,12 @@ async fn change_members(group: &Group, catalog: &Catalog) -> replication::Result
         if status.members.iter().all(|one| one.member != *node) {
             tracing::info!(node, "a node begins to keep the catalog");
             group.add_learner(*node, NodeId(*node)).await?;
+            if let Err(error) = group.wait_for_member(*node, CATCH_UP_PATIENCE).await {
+                tracing::debug!(node, %error, "the node gets its vote later");
+            }
         }
     }
+    let status = group.status();
     let last = status.last_index.unwrap_or(0);
     let fit = status.members.iter().filter(|one| {
         let caught_up = one.matched.is_some_and(|matched| matched + 8 >= last);

@@ -235,6 +235,21 @@ impl Group {
         })
     }
 
+    /// Waits until this member votes, and no majority of the members before it is needed.
+    ///
+    /// # Errors
+    /// `NotReady` where it does not in time.
+    pub fn wait_for_vote(&self, patience: Duration) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let member = self.member;
+            let votes = move |metrics: &Metrics| {
+                let voters = metrics.membership_config.membership().get_joint_config();
+                matches!(voters.as_slice(), [voters] if voters.contains(&member))
+            };
+            self.wait(votes, patience).await.map(|_| ())
+        })
+    }
+
     /// Hands the lead over to another voter. Proposals and reads wait meanwhile, once the target holds nearly all
     /// of the log.
     ///

@@ -68,6 +68,13 @@ async fn killed_nodes_lose_and_double_nothing_and_replicas_agree_afterwards() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn three_nodes_survive_the_loss_of_one_as_soon_as_all_are_ready() {
+    let mut nodes = Nodes::start(3);
+    nodes.kill(1);
+    lines(&nodes.client(2).await, "CREATE DATABASE d").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lost_nodes_vnodes_are_made_anew_on_another_and_a_wiped_node_joins_as_a_new_one() {
     let mut nodes = Nodes::start(4);
     let writers = ClusterWriters::start(&nodes, "REPLICA 3 SHARD 2").await;

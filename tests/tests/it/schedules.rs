@@ -89,23 +89,17 @@ async fn a_rule_runs_with_the_rights_that_its_owner_has_now() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "fails at times: no run comes within a minute, and the cause is not known"]
 async fn no_run_is_lost_while_each_of_three_nodes_is_killed() {
     let mut nodes = Nodes::start_preloaded(3, CLOCK);
     let client = nodes.client(0).await;
     lines(&client, "CREATE DATABASE d WITH REPLICA 3").await;
     lines(&client, "CREATE RULE d.tick EVERY '1m' AS PROMQL 'time()'").await;
-    // The first node goes last, and after a first run: the others get their votes a moment after they join.
-    set_ahead(&nodes, 3, 1);
-    wait_for(&client, "SELECT count(*) >= 1 FROM d.tick", "t").await;
-    for (node, runs) in [(1, 5), (2, 10), (0, 15)] {
+    for (node, runs) in [(0, 5), (1, 10), (2, 15)] {
         let client = nodes.client((node + 1) % 3).await;
         nodes.kill(node);
         set_ahead(&nodes, 3, runs);
         wait_for(&client, &format!("SELECT count(*) >= {runs} FROM d.tick"), "t").await;
-        if node > 0 {
-            nodes.restart(node);
-        }
+        nodes.restart(node);
     }
     let has_no_gap = "SELECT (max(value) - min(value)) / 60 + 1 = count(*), \
         bool_and(value = extract(epoch FROM time)) FROM d.tick";
