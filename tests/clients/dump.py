@@ -32,6 +32,7 @@ SELECT table_name, column_name, data_type, column_default FROM information_schem
   WHERE table_schema IN ('plant', 'public') ORDER BY 1, ordinal_position;
 SELECT conname, pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid >= 16384 ORDER BY 1;
 SELECT relname, relacl FROM pg_class WHERE oid >= 16384 AND relkind = 'r' ORDER BY 1;
+SELECT relname, reloptions FROM pg_class WHERE relkind = 'm';
 """
 
 
@@ -87,6 +88,9 @@ with postgres() as theirs:
     refused(sys.argv[1], script, b"DROP TENANT")
 # What PostgreSQL cannot hold: nanoseconds, and NULL in a key.
 psql(source, """INSERT INTO plant."Air 1" (time, n) VALUES (1, 3), (2, 4)""")
+# A view can have a `ttl` only if its table has the tags that it groups by.
+psql(source, """CREATE MATERIALIZED VIEW plant.daily WITH (ttl = '10y') AS
+  SELECT time_bucket('1 day', time) AS day, host, max(v) FROM plant."Air 1" GROUP BY 1, 2""")
 wanted = psql(source, CONTENTS)
 psql(source, "CREATE TABLE left_out (v DOUBLE)")
 copy = tenant("restored")
@@ -101,4 +105,9 @@ with tempfile.TemporaryDirectory() as folder:
 psql(copy, "CREATE TABLE plant.newer (v DOUBLE)")
 refused(copy, run("pg_dump", "--clean", "--if-exists", source), b"newer")
 psql(copy, "TABLE plant.newer")
+# pg_dump writes a view of a materialized view in two steps.
+psql(source, "CREATE VIEW plant.days AS SELECT DISTINCT day FROM plant.daily ORDER BY 1")
+viewed = tenant("viewed")
+psql(viewed, run("pg_dump", source).decode())
+assert psql(viewed, "TABLE plant.days") == psql(source, "TABLE plant.days")
 print("ok")

@@ -130,7 +130,7 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
         ("relchecks", checks.count().into()),
         ("relhasrules", is_view.into()),
         ("relhastriggers", parts.has_references.into()),
-        ("relreplident", if is_table { "d" } else { "n" }.into()),
+        ("relreplident", if ["r", "m"].contains(&one.letter()) { "d" } else { "n" }.into()),
         ("reloptions", options),
     ];
     rows.add(common(one.oid, (&one.name).into()).into_iter().chain(own));
@@ -318,6 +318,12 @@ fn dependencies(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
             && let Some(read) = objects.oid_of(schema, name)
         {
             add((PG_REWRITE, one.view_rule()), (PG_CLASS, read, 0), "n");
+            // Window states need the tags, which a restored table has only once it has its key.
+            let is_materialized = matches!(one.kind, RelationKind::MaterializedView(_));
+            let keyed = objects.by_oid(read).filter(|read| is_materialized && !read.key.is_empty());
+            if let Some(table) = keyed {
+                add((PG_REWRITE, one.view_rule()), (PG_CONSTRAINT, table.key_constraint(), 0), "n");
+            }
         }
     }
 }
