@@ -9,7 +9,7 @@ use execution::window_states::window_set_of;
 use instance::access::{Need, Object};
 use meta::{Command, Materialized, View};
 use model::DatabaseId;
-use model::time::Span;
+use model::time::{Span, exact_span};
 use session::Session;
 use session::planning;
 use session::state::notice::Notice;
@@ -23,7 +23,7 @@ use crate::statements::views::view_command;
 
 const KIND: &str = "materialized view";
 /// What a query must be like for window states to answer it.
-const FITTING: &str = "group one series table of the same database by a window of time and by tags, filter by tags and time, \
+const FITTING: &str = "group one series table of the same database by a window of time and by tags (the other columns of its PRIMARY KEY), filter by tags and time, \
     and take count, sum, avg, min, max, first, last, approx_percentile_cont or approx_distinct of fields";
 
 /// Runs a statement about materialized views.
@@ -52,8 +52,12 @@ pub(super) async fn define(session: &Session, statement: &MaterializedView) -> R
         MaterializedView::Drop { names, if_exists } => {
             let found =
                 names.iter().filter_map(|name| find(session, name, *if_exists, tag).transpose());
-            let drops = found.map(|view| Ok(Command::DropView { view: view?.id }));
-            session.submit_all(drops.collect::<Result<_>>()?).await?;
+            let found = found.collect::<Result<Vec<_>>>()?;
+            let drops = found.iter().map(|view| Command::DropView { view: view.id });
+            session.submit_all(drops.collect()).await?;
+            for view in found {
+                warn_of_loss(session, &view, None);
+            }
         }
         MaterializedView::Refresh { name, .. } => refresh(session, name)?,
     }
@@ -108,7 +112,9 @@ async fn alter(session: &Session, view: &View, options: ViewOptions) -> Result<(
     }
     let Some(ttl) = options.ttl else { return Ok(()) };
     let materialized = Materialized { set: view.window_set().cloned(), ttl };
-    check_ttl(session, (view.database, &view.name), &materialized)?;
+    if !warn_of_loss(session, view, ttl) {
+        check_ttl(session, (view.database, &view.name), &materialized)?;
+    }
     let command =
         Command::Materialize { database: view.database, name: view.name.clone(), materialized };
     session.submit_all(vec![command]).await
@@ -125,17 +131,33 @@ fn check_ttl(
         let message = format!("{KIND} \"{name}\" cannot have a ttl: its query needs the rows");
         return Err(Error::new("0A000", message).hint(FITTING));
     }
-    let of_rows = session
-        .catalog()
-        .database_by_id(database)
-        .map_or(Span::Infinite, |found| found.options.ttl);
-    if ttl <= of_rows {
+    if ttl <= ttl_of_rows(session, database) {
         let message = format!(
             "the ttl of {KIND} \"{name}\" has no effect until the TTL of its database is shorter"
         );
         session.notice(Notice::plain(message));
     }
     Ok(())
+}
+
+fn ttl_of_rows(session: &Session, database: DatabaseId) -> Span {
+    session.catalog().database_by_id(database).map_or(Span::Infinite, |found| found.options.ttl)
+}
+
+/// Warns if a view keeps less with a new `ttl`. Returns whether it does.
+fn warn_of_loss(session: &Session, view: &View, ttl: Option<Span>) -> bool {
+    let of_rows = ttl_of_rows(session, view.database);
+    let left = ttl.map_or(of_rows, |ttl| ttl.max(of_rows));
+    let keeps_less =
+        view.materialized.as_ref().and_then(|old| old.ttl).is_some_and(|old| old > left);
+    if keeps_less {
+        let (name, left) = (&view.name, exact_span(left));
+        let message = format!(
+            "windows of {KIND} \"{name}\" that are older than {left} will be removed for good"
+        );
+        session.notice(Notice::warning("01000", message));
+    }
+    keeps_less
 }
 
 fn note_up_to_date(session: &Session, name: &str) {
