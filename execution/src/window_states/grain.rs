@@ -6,6 +6,7 @@ use datafusion::logical_expr::Volatility;
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{CastExpr, Column, Literal};
 use datafusion::physical_plan::ExecutionPlan;
+use expressions::functions::time_window::WINDOW_START;
 use expressions::rules::timestamps::{TIMEZONE, zone_named};
 use model::TimeRange;
 use values::interval::DAY_NS;
@@ -51,7 +52,7 @@ impl Grain {
         Self::of_window(expr, scan).or_else(|| Self::of_all(expr.children(), scan))
     }
 
-    /// Returns the grain of `date_bin`, of `date_trunc` or of a cast to a date, of the time itself.
+    /// Returns the grain of `date_bin`, `date_trunc`, the windows of gap filling or a cast to a date, of the time itself.
     fn of_window(expr: &Expression, scan: &TskvScanExec) -> Option<Self> {
         let by_the_clock = |step_ns, time: &Expression| {
             let mut zones = zones_of_time(time, scan)?;
@@ -67,7 +68,9 @@ impl Grain {
         let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
         match (call.name(), call.args()) {
             ("date_trunc", [unit, time]) => by_the_clock(unit_step(text(unit)?)?, time),
-            ("date_bin", [width, time, origin @ ..]) => {
+            ("date_bin", [width, time, origin @ ..])
+            | (WINDOW_START, [time, width, _, origin @ ..])
+            | (WINDOW_START, [time, width, origin @ ..]) => {
                 let origin = match origin.first().map(literal) {
                     None => 0,
                     Some(Some(ScalarValue::TimestampNanosecond(Some(origin), _))) => *origin,

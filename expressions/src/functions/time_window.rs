@@ -149,6 +149,8 @@ enum Kind {
     Interpolate,
 }
 
+/// The name of [`window_start`]. Its slide, if it has one, equals its width.
+pub const WINDOW_START: &str = "time_window_start";
 /// The names of the functions that the rule of gap filling replaces.
 pub const TIME_WINDOW_GAPFILL: &str = "time_window_gapfill";
 pub const DATE_BIN_GAPFILL: &str = "date_bin_gapfill";
@@ -160,7 +162,7 @@ impl Kind {
         match self {
             Self::Window => "time_window",
             Self::Windows => "time_windows",
-            Self::Start => "time_window_start",
+            Self::Start => WINDOW_START,
             Self::GapFill => TIME_WINDOW_GAPFILL,
             Self::DateBinGapFill => DATE_BIN_GAPFILL,
             Self::Locf => LOCF,
