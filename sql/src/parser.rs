@@ -171,6 +171,8 @@ fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             "=" => Some(Token::Eq),
             "*" => Some(Token::Mul),
             "/" => Some(Token::Div),
+            "->" => Some(Token::Arrow),
+            "->>" => Some(Token::LongArrow),
             _ => None,
         };
         let Some(known) = known else {

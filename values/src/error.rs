@@ -116,6 +116,12 @@ impl Error {
         Self::new("0A000", format!("{what} is not supported"))
     }
 
+    /// Says that no function fits a call, which is a name and the types of its arguments.
+    pub fn no_function(call: &str) -> Self {
+        let hint = "No function matches the given name and argument types. You might need to add explicit type casts.";
+        Self::new("42883", format!("function {call} does not exist")).hint(hint)
+    }
+
     pub fn internal(error: impl std::fmt::Display) -> Self {
         Self::new("XX000", format!("internal error: {error}"))
     }
@@ -183,8 +189,7 @@ fn undefined_function(message: &str) -> Option<Error> {
         }
         format!("({})", names.join(", "))
     });
-    let hint = "No function matches the given name and argument types. You might need to add explicit type casts.";
-    Some(Error::new("42883", format!("function {name}{types} does not exist")).hint(hint))
+    Some(Error::no_function(&format!("{name}{types}")))
 }
 
 /// Returns PostgreSQL's name of a type that Arrow writes so.

@@ -366,7 +366,10 @@ fn arithmetic(expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<Ra
             }
             return Ok(PlannerResult::Original(expr));
         }
-        Minus if matches!(left, DataType::Timestamp(..)) && is_quoted(&expr.right) => {
+        Minus
+            if matches!(left, DataType::Timestamp(..) | DataType::Date32)
+                && is_quoted(&expr.right) =>
+        {
             expr.right = Expr::Cast(Cast::new(Box::new(expr.right), left.clone()));
         }
         Divide | Minus | Modulo | Multiply | Plus => {}

@@ -33,7 +33,7 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
         TemporaryContents::Columns(columns, constraints)
     };
     if take_all(p, &["ON", "COMMIT"]) && !take_all(p, &["PRESERVE", "ROWS"]) {
-        let hint = "each statement commits by itself: rows stay until the session ends";
+        let hint = "rows stay until the session ends: drop or truncate the table yourself";
         return Err(Error::unsupported("ON COMMIT but PRESERVE ROWS").hint(hint).into());
     }
     Ok(Statement::CreateTemporary(Box::new(NewTemporary { name, if_not_exists, contents })))
