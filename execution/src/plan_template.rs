@@ -7,10 +7,11 @@ pub mod lists;
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::expr::{Placeholder, ScalarFunction};
+use datafusion::logical_expr::expr::{Cast, Placeholder, ScalarFunction};
+use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, Extension, Filter, LogicalPlan, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, Volatility,
@@ -77,10 +78,46 @@ pub fn is_immutable(plan: &LogicalPlan) -> Result<bool> {
     Ok(immutable)
 }
 
+/// Returns whether a filter has a condition on parameters alone. The optimizer may have moved that below an
+/// aggregation without groups, which gives a row even of none.
+fn tests_parameters_alone(plan: &LogicalPlan) -> Result<bool> {
+    let mut found = false;
+    plan.apply_with_subqueries(|node| {
+        let conditions = match node {
+            LogicalPlan::Filter(filter) => split_conjunction(&filter.predicate),
+            LogicalPlan::TableScan(scan) => scan.filters.iter().collect(),
+            _ => Vec::new(),
+        };
+        for condition in conditions.into_iter().filter(|one| !one.any_column_refs()) {
+            found |= condition.exists(|expr| Ok(matches!(expr, Expr::Placeholder(_))))?;
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(found)
+}
+
+/// Gives a type to each parameter in a cast, for which the planner infers none: that of its value if a client sent
+/// one, else that of the cast.
+pub fn with_parameter_types(plan: LogicalPlan, sent: &[ScalarValue]) -> Result<LogicalPlan> {
+    let typed = |mut expr: Expr| {
+        if let Expr::Cast(Cast { expr: inner, field: cast }) = &mut expr
+            && let Expr::Placeholder(Placeholder { id, field: field @ None }) = inner.as_mut()
+        {
+            let value = placeholder(id).and_then(|number| sent.get(number - 1));
+            let found = value.map_or_else(|| cast.data_type().clone(), ScalarValue::data_type);
+            *field = Some(Arc::new(Field::new("", found, true)));
+            return Ok(Transformed::yes(expr));
+        }
+        Ok(Transformed::no(expr))
+    };
+    plan.transform_up_with_subqueries(|node| node.map_expressions(|expr| expr.transform_up(typed)))
+        .data()
+}
+
 /// Puts slots in the stead of an optimized plan's parameters; scans keep theirs. `None` where a parameter is
-/// anywhere but in a filter.
+/// anywhere but in a filter on columns.
 pub fn with_slots(plan: LogicalPlan) -> Result<Option<LogicalPlan>> {
-    let mut elsewhere = false;
+    let mut elsewhere = tests_parameters_alone(&plan)?;
     let plan = plan.transform_down(|node| match node {
         LogicalPlan::TableScan(_) => Ok(Transformed::no(node)),
         LogicalPlan::Filter(filter) => {

@@ -344,6 +344,7 @@ impl Session {
         {
             return Ok(None);
         }
+        let plan = plan_template::with_parameter_types(plan, asked.params)?;
         let types = plan.get_parameter_types()?;
         let count = asked.parameters + asked.constants.len();
         let mut of_number: Vec<Option<DataType>> = vec![None; count];

@@ -29,6 +29,7 @@ mod http;
 mod influxql;
 mod influxql_select;
 mod inserts;
+mod kept_plans;
 mod kill9;
 mod linear;
 mod manual;

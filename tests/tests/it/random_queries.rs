@@ -11,7 +11,7 @@ use std::fmt::Write;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use tests::{Server, http};
+use tests::Server;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 use crate::nodes::Nodes;
@@ -395,11 +395,7 @@ async fn random_queries_answer_as_over_rows_in_memory() {
     let client = connect(server.port).await.unwrap();
     let queries = number("CNOSDB_RANDOM_QUERIES", 400);
     compare(&client, 2, queries).await;
-    let metrics = http(server.http_port, "GET /metrics", &[], b"").unwrap().body;
-    let hits = metrics.lines().find_map(|line| {
-        line.strip_prefix("cnosdb_cache_hits_total{cache=\"plans\"} ")?.parse::<f64>().ok()
-    });
-    let hits = hits.expect("the hits are counted");
+    let hits = crate::kept_plans::hits(&server);
     println!("{hits} plans were kept");
     assert!(hits > queries as f64 / 2.0, "{hits} plans were kept");
 }
