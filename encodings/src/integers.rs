@@ -36,6 +36,12 @@ pub(crate) fn pack(values: &[i64], out: &mut Vec<u8>) {
     out.extend(rest.iter().take(bits.div_ceil(8) as usize));
 }
 
+/// Reads integers that [`pack`] wrote as (first, step), if they are evenly spaced.
+pub(crate) fn unpack_even(reader: &mut Reader<'_>) -> Decoded<Option<(i64, i64)>> {
+    let (first, step, width) = (reader.i64()?, reader.i64()?, reader.u8()?);
+    Ok((width == 0).then_some((first, step)))
+}
+
 /// Reads `count` integers that [`pack`] wrote.
 pub(crate) fn unpack(reader: &mut Reader<'_>, count: usize) -> Decoded<Vec<i64>> {
     if count == 0 {

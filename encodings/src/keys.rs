@@ -2,7 +2,7 @@
 
 use model::wire::{Decoded, Reader, Write, malformed};
 
-use super::integers::{pack, unpack};
+use super::integers::{pack, unpack, unpack_even};
 use super::{Effort, press, unpress};
 
 /// Packed integers.
@@ -91,6 +91,32 @@ pub fn decode_keys(bytes: &[u8], rows: usize) -> Decoded<Vec<i64>> {
     if keys.len() == rows { Ok(keys) } else { malformed("fewer keys than rows") }
 }
 
+/// Returns the keys of `rows` rows as stretches of (first, step, rows), without a loop over the rows. `None` if the
+/// page does not hold them so; [`decode_keys`] also tells whether it is malformed.
+pub fn even_keys(bytes: &[u8], rows: usize) -> Option<Vec<(i64, i64, usize)>> {
+    let (mut reader, mut all) = (Reader::new(bytes), Vec::new());
+    let len = |reader: &mut Reader<'_>| usize::try_from(reader.varint().ok()?).ok();
+    match reader.u8().ok()? {
+        PACKED => {
+            all.push(unpack_even(&mut reader).ok()?.map(|(first, step)| (first, step, rows))?)
+        }
+        STRETCHES => {
+            for _ in 0..reader.count(18).ok()? {
+                let (rows, (first, step)) = (len(&mut reader)?, unpack_even(&mut reader).ok()??);
+                all.push((first, step, rows));
+            }
+        }
+        RUNS => {
+            while reader.remaining() > 0 {
+                all.push((reader.i64().ok()?, 0, len(&mut reader)?));
+            }
+        }
+        _ => return None,
+    }
+    let sum = all.iter().try_fold(0_usize, |sum, (.., rows)| sum.checked_add(*rows))?;
+    (sum == rows && reader.finish().is_ok()).then_some(all)
+}
+
 #[cfg(test)]
 #[allow(clippy::indexing_slicing, reason = "a test stops where it is wrong")]
 mod tests {
@@ -108,6 +134,11 @@ mod tests {
                 let bytes = encode_keys(keys, stretches, effort);
                 assert_eq!(decode_keys(&bytes, keys.len()).unwrap(), *keys);
                 assert!(decode_keys(&bytes, keys.len() + 1).is_err());
+                let spread =
+                    |(first, step, rows)| (0..rows as i64).map(move |row| first + step * row);
+                let even = even_keys(&bytes, keys.len());
+                assert!(even.is_some() || effort == Effort::Dense || keys.len() < 200);
+                assert!(even.is_none_or(|all| all.into_iter().flat_map(spread).eq(keys.clone())));
                 for len in 0..bytes.len() {
                     if let Ok(short) = decode_keys(&bytes[..len], keys.len()) {
                         assert_eq!(short.len(), keys.len());

@@ -32,7 +32,7 @@ use pco::standalone::{simple_compress, simple_decompress_into};
 
 use bytes::Squeeze;
 use integers::{pack, unpack};
-pub use keys::{decode_keys, encode_keys};
+pub use keys::{decode_keys, encode_keys, even_keys};
 pub use vectors::{VECTOR_ROWS, vector_rows, vectors};
 
 /// As [`encode_array`] writes it.

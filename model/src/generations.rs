@@ -5,6 +5,8 @@ use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::hash::Hash;
 
+use foldhash::fast::RandomState;
+
 /// Values by key, each with what it costs.
 #[derive(Debug)]
 pub struct Generations<K, V> {
@@ -16,13 +18,13 @@ pub struct Generations<K, V> {
 
 #[derive(Debug)]
 struct Generation<K, V> {
-    values: HashMap<K, (V, usize)>,
+    values: HashMap<K, (V, usize), RandomState>,
     cost: usize,
 }
 
 impl<K, V> Default for Generation<K, V> {
     fn default() -> Self {
-        Self { values: HashMap::new(), cost: 0 }
+        Self { values: HashMap::default(), cost: 0 }
     }
 }
 

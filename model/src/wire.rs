@@ -47,16 +47,23 @@ impl<'a> Reader<'a> {
     }
 
     /// Takes the next `len` bytes.
+    #[inline]
     pub fn take(&mut self, len: usize) -> Decoded<&'a [u8]> {
         let end = self.at.checked_add(len).filter(|end| *end <= self.bytes.len());
         let Some(end) = end else {
-            return malformed(format!("{len} bytes wanted, {} left", self.remaining()));
+            return Err(self.too_short(len));
         };
         let taken = self.bytes.get(self.at..end).unwrap_or_default();
         self.at = end;
         Ok(taken)
     }
 
+    #[cold]
+    fn too_short(&self, wanted: usize) -> Malformed {
+        Malformed(format!("{wanted} bytes wanted, {} left", self.remaining()))
+    }
+
+    #[inline]
     fn array<const N: usize>(&mut self) -> Decoded<[u8; N]> {
         let mut array = [0; N];
         array.copy_from_slice(self.take(N)?);
@@ -64,27 +71,42 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads one byte.
+    #[inline]
     pub fn u8(&mut self) -> Decoded<u8> {
         Ok(self.array::<1>()?[0])
     }
 
     /// Reads a 32-bit number.
+    #[inline]
     pub fn u32(&mut self) -> Decoded<u32> {
         Ok(u32::from_le_bytes(self.array()?))
     }
 
     /// Reads a 64-bit number.
+    #[inline]
     pub fn u64(&mut self) -> Decoded<u64> {
         Ok(u64::from_le_bytes(self.array()?))
     }
 
     /// Reads a signed 64-bit number.
+    #[inline]
     pub fn i64(&mut self) -> Decoded<i64> {
         Ok(i64::from_le_bytes(self.array()?))
     }
 
     /// Reads an unsigned LEB128 number of at most 64 bits.
+    #[inline]
     pub fn varint(&mut self) -> Decoded<u64> {
+        match self.bytes.get(self.at) {
+            Some(byte @ ..0x80) => {
+                self.at += 1;
+                Ok(u64::from(*byte))
+            }
+            _ => self.long_varint(),
+        }
+    }
+
+    fn long_varint(&mut self) -> Decoded<u64> {
         let mut value = 0_u64;
         for shift in (0..64).step_by(7) {
             let byte = self.u8()?;
@@ -102,15 +124,17 @@ impl<'a> Reader<'a> {
 
     /// Reads a count of things that take at least `min_size` bytes each, so that a count is never
     /// believed beyond what the input could hold.
+    #[inline]
     pub fn count(&mut self, min_size: usize) -> Decoded<usize> {
-        let count = usize::try_from(self.varint()?).map_err(|e| Malformed(e.to_string()))?;
+        let count = usize::try_from(self.varint()?).unwrap_or(usize::MAX);
         if count > self.remaining() / min_size.max(1) {
-            return malformed(format!("count {count} in {} bytes", self.remaining()));
+            return Err(self.too_short(count.saturating_mul(min_size.max(1))));
         }
         Ok(count)
     }
 
     /// Reads a length-prefixed byte string.
+    #[inline]
     pub fn bytes(&mut self) -> Decoded<&'a [u8]> {
         let len = self.count(1)?;
         self.take(len)

@@ -5,14 +5,16 @@
 //! | `run`        | rows of one table, sorted by series and time                 |
 //! | `merge`      | the one merge that flush, compaction and reading share       |
 //! | `packed`     | keys and columns in few bytes, for the cache of decoded rows |
+//! | `lanes`      | loops with vector instructions that are chosen at run time   |
 //! | `value_test` | tests of values that are asked before other columns are read |
 
+mod lanes;
 mod merge;
 mod packed;
 mod run;
 mod value_test;
 
 pub use merge::{Columns, Piece, merge, merge_pieces};
-pub use packed::{PackedColumn, PackedKeys};
+pub use packed::{PackedColumn, PackedKeys, SeriesRows};
 pub use run::{Place, Run, RunColumn};
 pub use value_test::{Comparison, Number, ValueTest};

@@ -6,12 +6,15 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, PrimitiveArray, new_empty_array};
-use arrow::buffer::NullBuffer;
+use arrow::array::{
+    ArrayRef, AsArray, BooleanBufferBuilder, PrimitiveArray, UInt32Array, new_empty_array,
+};
+use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{ArrowPrimitiveType, Float64Type, Int64Type, UInt64Type};
-use model::ValueType;
 use model::points::array_bytes;
+use model::{TimeRange, ValueType};
 
+use crate::lanes::widened;
 use crate::run::{Run, RunColumn};
 
 /// The bytes of a cache entry besides its values.
@@ -20,12 +23,29 @@ const ENTRY_BYTES: usize = 320;
 const POWERS: [f64; 7] = [1.0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6];
 /// Adding 1.5 * 2^52 to a float rounds it, and leaves the integer in the low bits.
 const ROUNDER: f64 = 6_755_399_441_055_744.0;
+/// Rows that are not packed are shared, not copied, if they are at least this part of their column.
+const SHARED_SHARE: usize = 4;
 /// Floats that are tried with a power before all are.
 const SAMPLE_ROWS: usize = 32;
 
-/// The series and times of a row group, as (series, first time, step, rows).
+/// Rows of one series that lie together: (series, start, end).
+pub type SeriesRows = (u32, usize, usize);
+
+/// Evenly spaced numbers: (first, step, count).
+type Even = (i64, i64, usize);
+
+/// The series and times of a row group.
 #[derive(Debug)]
-pub struct PackedKeys(Vec<(u32, i64, i64, u32)>);
+pub struct PackedKeys(Vec<Span>);
+
+/// Evenly spaced rows of one series.
+#[derive(Debug)]
+struct Span {
+    series: u32,
+    rows: u32,
+    first: i64,
+    step: i64,
+}
 
 /// A column of a row group or of a vector.
 #[derive(Debug)]
@@ -51,6 +71,22 @@ enum Distances {
     U32(Vec<u32>),
 }
 
+impl Span {
+    fn time(&self, row: usize) -> i64 {
+        self.first.wrapping_add(self.step.wrapping_mul(row as i64))
+    }
+
+    /// Returns how many rows there are before the first whose time fails a test.
+    fn rows_while(&self, passes: impl Fn(i64) -> bool) -> usize {
+        let (mut low, mut high) = (0, self.rows as usize);
+        while low < high {
+            let middle = low.midpoint(high);
+            if passes(self.time(middle)) { low = middle + 1 } else { high = middle }
+        }
+        low
+    }
+}
+
 impl PackedKeys {
     /// Packs the keys of a run; `None` if its times are too irregular to save memory.
     pub fn new(run: &Run) -> Option<Self> {
@@ -61,7 +97,7 @@ impl PackedKeys {
                 let step = times.get(1).map_or(0, |next| next.wrapping_sub(*first));
                 let even = times.windows(2).take_while(|two| two[1].wrapping_sub(two[0]) == step);
                 let rows = even.count() + 1;
-                spans.push((series, *first, step, rows as u32));
+                spans.push(Span { series, rows: rows as u32, first: *first, step });
                 times = &times[rows..];
             }
         }
@@ -69,18 +105,68 @@ impl PackedKeys {
         (spans.len() < run.rows() / 4).then_some(Self(spans))
     }
 
+    /// Packs series and times that are evenly spaced; `None` unless each stretch of times is one series.
+    pub fn of_stretches(series: &[Even], times: &[Even]) -> Option<Self> {
+        let span = |(&(id, ids_step, rows), &(first, step, time_rows)): (&Even, &Even)| {
+            let is_one = (ids_step == 0 || rows == 1) && rows == time_rows;
+            let (series, rows) = (u32::try_from(id).ok()?, u32::try_from(rows).ok()?);
+            is_one.then_some(Span { series, rows, first, step })
+        };
+        let spans = series.iter().zip(times).map(span).collect::<Option<_>>();
+        spans.filter(|_| series.len() == times.len()).map(Self)
+    }
+
+    /// Returns where the rows of some series, which ascend, are within some times.
+    pub fn places(&self, ids: &[u32], times: TimeRange) -> Vec<SeriesRows> {
+        let (mut places, mut start): (Vec<SeriesRows>, usize) = (Vec::new(), 0);
+        for span in &self.0 {
+            if ids.binary_search(&span.series).is_ok() {
+                let from = start + span.rows_while(|time| time < times.min);
+                let to = start + span.rows_while(|time| time <= times.max);
+                match places.last_mut() {
+                    _ if from >= to => {}
+                    Some((series, _, end)) if (*series, *end) == (span.series, from) => *end = to,
+                    _ => places.push((span.series, from, to)),
+                }
+            }
+            start += span.rows as usize;
+        }
+        places
+    }
+
     /// Returns a run without columns.
     pub fn unpack(&self, keyless: bool) -> Run {
-        let rows = self.0.iter().map(|(.., rows)| *rows as usize).sum();
+        let mut start = 0;
+        let place = |span: &Span| {
+            start += span.rows as usize;
+            (span.series, start - span.rows as usize, start)
+        };
+        self.unpack_places(&self.0.iter().map(place).collect::<Vec<_>>(), keyless)
+    }
+
+    /// Returns the keys of some rows, which ascend, under the numbers of series that their places have.
+    pub fn unpack_places(&self, places: &[SeriesRows], keyless: bool) -> Run {
+        let rows = places.iter().map(|(_, start, end)| end - start).sum();
         let (mut series, mut times) = (Vec::with_capacity(rows), Vec::with_capacity(rows));
-        for (id, first, step, rows) in &self.0 {
-            // Additions of 64 bits have vector instructions everywhere; multiplications have not.
-            let (mut time, step) = (first.wrapping_sub(*step), *step);
-            times.extend((0..*rows).map(move |_| {
-                time = time.wrapping_add(step);
-                time
-            }));
-            series.resize(times.len(), *id);
+        let (mut at, mut span_start) = (0, 0);
+        for &(number, mut start, end) in places {
+            while start < end {
+                let span = &self.0[at];
+                let span_end = span_start + span.rows as usize;
+                if start >= span_end {
+                    (at, span_start) = (at + 1, span_end);
+                    continue;
+                }
+                // Additions of 64 bits have vector instructions everywhere; multiplications have not.
+                let step = span.step;
+                let mut time = span.time(start - span_start).wrapping_sub(step);
+                times.extend((start..end.min(span_end)).map(move |_| {
+                    time = time.wrapping_add(step);
+                    time
+                }));
+                start = span_end;
+            }
+            series.resize(times.len(), number);
         }
         Run { series: series.into(), times: times.into(), columns: Vec::new(), keyless }
     }
@@ -113,16 +199,21 @@ impl PackedColumn {
         Self { column, numbers }
     }
 
-    /// Returns some rows. They share no values with the other rows.
-    pub fn unpack(&self, rows: Range<usize>) -> RunColumn {
+    /// Returns some rows. They share values with the others only if they are a large part of all.
+    pub fn unpack(&self, rows: &[Range<usize>]) -> RunColumn {
         let Some(numbers) = &self.numbers else {
-            if rows.len() == self.column.values.len() {
-                return self.column.clone();
-            }
-            return self.column.pick(&rows.map(|row| row as u32).collect());
+            return match rows {
+                [rows] if rows.len() >= self.column.values.len() / SHARED_SHARE => {
+                    self.column.slice(rows.start, rows.end)
+                }
+                _ => {
+                    let picks = rows.iter().cloned().flatten().map(|row| row as u32);
+                    self.column.pick(&UInt32Array::from_iter_values(picks))
+                }
+            };
         };
         let RunColumn { id, value_type, ref written, .. } = self.column;
-        let written = written.as_ref().map(|written| written.slice(rows.start, rows.len()));
+        let written = written.as_ref().map(|written| bits_of(written, rows));
         let power = numbers.power;
         // The integers of floats have 32 bits, whose conversion has vector instructions.
         let values = match value_type {
@@ -149,19 +240,25 @@ impl PackedColumn {
 impl Numbers {
     fn unpack<T: ArrowPrimitiveType>(
         &self,
-        rows: Range<usize>,
+        rows: &[Range<usize>],
         value: impl Fn(i64) -> T::Native + Copy,
     ) -> ArrayRef {
-        let nulls = self.nulls.as_ref().map(|nulls| nulls.slice(rows.start, rows.len()));
+        let nulls = self.nulls.as_ref().map(|nulls| NullBuffer::new(bits_of(nulls.inner(), rows)));
         let min = self.min;
         let value = move |distance: i64| value(min + distance);
-        let values: Vec<T::Native> = match &self.distances {
-            Distances::U8(all) => all[rows].iter().map(move |by| value(i64::from(*by))).collect(),
-            Distances::U16(all) => all[rows].iter().map(move |by| value(i64::from(*by))).collect(),
-            Distances::U32(all) => all[rows].iter().map(move |by| value(i64::from(*by))).collect(),
+        let values = match &self.distances {
+            Distances::U8(all) => widened(all, rows, value),
+            Distances::U16(all) => widened(all, rows, value),
+            Distances::U32(all) => widened(all, rows, value),
         };
         Arc::new(PrimitiveArray::<T>::new(values.into(), nulls))
     }
+}
+
+fn bits_of(all: &BooleanBuffer, rows: &[Range<usize>]) -> BooleanBuffer {
+    let mut bits = BooleanBufferBuilder::new(rows.iter().map(Range::len).sum());
+    rows.iter().for_each(|rows| bits.append_buffer(&all.slice(rows.start, rows.len())));
+    bits.finish()
 }
 
 /// Returns floats times a power of ten, if dividing these integers gives the same bits again.

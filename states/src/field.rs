@@ -140,6 +140,16 @@ impl FieldStates {
         }
     }
 
+    /// Returns the bytes of one state, without its sketches.
+    pub(crate) fn state_bytes(&self) -> usize {
+        fn of<T>(column: Option<&Vec<T>>) -> usize {
+            column.map_or(0, |_| size_of::<T>())
+        }
+        let sums = of(self.float_sums.as_ref()) + of(self.integer_sums.as_ref());
+        let ends = of(self.first.as_ref()) + of(self.last.as_ref());
+        size_of::<u64>() + sums + of(self.min.as_ref()) + of(self.max.as_ref()) + ends
+    }
+
     /// Appends states without values, up to this many.
     pub(crate) fn grow(&mut self, len: usize) {
         fn grow<T: Clone + Default>(column: &mut Option<Vec<T>>, len: usize) {

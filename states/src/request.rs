@@ -46,7 +46,7 @@ pub struct StateRequest {
 }
 
 /// The parts that states have of one field. They always have its count.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FieldLayout {
     /// The field.
     pub id: ColumnId,

@@ -1,4 +1,4 @@
-//! What was read of files and decoded, of all vnodes of a node: row groups, the last rows of series, and series in
+//! What was read of files and decoded, of all vnodes of a node: row groups, window states, the last rows of series, and series in
 //! the order of their tags. It is kept, for neither a file nor a series ever changes. It is a cache only: what it does not know is read. What is in memory and
 //! what was deleted since is none of its business: whoever asks merges the one and leaves out the other.
 
@@ -9,6 +9,7 @@ use model::generations::Generations;
 use model::{ColumnId, TableId};
 use parking_lot::Mutex;
 use runs::{PackedColumn, PackedKeys, Run};
+use states::{FieldLayout, States};
 
 use crate::ordered::{OrderedSeries, SeriesAsked};
 
@@ -40,6 +41,8 @@ pub(crate) enum Part {
     Group(GroupPart),
     /// One of its columns, packed.
     Column(GroupPart, ColumnId),
+    /// A group of window states of a table's layer, with the parts that a hash of their layout stands for.
+    States { table: TableId, layer: usize, group: usize, layout: u64 },
 }
 
 /// A part of a file as the cache holds it.
@@ -48,6 +51,8 @@ pub(crate) enum Cached {
     Run(Arc<Run>),
     Keys(Arc<PackedKeys>),
     Column(Arc<PackedColumn>),
+    /// With the layout that was asked for.
+    States(Arc<[FieldLayout]>, Arc<States>),
 }
 
 impl Cached {
@@ -56,6 +61,7 @@ impl Cached {
             Self::Run(run) => run.bytes(),
             Self::Keys(keys) => keys.bytes(),
             Self::Column(column) => column.bytes(),
+            Self::States(_, states) => states.bytes_about(),
         }
     }
 }

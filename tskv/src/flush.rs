@@ -11,7 +11,7 @@ use runs::{Columns, Run, merge};
 
 use crate::error::{Context, Error, Result};
 use crate::index::{Segment, segment_path, write_segment};
-use crate::memcache::{Memcache, TableRows};
+use crate::memcache::{Memcache, MemoryRun, TableRows};
 use crate::prepared::Unflushed;
 use crate::prepared::file::{self as prepared, Stored};
 use crate::reader::survivors;
@@ -249,7 +249,7 @@ fn bounds(memcache: &Memcache, partitions: usize) -> Vec<u64> {
     let mut bounds = vec![0];
     if partitions > 1 {
         let runs = memcache.tables().flat_map(|(_, rows)| &rows.runs);
-        let some = runs.flat_map(|(_, run)| {
+        let some = runs.flat_map(|MemoryRun { run, .. }| {
             run.series.iter().step_by(run.rows() / SAMPLES_OF_RUN + 1).copied()
         });
         let mut some: Vec<u32> = some.collect();
@@ -266,7 +266,7 @@ fn bounds(memcache: &Memcache, partitions: usize) -> Vec<u64> {
 /// needs.
 fn merged(rows: &TableRows, series: &Range<u64>) -> Vec<Run> {
     let mut left: Vec<Arc<Run>> = Vec::with_capacity(rows.runs.len());
-    for (order, run) in &rows.runs {
+    for MemoryRun { order, run, .. } in &rows.runs {
         let masks = rows.masks(*order);
         let run = of_series(run, series);
         if run.rows() == 0 {

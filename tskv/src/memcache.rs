@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::TableId;
+use model::{TableId, TimeRange};
 use rowstore::Memtable;
-use runs::{Columns, Run, merge};
+use runs::{Columns, Place, Run, merge};
 
 use crate::tombstone::{Masks, Tombstone};
 
@@ -17,10 +17,36 @@ const SMALL_RUN_ROWS: usize = 4_096;
 /// As many small runs of one size are merged at once: each row is copied once per power of it.
 const MERGE_FACTOR: usize = 8;
 
+/// A run that has rows.
+#[derive(Clone, Debug)]
+pub(crate) struct MemoryRun {
+    /// The order of its arrival.
+    pub(crate) order: u64,
+    pub(crate) run: Arc<Run>,
+    pub(crate) extent: Extent,
+}
+
+/// What a reader knows of a run without a look at its rows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Extent {
+    pub(crate) times: TimeRange,
+    /// The lowest and the highest.
+    pub(crate) series: (u32, u32),
+    pub(crate) series_count: usize,
+}
+
+impl MemoryRun {
+    fn new(order: u64, run: Run) -> Self {
+        let Place { times, series } = run.place();
+        let extent = Extent { times, series, series_count: run.series_rows().count() };
+        Self { order, run: Arc::new(run), extent }
+    }
+}
+
 /// The rows and deletes of one table, each with the order of its arrival.
 #[derive(Debug, Default)]
 pub(crate) struct TableRows {
-    pub(crate) runs: Vec<(u64, Arc<Run>)>,
+    pub(crate) runs: Vec<MemoryRun>,
     pub(crate) tombstones: Vec<(u64, Arc<Tombstone>)>,
 }
 
@@ -41,11 +67,11 @@ impl Memcache {
         }
         let bytes = run.bytes();
         let rows = self.tables.entry(table).or_default();
-        rows.runs.push((order, Arc::new(run)));
+        rows.runs.push(MemoryRun::new(order, run));
         while let Some(count) = rows.mergeable() {
             let newest: Vec<_> = rows.runs.drain(rows.runs.len() - count..).collect();
-            let newest: Vec<&Run> = newest.iter().map(|(_, run)| run.as_ref()).collect();
-            rows.runs.push((order, Arc::new(merge(&newest, &Columns::All))));
+            let newest: Vec<&Run> = newest.iter().map(|one| one.run.as_ref()).collect();
+            rows.runs.push(MemoryRun::new(order, merge(&newest, &Columns::All)));
         }
         self.bytes += bytes;
     }
@@ -67,14 +93,16 @@ impl Memcache {
         left_of: impl Fn(&Run) -> Option<Run>,
     ) {
         let Some(rows) = self.tables.get_mut(&table) else { return };
-        for (_, run) in rows.runs.iter_mut().rev() {
-            let Some(left) = rows_max.checked_sub(run.rows()) else { break };
+        for at in (0..rows.runs.len()).rev() {
+            let one = &mut rows.runs[at];
+            let Some(left) = rows_max.checked_sub(one.run.rows()) else { break };
             rows_max = left;
-            if let Some(thinner) = left_of(run) {
-                *run = Arc::new(thinner);
+            match left_of(&one.run) {
+                Some(thinner) if thinner.rows() == 0 => drop(rows.runs.remove(at)),
+                Some(thinner) => *one = MemoryRun::new(one.order, thinner),
+                None => {}
             }
         }
-        rows.runs.retain(|(_, run)| run.rows() > 0);
     }
 
     /// Counts bytes that the rows take elsewhere in memory until they are flushed.
@@ -95,7 +123,7 @@ impl Memcache {
     /// Returns the time of the last row.
     pub(crate) fn last_time(&self) -> Option<i64> {
         let runs = self.tables.values().flat_map(|rows| &rows.runs);
-        runs.filter_map(|(_, run)| run.times.iter().max().copied()).max()
+        runs.map(|one| one.extent.times.max).max()
     }
 
     /// Returns the bytes that a flush will free.
@@ -119,9 +147,9 @@ impl TableRows {
     /// Returns how many of the newest runs are small, of about one size, and behind the last delete.
     fn mergeable(&self) -> Option<usize> {
         let tier = |run: &Run| run.rows().ilog(MERGE_FACTOR);
-        let (_, newest) = self.runs.last()?;
+        let newest = &self.runs.last()?.run;
         let barrier = self.tombstones.last().map_or(0, |(order, _)| *order);
-        let same = self.runs.iter().rev().take_while(|(order, run)| {
+        let same = self.runs.iter().rev().take_while(|MemoryRun { order, run, .. }| {
             *order > barrier && run.rows() < SMALL_RUN_ROWS && tier(run) <= tier(newest)
         });
         (same.count() >= MERGE_FACTOR).then_some(MERGE_FACTOR)

@@ -7,6 +7,7 @@ mod at_hand;
 mod expected;
 pub(crate) mod known;
 mod last;
+mod packed;
 pub(crate) mod states;
 
 use std::collections::{HashMap, VecDeque};
@@ -23,6 +24,7 @@ use self::at_hand::AtHand;
 use self::expected::Estimate;
 use crate::decoded::{DecodedCache, GroupPart};
 use crate::error::Result;
+use crate::memcache::{Extent, MemoryRun};
 use crate::tombstone::{Masks, surviving};
 use crate::tsm::{RowGroup, TsmFile, VECTOR_ROWS};
 use crate::version::SuperVersion;
@@ -63,6 +65,7 @@ struct FileSource {
 #[derive(Clone)]
 struct RunSource {
     run: Arc<Run>,
+    extent: Extent,
     masks: Masks,
 }
 
@@ -164,7 +167,7 @@ enum Wanted {
 /// Rows of a run.
 struct Found {
     run: Arc<Run>,
-    /// Where they are: (rank of the series, start, end), in order of rank.
+    /// Where they are: (rank of the series, start, end).
     places: Vec<(u32, usize, usize)>,
 }
 
@@ -210,8 +213,10 @@ impl RowReader {
                 files.push(FileSource { file: Arc::clone(&one.file), groups, masks });
             }
         }
-        let runs = pinned.runs.iter().map(|(order, run)| RunSource {
+        let runs = pinned.runs.iter().filter(|one| one.extent.times.overlaps(&times));
+        let runs = runs.map(|MemoryRun { order, run, extent }| RunSource {
             run: Arc::clone(run),
+            extent: *extent,
             masks: pinned.run_masks(*order),
         });
         let runs: Vec<RunSource> = runs.collect();
@@ -296,7 +301,8 @@ impl RowReader {
             let has_columns = !self.fields.is_empty();
             let runs = self.runs.iter().filter(|source| source.run.rows() > 0).enumerate();
             for (number, source) in runs {
-                let place = source.run.place();
+                let Extent { series, times, .. } = source.extent;
+                let place = Place { series, times };
                 let masked = source.masks.iter().any(|one| one.touches(place.series, &place.times));
                 let inside = place.times.intersect(&self.times) == place.times;
                 if masked || has_columns || !inside {
@@ -323,6 +329,7 @@ impl RowReader {
             groups.retain(|number| file.groups()[*number].times.overlaps(&times));
         }
         self.files.retain(|source| !source.groups.is_empty());
+        self.runs.retain(|source| source.extent.times.overlaps(&times));
     }
 
     /// Returns times that include all rows to be read.
@@ -330,13 +337,7 @@ impl RowReader {
         let in_files = self.files.iter().flat_map(|FileSource { file, groups, .. }| {
             groups.iter().map(|number| file.groups()[*number].times)
         });
-        let in_memory = self.runs.iter().flat_map(|RunSource { run, .. }| {
-            let times = |(_, start, end): (u32, usize, usize)| TimeRange {
-                min: run.times[start],
-                max: run.times[end - 1],
-            };
-            run.series_rows().map(times)
-        });
+        let in_memory = self.runs.iter().map(|source| source.extent.times);
         let all = in_files.chain(in_memory).filter(|times| times.overlaps(&self.times));
         let all = all.reduce(|all, times| all.hull(&times))?;
         Some(all.intersect(&self.times))
@@ -495,6 +496,11 @@ impl RowReader {
         for (file, number) in groups {
             let group = &self.files[file].file.groups()[number];
             if are_tested && self.tests.iter().any(|test| group.fails(test)) {
+                continue;
+            }
+            if let Some(packed) = self.packed_rows((file, number), (&ids, unit.times), are_tested) {
+                self.at_hand.groups += usize::from(!packed.is_empty());
+                found.extend(packed);
                 continue;
             }
             for part in self.parts_asked((file, number), &ids, unit.times)? {

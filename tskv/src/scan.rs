@@ -315,7 +315,8 @@ impl VnodeScan {
         if rows == 0 {
             return thin;
         }
-        let wanted = self.reader.rows_expected() as f64 / self.rows_about.max(1) as f64;
+        // `rows` are those of all series within the times.
+        let wanted = self.reader.rows_expected() as f64 / self.reader.rows_of_all().max(1) as f64;
         (rows as f64 * wanted.min(1.0)) as usize + thin
     }
 
@@ -491,7 +492,8 @@ fn ordered_series(
 
 /// Returns about how many rows of the table lie within the times.
 fn rows_about(pinned: &SuperVersion, request: &ScanRequest) -> usize {
-    let in_memory: usize = pinned.runs.iter().map(|(_, run)| run.rows()).sum();
+    let runs = pinned.runs.iter().filter(|one| one.extent.times.overlaps(&request.times));
+    let in_memory: usize = runs.map(|one| one.run.rows()).sum();
     let in_files = pinned.version.files.iter().flat_map(|one| {
         let groups = &one.file.groups()[one.file.groups_of(request.table)];
         let inside = groups.iter().filter(|group| group.times.overlaps(&request.times));

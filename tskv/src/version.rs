@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use model::windows::KeptStates;
-use runs::Run;
 
 use crate::disk::Disk;
 use crate::error::{Context, Result};
+use crate::memcache::MemoryRun;
 use crate::rows::files::NumberedFile;
 use crate::summary::FileEntry;
 use crate::tombstone::{Masks, Tombstone};
@@ -38,8 +38,8 @@ pub(crate) struct Version {
 /// What a reader of one table pins.
 pub(crate) struct SuperVersion {
     pub(crate) version: Arc<Version>,
-    /// Runs in memory, oldest first, each with the order of its arrival.
-    pub(crate) runs: Vec<(u64, Arc<Run>)>,
+    /// Runs in memory, oldest first.
+    pub(crate) runs: Vec<MemoryRun>,
     /// Tombstones in memory, each with the order of its arrival.
     pub(crate) tombstones: Vec<(u64, Arc<Tombstone>)>,
     /// What stays, if the vnode is closed.

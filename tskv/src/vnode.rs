@@ -527,7 +527,7 @@ impl Vnode {
             groups.iter().map(RowGroup::bytes).chain(states).sum()
         };
         let in_files = pinned.version.files.iter().map(|one| in_file(&one.file));
-        let in_memory = pinned.runs.iter().map(|(_, run)| run.bytes() as u64);
+        let in_memory = pinned.runs.iter().map(|one| one.run.bytes() as u64);
         let rows = self.state.lock().pin_rows();
         in_files.chain(in_memory).sum::<u64>() + rows.table_bytes(table)
     }

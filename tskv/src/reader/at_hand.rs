@@ -77,7 +77,7 @@ impl AtHand {
                 let run = match cached {
                     Cached::Run(run) => run,
                     Cached::Keys(keys) => Arc::new(keys.unpack(group.keyless)),
-                    Cached::Column(_) => return None,
+                    Cached::Column(_) | Cached::States(..) => return None,
                 };
                 Some(PartAtHand { place, bytes: run.bytes(), run })
             }),
@@ -158,10 +158,7 @@ impl AtHand {
         let mut columns = Vec::with_capacity(fields.len());
         for field in fields {
             let unpacked = places.iter().find_map(|(part, rows)| {
-                match self.cached(file, Part::Column(*part, field.0))? {
-                    Cached::Column(packed) => Some(packed.unpack(rows.clone())),
-                    _ => None,
-                }
+                Some(self.packed_column(file, *part, field.0)?.unpack(std::slice::from_ref(rows)))
             });
             if unpacked.is_some() {
                 columns.extend(unpacked);
@@ -178,7 +175,53 @@ impl AtHand {
         Ok(columns)
     }
 
-    fn cached(&self, file: &TsmFile, part: Part) -> Option<Cached> {
+    /// Returns the keys of a row group in packed form, if the cache has them so, or the file.
+    pub(super) fn packed_keys(&self, file: &TsmFile, group: usize) -> Option<Arc<PackedKeys>> {
+        let all = Part::Group(GroupPart { group, vector: None });
+        match self.packs.then(|| self.cached(file, all))? {
+            Some(Cached::Keys(keys)) => Some(keys),
+            Some(_) => None,
+            None => {
+                let group = &file.groups()[group];
+                let has_room = self.packs_more(group.rows as usize);
+                // Whoever decodes the row group instead reports an error.
+                let keys = Arc::new(has_room.then(|| file.read_even_keys(group))?.ok()??);
+                self.offer(file, all, Cached::Keys(Arc::clone(&keys)), 0);
+                Some(keys)
+            }
+        }
+    }
+
+    /// Decodes a column of a row group or of a vector for the cache, if the scan may still add to that.
+    pub(super) fn pack_column(
+        &self,
+        file: &TsmFile,
+        part: GroupPart,
+        field: (ColumnId, ValueType),
+    ) -> Option<Arc<PackedColumn>> {
+        let group = &file.groups()[part.group];
+        let vectors = part.vector.map_or(0..group.vectors(), |vector| vector..vector + 1);
+        let has_room = self.packs_more(group.rows as usize);
+        let column = has_room.then(|| file.read_columns(group, &[field], vectors))?.ok()?.pop()?;
+        let packed = Arc::new(PackedColumn::new(&column));
+        self.offer(file, Part::Column(part, field.0), Cached::Column(Arc::clone(&packed)), 0);
+        Some(packed)
+    }
+
+    /// Returns a column of a row group or of a vector, if the cache has it in packed form.
+    pub(super) fn packed_column(
+        &self,
+        file: &TsmFile,
+        part: GroupPart,
+        id: ColumnId,
+    ) -> Option<Arc<PackedColumn>> {
+        match self.cached(file, Part::Column(part, id))? {
+            Cached::Column(column) => Some(column),
+            _ => None,
+        }
+    }
+
+    pub(super) fn cached(&self, file: &TsmFile, part: Part) -> Option<Cached> {
         self.cache.as_ref()?.get(file.mark(), part)
     }
 
@@ -188,10 +231,13 @@ impl AtHand {
     }
 
     /// Adds to the cache, within the scan's limit. `replaced_bytes` of it are there already.
-    fn offer(&self, file: &TsmFile, part: Part, cached: Cached, replaced_bytes: usize) {
+    pub(super) fn offer(&self, file: &TsmFile, part: Part, cached: Cached, replaced_bytes: usize) {
         let Some(cache) = &self.cache else { return };
-        let take = |left: usize| left.checked_sub(cached.bytes().saturating_sub(replaced_bytes));
-        if self.cache_bytes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
+        let bytes = cached.bytes().saturating_sub(replaced_bytes);
+        // After the first refusal nothing is left, so that nothing more is decoded for the cache alone.
+        let take = |left: usize| Some(left.saturating_sub(bytes));
+        let left = self.cache_bytes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        if left.is_ok_and(|left| left >= bytes) {
             cache.put(file.mark(), part, cached);
         }
     }

@@ -3,10 +3,13 @@
 use model::TimeRange;
 
 use super::{RowReader, RunSource};
+use crate::memcache::Extent;
 use crate::tsm::RowGroup;
 
 /// Of so many series the rows that will come are added up one by one.
 const SERIES_EXPECTED_MAX: usize = 256;
+/// Rows in memory are counted if that takes no more searches of a run for a series.
+const SEARCHES_MAX: usize = 16;
 /// So many row groups are few to decode.
 const GROUPS_FEW: usize = 16;
 
@@ -27,27 +30,41 @@ impl Estimate {
 }
 
 impl RowReader {
-    /// Returns about how many rows will come: those of a row group are taken to lie evenly among its
+    /// Returns about how many rows will come: those of a row group or a run are taken to lie evenly among its
     /// series and over its times.
     pub(crate) fn rows_expected(&self) -> usize {
         let series = &self.series[self.next_series..self.end_series];
-        let within = |group: &RowGroup| group.rows as f64 * share(&group.times, &self.times);
         if series.len() > SERIES_EXPECTED_MAX {
-            let groups = self.files.iter().flat_map(|source| {
-                source.groups.iter().map(|number| within(&source.file.groups()[*number]))
-            });
-            let in_memory: usize = self.runs.iter().map(|source| source.run.rows()).sum();
-            return groups.sum::<f64>() as usize + in_memory;
+            return self.rows_of_all();
         }
-        let expected = series.iter().map(|id| {
-            let of_one = |group: &RowGroup| within(group) / f64::from(group.series_count.max(1));
-            let in_memory = self.runs.iter().map(|source| {
-                let (start, end) = source.run.rows_of(*id, self.times);
-                end - start
-            });
-            self.groups_of(*id).map(of_one).sum::<f64>().ceil() as usize + in_memory.sum::<usize>()
+        let of_one = |group: &RowGroup| self.within(group) / f64::from(group.series_count.max(1));
+        let in_files = series.iter().map(|id| self.groups_of(*id).map(of_one).sum::<f64>().ceil());
+        let in_memory = self.runs.iter().map(|source| {
+            if series.len() * self.runs.len() <= SEARCHES_MAX {
+                let rows = series.iter().map(|id| source.run.rows_of(*id, self.times));
+                return rows.map(|(start, end)| end - start).sum::<usize>() as f64;
+            }
+            let Extent { series: (lowest, highest), series_count, .. } = source.extent;
+            let asked = series.iter().filter(|id| (lowest..=highest).contains(id)).count();
+            self.within_run(source) * asked.min(series_count) as f64 / series_count as f64
         });
-        expected.sum()
+        in_files.chain(in_memory).sum::<f64>() as usize
+    }
+
+    /// Returns about how many rows all series of the table have within the times.
+    pub(crate) fn rows_of_all(&self) -> usize {
+        let in_files = self.files.iter().flat_map(|source| {
+            source.groups.iter().map(|number| self.within(&source.file.groups()[*number]))
+        });
+        in_files.chain(self.runs.iter().map(|source| self.within_run(source))).sum::<f64>() as usize
+    }
+
+    fn within(&self, group: &RowGroup) -> f64 {
+        f64::from(group.rows) * share(&group.times, &self.times)
+    }
+
+    fn within_run(&self, source: &RunSource) -> f64 {
+        (source.run.rows() as f64 * share(&source.extent.times, &self.times)).ceil()
     }
 
     /// Returns whether few series are asked for, in few row groups.

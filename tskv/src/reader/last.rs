@@ -42,7 +42,10 @@ impl RowReader {
             }
         }
         for source in &self.runs {
-            parts.extend(self.part(&source.run, &source.masks, &ids, self.times).map(last_rows));
+            let places = self.places(&source.run, &source.masks, &ids, self.times);
+            let of_series = places.chunk_by(|one, next| one.0 == next.0).filter_map(<[_]>::last);
+            let last: Vec<_> = of_series.map(|(rank, _, end)| (*rank, end - 1, *end)).collect();
+            parts.extend(self.taken(&source.run, &last));
         }
         let parts: Vec<&Run> = parts.iter().collect();
         Ok(Some(last_rows(merge(&parts, &Columns::These(&self.fields)))))

@@ -7,6 +7,7 @@
 mod cover;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use states::{FieldLayout, States, Stretch, states_within};
 use self::cover::{Stored, gaps};
 use super::expected::Estimate;
 use super::{RowReader, RowRequest, SERIES_COUNTED_MAX, ScanCounts, UNIT_SERIES_MAX};
+use crate::decoded::{Cached, Part};
 use crate::error::Result;
 use crate::tsm::VECTOR_ROWS;
 use crate::version::SuperVersion;
@@ -353,15 +355,31 @@ impl StateReader {
         if let Some((_, states)) = self.at_hand.iter().find(|(other, _)| *other == place) {
             return Ok(Arc::clone(states));
         }
-        let stored = &self.stored[place.0];
-        let layer = stored.layer(place.1);
-        let states =
-            stored.file.read_states(layer, &layer.groups()[place.2], &self.query.layout)?;
-        let states = Arc::new(states);
+        let states = self.decoded(place)?;
         if self.at_hand.len() == GROUPS_AT_HAND {
             self.at_hand.pop_front();
         }
         self.at_hand.push_back((place, Arc::clone(&states)));
+        Ok(states)
+    }
+
+    /// Takes a state group out of the cache, or decodes it. Sketches are not cached: their size is not known.
+    fn decoded(&self, (file, layer, group): GroupPlace) -> Result<Arc<States>> {
+        let (stored, wanted) = (&self.stored[file], self.query.layout.as_slice());
+        let layout = BuildHasherDefault::<DefaultHasher>::default().hash_one(wanted);
+        let part =
+            Part::States { table: self.rows.table, layer: stored.layers[layer], group, layout };
+        if let Some(Cached::States(has, states)) = self.rows.at_hand.cached(&stored.file, part)
+            && *has == *wanted
+        {
+            return Ok(states);
+        }
+        let layer = stored.layer(layer);
+        let states = Arc::new(stored.file.read_states(layer, &layer.groups()[group], wanted)?);
+        if wanted.iter().all(|field| field.sketches().next().is_none()) {
+            let cached = Cached::States(wanted.into(), Arc::clone(&states));
+            self.rows.at_hand.offer(&stored.file, part, cached, 0);
+        }
         Ok(states)
     }
 }

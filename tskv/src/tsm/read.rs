@@ -9,7 +9,7 @@ use arrow::array::{Array, AsArray};
 use model::points::decode_array;
 use model::wire::{Malformed, Reader};
 use model::{ColumnId, TableId, ValueType};
-use runs::{Run, RunColumn};
+use runs::{PackedKeys, Run, RunColumn};
 use states::{FieldLayout, States};
 
 use super::footer::{
@@ -152,6 +152,14 @@ impl TsmFile {
         let times = self.keys(group.time_page, rows)?.into();
         let columns = self.read_columns(group, columns, 0..group.vectors())?;
         Ok(Run { series, times, columns, keyless: group.keyless })
+    }
+
+    /// Reads the keys of a row group without a loop over its rows; `None` unless each series has evenly spaced times.
+    pub(crate) fn read_even_keys(&self, group: &RowGroup) -> Result<Option<PackedKeys>> {
+        let even =
+            |page| Ok::<_, Error>(encodings::even_keys(&self.page(page)?, group.rows as usize));
+        let Some(times) = even(group.time_page)? else { return Ok(None) };
+        Ok(even(group.series_page)?.and_then(|series| PackedKeys::of_stretches(&series, &times)))
     }
 
     /// Reads some vectors of the named columns of a row group; columns it does not have are left out.

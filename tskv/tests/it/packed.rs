@@ -3,9 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, Float64Array, Int64Array, StringArray, UInt64Array};
-use arrow::compute::concat_batches;
-use arrow::datatypes::{Field, Schema};
+use arrow::array::{
+    ArrayRef, AsArray, BooleanArray, Float64Array, Int64Array, StringArray, UInt64Array,
+};
+use arrow::compute::{concat_batches, filter_record_batch};
+use arrow::datatypes::{Field, Int64Type, Schema};
 use arrow::record_batch::RecordBatch;
 use model::points::PointsColumn;
 use model::{ColumnId, Points, TimeRange, ValueType};
@@ -13,8 +15,8 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tskv::disk::{Disk, SimDisk};
 use tskv::{
-    CompactionWish, DecodedCache, ScanColumn, ScanRequest, Schemas, SeriesFilter, WriteId,
-    encode_write,
+    CompactionWish, Comparison, DecodedCache, Number, ScanColumn, ScanRequest, Schemas,
+    SeriesFilter, ValueTest, WriteId, encode_write,
 };
 
 use crate::store::{TestVnode, TestWrite};
@@ -76,6 +78,15 @@ fn stored(
 }
 
 fn scan(store: &TestVnode, times: TimeRange, fields: &[PointsColumn]) -> tskv::Result<RecordBatch> {
+    scan_passing(store, times, fields, Vec::new())
+}
+
+fn scan_passing(
+    store: &TestVnode,
+    times: TimeRange,
+    fields: &[PointsColumn],
+    values: Vec<ValueTest>,
+) -> tskv::Result<RecordBatch> {
     let mut columns = vec![ScanColumn::Time];
     let mut schema = vec![Field::new("time", model::schema::time_type(), false)];
     for field in fields {
@@ -85,7 +96,7 @@ fn scan(store: &TestVnode, times: TimeRange, fields: &[PointsColumn]) -> tskv::R
     let schema = Arc::new(Schema::new(schema));
     let all = TestVnode::request(times, SeriesFilter::default());
     let mut scan =
-        store.vnode().scan(ScanRequest { columns, schema: Arc::clone(&schema), ..all })?;
+        store.vnode().scan(ScanRequest { columns, values, schema: Arc::clone(&schema), ..all })?;
     let mut batches = Vec::new();
     while let Some(batch) = scan.next_batch()? {
         batches.push(batch);
@@ -120,6 +131,34 @@ fn packed_values_and_times_read_back_bit_for_bit() {
                 assert!(is_same, "seed {seed}, column {}, {rows} rows from {start}", field.id);
             }
         }
+    }
+}
+
+#[test]
+fn tests_of_packed_values_keep_every_row_that_passes_and_leave_out_most_others() {
+    let mut random = StdRng::seed_from_u64(5);
+    let waves = (0..ROWS as i64).map(|row| (row % 11 > 0 || row % 999 < 900).then_some(row % 999));
+    let mut fields = vec![column(0, Arc::new(waves.collect::<Int64Array>()))];
+    fields.extend((1..8).map(|number| column(number, random_values(&mut random))));
+    let times: Vec<i64> = (0..ROWS as i64).collect();
+    let (store, _) = stored(&SimDisk::default(), &times, &fields);
+    for _ in 0..200 {
+        let (min, above) = (random.random_range(0..ROWS as i64), random.random_range(0..1_000));
+        let within = TimeRange { min, max: min + [50, 1_500, 12_000][random.random_range(0..3)] };
+        let wanted = [fields[0].clone(), fields[random.random_range(1..8)].clone()];
+        let test = ValueTest {
+            column: fields[0].id,
+            comparison: Comparison::Gt,
+            number: Number::I64(above),
+        };
+        let passing = |rows: &RecordBatch| {
+            let values = rows.column(1).as_primitive::<Int64Type>();
+            filter_record_batch(rows, &BooleanArray::from_unary(values, |it| it > above)).unwrap()
+        };
+        let found = scan_passing(&store, within, &wanted, vec![test]).unwrap();
+        let all = scan(&store, within, &wanted).unwrap();
+        assert_eq!(passing(&found), passing(&all), "above {above} within {within:?}");
+        assert!(above < 950 || all.num_rows() < 5_000 || found.num_rows() < all.num_rows() / 3);
     }
 }
 

@@ -31,7 +31,7 @@ pub(super) struct Stored {
     /// The times of the table's rows in the file.
     pub(super) times: TimeRange,
     /// The numbers of the layers, in the order they are tried.
-    layers: Vec<usize>,
+    pub(super) layers: Vec<usize>,
     /// How many of the first ones are window sets over rows. A window of these is valid for all series or for none.
     shared: usize,
     /// The times that each of those covers, once that is known.

@@ -1,0 +1,142 @@
+//! Reads a row group by way of the cache of packed values. It unpacks the rows that are asked for and no others.
+//!
+//! Invariant: it finds what decoding would, or nothing at all: if rows were deleted, the scan may add no more to the
+//! cache, or a page is damaged. Then the row group is decoded as a whole run.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow::buffer::BooleanBuffer;
+use model::{ColumnId, TimeRange, ValueType};
+use runs::{PackedKeys, Run, SeriesRows};
+
+use super::{FileSource, Found, RowReader};
+use crate::decoded::GroupPart;
+use crate::tsm::{TsmFile, VECTOR_ROWS};
+
+/// Rows that pass the tests are picked out if they save this many rows for each stretch that they lie in.
+const STRETCH_ROWS: usize = 8;
+
+/// A row group whose keys are packed.
+struct Packed<'a> {
+    reader: &'a RowReader,
+    file: &'a TsmFile,
+    group: usize,
+    keys: Arc<PackedKeys>,
+}
+
+impl RowReader {
+    /// Returns the rows that a row group has of some series and times; `None` if it must be decoded.
+    pub(super) fn packed_rows(
+        &self,
+        (file, group): (usize, usize),
+        (ids, times): (&[u32], TimeRange),
+        are_tested: bool,
+    ) -> Option<Vec<Found>> {
+        let FileSource { file, masks, .. } = &self.files[file];
+        let bounds = &file.groups()[group];
+        if masks.iter().any(|one| one.touches(bounds.series, &bounds.times)) {
+            return None;
+        }
+        let keys = self.at_hand.packed_keys(file, group)?;
+        let mut places = keys.places(ids, times);
+        places.iter_mut().for_each(|(series, ..)| *series = self.rank(*series));
+        let packed = Packed { reader: self, file, group, keys };
+        if are_tested {
+            places = packed.passing(places)?;
+        }
+        packed.rows(&places, &self.fields)
+    }
+}
+
+impl Packed<'_> {
+    /// Narrows places to the rows that pass the tests, where that is worth it.
+    fn passing(&self, places: Vec<SeriesRows>) -> Option<Vec<SeriesRows>> {
+        let tests = &self.reader.tests;
+        let fields = self.reader.fields.iter().copied();
+        let tested = fields.filter(|(id, _)| tests.iter().any(|test| test.column == *id));
+        let tested: Vec<_> = tested.collect();
+        let mut passing = Vec::new();
+        let mut left_out = 0;
+        for place in &places {
+            let (series, mut start, _) = *place;
+            for Found { run, .. } in self.rows(&[*place], &tested)? {
+                let passes = tests.iter().fold(BooleanBuffer::new_set(run.rows()), |all, test| {
+                    match run.column(test.column) {
+                        Some(column) => &all & &test.passing(&column.values),
+                        None => BooleanBuffer::new_unset(run.rows()),
+                    }
+                });
+                let stretches = passes.set_slices();
+                passing.extend(stretches.map(|(from, to)| (series, start + from, start + to)));
+                left_out += run.rows() - passes.count_set_bits();
+                start += run.rows();
+            }
+        }
+        Some(if passing.len() * STRETCH_ROWS <= left_out { passing } else { places })
+    }
+
+    /// Returns some rows in their order: as one run, or as one for each vector if few of these must be decoded.
+    fn rows(&self, places: &[SeriesRows], fields: &[(ColumnId, ValueType)]) -> Option<Vec<Found>> {
+        if places.is_empty() {
+            return Some(Vec::new());
+        }
+        if let Some(all) = self.part((None, false), places, fields) {
+            return Some(vec![all]);
+        }
+        let cut = places.iter().flat_map(|&(series, start, end)| {
+            (start / VECTOR_ROWS..end.div_ceil(VECTOR_ROWS)).map(move |vector| {
+                (series, start.max(vector * VECTOR_ROWS), end.min((vector + 1) * VECTOR_ROWS))
+            })
+        });
+        let cut: Vec<SeriesRows> = cut.collect();
+        let vectors = || cut.chunk_by(|one, next| one.1 / VECTOR_ROWS == next.1 / VECTOR_ROWS);
+        let group = &self.file.groups()[self.group];
+        if !group.has_vectors(fields) || vectors().count() > group.vectors() / 2 {
+            return Some(vec![self.part((None, true), places, fields)?]);
+        }
+        let vector = |places: &[SeriesRows]| Some(places[0].1 / VECTOR_ROWS);
+        vectors().map(|places| self.part((vector(places), true), places, fields)).collect()
+    }
+
+    /// Returns rows that lie in one vector, or anywhere in the row group. It `decodes` what the cache lacks.
+    fn part(
+        &self,
+        (vector, decodes): (Option<usize>, bool),
+        places: &[SeriesRows],
+        fields: &[(ColumnId, ValueType)],
+    ) -> Option<Found> {
+        let group = &self.file.groups()[self.group];
+        let at_hand = &self.reader.at_hand;
+        let part = |vector| GroupPart { group: self.group, vector };
+        let first = vector.map_or(0, |vector| vector * VECTOR_ROWS);
+        // A column, and the first row that it has.
+        let column = |field: &(ColumnId, ValueType)| {
+            let cached = |vector| at_hand.packed_column(self.file, part(vector), field.0);
+            let of_vector = vector.and_then(|_| Some((cached(vector)?, first)));
+            of_vector.or_else(|| Some((cached(None)?, 0))).or_else(|| {
+                Some((
+                    decodes.then(|| at_hand.pack_column(self.file, part(vector), *field))??,
+                    first,
+                ))
+            })
+        };
+        let packed = fields.iter().filter(|(id, _)| group.statistics(*id).is_some()).map(column);
+        let packed = packed.collect::<Option<Vec<_>>>()?;
+        let mut rows: Vec<Range<usize>> = Vec::with_capacity(places.len());
+        let columns = packed.iter().map(|(column, first)| {
+            rows.clear();
+            rows.extend(places.iter().map(|(_, start, end)| start - first..end - first));
+            column.unpack(&rows)
+        });
+        let run =
+            Run { columns: columns.collect(), ..self.keys.unpack_places(places, group.keyless) };
+        let mut end = 0;
+        let in_run = places.chunk_by(|one, next| one.0 == next.0).map(|same| {
+            let start = end;
+            end += same.iter().map(|(_, start, end)| end - start).sum::<usize>();
+            (same[0].0, start, end)
+        });
+        Some(Found { places: in_run.collect(), run: Arc::new(run) })
+    }
+}
