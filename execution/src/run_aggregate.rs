@@ -3,8 +3,9 @@
 //! Rows come series by series, then by time; grouped by tags and a window of time, those of a group lie
 //! together. So nothing need be looked up in a table of groups: a group ends where its key does. A group that
 //! comes again, as of two series of one host, is another row of the partial result, which the final aggregation
-//! merges.
+//! merges. `finals` finds the final aggregations whose groups lie together too.
 
+mod finals;
 mod fold;
 
 use std::collections::HashSet;
@@ -67,6 +68,7 @@ impl PhysicalOptimizerRule for RunAggregation {
         if elsewhere {
             return Ok(plan);
         }
+        let plan = finals::replaced(&plan, true)?.unwrap_or(plan);
         plan.transform_up(|node| match StretchAggregateExec::of(&node) {
             Some(stretches) => Ok(Transformed::yes(Arc::new(stretches) as _)),
             None => Ok(Transformed::no(node)),
@@ -83,7 +85,7 @@ impl PhysicalOptimizerRule for RunAggregation {
     }
 }
 
-/// A partial aggregation of groups that lie together.
+/// One half of an aggregation of groups that lie together.
 #[derive(Debug)]
 pub(crate) struct StretchAggregateExec {
     /// What it does the work of.
@@ -114,13 +116,7 @@ impl StretchAggregateExec {
         let aggregate = node.downcast_ref::<AggregateExec>()?;
         let groups = aggregate.group_expr();
         let has_groups = groups.is_single() && !groups.is_empty();
-        let mut functions = aggregate.aggr_expr().iter();
-        if !has_groups
-            || !is_plain(node, aggregate)
-            || !functions.all(|function| {
-                function.groups_accumulator_supported() && function.order_bys().is_empty()
-            })
-        {
+        if !has_groups || !is_plain(node, aggregate) || !has_plain_functions(aggregate) {
             return None;
         }
         let keys: Vec<&Arc<dyn PhysicalExpr>> = groups.expr().iter().map(|(key, _)| key).collect();
@@ -147,6 +143,16 @@ impl StretchAggregateExec {
         let aggregate = self.aggregation.downcast_ref::<AggregateExec>();
         Ok(aggregate.ok_or_else(|| Error::internal("it was made of an aggregation"))?)
     }
+}
+
+/// Returns whether all functions can take the rows of many groups at once, in any order.
+fn has_plain_functions(aggregate: &AggregateExec) -> bool {
+    let mut functions = aggregate.aggr_expr().iter();
+    functions.all(|one| one.groups_accumulator_supported() && one.order_bys().is_empty())
+}
+
+fn is_final(aggregate: &AggregateExec) -> bool {
+    *aggregate.mode() == AggregateMode::FinalPartitioned
 }
 
 /// Returns whether an aggregation is the first half of one, of all rows as they are.
@@ -200,9 +206,10 @@ impl DisplayAs for StretchAggregateExec {
             aggregate.group_expr().expr().iter().map(|(key, name)| format!("{key} as {name}"));
         let functions = aggregate.aggr_expr().iter().map(|function| function.name().to_owned());
         let (keys, functions): (Vec<_>, Vec<_>) = (keys.collect(), functions.collect());
+        let mode = if is_final(aggregate) { "mode=Final, " } else { "" };
         write!(
             f,
-            "StretchAggregateExec: gby=[{}], aggr=[{}]",
+            "StretchAggregateExec: {mode}gby=[{}], aggr=[{}]",
             keys.join(", "),
             functions.join(", ")
         )?;
@@ -253,8 +260,8 @@ impl ExecutionPlan for StretchAggregateExec {
         options: ReplaceChildrenOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let aggregation = Arc::clone(&self.aggregation).replace_children(children, options)?;
-        if options.children_properties == ChildrenPropertiesMode::Keep
-            && let Some(aggregate) = aggregation.downcast_ref::<AggregateExec>()
+        if let Some(aggregate) = aggregation.downcast_ref::<AggregateExec>()
+            && (options.children_properties == ChildrenPropertiesMode::Keep || is_final(aggregate))
         {
             return Ok(Arc::new(Self::new(&aggregation, aggregate, self.sorted.clone())));
         }
@@ -338,15 +345,26 @@ impl RunAggregator {
         let functions = aggregate.aggr_expr();
         let keys: Vec<_> =
             aggregate.group_expr().expr().iter().map(|(key, _)| Arc::clone(key)).collect();
+        let (mut arguments, mut accumulators) = (Vec::new(), Vec::new());
+        let input = aggregate.input().schema();
+        // The partial results of the functions follow the keys.
+        let columns = input.fields().iter().enumerate().skip(keys.len());
+        let mut states = columns.map(|(at, field)| Arc::new(Column::new(field.name(), at)) as _);
+        for function in functions {
+            if is_final(aggregate) {
+                arguments.push(states.by_ref().take(function.state_fields()?.len()).collect());
+                accumulators.push(fold::merging(function)?);
+            } else {
+                arguments.push(function.expressions());
+                accumulators.push(fold::accumulator(function, &input)?);
+            }
+        }
         Ok(Self {
             known: vec![Vec::new(); keys.len()],
             keys,
             sorted,
-            arguments: functions.iter().map(|function| function.expressions()).collect(),
-            functions: functions
-                .iter()
-                .map(|function| fold::accumulator(function, &aggregate.input().schema()))
-                .collect::<Result<_>>()?,
+            arguments,
+            functions: accumulators,
             schema: aggregate.schema(),
             groups: 0,
             last: None,

@@ -88,6 +88,8 @@ pub struct TskvScanExec {
     is_folded: bool,
     /// Whether the order that it declares is by the first tag, then time.
     by_first_tag: bool,
+    /// Whether its partitions are parts of one vnode, so that they share no series.
+    is_of_one_vnode: bool,
     states: StateUse,
     buckets: (usize, usize),
     /// The node that reads, where the scan is a part of one that several nodes read.
@@ -106,6 +108,7 @@ pub struct ScanLayout {
     orderings: Vec<LexOrdering>,
     pub is_small: bool,
     is_of_states: bool,
+    tags_of_states: Option<usize>,
 }
 
 /// A scan on its way to the node that reads it, but for its schema.
@@ -146,6 +149,7 @@ impl TskvScanExec {
             orderings: self.orderings(),
             is_small,
             is_of_states: self.is_of_states(),
+            tags_of_states: self.tags_that_tell_states_apart().map(<[_]>::len),
         }
     }
 
@@ -356,6 +360,7 @@ impl TskvScanExec {
             is_held: false,
             is_folded: false,
             by_first_tag: false,
+            is_of_one_vnode: false,
             states: StateUse::default(),
             buckets: sent.buckets,
             node: sent.node,
@@ -384,6 +389,7 @@ impl TskvScanExec {
             parts.iter_mut().for_each(|scan| scan.limit(limit));
         }
         let statistics = statistics(&request, &schema, &parts, limit);
+        let is_of_one_vnode = parts.len() == 1;
         let partitions = partition(split(parts, partitions_wanted, limit));
         let orderings = ordering(&schema, &partitions, tags)?;
         let mut scan = Self {
@@ -396,6 +402,7 @@ impl TskvScanExec {
             is_held: false,
             is_folded: false,
             by_first_tag: false,
+            is_of_one_vnode,
             states: StateUse::default(),
             buckets,
             node: None,

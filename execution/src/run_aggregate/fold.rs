@@ -54,6 +54,11 @@ pub(super) fn accumulator(
     }
 }
 
+/// Returns an accumulator that takes a function's partial results, and gives its final ones.
+pub(super) fn merging(function: &AggregateFunctionExpr) -> Result<Box<dyn RunAccumulator>> {
+    Ok(Box::new(Merging(function.create_groups_accumulator()?)))
+}
+
 /// Returns the fold of a function, if there is one for its types.
 fn folding(
     function: &AggregateFunctionExpr,
@@ -133,6 +138,23 @@ impl RunAccumulator for ByRow {
 
     fn state(&mut self, which: EmitTo) -> Result<Vec<ArrayRef>> {
         self.0.state(which)
+    }
+
+    fn size(&self) -> usize {
+        self.0.size()
+    }
+}
+
+/// The same in the second half of an aggregation.
+struct Merging(Box<dyn GroupsAccumulator>);
+
+impl RunAccumulator for Merging {
+    fn update(&mut self, states: &[ArrayRef], runs: &Runs<'_>) -> Result<()> {
+        self.0.merge_batch(states, runs.group_of_row(), runs.groups())
+    }
+
+    fn state(&mut self, which: EmitTo) -> Result<Vec<ArrayRef>> {
+        Ok(vec![self.0.evaluate(which)?])
     }
 
     fn size(&self) -> usize {

@@ -97,6 +97,20 @@ impl TskvScanExec {
         self.states.reading.is_some()
     }
 
+    /// Returns the first tags of the table, if states come in their order, then by time, and all states with the same
+    /// values of them are of one series in one partition.
+    pub(crate) fn tags_that_tell_states_apart(&self) -> Option<&[String]> {
+        let reading = self.states.reading?;
+        let scans = || self.partitions.iter().flatten();
+        if reading.history > 0 || !self.is_of_one_vnode || !scans().all(Scan::is_ordered) {
+            return None;
+        }
+        let is_unique =
+            |scan: &Scan| matches!(scan, Scan::Here(scan) if scan.first_tag_is_unique());
+        let tags = self.states.tags.as_slice();
+        Some(if scans().all(is_unique) { tags.get(..1)? } else { tags })
+    }
+
     pub(crate) fn can_yield_states(&self) -> bool {
         self.limit.is_none()
             && !self.last_rows

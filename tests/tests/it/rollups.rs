@@ -71,6 +71,9 @@ async fn states_are_used_after_compaction_unless_windows_are_off() {
     assert!(!user.plan(daily).await.contains("window_states"));
     user.run("COMPACT DATABASE public").await;
     assert!(user.plan(daily).await.contains("window_states=[step=1d"));
+    let some_hours = "SELECT date_trunc('hour', time), avg(v) FROM cpu
+        WHERE time > now() - INTERVAL '34 hours' AND time < now() - INTERVAL '25 hours' GROUP BY 1";
+    assert!(user.plan(some_hours).await.contains("window_states=[step=1h"));
     assert!(!user.plan(&daily.replace("day", "minute")).await.contains("window_states"));
     assert!(!user.plan(median).await.contains("window_states"));
 
@@ -92,6 +95,47 @@ async fn states_are_used_after_compaction_unless_windows_are_off() {
 
     user.run("ALTER DATABASE public SET WINDOWS 'off'").await;
     assert!(!user.plan(daily).await.contains("window_states"));
+}
+
+#[tokio::test]
+async fn states_of_each_series_are_merged_where_they_lie_and_equal_the_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let user = Listener::connect(server.port).await;
+    let add = |hosts: &str| {
+        format!(
+            "INSERT INTO cpu (time, host, region, v) SELECT to_timestamp(n * 10), host, region, n % 99
+             FROM generate_series(0, 39999) AS a(n), (VALUES {hosts}) AS b(host, region); COMPACT DATABASE public"
+        )
+    };
+    user.run("CREATE TABLE cpu (v DOUBLE, TAGS(host, region))").await;
+    user.run(&add("('a', 'eu'), ('b', 'eu'), ('c', 'us'), (NULL, 'us')")).await;
+    let compare = async |tags: &str, window: &str, is_merged: bool| {
+        let query = |v: &str| {
+            format!(
+                "SELECT {tags}, {window} AS w, avg({v}), count(*), min({v}) FROM cpu
+                 WHERE time > '1970-01-01 00:10Z' GROUP BY {tags}, w ORDER BY {tags}, w"
+            )
+        };
+        let of_rows = lines(&user.client, &query("abs(v)")).await;
+        // Planned anew, then kept.
+        for _ in 0..3 {
+            assert_eq!(lines(&user.client, &query("v")).await, of_rows, "{tags}, {window}");
+        }
+        let plan = user.plan(&query("v")).await;
+        let has_partitions = plan.contains("Merge") || plan.contains("Repartition");
+        let is_in_plan = plan.contains("StretchAggregateExec: mode=Final");
+        assert_eq!(is_in_plan, is_merged && has_partitions, "{plan}");
+    };
+    let hour = "date_trunc('hour', time)";
+    compare("host", hour, true).await;
+    compare("region, host", "date_bin('5 hours', time)", true).await;
+    compare("region", hour, false).await;
+    compare("host", &format!("extract(hour FROM {hour})"), false).await;
+    // From here on a host has two series, and the kept plan does not fit.
+    user.run(&add("('b', 'us')")).await;
+    compare("host", hour, false).await;
+    compare("region, host", hour, true).await;
 }
 
 #[tokio::test]
@@ -117,6 +161,9 @@ async fn statements_that_leave_out_downsampled_times_say_so() {
         user.is_told(&by("1 day", "WHERE v > 3"), "leaves out").await;
         user.is_told("SELECT count(*) FROM cpu", "leaves out").await;
     }
+    let filled = "SELECT date_bin_gapfill('2 hours', time), max(v) FROM cpu GROUP BY 1 ORDER BY 1";
+    let days = lines(&user.client, &format!("{} ORDER BY 1", by("2 hours", ""))).await;
+    assert_eq!(lines(&user.client, filled).await, days);
     let odd = "WHERE time >= date_trunc('day', now()) - INTERVAL '7 days 10 minutes'";
     user.is_told(&by("1 day", odd), "counts whole if it starts within").await;
     user.is_told("UPDATE cpu SET v = 1 WHERE v > 240", "stay as they are").await;
@@ -127,6 +174,27 @@ async fn statements_that_leave_out_downsampled_times_say_so() {
         "windows of 1h that are older than 3d",
     )
     .await;
+}
+
+#[tokio::test]
+async fn a_view_that_is_to_keep_less_warns_of_the_loss() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let user = Listener::connect(server.port).await;
+    user.run("ALTER DATABASE public SET TTL '3d'").await;
+    fill(&user.client, "public", (1, 600)).await;
+    let view = "CREATE MATERIALIZED VIEW daily WITH (ttl = '1y') AS
+        SELECT time_bucket('1 day', time), max(v) FROM cpu GROUP BY 1";
+    user.is_told(view, "").await;
+    for (change, told) in [
+        ("SET (ttl = '20d')", "older than 20d will be removed"),
+        ("SET (ttl = '10m')", "older than 3d will be removed"),
+        ("RESET (ttl)", ""),
+        ("SET (ttl = '2y')", ""),
+    ] {
+        user.is_told(&format!("ALTER MATERIALIZED VIEW daily {change}"), told).await;
+    }
+    user.is_told("DROP MATERIALIZED VIEW daily", "older than 3d will be removed").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
