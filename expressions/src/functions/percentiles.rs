@@ -29,6 +29,9 @@ pub const CONTINUOUS: &str = "__percentile_cont";
 /// One of the values.
 pub const DISCRETE: &str = "__percentile_disc";
 
+/// For more shares the values are sorted.
+const SELECTED_SHARES_MAX: usize = 4;
+
 pub(super) fn scalar() -> impl Iterator<Item = Arc<ScalarUDF>> {
     [true, false].into_iter().map(|is_continuous| {
         let signature = Signature::user_defined(Volatility::Immutable);
@@ -95,8 +98,14 @@ impl ScalarUDFImpl for Percentile {
             };
             let descending = arrays[2].as_boolean().value(row);
             let options = SortOptions { descending, nulls_first: descending };
-            let values = sorted(values.value(row), options)?;
-            found.push(self.at(&values, shares.as_primitive::<Float64Type>())?);
+            let (values, shares) = (values.value(row), shares.as_primitive::<Float64Type>());
+            let values = match values.as_primitive_opt::<Float64Type>() {
+                Some(numbers) if shares.len() <= SELECTED_SHARES_MAX => {
+                    selected(numbers, shares, descending)
+                }
+                _ => sorted(values, options)?,
+            };
+            found.push(self.at(&values, shares)?);
         }
         let made = match (args.return_field.data_type(), found.is_empty()) {
             (data_type, true) => ScalarValue::try_from(data_type)?.to_array_of_size(0)?,
@@ -107,6 +116,31 @@ impl ScalarUDFImpl for Percentile {
         };
         scalar_if(&args.args, made)
     }
+}
+
+/// Moves numbers so that those around each share stand where [`sorted`] would put them. It takes linear time.
+fn selected(numbers: &Float64Array, shares: &Float64Array, descending: bool) -> ArrayRef {
+    let mut numbers = numbers.values().to_vec();
+    // Both kinds of percentile take their values from these places.
+    let around = |share: f64| {
+        let place = (share * (numbers.len() as f64 - 1.0)) as usize;
+        place.saturating_sub(1)..place.saturating_add(2).min(numbers.len())
+    };
+    let mut places: Vec<_> = shares.iter().flatten().map(around).collect();
+    places.sort_unstable_by_key(|places| places.start);
+    let key = |number: &f64| if number.is_nan() { number.abs() } else { *number };
+    let order = |one: &f64, other: &f64| match descending {
+        true => key(other).total_cmp(&key(one)),
+        false => key(one).total_cmp(&key(other)),
+    };
+    let mut done = 0;
+    for place in places.into_iter().flatten() {
+        if place >= done {
+            numbers[done..].select_nth_unstable_by(place - done, order);
+            done = place + 1;
+        }
+    }
+    Arc::new(Float64Array::from(numbers))
 }
 
 /// Sorts values as ORDER BY does: intervals by their length, and NaN as the greatest number.
@@ -196,6 +230,30 @@ mod tests {
     use rand::{Rng, SeedableRng};
 
     use super::*;
+
+    #[test]
+    fn selecting_gives_the_percentiles_that_sorting_does() {
+        let mut random = StdRng::seed_from_u64(2);
+        for _ in 0..2_000 {
+            let number = |random: &mut StdRng| match random.random_range(0..20) {
+                0 => -f64::NAN,
+                _ => f64::from(random.random_range(-50..50)),
+            };
+            let count = random.random_range(0..60);
+            let numbers: Float64Array = (0..count).map(|_| number(&mut random)).collect();
+            let shares = (0..3).map(|_| f64::from(random.random_range(0..=20)) / 20.0);
+            let shares: Float64Array = shares.collect();
+            let (is_continuous, descending) = (random.random(), random.random());
+            let signature = Signature::user_defined(Volatility::Immutable);
+            let at = |values| {
+                let percentile = Percentile { is_continuous, signature: signature.clone() };
+                format!("{:?}", percentile.at(&values, &shares).unwrap())
+            };
+            let options = SortOptions { descending, nulls_first: false };
+            let expected = at(sorted(Arc::new(numbers.clone()), options).unwrap());
+            assert_eq!(at(selected(&numbers, &shares, descending)), expected);
+        }
+    }
 
     #[test]
     fn shuffled_values_are_sorted_as_order_by_sorts_them() {
