@@ -293,11 +293,13 @@ impl Settings {
     pub fn get(&self, name: &str) -> Result<String> {
         match Definition::find(name) {
             Some(known) => Ok(shown(&known, self.value(&known))),
-            None => {
-                let own = self.changed.get(name.to_lowercase().as_str()).cloned();
-                own.ok_or_else(|| unrecognized(name))
-            }
+            None => self.own(name).ok_or_else(|| unrecognized(name)),
         }
+    }
+
+    /// Returns a setting that is not among the known ones, if it was set.
+    pub fn own(&self, name: &str) -> Option<String> {
+        self.changed.get(name.to_lowercase().as_str()).cloned()
     }
 
     /// Returns all settings with their values, in the order of their names.

@@ -56,24 +56,29 @@ pub struct Points {
 #[derive(Debug, Default)]
 pub struct SeriesDictionary {
     numbers: HashMap<Box<[u8]>, u32, RandomState>,
-    keys: Vec<Box<[u8]>>,
 }
 
 impl SeriesDictionary {
+    /// Makes one with room for so many keys.
+    pub fn with_capacity(keys: usize) -> Self {
+        Self { numbers: HashMap::with_capacity_and_hasher(keys, RandomState::default()) }
+    }
+
     /// Returns the number of a key, the next free one when it is new.
     pub fn number(&mut self, key: &[u8]) -> u32 {
         if let Some(number) = self.numbers.get(key) {
             return *number;
         }
-        let number = u32::try_from(self.keys.len()).expect("a batch has fewer rows than 2^32");
-        self.keys.push(key.into());
+        let number = u32::try_from(self.numbers.len()).expect("a batch has fewer rows than 2^32");
         self.numbers.insert(key.into(), number);
         number
     }
 
     /// Returns the keys by number.
     pub fn into_keys(self) -> Vec<Box<[u8]>> {
-        self.keys
+        let mut keys = vec![Box::default(); self.numbers.len()];
+        self.numbers.into_iter().for_each(|(key, number)| keys[number as usize] = key);
+        keys
     }
 }
 

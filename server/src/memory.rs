@@ -10,14 +10,17 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use tikv_jemallocator::Jemalloc;
+
 use crate::config::Config;
 
-/// What glibc reads how many arenas there may be from (mallopt(3)), and the most that we let it have.
-const ARENAS: &str = "MALLOC_ARENA_MAX";
-const ARENAS_MAX: usize = 8;
-/// From how many bytes on it gives back to the system what is freed, and what we say.
-const GIVEN_BACK: &str = "MALLOC_MMAP_THRESHOLD_";
-const GIVEN_BACK_BYTES: usize = 1 << 20;
+#[global_allocator]
+static ALLOCATOR: Jemalloc = Jemalloc;
+
+/// Where the allocator reads its options from, before the program begins.
+const ALLOCATOR_OPTIONS: &str = "_RJEM_MALLOC_CONF";
+/// Few arenas, so that threads reuse what others have freed. Free pages go back soon, and large pieces at once.
+const FRUGAL: &str = "narenas:4,dirty_decay_ms:200,muzzy_decay_ms:0,oversize_threshold:1048576";
 /// The least that a node works with.
 const BYTES_MIN: u64 = 128 << 20;
 /// Where nothing can be found out.
@@ -76,21 +79,15 @@ pub(crate) fn shares(config: &Config) -> Result<Shares, String> {
     })
 }
 
-/// Begins the program anew where the system's allocator would give each thread an arena of its own, and keep
-/// what large queries have freed: what one thread gives back there no other gets, and the process grew to
-/// several times the budget. Threads that share wait for one another, and large columns are fresh pages each
-/// time: queries take 5 to 8 % longer, those that hold many wide texts twice as long, so only who sets a budget
-/// has it so.
+/// Begins the program anew with an allocator that keeps little of what was freed. Otherwise it keeps that for ten
+/// seconds, which is faster, and the process may exceed its budget meanwhile.
 pub(crate) fn bound_allocator() {
-    if std::env::var_os(ARENAS).is_some() {
+    if std::env::var_os(ALLOCATOR_OPTIONS).is_some() {
         return;
     }
-    let threads = std::thread::available_parallelism().map_or(2, usize::from);
-    let arenas = threads.clamp(2, ARENAS_MAX).to_string();
     let Ok(program) = std::env::current_exe() else { return };
     let mut anew = Command::new(program);
-    anew.args(std::env::args_os().skip(1)).env(ARENAS, arenas);
-    let failed = anew.env(GIVEN_BACK, GIVEN_BACK_BYTES.to_string()).exec();
+    let failed = anew.args(std::env::args_os().skip(1)).env(ALLOCATOR_OPTIONS, FRUGAL).exec();
     // It runs as it is: larger, but right.
     tracing::warn!(%failed, "memory is not given back");
 }

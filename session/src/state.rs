@@ -242,6 +242,11 @@ impl Session {
         self.settings.lock().get(name)
     }
 
+    /// Returns a setting with a dot in its name, if the session has set it.
+    pub fn own_setting(&self, name: &str) -> Option<String> {
+        self.settings.lock().own(name)
+    }
+
     pub fn notice(&self, notice: Notice) {
         if self.settings.lock().hears_of(notice.severity) {
             self.notices.lock().push(notice);

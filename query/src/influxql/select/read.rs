@@ -36,7 +36,7 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(session: &'a Arc<Session>, tables: &'a Tables, read: &'a Read) -> Self {
-        let pushes_down = !session.setting(PUSHDOWN).is_ok_and(|value| value == "off");
+        let pushes_down = session.own_setting(PUSHDOWN).is_none_or(|value| value != "off");
         let (table, everything) = (&tables.stored[read.table], Filter::All(Vec::new()));
         let filter = if pushes_down { &read.filter } else { &everything };
         let sql = Writer::new(table, read, session.zone().arrow(), filter);

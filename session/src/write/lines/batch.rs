@@ -123,7 +123,7 @@ pub(super) fn value_type(data_type: &DataType) -> Result<ValueType> {
 /// Turns rows into points of a table that has all their columns.
 pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> Result<Points> {
     let table = &target.table;
-    let mut dictionary = SeriesDictionary::default();
+    let mut dictionary = SeriesDictionary::with_capacity(batch.series.len());
     let mut numbers = Vec::with_capacity(batch.series.len());
     let mut key = Vec::new();
     let mut tags: Vec<_> = table.tags().map(|tag| (tag, sent_name(table, tag))).collect();
