@@ -128,33 +128,42 @@ impl Fetching<'_> {
         Ok(commands)
     }
 
+    /// Reads the next rows while those before them are written.
     async fn copy_rows(&self, scan: VnodeScan, table: &Arc<Table>) -> Result<()> {
-        let (cluster, mut scan) = (&self.job.cluster, Box::new(scan));
+        let read = |mut scan: Box<VnodeScan>| {
+            let table = Arc::clone(table);
+            blocking(move || (next_points(&mut scan, &table), scan))
+        };
+        let (mut next, mut scan) = read(Box::new(scan)).await?;
         loop {
-            let (new, batches);
-            new = Arc::clone(table);
-            (batches, scan) = blocking(move || (next_points(&mut scan, &new), scan)).await?;
-            let (batches, bytes) = batches?;
+            let (batches, bytes) = next?;
             if batches.is_empty() {
                 return Ok(());
             }
-            for points in &batches {
-                while let Some(pause) = cluster.make_buckets(table.database, &points.times).await? {
-                    tokio::time::sleep(pause).await;
-                }
-            }
-            if bytes <= 4 * WRITE_BYTES {
-                cluster.write_tables(table.database, batches, Consistency::Quorum).await?;
-                continue;
-            }
-            // Long texts: a log entry must hold each part.
-            for points in batches {
-                let rows_max = (points.rows() * WRITE_BYTES / bytes).max(1);
-                for part in points.split(rows_max) {
-                    cluster.write(table.database, part, Consistency::Quorum).await?;
-                }
+            let (more, written) = tokio::join!(read(scan), self.write_rows(table, batches, bytes));
+            (next, scan) = written.and(more)?;
+        }
+    }
+
+    async fn write_rows(&self, table: &Table, batches: Vec<Points>, bytes: usize) -> Result<()> {
+        let cluster = &self.job.cluster;
+        for points in &batches {
+            while let Some(pause) = cluster.make_buckets(table.database, &points.times).await? {
+                tokio::time::sleep(pause).await;
             }
         }
+        if bytes <= 4 * WRITE_BYTES {
+            cluster.write_tables(table.database, batches, Consistency::Quorum).await?;
+            return Ok(());
+        }
+        // Long texts: a log entry must hold each part.
+        for points in batches {
+            let rows_max = (points.rows() * WRITE_BYTES / bytes).max(1);
+            for part in points.split(rows_max) {
+                cluster.write(table.database, part, Consistency::Quorum).await?;
+            }
+        }
+        Ok(())
     }
 }
 
