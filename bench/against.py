@@ -3,8 +3,8 @@
 
     bench/against.py BEFORE AFTER [--runs 9] [--hosts 100] [--hours 12]
 
-BEFORE and AFTER are binaries of cnosdb. The rows and queries are those of tsbs.py; each run loads all rows anew, compacts them, and asks all
-queries three times; then it inserts single rows. Prints the server's CPU-seconds of each run and the median of AFTER / BEFORE for each part.
+BEFORE and AFTER are binaries of cnosdb. The rows and queries are those of tsbs.py; each run loads all rows anew, compacts them, and asks the
+queries of TSBS three times; then it inserts single rows. Prints the server's CPU-seconds of each run and the median of AFTER / BEFORE for each part.
 """
 
 import argparse
@@ -48,7 +48,8 @@ def main():
     def ask(system, run):
         for number in range(ASKED):
             for query in questions(wanted.hosts, wanted.hours, random.Random(run * ASKED + number)):
-                system.ask(system.text(query))
+                if query.function != "all":
+                    system.ask(system.text(query))
 
     def insert(url):
         with psycopg.connect(url, autocommit=True) as connection:

@@ -31,6 +31,8 @@ def main():
                 system.load(CPU, body)
         print(f"{'median, ms':28}{'CnosDB':>10}{'InfluxDB':>10}{'ratio':>8}")
         for kind in zip(*(questions(hosts, hours, random.Random(run)) for run in range(runs))):
+            if systems[0].text(kind[0]) is None:
+                continue
             times = {system: [] for system in systems}
             for run, query in enumerate(kind):
                 answers = []

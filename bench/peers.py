@@ -49,9 +49,11 @@ def values(rows):
 class System:
     """One that answers SQL with rows, in the process `pid`."""
 
-    # How it says: the window of time of some minutes, and the seconds of a time.
+    # How it says: the window of time of some minutes, the seconds of a time, and exact percentiles.
     window = "date_bin('{minutes} minutes', time, TIMESTAMPTZ '2000-01-01 00:00:00+00')"
     seconds = "extract(epoch FROM {time})"
+    percentile = "percentile_cont({share}) WITHIN GROUP (ORDER BY {value})"
+    median = "median({value})"
 
     def __init__(self, name, address, pid, tables):
         self.name, self.address, self.pid, self.tables = name, address, pid, tables
@@ -80,6 +82,7 @@ class Postgres(System):
     """PostgreSQL, and what speaks like it."""
 
     types = ("timestamptz", "text", {})
+    median = System.percentile.replace("{share}", "0.5")
 
     def __init__(self, *given):
         super().__init__(*given)
@@ -107,11 +110,16 @@ class Postgres(System):
         return size
 
     def ask(self, text):
-        return self.connection.execute(text).fetchall()
+        return self.connection.execute(text)
+
+    def comparable(self, query, cursor):
+        return values(cursor.fetchall())
 
 
 class Cnosdb(Postgres):
     """Ours."""
+
+    median = System.median
 
     def ddl(self, table):
         fields = ", ".join(f"{name} {of_type}" for name, of_type in table.fields.items())
@@ -163,7 +171,10 @@ class DuckDb(Embedded):
         return os.path.getsize(self.address)
 
     def ask(self, text):
-        return self.connection.execute(text).fetchall()
+        return self.connection.sql(text).to_arrow_table()
+
+    def comparable(self, query, table):
+        return values(zip(*(column.to_pylist() for column in table.columns)))
 
 
 class ChDb(Embedded):
@@ -172,6 +183,8 @@ class ChDb(Embedded):
     types = ("DateTime('UTC')", "LowCardinality(String)", {"double precision": "Float64", "bigint": "Int64"})
     window = "toStartOfInterval(time, INTERVAL {minutes} minute)"
     seconds = "toUnixTimestamp({time})"
+    percentile = "quantileExactInclusive({share})({value})"
+    median = percentile.replace("{share}", "0.5")
 
     def __init__(self, *given):
         super().__init__(*given)
@@ -261,6 +274,8 @@ class InfluxDb(Http):
         return self.request("POST", "/query", urllib.parse.urlencode({"db": "bench", "epoch": "s", "q": text}))
 
     def text(self, query):
+        if query.function == "all":
+            return None
         if query.name == "count(*)":
             return "SELECT count(usage_user) FROM cpu"
         if query.name == "lastpoint":

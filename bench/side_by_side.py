@@ -9,6 +9,9 @@ import time
 
 from peers import connect
 
+# Two runs that CnosDB plans, and one by a kept plan.
+COMPARED_RUNS = 3
+
 
 def family(pid):
     yield int(pid)
@@ -88,7 +91,7 @@ def ask(systems, chosen):
                 begin = time.monotonic()
                 answer = one.ask(text)
                 spent.append((time.monotonic() - begin) * 1000)
-                answer = one.comparable(query, answer)
+                answer = one.comparable(query, answer) if number < COMPARED_RUNS else None
                 if answer is None:
                     continue
                 if expected is None:

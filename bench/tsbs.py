@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""TSBS devops cpu-only: loads the same rows into all systems named, batch by batch in turn, runs the 15 query types (and count(*)) on
+"""TSBS devops cpu-only: loads the same rows into all systems named, batch by batch in turn, runs the 15 query types and five more on
 all in turn, compares answers, and prints medians and 95th percentiles.
 
     bench/tsbs.py HOSTS HOURS [--loaded] [--runs 15] SYSTEM [SYSTEM ...]
@@ -11,13 +11,13 @@ A SYSTEM is NAME=ADDRESS, or NAME=ADDRESS@PID where another process serves it (p
     duckdb=/tmp/bench.duckdb                                chdb=/tmp/bench.chdb
 
 One row a host every 10 s: 10 tags, 10 fields that walk between 0 and 100 by whole steps, as TSBS makes them. With --loaded what an
-earlier run loaded is queried again. Times are of the whole answer received: by psycopg with its rows decoded, over HTTP as text.
+earlier run loaded is queried again. Times are until the client has the whole answer, as text or (DuckDB) as Arrow columns.
 """
 
 import dataclasses
 import random
 
-from peers import Table, stamp
+from peers import System, Table, stamp
 from side_by_side import compare
 
 TAGS = ["hostname", "region", "datacenter", "rack", "os", "arch", "team", "service", "service_version", "service_environment"]
@@ -26,6 +26,7 @@ FIELDS = [f"usage_{name}" for name in FIELDS]
 CPU = Table("cpu", TAGS, dict.fromkeys(FIELDS, "double precision"))
 STEP = 10
 BATCH = 10_000
+RANKED_ROWS = 345_600
 
 
 def tags_of(host, source):
@@ -71,7 +72,7 @@ class Query:
     """What is asked, in no language: values of `fields` of some hosts (all where there are none named) within a time, of each `unit`."""
 
     name: str
-    function: str = ""  # max or avg by unit; rows; last
+    function: str = ""  # max or avg by unit; rows; last; all, for one value of all rows
     fields: int = 0
     hosts: tuple = ()
     start: int = 0  # Seconds after START; the end is not within.
@@ -80,7 +81,7 @@ class Query:
     by_host: bool = False
     limit: int = 0
 
-    def sql(self, _=None):
+    def sql(self, system=System):
         """Returns the text for systems of SQL, which all understand it."""
         if self.name == "count(*)":
             return "SELECT count(*) FROM cpu"
@@ -92,6 +93,14 @@ class Query:
         if self.start:
             conditions.append(f"time >= '{stamp(self.start)}'")
         conditions.append(f"time < '{stamp(self.end)}'")
+        if self.function == "all":
+            value, passing = {
+                "count of high-cpu-all": ("count(*)", ["usage_user > 90"]),
+                "percentile_cont": (system.percentile.format(share=0.9, value="usage_user"), []),
+                "median": (system.median.format(value="usage_user"), []),
+                "count(DISTINCT)": ("count(DISTINCT usage_user)", []),
+            }[self.name]
+            return f"SELECT {value} FROM cpu WHERE {' AND '.join(passing + conditions)}"
         if self.function == "rows":
             conditions = ["usage_user > 90", *conditions]
             return f"SELECT * FROM cpu WHERE {' AND '.join(conditions)} ORDER BY hostname, time"
@@ -107,7 +116,7 @@ class Query:
 
 
 def questions(hosts, hours, source):
-    """Returns the 15 query types and a count of all rows, with parameters chosen by `source`."""
+    """Returns the 15 query types and some aggregates of many rows, with parameters chosen by `source`."""
 
     def window(length):
         start = source.randrange(0, hours * 3600 - length + 1)
@@ -145,6 +154,8 @@ def questions(hosts, hours, source):
         Query("lastpoint", "last"),
         Query("groupby-orderby-limit", "max", 1, end=hours * 3600 - 1800, unit="minute", limit=5),
         Query("count(*)"),
+        Query("count of high-cpu-all", "all", **window(long * 3600)),
+        *(Query(name, "all", **window(min(hours * 3600, RANKED_ROWS * STEP // hosts))) for name in ("percentile_cont", "median", "count(DISTINCT)")),
     ]
 
 
