@@ -234,7 +234,8 @@ class Statements:
     def mistake(self):
         """Returns a statement with a word left out or replaced, or with parts that may not fit together."""
         if self.source.random() < 0.5:
-            words = self.pick(self.rows, self.ties)().split(" ")
+            # Cut off before its windows, a statement on `tied` has no defined answer.
+            words = self.pick(self.rows, self.ties)().replace("FROM tied", "FROM cpu").split(" ")
             at = self.source.randrange(len(words))
             wrong = self.pick("(", ")", ",", "FROM", "'", '"', "1x", "$", "!", "a.b.c.d", "BY", "::", "=~ /(/", "'\\q'")
             return " ".join(self.pick(words[:at], [*words[:at], wrong, *words[at + 1 :]], [*words[:at], wrong]) or ["SELECT"])

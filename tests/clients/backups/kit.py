@@ -64,11 +64,6 @@ class Cluster:
     def connect(self, node=0, user="root", tenant="cnosdb"):
         return psycopg.connect(f"postgresql://{user}@127.0.0.1:{self.ports[node]}/{tenant}", autocommit=True)
 
-    def wait_for_catalog(self):
-        """Waits until every node keeps the catalog, so that any one may be killed."""
-        voters = "{" + ", ".join(str(node + 1) for node in range(len(self.ports))) + "}"
-        wait_until(lambda: voters in (self.folder / "log0").read_text())
-
     def staged(self):
         return list(self.folder.glob("data*/restore/*"))
 

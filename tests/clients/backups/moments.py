@@ -107,7 +107,6 @@ def check(db, database, backup, history):
 def main(binary, count, seed):
     chance, history, stop = random.Random(seed), {}, threading.Event()
     with tempfile.TemporaryDirectory() as store, Cluster(binary, 3, store_settings(store)) as cluster:
-        cluster.wait_for_catalog()
         with cluster.connect() as db:
             db.execute("CREATE DATABASE d WITH SHARD 2 REPLICA 3 VNODE_DURATION '1d'")
             db.execute("CREATE TABLE d.events (writer BIGINT, number BIGINT, TAGS(k))")
