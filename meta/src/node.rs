@@ -133,9 +133,8 @@ impl MetaNode {
         Box::pin(async move {
             let mut catalog = self.client.watch();
             let known = catalog.wait_for(|catalog| catalog.node(node).is_some());
-            let known = tokio::time::timeout(JOIN_PATIENCE, known).map(|known| {
-                known.ok()?.ok().map(|catalog| keepers(&catalog).contains(&node.0))
-            });
+            let known = tokio::time::timeout(JOIN_PATIENCE, known)
+                .map(|known| known.ok()?.ok().map(|catalog| keepers(&catalog).contains(&node.0)));
             let late = || Error::Unavailable("no meta member sent the catalog in time".to_owned());
             let is_keeper = known.await.ok_or_else(late)?;
             if let Some(group) = self.group.as_ref().filter(|_| is_keeper)
