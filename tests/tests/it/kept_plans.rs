@@ -17,7 +17,8 @@ pub(crate) fn hits(server: &Server) -> f64 {
     hits.expect("the hits are counted")
 }
 
-type Parameter = Box<dyn ToSql + Sync>;
+/// Makes the value of a parameter that stands for a number.
+type Parameter = fn(u8) -> Box<dyn ToSql + Sync>;
 
 #[tokio::test]
 async fn typed_parameters_casts_and_the_time_now_do_not_keep_a_plan_from_being_reused() {
@@ -29,7 +30,7 @@ async fn typed_parameters_casts_and_the_time_now_do_not_keep_a_plan_from_being_r
         CREATE TABLE cpu (v BIGINT, TAGS(host));
         INSERT INTO cpu SELECT to_timestamp(n), 'a', n FROM generate_series(0, 9) AS g(n)";
     lines(&client, setup).await;
-    let typed: [(&str, Type, fn(u8) -> Parameter); 6] = [
+    let typed: [(&str, Type, Parameter); 6] = [
         ("items WHERE id = $1", Type::INT2, |n| Box::new(i16::from(n))),
         ("items WHERE id = $1", Type::INT4, |n| Box::new(i32::from(n))),
         ("items WHERE n = $1", Type::INT8, |n| Box::new(i64::from(n))),
