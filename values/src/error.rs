@@ -116,12 +116,6 @@ impl Error {
         Self::new("0A000", format!("{what} is not supported"))
     }
 
-    /// Says that no function fits a call, which is a name and the types of its arguments.
-    pub fn no_function(call: &str) -> Self {
-        let hint = "No function matches the given name and argument types. You might need to add explicit type casts.";
-        Self::new("42883", format!("function {call} does not exist")).hint(hint)
-    }
-
     pub fn internal(error: impl std::fmt::Display) -> Self {
         Self::new("XX000", format!("internal error: {error}"))
     }
@@ -164,6 +158,16 @@ fn syntax_error(message: &str) -> (String, Option<String>) {
     (message, Some(format!("expected {expected}")))
 }
 
+/// What to do instead of calling a function of TimescaleDB.
+const FUNCTION_REMEDIES: [(&str, &str); 6] = [
+    ("add_compression_policy", "leave it out: series tables are always compressed"),
+    ("add_retention_policy", "use ALTER DATABASE ... SET TTL, or the ttl of a materialized view"),
+    ("create_hypertable", "leave it out: a table with a column \"time\" is a series table"),
+    ("drop_chunks", "use DELETE, or ALTER DATABASE ... SET TTL"),
+    ("set_chunk_time_interval", "use ALTER DATABASE ... SET VNODE_DURATION"),
+    ("time_bucket_gapfill", "use date_bin_gapfill"),
+];
+
 /// Returns the error of a call that no function fits, as PostgreSQL words it: the planner names function and types
 /// somewhere in a long text.
 fn undefined_function(message: &str) -> Option<Error> {
@@ -189,7 +193,10 @@ fn undefined_function(message: &str) -> Option<Error> {
         }
         format!("({})", names.join(", "))
     });
-    Some(Error::no_function(&format!("{name}{types}")))
+    let hint = "No function matches the given name and argument types. You might need to add explicit type casts.";
+    let remedy = FUNCTION_REMEDIES.iter().find(|(known, _)| *known == name);
+    let hint = remedy.map_or(hint, |(_, remedy)| remedy);
+    Some(Error::new("42883", format!("function {name}{types} does not exist")).hint(hint))
 }
 
 /// Returns PostgreSQL's name of a type that Arrow writes so.
@@ -496,5 +503,13 @@ mod tests {
     #[test]
     fn positions_count_characters_over_lines() {
         assert_eq!(position("SELECT\n ä FROM", 2, 2), Some(9));
+    }
+
+    #[test]
+    fn a_function_of_timescaledb_has_its_remedy() {
+        let message =
+            "No function matches the given name and argument types 'drop_chunks(Utf8)'. You might";
+        let hint = undefined_function(message).unwrap().hint.unwrap();
+        assert!(hint.starts_with("use DELETE"), "{hint}");
     }
 }

@@ -10,18 +10,7 @@ use datafusion::execution::{FunctionRegistry, SessionState};
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use values::error::Error;
-use values::types::pg_name;
-
-/// What to do instead of calling a function of TimescaleDB.
-const REMEDIES: [(&str, &str); 6] = [
-    ("add_compression_policy", "leave it out: series tables are always compressed"),
-    ("add_retention_policy", "use ALTER DATABASE ... SET TTL, or the ttl of a materialized view"),
-    ("create_hypertable", "leave it out: a table with a column \"time\" is a series table"),
-    ("drop_chunks", "use DELETE, or ALTER DATABASE ... SET TTL"),
-    ("set_chunk_time_interval", "use ALTER DATABASE ... SET VNODE_DURATION"),
-    ("time_bucket_gapfill", "use date_bin_gapfill"),
-];
+use expressions::functions::no_such_call;
 
 /// Returns a state in which the function that an error misses is there, but accepts no arguments; `None` where the
 /// error is another one.
@@ -46,17 +35,6 @@ struct StandIn {
     signature: Signature,
 }
 
-impl StandIn {
-    fn missing(&self, found: &[DataType]) -> DataFusionError {
-        let found: Vec<&str> = found.iter().map(pg_name).collect();
-        let error = Error::no_function(&format!("{}({})", self.name, found.join(", ")));
-        match REMEDIES.iter().find(|(name, _)| *name == self.name) {
-            Some((_, remedy)) => error.hint(*remedy).into(),
-            None => error.into(),
-        }
-    }
-}
-
 impl ScalarUDFImpl for StandIn {
     fn name(&self) -> &str {
         &self.name
@@ -67,14 +45,14 @@ impl ScalarUDFImpl for StandIn {
     }
 
     fn coerce_types(&self, found: &[DataType]) -> Result<Vec<DataType>> {
-        Err(self.missing(found))
+        no_such_call(&self.name, found, "")
     }
 
     fn return_type(&self, found: &[DataType]) -> Result<DataType> {
-        Err(self.missing(found))
+        no_such_call(&self.name, found, "")
     }
 
     fn invoke_with_args(&self, _: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        Err(self.missing(&[]))
+        no_such_call(&self.name, &[], "")
     }
 }
