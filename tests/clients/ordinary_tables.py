@@ -126,6 +126,18 @@ def no_child_outlives_its_parent(one, other):
 
 
 @scenario
+def statements_that_start_again_with_more_rows_do_not_deadlock(one, other):
+    def work(connection, _):
+        deleted = 0
+        for _ in range(15):
+            connection.execute("INSERT INTO child (parent) VALUES (1), (1)")
+            deleted += connection.execute("DELETE FROM child").rowcount
+        return deleted
+
+    assert sum(together(6, work)) == 6 * 15 * 2
+
+
+@scenario
 def a_child_and_its_parents_key_wait_for_each_other(one, other):
     child, delete = "INSERT INTO child (parent) VALUES (1)", "DELETE FROM counter WHERE id = 1"
     other.execute("SET lock_timeout = '20ms'")

@@ -46,6 +46,8 @@ pub struct Owner {
     counts: Mutex<HashMap<Claim, [u64; 2]>>,
     /// The keys of rows among them, in the order they were locked.
     rows: Mutex<Vec<Claim>>,
+    /// Keys of rows that an undone start of a statement has locked, and that the next has not asked for yet.
+    left_over: Mutex<Vec<Claim>>,
     /// The partitions of a query take locks one after another.
     turn: tokio::sync::Mutex<()>,
     has_released: AtomicBool,
@@ -53,8 +55,8 @@ pub struct Owner {
 
 impl Owner {
     pub fn new(locks: Arc<AdvisoryLocks>, backend: Arc<Backend>) -> Self {
-        let (id, counts, rows, turn, has_released) = Default::default();
-        Self { locks, backend, id, counts, rows, turn, has_released }
+        let (id, counts, rows, left_over, turn, has_released) = Default::default();
+        Self { locks, backend, id, counts, rows, left_over, turn, has_released }
     }
 
     fn claim(&self, key: LockKey, mode: LockMode) -> Claim {
@@ -74,8 +76,9 @@ impl Owner {
         if_busy: IfBusy,
     ) -> Result<bool> {
         let (claim, _turn) = (self.claim(key, mode), self.turn.lock().await);
-        if let Some(counts) = self.counts.lock().get_mut(&claim) {
-            counts[until as usize] += 1;
+        if self.counts.lock().get_mut(&claim).map(|counts| counts[until as usize] += 1).is_some() {
+            let again = self.left_over.lock().extract_if(.., |one| *one == claim).next();
+            self.rows.lock().extend(again);
             return Ok(true);
         }
         let backend = Arc::clone(&self.backend);
@@ -133,7 +136,11 @@ impl Owner {
             let lock = |if_busy| self.lock(LockKey::Row(hash), mode, Until::BlockEnds, if_busy);
             let outcome = match tokio::time::timeout(KEEPER_PATIENCE, lock(IfBusy::GiveUp)).await {
                 Ok(Ok(true)) => continue,
-                Ok(Ok(false)) => lock(IfBusy::Wait(limit)).await,
+                Ok(Ok(false)) => {
+                    // These were not taken in the order of this start: the holder may be waiting for one of them.
+                    self.replace_left_over(Vec::new());
+                    lock(IfBusy::Wait(limit)).await
+                }
                 _ => break,
             };
             match outcome {
@@ -155,12 +162,24 @@ impl Owner {
 
     /// Releases the rows that were locked after the first so many.
     pub fn unlock_rows_after(&self, count: usize) {
+        self.loosen_rows_after(count);
+        self.replace_left_over(Vec::new());
+    }
+
+    /// Keeps the rows that were locked after the first so many only until the session has to wait for another row. So a
+    /// statement that starts again does not lose its turn, and causes no deadlock.
+    pub fn loosen_rows_after(&self, count: usize) {
         let later = {
             let mut rows = self.rows.lock();
             let kept = count.min(rows.len());
             rows.split_off(kept)
         };
-        for claim in later {
+        self.replace_left_over(later);
+    }
+
+    fn replace_left_over(&self, claims: Vec<Claim>) {
+        let earlier = std::mem::replace(&mut *self.left_over.lock(), claims);
+        for claim in earlier {
             self.counts.lock().remove(&claim);
             self.release(claim);
         }

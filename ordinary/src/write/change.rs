@@ -165,7 +165,7 @@ impl<'a> Change<'a> {
             ctx.lock(&keys).await?;
             let kept = self.assignments.is_some().then_some(&new);
             let mut writer = unchanged(ctx, table, (&keys, &stored)).await?;
-            // Only now: a statement that started again with these locks could wait for a row whose holder wants them.
+            // Only now: the keys of rows that have changed meanwhile are not worth a wait.
             if ctx.lock_references(table, Some(&old.rows), kept).await? {
                 writer = unchanged(ctx, table, (&keys, &stored)).await?;
             }

@@ -305,8 +305,9 @@ impl Session {
         }
     }
 
-    /// Undoes what a statement has done since a savepoint of its own. Its locks stay.
+    /// Undoes what a statement has done since a savepoint of its own. Its locks stay until it has to wait for another.
     pub(crate) async fn start_again(&self, savepoint: &Savepoint) {
+        self.actor.owner.loosen_rows_after(savepoint.locked_rows_count);
         self.drop_created(self.restore(savepoint)).await;
     }
 
