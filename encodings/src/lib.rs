@@ -2,17 +2,19 @@
 //! smallest; the first byte of a page names the one used. Fresh files take what is quick to write and to
 //! read, compacted ones what is small.
 //!
-//! Decimal floats become integers when multiplying by a power of ten and back gives the same bits for
-//! every value, the idea of ALP (Afroozeh, Kuffo, Boncz, 2023). Dense numbers are pco's
-//! (Loncaric, Jeppesen, Zinberg, "Pcodec", 2025), decimal floats as integers, for which it needs a third less
-//! than for the floats; dense text is Zstandard's (RFC 8878).
+//! Dense numbers are pco's (Loncaric, Jeppesen, Zinberg, "Pcodec", 2025), or `steps` where these are as small.
+//! Both take `decimal` floats as integers. Dense text is Zstandard's (RFC 8878).
 #![deny(clippy::indexing_slicing)]
 
 mod bytes;
+mod column;
+mod decimal;
+mod entropy;
 mod gorilla;
 mod integers;
 mod keys;
 mod runs;
+mod steps;
 mod vectors;
 
 use std::ops::Range;
@@ -31,6 +33,9 @@ use pco::data_types::Number;
 use pco::standalone::{simple_compress, simple_decompress_into};
 
 use bytes::Squeeze;
+pub use column::ColumnEncoder;
+pub use decimal::{decimals, from_decimals};
+use decimal::{shifted, take_power};
 use integers::{pack, unpack};
 pub use keys::{decode_keys, encode_keys, even_keys};
 pub use vectors::{VECTOR_ROWS, vector_rows, vectors};
@@ -55,13 +60,15 @@ const RUNS: u8 = 13;
 const VECTORS: u8 = 14;
 /// Exponent, then as vectors: value = integer / 10^exponent.
 const DECIMAL_VECTORS: u8 = 15;
+/// Validity, then the steps between the values that are not NULL, in vectors.
+const STEPS: u8 = 16;
+/// Exponent, then as steps: value = integer / 10^exponent.
+const DECIMAL_STEPS: u8 = 17;
 
 /// The most rows a page may have.
 pub const PAGE_ROWS_MAX: usize = 8_192;
 /// Pages that are read often should not take long; above this the gain is below a per cent.
 const PCO_LEVEL: usize = 8;
-
-const POWERS: [f64; 7] = [1.0, 10.0, 100.0, 1_000.0, 10_000.0, 100_000.0, 1_000_000.0];
 
 /// Returns what an encoding is called, of keys or of values.
 pub fn name(of_keys: bool, code: u8) -> &'static str {
@@ -79,6 +86,8 @@ pub fn name(of_keys: bool, code: u8) -> &'static str {
         RUNS => "runs",
         VECTORS => "vectors",
         DECIMAL_VECTORS => "vectors of decimals",
+        STEPS => "steps",
+        DECIMAL_STEPS => "steps of decimals",
         other => Squeeze::of_code(other).map_or("?", Squeeze::name),
     }
 }
@@ -263,20 +272,36 @@ fn unpress<T: Number + Default>(bytes: &[u8], count: usize) -> Decoded<Vec<T>> {
 }
 
 fn integers(values: &ArrayRef, value_type: ValueType) -> Option<Vec<u8>> {
-    let dense = without_nulls(values);
-    let mut out = Vec::new();
-    let numbers = if value_type == ValueType::F64 {
-        let (exponent, numbers) = decimals(dense.as_primitive::<Float64Type>().values())?;
-        out.put_u8(DECIMAL);
-        out.put_u8(exponent);
-        numbers
-    } else {
-        out.put_u8(PACKED);
-        whole_numbers(&dense, value_type)?
-    };
-    put_validity(values, &mut out);
+    let (mut out, numbers) = start_integers(values, value_type, (PACKED, DECIMAL))?;
     pack(&numbers, &mut out);
     Some(out)
+}
+
+fn as_steps(values: &ArrayRef, value_type: ValueType) -> Option<Vec<u8>> {
+    let (mut out, numbers) = start_integers(values, value_type, (STEPS, DECIMAL_STEPS))?;
+    steps::press(&numbers, &vectors::value_counts(values.nulls(), values.len()), &mut out)?;
+    Some(out)
+}
+
+/// Returns the start of a page of whole numbers or of decimals, and the integers of the values that are not NULL.
+fn start_integers(
+    values: &ArrayRef,
+    value_type: ValueType,
+    (whole, decimal): (u8, u8),
+) -> Option<(Vec<u8>, Vec<i64>)> {
+    let (mut out, numbers) = match value_type {
+        ValueType::F64 => {
+            let dense = without_nulls(values);
+            let (exponent, numbers) = decimals(dense.as_primitive::<Float64Type>().values())?;
+            (vec![decimal, exponent], numbers)
+        }
+        ValueType::I64 | ValueType::U64 => {
+            (vec![whole], whole_numbers(&without_nulls(values), value_type)?)
+        }
+        ValueType::Bool | ValueType::Str => return None,
+    };
+    put_validity(values, &mut out);
+    Some((out, numbers))
 }
 
 fn without_nulls(values: &ArrayRef) -> ArrayRef {
@@ -313,38 +338,14 @@ fn take_validity(reader: &mut Reader<'_>, rows: usize) -> Decoded<Option<NullBuf
     }
 }
 
-/// Finds the smallest exponent under which every value is a whole number that comes back exactly.
-pub fn decimals(values: &[f64]) -> Option<(u8, Vec<i64>)> {
-    let fits = |value: f64, power: f64| {
-        let whole = nearest_whole(value * power);
-        (whole.abs() < 9e15 && (whole / power).to_bits() == value.to_bits()).then_some(whole as i64)
-    };
-    // A value that does not fit raises the exponent, which those before it must bear as well.
-    (0_u8..).zip(POWERS).find_map(|(exponent, power)| {
-        let numbers = values.iter().map(|value| fits(*value, power));
-        Some((exponent, numbers.collect::<Option<Vec<_>>>()?))
-    })
-}
-
-/// Returns the values that [`decimals`] made these numbers of.
-///
-/// # Errors
-/// An exponent that it never returns.
-pub fn from_decimals(exponent: u8, numbers: &[i64]) -> Decoded<Vec<f64>> {
-    Ok(shifted(numbers, take_power(&mut Reader::new(&[exponent]))?))
-}
-
-/// Rounds, of two that are as near to either: below 2^51 a sum with 1.5 · 2^52 has no place for a fraction, and
-/// costs no call.
-fn nearest_whole(value: f64) -> f64 {
-    const SHIFT: f64 = 6_755_399_441_055_744.0;
-    const BOUND: f64 = 2_251_799_813_685_248.0;
-    if value.abs() < BOUND { (value + SHIFT) - SHIFT } else { value.round() }
-}
-
 /// Returns whether vectors of a page can be decoded by themselves.
 pub fn has_vectors(bytes: &[u8]) -> bool {
-    matches!(bytes.first(), Some(&(VECTORS | DECIMAL_VECTORS)))
+    matches!(bytes.first(), Some(&(VECTORS | DECIMAL_VECTORS))) || is_of_steps(bytes)
+}
+
+/// Returns whether a page has an encoding that came with TSM 5.
+pub fn is_of_steps(bytes: &[u8]) -> bool {
+    matches!(bytes.first(), Some(&(STEPS | DECIMAL_STEPS)))
 }
 
 /// Decodes some vectors of a page of `rows` values. A page that is not of vectors is decoded, and what is wanted
@@ -374,7 +375,7 @@ pub fn decode(bytes: &[u8], value_type: ValueType, rows: usize) -> Decoded<Array
     let values = match kind {
         RAW => decode_array(&mut reader, value_type, rows)?,
         PCO => unpress_numbers(&mut reader, value_type, rows, None)?,
-        VECTORS | DECIMAL_VECTORS => {
+        VECTORS | DECIMAL_VECTORS | STEPS | DECIMAL_STEPS => {
             read_vectors(kind, &mut reader, (value_type, rows), 0..vectors(rows))?
         }
         PACKED | DELTA_OF_DELTA => {
@@ -384,21 +385,13 @@ pub fn decode(bytes: &[u8], value_type: ValueType, rows: usize) -> Decoded<Array
                 PACKED => unpack(&mut reader, count)?,
                 _ => read_double_deltas(&mut reader, count)?,
             };
-            let numbers = scatter(numbers, rows, nulls.as_ref());
-            match value_type {
-                ValueType::I64 => Arc::new(Int64Array::new(numbers.into(), nulls)) as ArrayRef,
-                ValueType::U64 => {
-                    let numbers: Vec<u64> = numbers.iter().map(|n| n.cast_unsigned()).collect();
-                    Arc::new(UInt64Array::new(numbers.into(), nulls))
-                }
-                other => return malformed(format!("packed integers of type {other:?}")),
-            }
+            whole_array(scatter(numbers, rows, nulls.as_ref()), nulls, value_type)?
         }
         DECIMAL if value_type == ValueType::F64 => {
             let power = take_power(&mut reader)?;
             let nulls = take_validity(&mut reader, rows)?;
             let numbers = spread(&mut reader, rows, nulls.as_ref())?;
-            Arc::new(Float64Array::new(shifted(&numbers, power).into(), nulls))
+            Arc::new(Float64Array::new(shifted(numbers, power).into(), nulls))
         }
         GORILLA if value_type == ValueType::F64 => {
             let nulls = take_validity(&mut reader, rows)?;
@@ -423,17 +416,15 @@ pub fn decode(bytes: &[u8], value_type: ValueType, rows: usize) -> Decoded<Array
     Ok(values)
 }
 
-/// Takes an exponent, and returns ten to its power.
-fn take_power(reader: &mut Reader<'_>) -> Decoded<f64> {
-    let exponent = reader.u8()?;
-    match POWERS.get(usize::from(exponent)) {
-        Some(power) => Ok(*power),
-        None => malformed(format!("exponent {exponent}")),
+fn whole_array(numbers: Vec<i64>, nulls: Option<NullBuffer>, of: ValueType) -> Decoded<ArrayRef> {
+    match of {
+        ValueType::I64 => Ok(Arc::new(Int64Array::new(numbers.into(), nulls))),
+        ValueType::U64 => {
+            let numbers: Vec<u64> = numbers.into_iter().map(i64::cast_unsigned).collect();
+            Ok(Arc::new(UInt64Array::new(numbers.into(), nulls)))
+        }
+        other => malformed(format!("integers of type {other:?}")),
     }
-}
-
-fn shifted(numbers: &[i64], power: f64) -> Vec<f64> {
-    numbers.iter().map(|number| *number as f64 / power).collect()
 }
 
 fn read_vectors(
@@ -445,12 +436,19 @@ fn read_vectors(
     if kind == VECTORS {
         return unpress_numbers(reader, value_type, rows, Some(wanted));
     }
+    if kind == STEPS {
+        let (numbers, nulls) = some_vectors(reader, rows, wanted, steps::unpress)?;
+        return whole_array(numbers, nulls, value_type);
+    }
     if value_type != ValueType::F64 {
         return malformed(format!("decimals of type {value_type:?}"));
     }
     let power = take_power(reader)?;
-    let (numbers, nulls) = unpress_page::<i64>(reader, rows, Some(wanted))?;
-    Ok(Arc::new(Float64Array::new(shifted(&numbers, power).into(), nulls)))
+    let (numbers, nulls) = match kind {
+        DECIMAL_STEPS => some_vectors(reader, rows, wanted, steps::unpress)?,
+        _ => some_vectors(reader, rows, wanted, vectors::unpress)?,
+    };
+    Ok(Arc::new(Float64Array::new(shifted(numbers, power).into(), nulls)))
 }
 
 /// Reads numbers as pco has them: the vectors wanted, or all of a page that has none.
@@ -484,19 +482,30 @@ fn unpress_page<T: Number + Default>(
     rows: usize,
     wanted: Option<Range<usize>>,
 ) -> Decoded<(Vec<T>, Option<NullBuffer>)> {
+    if let Some(wanted) = wanted {
+        return some_vectors(reader, rows, wanted, vectors::unpress);
+    }
     let nulls = take_validity(reader, rows)?;
-    let Some(wanted) = wanted else {
-        let count = rows - nulls.as_ref().map_or(0, NullBuffer::null_count);
-        let dense = unpress(reader.take(reader.remaining())?, count)?;
-        return Ok((scatter(dense, rows, nulls.as_ref()), nulls));
-    };
+    let count = rows - nulls.as_ref().map_or(0, NullBuffer::null_count);
+    let dense = unpress(reader.take(reader.remaining())?, count)?;
+    Ok((scatter(dense, rows, nulls.as_ref()), nulls))
+}
+
+/// Reads the validity, and with `unpress` the values of some vectors.
+fn some_vectors<T: Copy + Default>(
+    reader: &mut Reader<'_>,
+    rows: usize,
+    wanted: Range<usize>,
+    unpress: impl Fn(&mut Reader<'_>, &[usize], Range<usize>) -> Decoded<Vec<T>>,
+) -> Decoded<(Vec<T>, Option<NullBuffer>)> {
     if rows > PAGE_ROWS_MAX {
         return malformed("too many numbers");
     }
+    let nulls = take_validity(reader, rows)?;
     let counts = vectors::value_counts(nulls.as_ref(), rows);
     let first = vector_rows(wanted.start, rows).start;
     let len = vector_rows(wanted.end, rows).start - first;
-    let dense = vectors::unpress(reader, &counts, wanted)?;
+    let dense = unpress(reader, &counts, wanted)?;
     let nulls = nulls.map(|nulls| nulls.slice(first, len));
     Ok((scatter(dense, len, nulls.as_ref()), nulls))
 }

@@ -61,12 +61,8 @@ pub(crate) fn press<T: Number>(values: &[T], counts: &[usize], out: &mut Vec<u8>
     Some(())
 }
 
-/// Reads the values of some vectors; `counts` says how many each vector has.
-pub(crate) fn unpress<T: Number + Default>(
-    reader: &mut Reader<'_>,
-    counts: &[usize],
-    wanted: Range<usize>,
-) -> Decoded<Vec<T>> {
+/// Reads how many bytes each vector has.
+pub(crate) fn take_lens(reader: &mut Reader<'_>, counts: &[usize]) -> Decoded<Vec<usize>> {
     let mut lens = Vec::with_capacity(counts.len());
     for count in counts {
         let len = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
@@ -75,6 +71,16 @@ pub(crate) fn unpress<T: Number + Default>(
         }
         lens.push(len);
     }
+    Ok(lens)
+}
+
+/// Reads the values of some vectors; `counts` says how many each vector has.
+pub(crate) fn unpress<T: Number + Default>(
+    reader: &mut Reader<'_>,
+    counts: &[usize],
+    wanted: Range<usize>,
+) -> Decoded<Vec<T>> {
+    let lens = take_lens(reader, counts)?;
     let wrong = |error: PcoError| Malformed(error.to_string());
     let body = reader.take(reader.remaining())?;
     let (file, rest) = FileDecompressor::new(body).map_err(wrong)?;

@@ -6,7 +6,7 @@
 
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::{Float64Type, Int64Type, UInt64Type};
-use encodings::{Effort, PAGE_ROWS_MAX, decimals, from_decimals};
+use encodings::{ColumnEncoder, PAGE_ROWS_MAX, decimals, from_decimals};
 use model::windows::SketchKind;
 use model::wire::{Decoded, Malformed, Reader, Write, malformed};
 use model::{Codec, ValueType};
@@ -248,7 +248,7 @@ fn put_column(of: ValueType, bits: impl Iterator<Item = u64> + Clone, out: &mut 
     if bits.clone().all(|bits| bits == 0) {
         return out.put_bytes(&[]);
     }
-    out.put_bytes(&encodings::encode(&values(of, bits, None), of, Effort::Dense, Codec::Default));
+    out.put_bytes(&ColumnEncoder::default().encode(&values(of, bits, None), of, Codec::Default));
 }
 
 /// Returns the bits of a column's values.

@@ -8,10 +8,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use arrow::array::Float64Array;
+use arrow::array::{ArrayRef, Float64Array};
 use arrow::datatypes::{DataType, Field, Schema};
 use bytes::Bytes;
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use encodings::{ColumnEncoder, PAGE_ROWS_MAX, VECTOR_ROWS};
 use model::points::{PointsColumn, SeriesDictionary};
 use model::windows::WindowWishes;
 use model::{
@@ -20,6 +21,7 @@ use model::{
 };
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use runs::{PackedColumn, RunColumn};
 use tskv::disk::OsDisk;
 use tskv::wal::{Wal, WalConfig, WalWriter};
 use tskv::{
@@ -307,5 +309,37 @@ fn appends(criterion: &mut Criterion) {
     runtime.block_on(wal.close());
 }
 
-criterion_group!(loops, codecs, scan_of_memory, merges, window_states, appends);
+/// One dense page as pco and as steps, and its compact form in the cache, whose loop has vector instructions.
+fn pages(criterion: &mut Criterion) {
+    let (mut random, mut walk) = (StdRng::seed_from_u64(1), 500);
+    let values: ArrayRef = Arc::new(Float64Array::from_iter_values((0..PAGE_ROWS_MAX).map(|_| {
+        walk += random.random_range(-2..=2) + random.random_range(-2..=2);
+        f64::from(walk) / 10.0
+    })));
+    let (of, rows) = (ValueType::F64, PAGE_ROWS_MAX);
+    let mut group = criterion.benchmark_group("page");
+    group.throughput(Throughput::Elements(rows as u64));
+    for (name, codec) in [("pco", Codec::Quantile), ("steps", Codec::Default)] {
+        let mut encoder = ColumnEncoder::default();
+        let page = encoder.encode(&values, of, codec);
+        group.bench_function(BenchmarkId::new("encode", name), |bencher| {
+            bencher.iter(|| encoder.encode(&values, of, codec));
+        });
+        for (what, vectors) in [("decode", 0..rows / VECTOR_ROWS), ("decode a vector", 3..4)] {
+            group.bench_function(BenchmarkId::new(what, name), |bencher| {
+                bencher
+                    .iter(|| encodings::decode_vectors(&page, of, rows, vectors.clone()).unwrap());
+            });
+        }
+    }
+    let column = RunColumn { id: FIELD, value_type: of, values, written: None };
+    let (packed, all) = (PackedColumn::new(&column), 0..rows);
+    group.bench_function("pack", |bencher| bencher.iter(|| PackedColumn::new(&column)));
+    group.bench_function("unpack", |bencher| {
+        bencher.iter(|| packed.unpack(std::slice::from_ref(&all)))
+    });
+    group.finish();
+}
+
+criterion_group!(loops, pages, codecs, scan_of_memory, merges, window_states, appends);
 criterion_main!(loops);

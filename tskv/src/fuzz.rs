@@ -147,7 +147,17 @@ fn pages_of_vectors_under_mutation() {
     let encode = |(values, of): (ArrayRef, ValueType)| {
         encodings::encode(&values, of, Effort::Dense, Codec::Default)
     };
-    fuzz(&pages.map(encode), |bytes| {
+    let steps = [1, 1_000].map(|width| {
+        let (mut random, mut sum) = (StdRng::seed_from_u64(1), 0);
+        let walk = (0..ROWS).map(|row| {
+            sum += (0..3).map(|_| random.random_range(-width..=width)).sum::<i32>();
+            (row % 9 != 0).then(|| f64::from(sum + i32::from(row > 700) * 90_000) / 10.0)
+        });
+        let walk: ArrayRef = Arc::new(Float64Array::from_iter(walk));
+        encodings::ColumnEncoder::default().encode(&walk, ValueType::F64, Codec::Default)
+    });
+    assert!(steps.iter().all(|page| encodings::is_of_steps(page)));
+    fuzz(&[&pages.map(encode)[..], &steps].concat(), |bytes| {
         for (wanted, rows) in [(0..1, 1_024), (2..3, 452), (0..3, ROWS)] {
             if let Ok(values) = encodings::decode_vectors(bytes, ValueType::F64, ROWS, wanted) {
                 assert_eq!(values.len(), rows);
@@ -170,6 +180,9 @@ fn pages_of_keys_under_mutation() {
     fuzz(&seeds, |bytes| {
         if let Ok(keys) = encodings::decode_keys(bytes, ROWS) {
             assert_eq!(keys.len(), ROWS);
+        }
+        if let Some(even) = encodings::even_keys(bytes, ROWS) {
+            assert_eq!(even.iter().map(|(_, _, rows)| rows).sum::<usize>(), ROWS);
         }
     });
 }

@@ -50,7 +50,7 @@ impl Schemas {
     }
 
     /// Asks `lookup` which window states a table shall have. It returns `None` for an unknown table, and while some node
-    /// cannot read states: then compaction writes none, and rewrites no file because of them.
+    /// cannot read TSM 5: then compaction writes neither states nor steps, and rewrites no file because of states.
     #[must_use]
     pub fn with_windows(
         self,

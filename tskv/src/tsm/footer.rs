@@ -15,7 +15,7 @@ pub(super) const MAGIC: &[u8; 8] = b"CNOSTSM\0";
 /// The newest version that is read, and the oldest: its columns have no ends, and no vectors.
 pub(super) const VERSION: u32 = 5;
 pub(super) const VERSION_READ_MIN: u32 = 2;
-/// The version that a file's pages have, which its header tells; the trailer tells that of the map.
+/// The version in a file's header, which is written first; the trailer tells what a reader needs.
 pub(super) const PAGES_VERSION: u32 = 4;
 /// What of a row group follows in the map, and what it is.
 const HAS_LAST_ROWS: u8 = 1;
@@ -25,6 +25,7 @@ const HAS_WRITTEN: u8 = 1;
 const HAS_EXTREMES: u8 = 2;
 const HAS_ENDS: u8 = 4;
 const HAS_VECTORS: u8 = 8;
+const IS_OF_STEPS: u8 = 16;
 /// Smaller pages are soon decoded, for each vector again.
 const SMALL_PAGE_BYTES: u32 = 1_536;
 const SMALL_TEXT_BYTES: u32 = 64 << 10;
@@ -74,6 +75,8 @@ pub(super) struct ColumnPages {
     pub(super) values: Page,
     /// Whether vectors of the values can be decoded by themselves.
     pub(super) has_vectors: bool,
+    /// Whether the values have an encoding of version 5.
+    pub(super) is_of_steps: bool,
     /// Which rows wrote the column; `None` where all did.
     pub(super) written: Option<Page>,
     pub(super) nulls: u32,
@@ -259,11 +262,9 @@ fn extremes_of_doubles(values: impl Iterator<Item = f64> + Clone) -> Option<Extr
 
 /// Returns the version of a map: the oldest that can say what it has to, so that older programs read what they can.
 pub(super) fn version_of(groups: &[RowGroup], states: &[TableStates]) -> u32 {
-    if !states.is_empty() || groups.iter().any(|group| group.keyless) {
-        VERSION
-    } else {
-        PAGES_VERSION
-    }
+    let is_new =
+        |group: &RowGroup| group.keyless || group.columns.iter().any(|one| one.is_of_steps);
+    if !states.is_empty() || groups.iter().any(is_new) { VERSION } else { PAGES_VERSION }
 }
 
 /// Encodes the map.
@@ -298,7 +299,8 @@ pub(super) fn encode(groups: &[RowGroup], states: &[TableStates]) -> Vec<u8> {
                 flag(column.written.is_some(), HAS_WRITTEN)
                     | flag(column.extremes.is_some(), HAS_EXTREMES)
                     | flag(column.ends.is_some(), HAS_ENDS)
-                    | flag(column.has_vectors, HAS_VECTORS),
+                    | flag(column.has_vectors, HAS_VECTORS)
+                    | flag(column.is_of_steps, IS_OF_STEPS),
             );
             put_page(column.values, &mut out);
             if let Some(page) = column.written {
@@ -374,7 +376,7 @@ fn take_column(reader: &mut Reader<'_>, pages_end: u64) -> Decoded<ColumnPages> 
     let nulls = reader.u32()?;
     let text_bytes = reader.u32()?;
     let flags = reader.u8()?;
-    if flags > HAS_WRITTEN | HAS_EXTREMES | HAS_ENDS | HAS_VECTORS {
+    if flags > HAS_WRITTEN | HAS_EXTREMES | HAS_ENDS | HAS_VECTORS | IS_OF_STEPS {
         return malformed(format!("column flags {flags}"));
     }
     let has = |flag: u8| flags & flag != 0;
@@ -387,12 +389,12 @@ fn take_column(reader: &mut Reader<'_>, pages_end: u64) -> Decoded<ColumnPages> 
     };
     let ends =
         if has(HAS_ENDS) { Some(Ends { first: reader.u64()?, last: reader.u64()? }) } else { None };
-    let has_vectors = has(HAS_VECTORS);
     Ok(ColumnPages {
         id,
         value_type,
         values,
-        has_vectors,
+        has_vectors: has(HAS_VECTORS),
+        is_of_steps: has(IS_OF_STEPS),
         written,
         nulls,
         text_bytes,

@@ -414,6 +414,51 @@ mod tests {
         assert_eq!(values.values().to_vec(), [7, 7, 5, 6]);
     }
 
+    /// Returns two series of a narrow walk of decimals, and of a wide one of whole numbers with NULLs.
+    fn walks() -> Run {
+        let (rows, mut noise, mut sum) = (0..3_000_i64, 1_u64, 0);
+        let walk = rows.clone().map(|row| {
+            noise = noise.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            sum += i64::from((noise >> 58).count_ones()) - 3;
+            (row, sum + row / 2_000 * 70_000, noise >> 54)
+        });
+        let walk: Vec<(i64, i64, u64)> = walk.collect();
+        let narrow = walk.iter().map(|(_, sum, _)| *sum as f64 / 10.0);
+        let wide =
+            walk.iter().map(|(row, sum, low)| (row % 50 > 0).then_some(sum * 1_024 + *low as i64));
+        let columns = vec![
+            column(1, ValueType::F64, Arc::new(Float64Array::from_iter_values(narrow))),
+            column(2, ValueType::I64, Arc::new(Int64Array::from_iter(wide))),
+        ];
+        let series = rows.clone().map(|row| row as u32 / 2_000).collect();
+        Run { series, times: rows.collect(), columns, keyless: false }
+    }
+
+    /// The stored file is what package version 0.2.0 wrote.
+    #[test]
+    fn steps_are_written_only_for_readers_of_version_5_and_stored_ones_are_read() {
+        let (folder, run) = (tempfile::tempdir().unwrap(), walks());
+        let paths = ["old", "new", "stored"].map(|name| folder.path().join(name));
+        let new = Schemas::unknown().with_windows(|_| Some(Default::default()));
+        for (path, schemas) in paths.iter().zip([Schemas::unknown(), new]) {
+            let mut writer =
+                TsmWriter::create(Arc::new(OsDisk), path, Effort::Dense, &schemas).unwrap();
+            writer.write_rows(TableId(1), run.clone()).unwrap();
+            writer.finish().unwrap();
+        }
+        let stored = include_bytes!("../../tests/fixtures/steps.tsm");
+        write_new_file(&OsDisk, &paths[2], stored).unwrap();
+        for (path, expected) in paths.iter().zip([(4, [15, 14]), (5, [17, 16]), (5, [17, 16])]) {
+            let (file, bytes) =
+                (TsmFile::open(&OsDisk, path).unwrap(), read_file(&OsDisk, path).unwrap());
+            let (group, pages) = (&file.groups()[0], file.pages(&file.groups()[0]).unwrap());
+            let encodings = [2, 3].map(|at| pages[at].encoding.unwrap());
+            assert_eq!((bytes[bytes.len() - 8], encodings), expected);
+            let read = file.read(group, &group.column_types().collect::<Vec<_>>()).unwrap();
+            assert!(read.columns.iter().zip(&run.columns).all(|(a, b)| *a.values == *b.values));
+        }
+    }
+
     #[test]
     fn files_of_versions_2_and_3_are_read_and_one_of_version_1_refused() {
         let folder = tempfile::tempdir().unwrap();

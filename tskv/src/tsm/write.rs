@@ -1,15 +1,16 @@
 //! Makes a TSM file from sorted runs.
 //! Invariant: the file and its name are durable when `finish` returns.
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
-use encodings::{Effort, PAGE_ROWS_MAX};
+use encodings::{ColumnEncoder, Effort, PAGE_ROWS_MAX};
 use model::TimeRange;
 use model::points::encode_array;
 use model::wire::Write;
-use model::{TableId, ValueType};
+use model::{ColumnId, TableId, ValueType};
 use runs::{Columns, Run, RunColumn, merge};
 use states::States;
 
@@ -44,6 +45,8 @@ pub(crate) struct TsmWriter {
     table: Option<TableId>,
     /// What the catalog says of the present table.
     fate: TableFate,
+    /// For its columns; `None` for light pages, and while some node cannot read version 5.
+    encoders: Option<HashMap<ColumnId, ColumnEncoder>>,
     /// Rows of the present table that wait for more, in order.
     pending: Vec<Run>,
     pending_rows: usize,
@@ -75,6 +78,7 @@ impl TsmWriter {
             schemas: schemas.clone(),
             table: None,
             fate: TableFate::Unknown,
+            encoders: None,
             pending: Vec::new(),
             pending_rows: 0,
             pending_text_bytes: 0,
@@ -89,6 +93,8 @@ impl TsmWriter {
             assert!(self.groups.last().is_none_or(|last| last.table < table), "tables in order");
             self.table = Some(table);
             self.fate = self.schemas.table(table);
+            let is_new = self.effort == Effort::Dense && self.schemas.windows(table).is_some();
+            self.encoders = is_new.then(HashMap::new);
         }
         if run.rows() == 0 {
             return Ok(());
@@ -195,8 +201,12 @@ impl TsmWriter {
 
     fn write_column(&mut self, column: &RunColumn, series: usize) -> Result<ColumnPages> {
         let codec = self.fate.codec(column.id);
-        let values = encodings::encode(&column.values, column.value_type, self.effort, codec);
-        let has_vectors = encodings::has_vectors(&values);
+        let values = match self.encoders.as_mut().map(|all| all.entry(column.id).or_default()) {
+            Some(encoder) => encoder.encode(&column.values, column.value_type, codec),
+            None => encodings::encode(&column.values, column.value_type, self.effort, codec),
+        };
+        let (has_vectors, is_of_steps) =
+            (encodings::has_vectors(&values), encodings::is_of_steps(&values));
         let values = self.write_page(&values)?;
         let written = match &column.written {
             None => None,
@@ -212,6 +222,7 @@ impl TsmWriter {
             value_type: column.value_type,
             values,
             has_vectors,
+            is_of_steps,
             written,
             nulls: column.values.null_count() as u32,
             text_bytes: text_bytes(column),
