@@ -8,6 +8,7 @@ use super::{FileSource, RowReader, UNIT_SERIES_MAX, Wanted, groups_with};
 use crate::decoded::{Cached, GroupPart, Part};
 use crate::error::Result;
 use crate::tombstone::Masks;
+use crate::tsm::RowGroup;
 
 /// The last rows of files with more series are not kept in memory.
 const LAST_ROWS_SERIES_MAX: usize = 32_768;
@@ -37,8 +38,10 @@ impl RowReader {
                 continue;
             }
             let (lowest, highest) = (ids[0], ids[ids.len() - 1]);
-            for number in groups_with(&self.files[file], lowest, highest).to_vec() {
-                parts.extend(self.last_rows_of_group(file, number, &ids)?);
+            let numbers = groups_with(&self.files[file], lowest, highest).to_vec();
+            for (at, number) in numbers.iter().enumerate() {
+                let next = numbers.get(at + 1).copied();
+                parts.extend(self.last_rows_of_group(file, (*number, next), &ids)?);
             }
         }
         for source in &self.runs {
@@ -66,12 +69,18 @@ impl RowReader {
         let kept = match cache.get(file.mark(), part) {
             Some(Cached::Run(kept)) => kept,
             _ => {
-                let series: usize = groups.iter().map(|group| group.series_count as usize).sum();
+                // The series that end in each row group.
+                let ending = groups.iter().enumerate().map(|(at, group)| {
+                    let goes_on =
+                        groups.get(at + 1).is_some_and(|next| next.series.0 == group.series.1);
+                    (group, (group.series_count as usize).saturating_sub(goes_on.into()))
+                });
+                let series: usize = ending.clone().map(|(_, count)| count).sum();
                 if series > LAST_ROWS_SERIES_MAX || asked * SERIES_ASKED_SHARE < series {
                     return Ok(None);
                 }
-                let mut runs = Vec::with_capacity(groups.len());
-                for group in groups {
+                let mut runs = Vec::new();
+                for (group, _) in ending.filter(|(_, count)| *count > 0) {
                     let columns: Vec<_> = group.column_types().collect();
                     runs.push(match file.read_last(group, &columns)? {
                         Some(run) => run,
@@ -94,20 +103,26 @@ impl RowReader {
         }))
     }
 
+    /// Returns the last rows of a row group, unless the `next` one has later rows of all that is asked of it.
     fn last_rows_of_group(
         &mut self,
         file: usize,
-        number: usize,
+        (number, next): (usize, Option<usize>),
         ids: &[u32],
     ) -> Result<Option<Run>> {
         let source = &self.files[file];
         let group = &source.file.groups()[number];
+        let is_whole = |group: &RowGroup| {
+            group.times.max <= self.times.max
+                && !source.masks.iter().any(|one| one.touches(group.series, &group.times))
+        };
+        let next = next.map(|next| &source.file.groups()[next]);
+        let goes_on = |id: u32| next.is_some_and(|next| next.series.0 == id && is_whole(next));
         let first = ids.partition_point(|id| *id < group.series.0);
-        if ids.get(first).is_none_or(|id| *id > group.series.1) {
+        if ids.get(first).is_none_or(|id| *id > group.series.1 || goes_on(*id)) {
             return Ok(None);
         }
-        let masked = source.masks.iter().any(|one| one.touches(group.series, &group.times));
-        if !masked && group.times.max <= self.times.max {
+        if is_whole(group) {
             let kept = source.file.read_last(group, &self.fields)?;
             if let Some(run) = kept {
                 self.counts.groups += 1;

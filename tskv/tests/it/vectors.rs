@@ -122,3 +122,36 @@ fn few_rows_of_long_series_are_what_was_written() {
     store.compact(CompactionWish::Whole).unwrap();
     compare(&mut random, &store, &rows);
 }
+
+#[test]
+fn the_last_row_of_a_long_series_is_found_without_its_earlier_row_groups() {
+    let (mut random, mut rows) = (StdRng::seed_from_u64(8), Rows::new());
+    let mut store = TestVnode::open(&SimDisk::default()).unwrap();
+    for (sequence, tag) in (1..).zip(TAGS) {
+        let write = walk(&mut random, tag, 0..45_000);
+        store.write(WriteId { session: 1, sequence }, &write).unwrap();
+        write.apply_to(&mut rows);
+    }
+    store.flush().unwrap();
+    store.compact(CompactionWish::Whole).unwrap();
+    let check = |store: &TestVnode, rows: &Rows, (max, groups_max)| {
+        let times = TimeRange { min: 0, max };
+        let mut scan = store
+            .vnode()
+            .scan(TestVnode::request(times, SeriesFilter::default()))
+            .unwrap()
+            .only_last_rows();
+        while scan.next_batch().unwrap().is_some() {}
+        assert!(scan.counts().groups <= groups_max, "until {max}: {:?}", scan.counts());
+        let last = |tag| expected(rows, Some(tag), times, None).pop_last();
+        assert_eq!(store.last_rows(times).unwrap(), TAGS.into_iter().filter_map(last).collect());
+    };
+    // A row group that reaches past the times leaves open whether the one before has the last row.
+    for limits in [(i64::MAX, 3), (40_000, 9), (8_191, 6), (8_192, 7)] {
+        check(&store, &rows, limits);
+    }
+    let delete = TestDelete::Matching(Some(None), TimeRange { min: 30_000, max: 50_000 });
+    store.delete(WriteId { session: 1, sequence: 4 }, &delete).unwrap();
+    delete.apply_to(&mut rows);
+    check(&store, &rows, (i64::MAX, 12));
+}
