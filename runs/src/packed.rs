@@ -108,7 +108,7 @@ impl PackedKeys {
     /// Packs series and times that are evenly spaced; `None` unless each stretch of times is one series.
     pub fn of_stretches(series: &[Even], times: &[Even]) -> Option<Self> {
         let span = |(&(id, ids_step, rows), &(first, step, time_rows)): (&Even, &Even)| {
-            let is_one = (ids_step == 0 || rows == 1) && rows == time_rows;
+            let is_one = (ids_step == 0 || rows == 1) && rows == time_rows && rows > 0;
             let (series, rows) = (u32::try_from(id).ok()?, u32::try_from(rows).ok()?);
             is_one.then_some(Span { series, rows, first, step })
         };
@@ -120,7 +120,8 @@ impl PackedKeys {
     pub fn places(&self, ids: &[u32], times: TimeRange) -> Vec<SeriesRows> {
         let (mut places, mut start): (Vec<SeriesRows>, usize) = (Vec::new(), 0);
         for span in &self.0 {
-            if ids.binary_search(&span.series).is_ok() {
+            let meets = span.first <= times.max && span.time(span.rows as usize - 1) >= times.min;
+            if meets && ids.binary_search(&span.series).is_ok() {
                 let from = start + span.rows_while(|time| time < times.min);
                 let to = start + span.rows_while(|time| time <= times.max);
                 match places.last_mut() {
@@ -265,7 +266,8 @@ fn bits_of(all: &BooleanBuffer, rows: &[Range<usize>]) -> BooleanBuffer {
 fn scaled(floats: &[f64], power: f64) -> Option<Vec<i32>> {
     let scale = move |float: &f64| (float * power + ROUNDER).to_bits() as i32;
     let integers: Vec<i32> = floats.iter().map(scale).collect();
-    let differs = |(n, float): (&i32, &f64)| (f64::from(*n) / power).to_bits() ^ float.to_bits();
+    let back = |n: i32| if power == 1.0 { f64::from(n) } else { f64::from(n) / power };
+    let differs = |(n, float): (&i32, &f64)| back(*n).to_bits() ^ float.to_bits();
     let differing_bits = integers.iter().zip(floats).map(differs).fold(0, |all, bits| all | bits);
     (differing_bits == 0).then_some(integers)
 }

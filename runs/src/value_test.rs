@@ -11,6 +11,8 @@ use arrow::compute::kernels::cmp;
 use model::{ColumnId, ValueType};
 use serde::{Deserialize, Serialize};
 
+use crate::run::Run;
+
 /// How a value compares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Comparison {
@@ -88,6 +90,18 @@ pub struct ValueTest {
     pub comparison: Comparison,
     /// With what.
     pub number: Number,
+}
+
+impl Run {
+    /// Returns which rows pass all tests. None passes that of a column which the run lacks.
+    pub fn passing(&self, tests: &[ValueTest]) -> BooleanBuffer {
+        tests.iter().fold(BooleanBuffer::new_set(self.rows()), |all, test| {
+            match self.column(test.column) {
+                Some(column) => &all & &test.passing(&column.values),
+                None => BooleanBuffer::new_unset(self.rows()),
+            }
+        })
+    }
 }
 
 impl ValueTest {

@@ -15,7 +15,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use arrow::array::UInt32Array;
-use arrow::buffer::BooleanBuffer;
 use model::{ColumnId, TableId, TimeRange, ValueType};
 use runs::{Piece, Place, Run, RunColumn, ValueTest, merge_pieces};
 use serde::{Deserialize, Serialize};
@@ -299,8 +298,7 @@ impl RowReader {
         // Runs in memory are small and tell no lowest and highest values: with one, a scan is as quick.
         if !self.runs.is_empty() {
             let has_columns = !self.fields.is_empty();
-            let runs = self.runs.iter().filter(|source| source.run.rows() > 0).enumerate();
-            for (number, source) in runs {
+            for (number, source) in self.runs.iter().enumerate() {
                 let Extent { series, times, .. } = source.extent;
                 let place = Place { series, times };
                 let masked = source.masks.iter().any(|one| one.touches(place.series, &place.times));
@@ -588,11 +586,7 @@ impl RowReader {
         let run = self.rows_of((file, part), Wanted::Tested)?;
         let places = self.places(&run, &self.files[file].masks, ids, times);
         let Some(tested) = self.taken(&run, &places) else { return Ok(()) };
-        let mut passing = BooleanBuffer::new_set(tested.rows());
-        for test in &self.tests {
-            let Some(column) = tested.column(test.column) else { return Ok(()) };
-            passing = &passing & &test.passing(&column.values);
-        }
+        let passing = tested.passing(&self.tests);
         let count = passing.count_set_bits();
         if count == 0 {
             return Ok(());

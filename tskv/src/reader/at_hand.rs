@@ -166,8 +166,7 @@ impl AtHand {
             }
             for column in file.read_columns(group, &[*field], vectors.clone())? {
                 if self.packs_more(rows.len()) {
-                    let packed = Cached::Column(Arc::new(PackedColumn::new(&column)));
-                    self.offer(file, Part::Column(part, column.id), packed, 0);
+                    self.offer_packed(file, part, &column);
                 }
                 columns.push(column);
             }
@@ -203,9 +202,18 @@ impl AtHand {
         let vectors = part.vector.map_or(0..group.vectors(), |vector| vector..vector + 1);
         let has_room = self.packs_more(group.rows as usize);
         let column = has_room.then(|| file.read_columns(group, &[field], vectors))?.ok()?.pop()?;
-        let packed = Arc::new(PackedColumn::new(&column));
-        self.offer(file, Part::Column(part, field.0), Cached::Column(Arc::clone(&packed)), 0);
-        Some(packed)
+        Some(self.offer_packed(file, part, &column))
+    }
+
+    fn offer_packed(
+        &self,
+        file: &TsmFile,
+        part: GroupPart,
+        column: &RunColumn,
+    ) -> Arc<PackedColumn> {
+        let packed = Arc::new(PackedColumn::new(column));
+        self.offer(file, Part::Column(part, column.id), Cached::Column(Arc::clone(&packed)), 0);
+        packed
     }
 
     /// Returns a column of a row group or of a vector, if the cache has it in packed form.

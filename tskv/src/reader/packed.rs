@@ -6,7 +6,6 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::buffer::BooleanBuffer;
 use model::{ColumnId, TimeRange, ValueType};
 use runs::{PackedKeys, Run, SeriesRows};
 
@@ -61,12 +60,7 @@ impl Packed<'_> {
         for place in &places {
             let (series, mut start, _) = *place;
             for Found { run, .. } in self.rows(&[*place], &tested)? {
-                let passes = tests.iter().fold(BooleanBuffer::new_set(run.rows()), |all, test| {
-                    match run.column(test.column) {
-                        Some(column) => &all & &test.passing(&column.values),
-                        None => BooleanBuffer::new_unset(run.rows()),
-                    }
-                });
+                let passes = run.passing(tests);
                 let stretches = passes.set_slices();
                 passing.extend(stretches.map(|(from, to)| (series, start + from, start + to)));
                 left_out += run.rows() - passes.count_set_bits();
