@@ -26,7 +26,7 @@ def main():
         for system in systems:
             system.create()
         for text in batches(hosts, hours):
-            body = systems[0].batch(text)
+            body = systems[0].batch(CPU, text)
             for system in systems:
                 system.load(CPU, body)
         print(f"{'median, ms':28}{'CnosDB':>10}{'InfluxDB':>10}{'ratio':>8}")

@@ -1,25 +1,26 @@
 #!/usr/bin/env python3
-"""TSBS iot: trucks that tell where they are and how they do. Loads the same rows into all systems of SQL named, batch by batch in turn,
+"""TSBS iot: trucks that tell where they are and how they do. Loads the same rows into all systems named, batch by batch in turn,
 runs the 13 query types (and two counts) on all in turn, compares answers, and prints medians and 95th percentiles.
 
     bench/iot.py TRUCKS HOURS [--loaded] [--runs 11] SYSTEM [SYSTEM ...]
 
-A SYSTEM is named as for tsbs.py: cnosdb, postgres, duckdb or chdb. A row of `readings` and one of `diagnostics` a truck every 10 s: 8 tags,
+A SYSTEM is named as for tsbs.py: cnosdb, postgres, influxdb, duckdb or chdb. A row of `readings` and one of `diagnostics` a truck every 10 s: 8 tags,
 7 and 3 fields. One row in a hundred is missing, one batch in twenty comes a batch late. What differs from TSBS: a truck drives and
 rests by turns of 10 minutes to 6 hours, so that the questions about driving have answers.
+InfluxQL cannot tell driving from resting in avg-daily-driving-session: as in TSBS it averages both, and its answer is not compared.
 """
 
 import dataclasses
 import random
 import string
 
-from peers import Table, stamp
+from peers import START, Table, stamp
 from side_by_side import compare
 
 TAGS = ["name", "fleet", "driver", "model", "device_version", "load_capacity", "fuel_capacity", "nominal_fuel_consumption"]
 FIELDS = ["latitude", "longitude", "elevation", "velocity", "heading", "grade", "fuel_consumption"]
-READINGS = Table("readings", TAGS, dict.fromkeys(FIELDS, "double precision"))
-DIAGNOSTICS = Table("diagnostics", TAGS, {"fuel_state": "double precision", "current_load": "double precision", "status": "bigint"})
+READINGS = Table("readings", TAGS, dict.fromkeys(FIELDS, "double precision"), TAGS[5:])
+DIAGNOSTICS = Table("diagnostics", TAGS, {"fuel_state": "double precision", "current_load": "double precision", "status": "bigint"}, TAGS[5:])
 FLEETS = ["East", "West", "North", "South"]
 DRIVERS = ["Derek", "Rodney", "Albert", "Andy", "Seth", "Trish"]
 MODELS = [("F-150", 2000, 200, 15), ("G-2000", 5000, 300, 19), ("H-2", 1500, 150, 12)]
@@ -113,6 +114,12 @@ class Query:
 
     name: str
     text: str
+    in_influxql: str = None
+    # Which of the time and the values in InfluxDB's rows the others have too; None if its answer is another.
+    compared: slice = None
+
+    def influxql(self):
+        return self.in_influxql
 
     def sql(self, system):
         parts = []
@@ -129,9 +136,16 @@ def questions(trucks, hours, source):
     """Returns the 13 query types and a count of each table, with parameters chosen by `source`."""
     fleet = f"fleet = '{source.choice(FLEETS)}'"
 
+    truck = f"'truck_{source.randrange(trucks)}'"
+    starts = {}
+
+    def start_of(seconds):
+        if seconds not in starts:
+            starts[seconds] = source.randrange(0, max(1, hours * 3600 - seconds))
+        return starts[seconds]
+
     def within(seconds):
-        start = source.randrange(0, max(1, hours * 3600 - seconds))
-        return f"time >= '{stamp(start)}' AND time < '{stamp(start + seconds)}'"
+        return f"time >= '{stamp(start_of(seconds))}' AND time < '{stamp(start_of(seconds) + seconds)}'"
 
     def sessions(length, rests):
         length = min(length, hours)
@@ -149,13 +163,13 @@ def questions(trucks, hours, source):
         "SELECT fleet, name, driver, {bin:10} AS ten_minutes, avg(velocity) AS mean FROM readings "
         "GROUP BY fleet, name, driver, ten_minutes"
     )
-    return [
-        Query("single-last-loc", latest("name, driver, longitude, latitude", "readings", f"name = 'truck_{source.randrange(trucks)}'")),
+    queries = [
+        Query("single-last-loc", latest("name, driver, longitude, latitude", "readings", f"name = {truck}")),
         Query("last-loc", latest("name, driver, longitude, latitude", "readings", fleet)),
         Query("low-fuel", f"SELECT name, driver, fuel_state FROM ({last_diagnostics}) AS d WHERE fuel_state <= 0.1 ORDER BY name"),
         Query(
             "high-load",
-            f"SELECT name, driver, current_load, load_capacity FROM ({last_diagnostics}) AS d "
+            f"SELECT name, driver, current_load, CAST(load_capacity AS double precision) AS capacity FROM ({last_diagnostics}) AS d "
             "WHERE current_load >= 0.9 * CAST(load_capacity AS double precision) ORDER BY name",
         ),
         Query(
@@ -202,6 +216,74 @@ def questions(trucks, hours, source):
         Query("count(*) of readings", "SELECT count(*) FROM readings"),
         Query("count(*) of diagnostics", "SELECT count(*) FROM diagnostics"),
     ]
+    texts = in_influxql(hours, fleet, truck, start_of)
+    return [Query(query.name, query.text, *texts[query.name]) for query in queries]
+
+
+def in_influxql(hours, fleet, truck, start_of):
+    """Returns the same questions in InfluxQL, by name, each with what is compared of its answer."""
+    tags_only, with_values, with_time = slice(0), slice(1, None), slice(None)
+    diagnostics = '"diagnostics"'  # A keyword, like "name".
+    by_truck, always = 'GROUP BY "name", driver', f"time >= {START}s AND time < {START + hours * 3600}s"
+
+    def within(seconds):
+        return f"time >= {START + start_of(seconds)}s AND time < {START + start_of(seconds) + seconds}s"
+
+    def means(value, table, condition, tags):
+        return f"SELECT mean({value}) AS m FROM {table} WHERE {condition} GROUP BY time(10m), {tags} fill(none)"
+
+    def sessions(length, rests):
+        length = min(length, hours)
+        driven = means("velocity", "readings", f"{fleet} AND {within(length * 3600)}", '"name", driver')
+        return f"SELECT n FROM (SELECT count(m) AS n FROM ({driven}) WHERE m > 1 {by_truck}) WHERE n > {length * 6 - rests} {by_truck}", tags_only
+
+    def changes(of_means, threshold, tags):
+        return f"SELECT difference(above) AS change FROM (SELECT ceil((m - {threshold}) / 1000) AS above FROM ({of_means}) GROUP BY {tags}) GROUP BY {tags}"
+
+    def last(columns, condition):
+        return f"SELECT {columns} FROM (SELECT {columns} FROM {diagnostics} WHERE {fleet} {by_truck} ORDER BY time DESC LIMIT 1) WHERE {condition} {by_truck} ORDER BY time DESC"
+
+    drivers, models = 'fleet, "name", driver', 'fleet, model, "name"'
+    driven = means("velocity", "readings", always, drivers)
+    working = means("works", f'(SELECT status / status AS works FROM {diagnostics} GROUP BY model, "name")', always, 'model, "name"')
+    turns = f"""SELECT change FROM ({changes(driven, 5, '"name"')}) WHERE change != 0 GROUP BY "name\""""
+    return {
+        "single-last-loc": (f'SELECT longitude, latitude FROM readings WHERE "name" = {truck} {by_truck} ORDER BY time DESC LIMIT 1', with_values),
+        "last-loc": (f"SELECT longitude, latitude FROM readings WHERE {fleet} {by_truck} ORDER BY time DESC LIMIT 1", with_values),
+        "low-fuel": (last("fuel_state", "fuel_state <= 0.1"), with_values),
+        "high-load": (last("current_load, load_capacity", "current_load >= 0.9 * load_capacity"), with_values),
+        "stationary-trucks": (
+            f"SELECT m FROM (SELECT mean(velocity) AS m FROM readings WHERE {fleet} AND {within(600)} {by_truck}) WHERE m < 1 {by_truck}",
+            tags_only,
+        ),
+        "long-driving-sessions": sessions(4, 2),
+        "long-daily-sessions": sessions(24, 60),
+        "avg-vs-projected-fuel-consumption": (
+            "SELECT mean(fuel_consumption), mean(nominal_fuel_consumption) FROM readings WHERE velocity > 1 GROUP BY fleet",
+            with_values,
+        ),
+        "avg-daily-driving-duration": (
+            f"SELECT mean(n) / 6 FROM (SELECT count(m) AS n FROM ({driven}) WHERE m > 1 AND {always} GROUP BY time(1d), {drivers} fill(none)) "
+            f"GROUP BY {drivers}",
+            with_values,
+        ),
+        "avg-daily-driving-session": (
+            f'SELECT mean(seconds) FROM (SELECT elapsed(change, 1s) AS seconds FROM ({turns}) GROUP BY "name") WHERE {always} GROUP BY time(1d), "name"',
+            None,
+        ),
+        "avg-load": (
+            f"SELECT mean(share) FROM (SELECT mean(current_load) / mean(load_capacity) AS share FROM {diagnostics} GROUP BY {models}) GROUP BY fleet, model",
+            with_values,
+        ),
+        "daily-activity": (
+            f"SELECT count(m) / 144 FROM ({means('status', diagnostics, always, models)}) WHERE m < 1 AND {always} "
+            "GROUP BY time(1d), fleet, model fill(none)",
+            with_time,
+        ),
+        "breakdown-frequency": (f"""SELECT count(change) FROM ({changes(working, 0.5, 'model, "name"')}) WHERE change = -1 GROUP BY model""", with_values),
+        "count(*) of readings": ("SELECT count(velocity) FROM readings", with_values),
+        "count(*) of diagnostics": (f"SELECT count(status) FROM {diagnostics}", with_values),
+    }
 
 
 if __name__ == "__main__":

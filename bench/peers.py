@@ -22,6 +22,8 @@ class Table:
     name: str
     tags: list
     fields: dict
+    # Tags that are numbers. Line protocol has them as fields, as in TSBS: InfluxQL cannot compute with tags.
+    measures: tuple = ()
 
     def columns(self):
         return ["time", *self.tags, *self.fields]
@@ -65,7 +67,7 @@ class System:
         fields = ", ".join(f"{name} {types.get(of_type, of_type)}" for name, of_type in table.fields.items())
         return f"CREATE TABLE {table.name} (time {time}, {tags}, {fields})"
 
-    def batch(self, text):
+    def batch(self, table, text):
         """Makes of COPY text what is loaded, before the clock runs."""
         return text
 
@@ -137,7 +139,7 @@ class Embedded(System):
         super().__init__(name, address, os.getpid(), tables)
         self.file = pathlib.Path(address + ".batch")
 
-    def batch(self, text):
+    def batch(self, table, text):
         # Its reader of files is its way for many rows; writing the file is not timed.
         self.file.write_text(text.replace("+00\t", "\t"))
         return self.file
@@ -233,8 +235,8 @@ class Http(System):
             sys.exit(f"{self.name}: {answer.status} {text[:300]}")
         return text
 
-    def batch(self, text):
-        return lines(self.tables[0], text)
+    def batch(self, table, text):
+        return lines(table, text)
 
     def load(self, _, body):
         self.request("POST", self.write, body)
@@ -242,15 +244,16 @@ class Http(System):
 
 def lines(table, text, zeros=""):
     """Makes line protocol of COPY text, with times in seconds, or in what `zeros` make of them."""
-    stamps, made = {}, []
+    stamps, made, names = {}, [], table.columns()
+    tags = [at for at, name in enumerate(names) if name in table.tags and name not in table.measures]
+    fields = [at for at in range(1, len(names)) if at not in tags]
     for row in text.splitlines():
         cells = row.split("\t")
         at = stamps.get(cells[0])
         if at is None:
             parsed = datetime.datetime.fromisoformat(cells[0] + ":00")
             at = stamps[cells[0]] = int(parsed.timestamp())
-        head = ",".join(f"{name}={value}" for name, value in zip(table.tags, cells[1 : 1 + len(table.tags)]))
-        body = ",".join(f"{name}={value}" for name, value in zip(table.fields, cells[1 + len(table.tags) :]))
+        head, body = (",".join(f"{names[place]}={cells[place]}" for place in places) for places in (tags, fields))
         made.append(f"{table.name},{head} {body} {at}{zeros}\n")
     return "".join(made).encode()
 
@@ -274,34 +277,18 @@ class InfluxDb(Http):
         return self.request("POST", "/query", urllib.parse.urlencode({"db": "bench", "epoch": "s", "q": text}))
 
     def text(self, query):
-        if query.function == "all":
-            return None
-        if query.name == "count(*)":
-            return "SELECT count(usage_user) FROM cpu"
-        if query.name == "lastpoint":
-            return "SELECT * FROM cpu GROUP BY hostname ORDER BY time DESC LIMIT 1"
-        conditions = [f"time < {START + query.end}s"]
-        if query.start:
-            conditions.append(f"time >= {START + query.start}s")
-        if query.hosts:
-            conditions.append("(" + " OR ".join(f"hostname = 'host_{host}'" for host in query.hosts) + ")")
-        if query.function == "rows":
-            return f"SELECT * FROM cpu WHERE usage_user > 90 AND {' AND '.join(conditions)}"
-        function = {"max": "max", "avg": "mean"}[query.function]
-        wanted = ", ".join(f"{function}({field})" for field in list(self.tables[0].fields)[: query.fields])
-        keys = f"time({SPANS[query.unit]})" + (", hostname" if query.by_host else "")
-        end = f" ORDER BY time DESC LIMIT {query.limit}" if query.limit else ""
-        return f"SELECT {wanted} FROM cpu WHERE {' AND '.join(conditions)} GROUP BY {keys} fill(none){end}"
+        return query.influxql()
 
     def comparable(self, query, answer):
-        rows = []
-        for series in json.loads(answer)["results"][0].get("series", []):
+        rows, [result] = [], json.loads(answer)["results"]
+        if "error" in result:
+            sys.exit(f"{self.name}: {query.name}: {result['error']}")
+        for series in result.get("series", []):
             for row in series["values"]:
-                at = datetime.datetime.fromtimestamp(row[0], datetime.timezone.utc)
-                # A count comes with a time that nobody asked for.
-                head = [] if query.name == "count(*)" else [at]
-                rows.append((*head, *series.get("tags", {}).values(), *row[1:]))
-        return values(rows)
+                # Each row has a time and a value, also where nobody asked for them.
+                row[0] = datetime.datetime.fromtimestamp(row[0], datetime.timezone.utc)
+                rows.append((*series.get("tags", {}).values(), *row[query.compared or slice(0)]))
+        return values(rows) if query.compared else None
 
 
 class VictoriaMetrics(Http):

@@ -58,7 +58,7 @@ def load(systems, batches):
         count = text.count("\n")
         rows, values = rows + count, values + count * len(table.fields)
         for at, one in enumerate(systems):
-            batch = one.batch(text)
+            batch = one.batch(table, text)
             before, begin = cpu_seconds(one.pid), time.monotonic()
             one.load(table, batch)
             took[at] += time.monotonic() - begin

@@ -17,7 +17,7 @@ earlier run loaded is queried again. Times are until the client has the whole an
 import dataclasses
 import random
 
-from peers import System, Table, stamp
+from peers import SPANS, START, System, Table, stamp
 from side_by_side import compare
 
 TAGS = ["hostname", "region", "datacenter", "rack", "os", "arch", "team", "service", "service_version", "service_environment"]
@@ -113,6 +113,32 @@ class Query:
             f"SELECT date_trunc('{self.unit}', time) AS {self.unit}, {host}{values} FROM cpu WHERE {' AND '.join(conditions)} "
             f"GROUP BY {keys} ORDER BY {order}"
         )
+
+    def influxql(self):
+        """Returns the text for InfluxDB; None where it has none."""
+        if self.function == "all":
+            return None
+        if self.name == "count(*)":
+            return "SELECT count(usage_user) FROM cpu"
+        if self.name == "lastpoint":
+            return "SELECT * FROM cpu GROUP BY hostname ORDER BY time DESC LIMIT 1"
+        conditions = [f"time < {START + self.end}s"]
+        if self.start:
+            conditions.append(f"time >= {START + self.start}s")
+        if self.hosts:
+            conditions.append("(" + " OR ".join(f"hostname = 'host_{host}'" for host in self.hosts) + ")")
+        if self.function == "rows":
+            return f"SELECT * FROM cpu WHERE usage_user > 90 AND {' AND '.join(conditions)}"
+        function = {"max": "max", "avg": "mean"}[self.function]
+        wanted = ", ".join(f"{function}({field})" for field in FIELDS[: self.fields])
+        keys = f"time({SPANS[self.unit]})" + (", hostname" if self.by_host else "")
+        end = f" ORDER BY time DESC LIMIT {self.limit}" if self.limit else ""
+        return f"SELECT {wanted} FROM cpu WHERE {' AND '.join(conditions)} GROUP BY {keys} fill(none){end}"
+
+    @property
+    def compared(self):
+        """Which of the time and the values in InfluxDB's rows the others have too."""
+        return slice(1 if self.name == "count(*)" else 0, None)
 
 
 def questions(hosts, hours, source):
