@@ -111,7 +111,13 @@ pub trait Host: Send + Sync {
     ) -> BoxFuture<'a, Result<Vec<i64>>>;
 
     /// Waits for the transactions that have locked these keys, and locks them until this one ends.
-    fn lock<'a>(&'a self, keys: &'a [Bytes], mode: LockMode) -> BoxFuture<'a, Result<()>>;
+    /// `is_alone` is that of [`Context`].
+    fn lock<'a>(
+        &'a self,
+        keys: &'a [Bytes],
+        mode: LockMode,
+        is_alone: bool,
+    ) -> BoxFuture<'a, Result<()>>;
 
     /// Counts written rows against the tenant's limits, and lets other tasks run.
     ///
@@ -241,7 +247,7 @@ impl<'a> Context<'a> {
         if keys.len() > LOCKED_KEYS_MAX {
             return Ok(());
         }
-        self.host.lock(keys, mode).await
+        self.host.lock(keys, mode, self.is_alone).await
     }
 }
 

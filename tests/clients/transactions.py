@@ -286,10 +286,11 @@ def a_revocation_reaches_open_transactions(one, other):
 @scenario
 def an_alter_table_that_times_out_leaves_no_column(one, other):
     one.execute("INSERT INTO t (time, k) SELECT n, 'c' FROM generate_series(1, 50000) g(n)")
-    one.execute("SET statement_timeout = 5")
-    with fails("57014"):
-        one.execute("ALTER TABLE t ADD COLUMN c bigint DEFAULT 7")
-    one.execute("RESET statement_timeout")
+    # No later statement could be sure to end in time, so the connection ends with this one.
+    with connect() as hurried:
+        hurried.execute("SET statement_timeout = 5")
+        with fails("57014"):
+            hurried.execute("ALTER TABLE t ADD COLUMN c bigint DEFAULT 7")
     with fails("42703"):
         one.execute("SELECT c FROM t")
 

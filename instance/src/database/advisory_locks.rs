@@ -18,8 +18,12 @@ use crate::database::backends::Backend;
 
 /// The most rows that a transaction locks.
 const ROW_LOCKS_MAX: usize = 1_000;
-/// How long a statement waits for the keeper of locks before it goes on without those of rows.
+/// How long a statement waits for the keeper of locks before it goes on without those of rows: one that starts again
+/// after a conflict, and one whose transaction would fail. The latter outlasts a change of keepers.
 const KEEPER_PATIENCE: Duration = Duration::from_secs(1);
+const KEEPER_PATIENCE_IN_BLOCK: Duration = Duration::from_secs(10);
+/// The shortest wait for a row: the release of a commit that was acknowledged on another node may be on its way.
+const ROW_WAIT_MIN: Duration = Duration::from_millis(20);
 
 /// Until when a lock is held, if it is not released before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -118,7 +122,8 @@ impl Owner {
     }
 
     /// Locks keys of ordinary tables until the transaction ends, as far as locks can be had. They only make
-    /// transactions wait for each other: the conditions of a commit keep rows right without them.
+    /// transactions wait for each other: the conditions of a commit keep rows right without them. A statement
+    /// `is_alone` if it commits by itself.
     ///
     /// # Errors
     /// 55P03 after too long a wait, 40P01 in a deadlock.
@@ -127,14 +132,18 @@ impl Owner {
         keys: &[impl AsRef<[u8]>],
         mode: LockMode,
         limit: Option<Duration>,
+        is_alone: bool,
     ) -> Result<()> {
+        let patience = if is_alone { KEEPER_PATIENCE } else { KEEPER_PATIENCE_IN_BLOCK };
+        let patience = limit.map_or(patience, |limit| limit.clamp(KEEPER_PATIENCE, patience));
+        let limit = limit.map(|limit| limit.max(ROW_WAIT_MIN));
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
         let mut hashes: Vec<u64> = keys.iter().map(|key| hasher.hash_one(key.as_ref())).collect();
         hashes.sort_unstable();
         hashes.truncate(ROW_LOCKS_MAX.saturating_sub(self.rows_count()));
         for hash in hashes {
             let lock = |if_busy| self.lock(LockKey::Row(hash), mode, Until::BlockEnds, if_busy);
-            let outcome = match tokio::time::timeout(KEEPER_PATIENCE, lock(IfBusy::GiveUp)).await {
+            let outcome = match tokio::time::timeout(patience, lock(IfBusy::GiveUp)).await {
                 Ok(Ok(true)) => continue,
                 Ok(Ok(false)) => {
                     // These were not taken in the order of this start: the holder may be waiting for one of them.
@@ -215,7 +224,7 @@ impl Owner {
 
     fn release(&self, claim: Claim) {
         self.locks.release(claim);
-        // Nobody asks for a row's lock without waiting, so the client need not wait for its release.
+        // Whoever asks for a row's lock waits a moment at least, so the client need not wait for its release.
         self.has_released.fetch_or(!matches!(claim.key, LockKey::Row(_)), Ordering::Release);
     }
 

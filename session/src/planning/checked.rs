@@ -34,7 +34,7 @@ impl<'a> Locking<'a> {
         let owner = Arc::clone(&session.actor.owner);
         session.transaction.lock().locker = Some(Locker(Arc::new(move |keys| {
             let owner = Arc::clone(&owner);
-            Box::pin(async move { owner.lock_rows(&keys, LockMode::Exclusive, limit).await })
+            Box::pin(async move { owner.lock_rows(&keys, LockMode::Exclusive, limit, false).await })
         })));
         Some(Self(session))
     }

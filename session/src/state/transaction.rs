@@ -312,13 +312,18 @@ impl Session {
     }
 
     /// Waits for the transactions that have locked these keys of ordinary tables, and locks them.
-    pub(crate) async fn lock_rows(&self, keys: &[Bytes], mode: cluster::LockMode) -> Result<()> {
+    pub(crate) async fn lock_rows(
+        &self,
+        keys: &[Bytes],
+        mode: cluster::LockMode,
+        is_alone: bool,
+    ) -> Result<()> {
         // The holder of a row could never commit.
         if self.transaction.lock().tables_lock.is_some() {
             return Ok(());
         }
         let limit = self.settings.lock().lock_timeout();
-        self.actor.owner.lock_rows(keys, mode, limit).await
+        self.actor.owner.lock_rows(keys, mode, limit, is_alone).await
     }
 
     pub fn savepoint(&self) -> Savepoint {

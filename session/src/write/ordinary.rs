@@ -309,8 +309,13 @@ impl Host for Writing<'_> {
         Box::pin(self.session.sequences.next(sequence, count))
     }
 
-    fn lock<'a>(&'a self, keys: &'a [Bytes], mode: LockMode) -> BoxFuture<'a, Result<()>> {
-        Box::pin(self.session.lock_rows(keys, mode))
+    fn lock<'a>(
+        &'a self,
+        keys: &'a [Bytes],
+        mode: LockMode,
+        is_alone: bool,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(self.session.lock_rows(keys, mode, is_alone))
     }
 
     fn account(&self, rows: usize, bytes: usize) -> BoxFuture<'_, Result<()>> {
