@@ -23,9 +23,9 @@ fn run(program: &str, arguments: &[&str], envs: &[(&str, &str)]) -> bool {
 /// Makes the packages and tries them.
 fn package(binaries: Option<String>) -> bool {
     let binaries = binaries.or_else(|| {
-        let build = ["build", "--release", "--locked", "--workspace", "--bins"];
+        let build = ["build", "--profile", "dist", "--locked", "--workspace", "--bins"];
         let target = std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned());
-        run("cargo", &build, &[]).then(|| format!("{target}/release"))
+        run("cargo", &build, &[]).then(|| format!("{target}/dist"))
     });
     let Some(binaries) = binaries else { return false };
     match package::make(Path::new(&binaries), Path::new("target/package")) {
