@@ -1,13 +1,14 @@
 //! Tests of a field's value that are asked before rows are merged and other columns are read.
 //!
-//! A reader may leave out rows that fail one; who asks tests what it gets once more. Floats have the order of
-//! IEEE 754's totalOrder, as Arrow's kernels have.
+//! A reader may leave out rows that fail one; who asks tests what it gets once more. Floats compare as in the
+//! filters of queries: by IEEE 754's totalOrder, but -0 equals 0.
 
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, Float64Array, Int64Array, Scalar, UInt64Array};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::kernels::cmp;
+use arrow::compute::or;
 use model::{ColumnId, ValueType};
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +63,16 @@ impl Number {
         }
     }
 
+    /// Returns the first and the last of the numbers that equal it, in Arrow's order. Only zero has two.
+    pub(crate) fn equals(self) -> (Self, Self) {
+        match self {
+            Self::F64(bits) if f64::from_bits(bits) == 0.0 => {
+                (Self::F64((-0.0_f64).to_bits()), Self::F64(0))
+            }
+            _ => (self, self),
+        }
+    }
+
     fn array(self) -> ArrayRef {
         match self {
             Self::I64(number) => Arc::new(Int64Array::from(vec![number])),
@@ -107,13 +118,16 @@ impl Run {
 impl ValueTest {
     /// Returns which values pass; NULLs do not.
     pub fn passing(&self, values: &ArrayRef) -> BooleanBuffer {
-        let number = Scalar::new(self.number.array());
+        let (first, last) = self.number.equals();
+        let scalar = |number: Number| Scalar::new(number.array());
         let compared = match self.comparison {
-            Comparison::Eq => cmp::eq(values, &number),
-            Comparison::Lt => cmp::lt(values, &number),
-            Comparison::LtEq => cmp::lt_eq(values, &number),
-            Comparison::Gt => cmp::gt(values, &number),
-            Comparison::GtEq => cmp::gt_eq(values, &number),
+            Comparison::Eq if first == last => cmp::eq(values, &scalar(first)),
+            Comparison::Eq => cmp::eq(values, &scalar(first))
+                .and_then(|one| or(&one, &cmp::eq(values, &scalar(last))?)),
+            Comparison::Lt => cmp::lt(values, &scalar(first)),
+            Comparison::LtEq => cmp::lt_eq(values, &scalar(last)),
+            Comparison::Gt => cmp::gt(values, &scalar(last)),
+            Comparison::GtEq => cmp::gt_eq(values, &scalar(first)),
         };
         // Of a field of another type nothing is known: all may pass.
         let Ok(compared) = compared else { return BooleanBuffer::new_set(values.len()) };
@@ -131,7 +145,6 @@ impl ValueTest {
                 self.fails(low.cast_signed() > number, high.cast_signed() < number)
             }
             Number::U64(number) => self.fails(low > number, high < number),
-            // Zeros compare equal here, though one may be told for the other.
             Number::F64(bits) => {
                 let number = f64::from_bits(bits);
                 self.fails(f64::from_bits(low) > number, f64::from_bits(high) < number)
@@ -176,6 +189,21 @@ mod tests {
     }
 
     #[test]
+    fn both_zeros_are_equal() {
+        let floats: ArrayRef = Arc::new(Float64Array::from(vec![-1.0, -0.0, 0.0, 1.0]));
+        for zero in [-0.0_f64, 0.0] {
+            let passing = |comparison| {
+                passing(&test(comparison, Number::F64(zero.to_bits())), Arc::clone(&floats))
+            };
+            assert_eq!(passing(Comparison::Eq), [false, true, true, false]);
+            assert_eq!(passing(Comparison::Lt), [true, false, false, false]);
+            assert_eq!(passing(Comparison::LtEq), [true, true, true, false]);
+            assert_eq!(passing(Comparison::Gt), [false, false, false, true]);
+            assert_eq!(passing(Comparison::GtEq), [false, true, true, true]);
+        }
+    }
+
+    #[test]
     fn a_page_is_left_out_only_where_none_of_its_values_can_pass() {
         let (low, high) = ((-5_i64).cast_unsigned(), 5);
         let fails =
@@ -183,7 +211,7 @@ mod tests {
         assert!(fails(Comparison::Gt, 6) && !fails(Comparison::Gt, 4));
         assert!(fails(Comparison::LtEq, -6) && !fails(Comparison::LtEq, -5));
         assert!(fails(Comparison::Eq, 6) && fails(Comparison::Eq, -6) && !fails(Comparison::Eq, 0));
-        let zero = test(Comparison::Gt, Number::F64((-0.0_f64).to_bits()));
-        assert!(!zero.fails_within(0.0_f64.to_bits(), 0.0_f64.to_bits()), "0 is above -0");
+        let zero = test(Comparison::Eq, Number::F64((-0.0_f64).to_bits()));
+        assert!(!zero.fails_within(0.0_f64.to_bits(), 0.0_f64.to_bits()), "0 equals -0");
     }
 }
