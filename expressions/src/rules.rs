@@ -6,6 +6,7 @@ pub mod correlated_keys;
 mod effects;
 pub mod enum_orders;
 pub mod float_join_keys;
+pub mod float_matches;
 pub mod interval_orders;
 pub(crate) mod newer_zones;
 pub mod null_lists;

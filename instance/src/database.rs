@@ -360,6 +360,7 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
         .with_analyzer_rule(Arc::new(execution::asof_join::AsOfJoins))
         .with_analyzer_rule(Arc::new(execution::apply::lower::LowerSubqueries))
         .with_optimizer_rule(Arc::new(expressions::rules::float_join_keys::FloatJoinKeys))
+        .with_optimizer_rule(Arc::new(expressions::rules::float_matches::FloatMatches))
         .with_optimizer_rule(Arc::new(expressions::rules::opaque_casts::OpaqueCasts))
         .with_optimizer_rule(Arc::new(FirstRowsByIndex))
         .with_query_planner(Arc::new(execution::extension_planner::Planner))

@@ -15,6 +15,7 @@ use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use model::ordinary::OrdinaryTable;
 use model::wire::{Reader, Write};
 use values::error::{Error, Result};
+use values::floats::with_one_nan;
 
 use crate::types::{arrow_type, schema};
 
@@ -87,7 +88,7 @@ pub fn encode_rows(table: &OrdinaryTable, rows: &RecordBatch) -> Result<Vec<Byte
                 values.data_type()
             )));
         }
-        columns.push((column.id, cells_of(values)?));
+        columns.push((column.id, cells_of(&with_one_nan(values))?));
     }
     let (mut all, mut ends) = (Vec::new(), vec![0]);
     for row in 0..rows.num_rows() {

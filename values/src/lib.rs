@@ -5,6 +5,7 @@
 //! | `error`                                            | errors with a SQLSTATE, for every crate above    |
 //! | `types`, `pg_type`, `named`, `parameter`           | Arrow's types under PostgreSQL's names and OIDs  |
 //! | `text`, `array`, `bytes`, `quoting`                | values as text                                   |
+//! | `floats`                                           | one NaN for all that is stored                   |
 //! | `date_time`, `interval`, `time_zone`, `zone_rules` | times                                            |
 //! | `date_style`, `infinity`                           | the order of dates; times beyond the range       |
 //! | `json`, `json_path`, `regex`, `geometry`           | documents, patterns and shapes                   |
@@ -18,6 +19,7 @@ pub mod date_time;
 pub mod declared;
 pub mod enums;
 pub mod error;
+pub mod floats;
 pub mod geometry;
 pub mod infinity;
 pub mod interval;

@@ -21,6 +21,7 @@ use model::points::{POINTS_ROWS_MAX, PointsColumn, array_bytes};
 use model::time::Span;
 use model::{Column, ColumnKind, Points, TableSchema};
 use values::error::{Error, Result, nearest};
+use values::floats::with_one_nan;
 use values::geometry;
 use values::time_zone::Zone;
 
@@ -278,9 +279,10 @@ pub(crate) fn check_nulls(table: &TableSchema, points: &Points) -> Result<()> {
 }
 
 /// Makes values ready that were not stored before: refuses NULL where a column does, looks whether shapes are what
-/// their columns hold, gives dates and UUIDs their stored spelling, and applies lossy codecs.
+/// their columns hold, gives dates and UUIDs their stored spelling and NaN its one form, and applies lossy codecs.
 pub fn admit(table: &TableSchema, points: &mut Points) -> Result<()> {
     check_nulls(table, points)?;
+    points.fields.iter_mut().for_each(|field| field.values = with_one_nan(&field.values));
     let is_special =
         |one: &&Column| one.codec.is_lossy() || one.shape.is_some() || one.declared.is_some();
     for column in table.columns.iter().filter(is_special) {
