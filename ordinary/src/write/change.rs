@@ -151,16 +151,18 @@ impl<'a> Change<'a> {
         let carried = self.carried();
         let query = with_parameter_types(self.reading(&computed, &carried), params);
         let (stored, found) = distinct(ctx.collect(&query, params).await?, computed.len())?;
-        let old = table.decode(&stored);
-        if old.is_err() {
-            // The query may have read rows of a newer definition: then the statement starts again.
+        let converted = table.decode(&stored).and_then(|old| {
+            let mut columns = old.rows.columns().to_vec();
+            for (at, values) in targets.iter().zip(found.columns()) {
+                columns[*at] = assign(values, &table.definition.columns[*at], &ctx.clock.zone)?;
+            }
+            Ok((old, columns))
+        });
+        if converted.is_err() {
+            // The query may have read and computed values of a newer definition: then the statement starts again.
             unchanged(ctx, table, (&[], &[])).await?;
         }
-        let (old, count) = (old?, stored.len());
-        let mut columns = old.rows.columns().to_vec();
-        for (at, values) in targets.iter().zip(found.columns()) {
-            columns[*at] = assign(values, &table.definition.columns[*at], &ctx.clock.zone)?;
-        }
+        let ((old, mut columns), count) = (converted?, stored.len());
         for (at, value) in &constants {
             columns[*at] = ctx.filled(value, &table.definition.columns[*at], count).await?;
         }
