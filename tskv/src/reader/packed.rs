@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use model::{ColumnId, TimeRange, ValueType};
-use runs::{PackedKeys, Run, SeriesRows};
+use runs::{PackedColumn, PackedKeys, Run, SeriesRows, ValueTest};
 
 use super::{FileSource, Found, RowReader};
 use crate::decoded::GroupPart;
@@ -22,6 +22,13 @@ struct Packed<'a> {
     file: &'a TsmFile,
     group: usize,
     keys: Arc<PackedKeys>,
+}
+
+/// Rows that lie in one vector, or anywhere in a row group.
+struct PackedRows {
+    places: Vec<SeriesRows>,
+    /// Each with the first row that it has.
+    columns: Vec<(Arc<PackedColumn>, usize)>,
 }
 
 impl RowReader {
@@ -44,7 +51,8 @@ impl RowReader {
         if are_tested {
             places = packed.passing(places)?;
         }
-        packed.rows(&places, &self.fields)
+        let parts = packed.parts(&places, &self.fields)?;
+        Some(parts.iter().map(|part| part.unpack(&packed.keys, bounds.keyless)).collect())
     }
 }
 
@@ -54,24 +62,20 @@ impl Packed<'_> {
         let tests = &self.reader.tests;
         let fields = self.reader.fields.iter().copied();
         let tested = fields.filter(|(id, _)| tests.iter().any(|test| test.column == *id));
-        let tested: Vec<_> = tested.collect();
         let mut passing = Vec::new();
-        let mut left_out = 0;
-        for place in &places {
-            let (series, mut start, _) = *place;
-            for Found { run, .. } in self.rows(&[*place], &tested)? {
-                let passes = run.passing(tests);
-                let stretches = passes.set_slices();
-                passing.extend(stretches.map(|(from, to)| (series, start + from, start + to)));
-                left_out += run.rows() - passes.count_set_bits();
-                start += run.rows();
-            }
+        for part in self.parts(&places, &tested.collect::<Vec<_>>())? {
+            part.add_passing(tests, &mut passing);
         }
+        let left_out = count(&places) - count(&passing);
         Some(if passing.len() * STRETCH_ROWS <= left_out { passing } else { places })
     }
 
-    /// Returns some rows in their order: as one run, or as one for each vector if few of these must be decoded.
-    fn rows(&self, places: &[SeriesRows], fields: &[(ColumnId, ValueType)]) -> Option<Vec<Found>> {
+    /// Returns some rows in their order: as one part, or as one for each vector if few of these must be decoded.
+    fn parts(
+        &self,
+        places: &[SeriesRows],
+        fields: &[(ColumnId, ValueType)],
+    ) -> Option<Vec<PackedRows>> {
         if places.is_empty() {
             return Some(Vec::new());
         }
@@ -99,7 +103,7 @@ impl Packed<'_> {
         (vector, decodes): (Option<usize>, bool),
         places: &[SeriesRows],
         fields: &[(ColumnId, ValueType)],
-    ) -> Option<Found> {
+    ) -> Option<PackedRows> {
         let group = &self.file.groups()[self.group];
         let at_hand = &self.reader.at_hand;
         let part = |vector| GroupPart { group: self.group, vector };
@@ -115,22 +119,44 @@ impl Packed<'_> {
                 ))
             })
         };
-        let packed = fields.iter().filter(|(id, _)| group.statistics(*id).is_some()).map(column);
-        let packed = packed.collect::<Option<Vec<_>>>()?;
-        let mut rows: Vec<Range<usize>> = Vec::with_capacity(places.len());
-        let columns = packed.iter().map(|(column, first)| {
+        let columns = fields.iter().filter(|(id, _)| group.statistics(*id).is_some()).map(column);
+        Some(PackedRows { columns: columns.collect::<Option<_>>()?, places: places.to_vec() })
+    }
+}
+
+impl PackedRows {
+    /// Adds the stretches of rows that pass all tests. None passes that of a column which the row group lacks.
+    fn add_passing(&self, tests: &[ValueTest], passing: &mut Vec<SeriesRows>) {
+        for &(series, start, end) in &self.places {
+            let passes = |test: &ValueTest| {
+                let (column, first) =
+                    self.columns.iter().find(|(one, _)| one.id() == test.column)?;
+                Some(column.passing(test, start - first..end - first))
+            };
+            let all = tests.iter().map(passes).reduce(|all, one| Some(&all? & &one?)).flatten();
+            let stretches = all.iter().flat_map(|all| all.set_slices());
+            passing.extend(stretches.map(|(from, to)| (series, start + from, start + to)));
+        }
+    }
+
+    fn unpack(&self, keys: &PackedKeys, keyless: bool) -> Found {
+        let mut rows: Vec<Range<usize>> = Vec::with_capacity(self.places.len());
+        let columns = self.columns.iter().map(|(column, first)| {
             rows.clear();
-            rows.extend(places.iter().map(|(_, start, end)| start - first..end - first));
+            rows.extend(self.places.iter().map(|(_, start, end)| start - first..end - first));
             column.unpack(&rows)
         });
-        let run =
-            Run { columns: columns.collect(), ..self.keys.unpack_places(places, group.keyless) };
+        let run = Run { columns: columns.collect(), ..keys.unpack_places(&self.places, keyless) };
         let mut end = 0;
-        let in_run = places.chunk_by(|one, next| one.0 == next.0).map(|same| {
+        let in_run = self.places.chunk_by(|one, next| one.0 == next.0).map(|same| {
             let start = end;
-            end += same.iter().map(|(_, start, end)| end - start).sum::<usize>();
+            end += count(same);
             (same[0].0, start, end)
         });
-        Some(Found { places: in_run.collect(), run: Arc::new(run) })
+        Found { places: in_run.collect(), run: Arc::new(run) }
     }
+}
+
+fn count(places: &[SeriesRows]) -> usize {
+    places.iter().map(|(_, start, end)| end - start).sum()
 }

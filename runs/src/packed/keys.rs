@@ -1,0 +1,126 @@
+//! The series and times of a row group in packed form: evenly spaced times are a start and a step.
+
+use model::TimeRange;
+
+use super::{ENTRY_BYTES, count_while};
+use crate::run::Run;
+
+/// Rows of one series that lie together: (series, start, end).
+pub type SeriesRows = (u32, usize, usize);
+
+/// Evenly spaced numbers: (first, step, count).
+type Even = (i64, i64, usize);
+
+/// The series and times of a row group.
+#[derive(Debug)]
+pub struct PackedKeys(Vec<Span>);
+
+/// Evenly spaced rows of one series.
+#[derive(Debug)]
+struct Span {
+    series: u32,
+    rows: u32,
+    first: i64,
+    step: i64,
+}
+
+impl Span {
+    fn time(&self, row: usize) -> i64 {
+        self.first.wrapping_add(self.step.wrapping_mul(row as i64))
+    }
+
+    /// Returns how many rows there are before the first whose time fails a test.
+    fn rows_while(&self, passes: impl Fn(i64) -> bool) -> usize {
+        count_while(self.rows.into(), |row| passes(self.time(row as usize))) as usize
+    }
+}
+
+impl PackedKeys {
+    /// Packs the keys of a run; `None` if its times are too irregular to save memory.
+    pub fn new(run: &Run) -> Option<Self> {
+        let mut spans = Vec::new();
+        for (series, start, end) in run.series_rows() {
+            let mut times = &run.times[start..end];
+            while let Some(first) = times.first() {
+                let step = times.get(1).map_or(0, |next| next.wrapping_sub(*first));
+                let even = times.windows(2).take_while(|two| two[1].wrapping_sub(two[0]) == step);
+                let rows = even.count() + 1;
+                spans.push(Span { series, rows: rows as u32, first: *first, step });
+                times = &times[rows..];
+            }
+        }
+        spans.shrink_to_fit();
+        (spans.len() < run.rows() / 4).then_some(Self(spans))
+    }
+
+    /// Packs series and times that are evenly spaced; `None` unless each stretch of times is one series.
+    pub fn of_stretches(series: &[Even], times: &[Even]) -> Option<Self> {
+        let span = |(&(id, ids_step, rows), &(first, step, time_rows)): (&Even, &Even)| {
+            let is_one = (ids_step == 0 || rows == 1) && rows == time_rows && rows > 0;
+            let (series, rows) = (u32::try_from(id).ok()?, u32::try_from(rows).ok()?);
+            is_one.then_some(Span { series, rows, first, step })
+        };
+        let spans = series.iter().zip(times).map(span).collect::<Option<_>>();
+        spans.filter(|_| series.len() == times.len()).map(Self)
+    }
+
+    /// Returns where the rows of some series, which ascend, are within some times.
+    pub fn places(&self, ids: &[u32], times: TimeRange) -> Vec<SeriesRows> {
+        let (mut places, mut start): (Vec<SeriesRows>, usize) = (Vec::new(), 0);
+        for span in &self.0 {
+            let meets = span.first <= times.max && span.time(span.rows as usize - 1) >= times.min;
+            if meets && ids.binary_search(&span.series).is_ok() {
+                let from = start + span.rows_while(|time| time < times.min);
+                let to = start + span.rows_while(|time| time <= times.max);
+                match places.last_mut() {
+                    _ if from >= to => {}
+                    Some((series, _, end)) if (*series, *end) == (span.series, from) => *end = to,
+                    _ => places.push((span.series, from, to)),
+                }
+            }
+            start += span.rows as usize;
+        }
+        places
+    }
+
+    /// Returns a run without columns.
+    pub fn unpack(&self, keyless: bool) -> Run {
+        let mut start = 0;
+        let place = |span: &Span| {
+            start += span.rows as usize;
+            (span.series, start - span.rows as usize, start)
+        };
+        self.unpack_places(&self.0.iter().map(place).collect::<Vec<_>>(), keyless)
+    }
+
+    /// Returns the keys of some rows, which ascend, under the numbers of series that their places have.
+    pub fn unpack_places(&self, places: &[SeriesRows], keyless: bool) -> Run {
+        let rows = places.iter().map(|(_, start, end)| end - start).sum();
+        let (mut series, mut times) = (Vec::with_capacity(rows), Vec::with_capacity(rows));
+        let (mut at, mut span_start) = (0, 0);
+        for &(number, mut start, end) in places {
+            while start < end {
+                let span = &self.0[at];
+                let span_end = span_start + span.rows as usize;
+                if start >= span_end {
+                    (at, span_start) = (at + 1, span_end);
+                    continue;
+                }
+                // Additions of 64 bits have vector instructions everywhere; multiplications have not.
+                let step = span.step;
+                let mut time = span.time(start - span_start).wrapping_sub(step);
+                times.extend((start..end.min(span_end)).map(move |_| {
+                    time = time.wrapping_add(step);
+                    time
+                }));
+                start = span_end;
+            }
+            series.resize(times.len(), number);
+        }
+        Run { series: series.into(), times: times.into(), columns: Vec::new(), keyless }
+    }
+
+    pub fn bytes(&self) -> usize {
+        size_of_val(self.0.as_slice()) + ENTRY_BYTES
+    }
+}
