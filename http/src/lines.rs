@@ -116,7 +116,7 @@ impl<'a> Iterator for Lines<'a> {
         }
         let line = self.rest.get(..end).unwrap_or_default();
         self.rest = self.rest.get(end + 1..).unwrap_or_default();
-        self.number += 1 + memchr_iter(b'\n', line).count();
+        self.number += 1 + if end == newline { 0 } else { memchr_iter(b'\n', line).count() };
         Some((number, line))
     }
 }
@@ -170,8 +170,8 @@ struct Reading<'a> {
     /// The shape of the line being read, and its fields.
     shape: Vec<u8>,
     fields: Vec<(&'a [u8], Value<'a>)>,
-    /// The shape of the line before, and its group.
-    last: Option<(Vec<u8>, usize)>,
+    /// The group that `fields` went to; none after a bad line.
+    last: Option<usize>,
 }
 
 /// Rows of one table that have the same fields.
@@ -223,10 +223,12 @@ impl<'a> Reading<'a> {
                 place
             }
         };
-        self.fields.clear();
-        let rest = parse_fields(rest.trim_ascii_start(), &mut self.fields)?.trim_ascii();
+        let last = self.last.take();
+        let (rest, are_alike) = parse_fields(rest.trim_ascii_start(), &mut self.fields)?;
+        let rest = rest.trim_ascii();
         let time = if rest.is_empty() { now_ns } else { parse_time(rest, precision)? };
-        let group = self.group(head)?;
+        let group = self.group(head, last.filter(|_| are_alike))?;
+        self.last = Some(group);
         let group = self.groups.get_mut(group).ok_or("no group")?;
         // All is checked before the first column grows, so that columns stay of one length.
         if self.fields.iter().any(|(_, value)| value.is_bad_text()) {
@@ -246,9 +248,14 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Returns the group of the fields just read, of the table a head names.
-    fn group(&mut self, head: u32) -> Result<usize, String> {
+    /// Returns the group of the fields just read, of the table a head names. `alike` is a group with such fields.
+    fn group(&mut self, head: u32, alike: Option<usize>) -> Result<usize, String> {
         let head = self.heads.get(head as usize).ok_or("no head")?;
+        let is_of_table =
+            |at: &usize| self.groups.get(*at).is_some_and(|group| group.table == head.table);
+        if let Some(group) = alike.filter(is_of_table) {
+            return Ok(group);
+        }
         self.shape.clear();
         // Each part behind its length: names may hold any byte.
         let mut put = |code: u8, name: &[u8]| {
@@ -258,24 +265,15 @@ impl<'a> Reading<'a> {
         };
         put(0, head.table.as_bytes());
         self.fields.iter().for_each(|(name, value)| put(value.code(), name));
-        if let Some((shape, group)) = &self.last
-            && *shape == self.shape
-        {
+        if let Some(group) = self.by_shape.get(&self.shape) {
             return Ok(*group);
         }
-        let group = match self.by_shape.get(&self.shape) {
-            Some(group) => *group,
-            None => {
-                if self.groups.len() == GROUPS_MAX {
-                    return Err(format!("more than {GROUPS_MAX} tables and sets of fields"));
-                }
-                self.groups.push(Group::new(&head.table, &self.fields)?);
-                self.by_shape.insert(self.shape.clone(), self.groups.len() - 1);
-                self.groups.len() - 1
-            }
-        };
-        self.last = Some((self.shape.clone(), group));
-        Ok(group)
+        if self.groups.len() == GROUPS_MAX {
+            return Err(format!("more than {GROUPS_MAX} tables and sets of fields"));
+        }
+        self.groups.push(Group::new(&head.table, &self.fields)?);
+        self.by_shape.insert(self.shape.clone(), self.groups.len() - 1);
+        Ok(self.groups.len() - 1)
     }
 
     fn finish(self) -> Vec<(RowBatch, Vec<u32>)> {
@@ -459,29 +457,51 @@ fn parse_head(head: &[u8], split: Split) -> Result<Head, String> {
     Ok(Head { table, tags: TagSet::new(&tags) })
 }
 
-/// Reads the fields; returns what follows them.
+/// Reads the fields in the place of those of the line before. Returns what follows them, and whether they have the
+/// names and types of those.
 fn parse_fields<'a>(
     mut rest: &'a [u8],
     fields: &mut Vec<(&'a [u8], Value<'a>)>,
-) -> Result<&'a [u8], String> {
-    loop {
-        let (name, after) = split_unescaped(rest, b'=').ok_or("a field without a value")?;
-        let holds = |byte| split_unescaped(name, byte).is_some();
-        if name.is_empty() || holds(b' ') || holds(b',') {
-            return Err("a field without a value".to_owned());
-        }
+) -> Result<(&'a [u8], bool), String> {
+    let (mut count, mut are_alike) = (0, true);
+    let rest = loop {
+        // Comparing a name is quicker than looking for its end.
+        let known = fields
+            .get(count)
+            .and_then(|(name, _)| Some((*name, rest.strip_prefix(*name)?.strip_prefix(b"=")?)));
+        let (name, after) = known.map_or_else(|| parse_field_name(rest), Ok)?;
         let (value, after) = parse_value(after)?;
-        if fields.len() == FIELDS_MAX {
-            return Err(format!("more than {FIELDS_MAX} fields"));
+        match fields.get_mut(count) {
+            Some(field) => {
+                are_alike &= known.is_some() && field.1.code() == value.code();
+                *field = (name, value);
+            }
+            None if count == FIELDS_MAX => return Err(format!("more than {FIELDS_MAX} fields")),
+            None => {
+                are_alike = false;
+                fields.push((name, value));
+            }
         }
-        fields.push((name, value));
+        count += 1;
         match after.split_first() {
             Some((b',', more)) => rest = more,
-            Some((b' ', more)) => return Ok(more),
-            None => return Ok(&[]),
+            Some((b' ', more)) => break more,
+            None => break after,
             Some(_) => return Err("something follows a field's value".to_owned()),
         }
-    }
+    };
+    are_alike &= count == fields.len();
+    fields.truncate(count);
+    Ok((rest, are_alike))
+}
+
+/// Returns the name of a field, and what follows its equals sign.
+fn parse_field_name(bytes: &[u8]) -> Result<(&[u8], &[u8]), String> {
+    let is_name = |name: &[u8]| {
+        !name.is_empty() && [b' ', b','].iter().all(|byte| split_unescaped(name, *byte).is_none())
+    };
+    let found = split_unescaped(bytes, b'=').filter(|(name, _)| is_name(name));
+    found.ok_or_else(|| "a field without a value".to_owned())
 }
 
 fn parse_value(bytes: &[u8]) -> Result<(Value<'_>, &[u8]), String> {

@@ -49,6 +49,41 @@ fn rows_are_grouped_by_table_and_fields() {
 }
 
 #[test]
+fn a_line_is_read_the_same_whatever_line_comes_before_it() {
+    let lines = [
+        "m a=1,b=2",
+        "n a=1,b=2",
+        "m a=1",
+        "m a=1,b=2,c=3",
+        "m b=1,a=2",
+        "m a=1,b=2i",
+        "m a=1,bb=2",
+        "m a=1,b\\==2",
+        "m a=1,b\\\\=2",
+        "m a=1i,b=",
+        "m a=1i,b=2 x",
+        "m a=1i,b=2",
+    ];
+    // The table and the fields of the last line, if that is good.
+    let last = |body: &str| {
+        let number = body.lines().count() as u32;
+        let batches = parse(body.as_bytes(), Precision::Ns, 0, 1).batches;
+        let (batch, _) = batches.into_iter().find(|(_, lines)| lines.last() == Some(&number))?;
+        let fields = batch
+            .fields
+            .iter()
+            .map(|(name, values)| (name.clone(), values.slice(values.len() - 1, 1)));
+        Some((batch.table.clone(), fields.collect::<Vec<_>>()))
+    };
+    for (one, other) in lines.iter().flat_map(|one| lines.map(|other| (one, other))) {
+        for line in lines {
+            let body = format!("{one} 1\n{other} 2\n{line} 3");
+            assert_eq!(last(&body), last(&format!("{line} 3")), "{body}");
+        }
+    }
+}
+
+#[test]
 fn a_body_in_pieces_says_what_it_says_whole() {
     let row = |at: usize| match at % 97 {
         0 => "m broken\n".to_owned(),
