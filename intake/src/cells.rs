@@ -14,7 +14,8 @@ use model::{Column, ColumnKind, ValueType};
 
 use crate::error::{Error, Result};
 use crate::numbers::{
-    NumberStyle, boolean, float, integer, invalid, remedy, unsigned, without_zero_fraction,
+    NumberStyle, boolean, float, integer, invalid, remedy, short_decimal, unsigned,
+    without_zero_fraction,
 };
 use crate::options::Options;
 use crate::times::{Calendar, Source, TimeReader};
@@ -156,7 +157,21 @@ impl CellBuilder {
     ///
     /// # Errors
     /// A value that is not of the column's type; nothing is added then.
+    #[inline]
     pub fn push(&mut self, cell: Cell<'_>, reader: &mut CellReader) -> Result<()> {
+        if let (Values::F64(values), Cell::Text(text)) = (&mut self.values, cell)
+            && reader.is_plain
+            && let Some(value) = short_decimal(text)
+        {
+            values.push(value);
+            self.nulls.append_non_null();
+            return Ok(());
+        }
+        self.push_any(cell, reader)
+    }
+
+    #[inline(never)]
+    fn push_any(&mut self, cell: Cell<'_>, reader: &mut CellReader) -> Result<()> {
         let is_null = match cell {
             Cell::Text(text) => {
                 reader.source == Source::File

@@ -154,14 +154,26 @@ pub(crate) fn out_of_range(type_name: &str, text: &str) -> Error {
     Error::new("22003", format!("value \"{text}\" is out of range for type {type_name}"))
 }
 
-/// Reads a few digits, whose number a double holds exactly: the fields of most rows.
-fn short_whole(text: &str) -> Option<f64> {
+/// Reads a few digits, perhaps with a minus and a point: the fields of most rows. A double holds both the digits and
+/// their power of ten exactly, so the quotient is rounded correctly.
+#[inline]
+pub(crate) fn short_decimal(text: &str) -> Option<f64> {
     const DIGITS_MAX: usize = 15;
-    if text.is_empty() || text.len() > DIGITS_MAX {
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    if unsigned.len() > DIGITS_MAX || matches!(unsigned, "" | ".") {
         return None;
     }
-    let digits = text.bytes().map(|byte| byte.is_ascii_digit().then(|| u64::from(byte - b'0')));
-    Some(digits.into_iter().try_fold(0, |number, digit| Some(number * 10 + digit?))? as f64)
+    let (mut digits, mut decimals) = (0_i64, None);
+    for (at, byte) in unsigned.bytes().enumerate() {
+        match byte {
+            b'0'..=b'9' => digits = digits * 10 + i64::from(byte - b'0'),
+            b'.' if decimals.is_none() => decimals = Some((unsigned.len() - at - 1) as u32),
+            _ => return None,
+        }
+    }
+    let value =
+        decimals.map_or(digits as f64, |decimals| digits as f64 / 10_i64.pow(decimals) as f64);
+    Some(if unsigned.len() < text.len() { -value } else { value })
 }
 
 /// Returns a text without white space around it; most have none.
@@ -228,7 +240,7 @@ pub(crate) fn float(cell: Cell<'_>) -> Result<f64> {
         Cell::I64(value) => Ok(value as f64),
         Cell::Text(text) | Cell::Number(text) => {
             let text = trimmed(text);
-            if let Some(value) = short_whole(text) {
+            if let Some(value) = short_decimal(text) {
                 return Ok(value);
             }
             let value: f64 = text.parse().map_err(|_| invalid(NAME, text))?;
@@ -258,7 +270,26 @@ pub(crate) fn boolean(cell: Cell<'_>) -> Result<bool> {
 
 #[cfg(test)]
 mod tests {
+    use rand::rngs::StdRng;
+    use rand::seq::IndexedRandom;
+    use rand::{Rng, SeedableRng};
+
     use super::*;
+
+    #[test]
+    fn a_short_decimal_has_the_bits_that_the_standard_library_reads() {
+        let (mut random, mut read) = (StdRng::seed_from_u64(1), 0);
+        for _ in 0..100_000 {
+            let len = random.random_range(0..18);
+            let letters = (0..len).filter_map(|_| b"01234567890123456789..-".choose(&mut random));
+            let text: String = letters.map(|byte| char::from(*byte)).collect();
+            if let Some(value) = short_decimal(&text) {
+                assert_eq!(text.parse().map(f64::to_bits), Ok(value.to_bits()), "{text}");
+                read += 1;
+            }
+        }
+        assert!(read > 30_000, "{read}");
+    }
 
     #[test]
     fn numbers_are_read_as_postgresql_reads_them() {

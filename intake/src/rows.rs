@@ -56,6 +56,7 @@ impl Rows {
     ///
     /// # Errors
     /// A value that is not of the column's type.
+    #[inline]
     pub fn push(&mut self, at: usize, cell: Cell<'_>, reader: &mut CellReader) -> Result<()> {
         self.bytes += match cell {
             Cell::Text(text) => text.len() + 4,
