@@ -4,6 +4,7 @@
 //! wrote the column. Where the table has no key all rows are kept, the newest run's last.
 
 use arrow::array::{Array, ArrayData, BooleanBufferBuilder, MutableArrayData, make_array};
+use arrow::compute::interleave;
 use model::{ColumnId, ValueType};
 
 use crate::run::{Run, RunColumn};
@@ -11,6 +12,8 @@ use crate::run::{Run, RunColumn};
 /// So many rows that lie together, and meet no others, are a run of their own: to copy them would take longer
 /// than to work on one more run.
 const SHARED_ROWS_MIN: usize = 4_096;
+/// Pieces that have fewer rows on average are taken row by row: many series with a few rows in each run.
+const COPIED_ROWS_MIN: usize = 8;
 
 /// What a merge is to yield.
 pub enum Columns<'a> {
@@ -202,8 +205,39 @@ fn assemble(runs: &[&Run], parts: &[Part], wanted: &[(ColumnId, ValueType)]) -> 
         }
     }
     let rows = times.len();
-    let columns = wanted.iter().map(|column| assemble_column(runs, parts, rows, *column));
+    let scattered = scattered_rows(parts, rows);
+    let columns = wanted.iter().map(|column| {
+        let gathered = scattered.as_ref().and_then(|rows| gather_column(runs, rows, *column));
+        gathered.unwrap_or_else(|| assemble_column(runs, parts, rows, *column))
+    });
     Run { series: series.into(), times: times.into(), columns: columns.collect(), keyless }
+}
+
+/// Returns each row as (run, row), if the rows lie in short pieces and meet no others.
+fn scattered_rows(parts: &[Part], rows: usize) -> Option<Vec<(usize, usize)>> {
+    if rows >= parts.len() * COPIED_ROWS_MIN {
+        return None;
+    }
+    let mut all = Vec::with_capacity(rows);
+    for part in parts {
+        let Part::Whole(piece) = part else { return None };
+        all.extend((piece.start..piece.end).map(|row| (piece.run, row)));
+    }
+    Some(all)
+}
+
+/// Takes a column's values one by one; `None` unless every row of every run wrote it.
+fn gather_column(
+    runs: &[&Run],
+    rows: &[(usize, usize)],
+    (id, value_type): (ColumnId, ValueType),
+) -> Option<RunColumn> {
+    let sources = runs.iter().map(|run| {
+        let column = run.column(id).filter(|column| column.written.is_none())?;
+        Some(column.values.as_ref())
+    });
+    let values = interleave(&sources.collect::<Option<Vec<_>>>()?, rows).ok()?;
+    Some(RunColumn { id, value_type, values, written: None })
 }
 
 fn assemble_column(

@@ -127,6 +127,9 @@ pub fn encode_write(id: WriteId, time_ns: i64, points: &[Points]) -> Bytes {
     let mut out = begin(if keyless { WRITE_KEYLESS } else { WRITE }, id, time_ns);
     out.put_varint(points.len() as u64);
     for points in points {
+        // About enough unless there are texts: growing would copy all that was written.
+        let keys: usize = points.series.iter().map(|key| key.len() + 2).sum();
+        out.reserve(keys + (points.rows() + 1) * (12 + 8 * points.fields.len()));
         points.encode(&mut out);
     }
     out.into()
