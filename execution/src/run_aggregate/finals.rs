@@ -17,7 +17,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 
 use crate::plan_nodes::{recomputed, time_of_window};
-use crate::run_aggregate::{StretchAggregateExec, has_plain_functions};
+use crate::run_aggregate::{StretchAggregateExec, has_plain_functions, is_final};
 use crate::scan::TskvScanExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -51,7 +51,7 @@ pub(super) fn replaced(node: &Plan, is_free: bool) -> Result<Option<Plan>> {
 fn states_below(node: &Plan) -> Option<(Plan, Vec<usize>)> {
     let aggregate = node.downcast_ref::<AggregateExec>()?;
     let groups = aggregate.group_expr();
-    let fits = *aggregate.mode() == AggregateMode::FinalPartitioned
+    let fits = is_final(aggregate)
         && groups.is_single()
         && aggregate.limit_options().is_none()
         && has_plain_functions(aggregate);

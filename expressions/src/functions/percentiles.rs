@@ -128,10 +128,9 @@ fn selected(numbers: &Float64Array, shares: &Float64Array, descending: bool) -> 
     };
     let mut places: Vec<_> = shares.iter().flatten().map(around).collect();
     places.sort_unstable_by_key(|places| places.start);
-    let key = |number: &f64| if number.is_nan() { number.abs() } else { *number };
     let order = |one: &f64, other: &f64| match descending {
-        true => key(other).total_cmp(&key(one)),
-        false => key(one).total_cmp(&key(other)),
+        true => sort_key(*other).total_cmp(&sort_key(*one)),
+        false => sort_key(*one).total_cmp(&sort_key(*other)),
     };
     let mut done = 0;
     for place in places.into_iter().flatten() {
@@ -143,6 +142,11 @@ fn selected(numbers: &Float64Array, shares: &Float64Array, descending: bool) -> 
     Arc::new(Float64Array::from(numbers))
 }
 
+/// Takes the sign from a NaN, which would sort it before all numbers.
+fn sort_key(number: f64) -> f64 {
+    if number.is_nan() { number.abs() } else { number }
+}
+
 /// Sorts values as ORDER BY does: intervals by their length, and NaN as the greatest number.
 fn sorted(values: ArrayRef, options: SortOptions) -> Result<ArrayRef> {
     if values.len() < 2 {
@@ -152,10 +156,8 @@ fn sorted(values: ArrayRef, options: SortOptions) -> Result<ArrayRef> {
     {
         Arc::new(spans.unary::<_, Decimal128Type>(length))
     } else if values.data_type().is_floating() {
-        // Arrow sorts a NaN with a sign before all numbers.
-        let key = |number: f64| if number.is_nan() { number.abs() } else { number };
         let numbers = cast(&values, &DataType::Float64)?;
-        Arc::new(numbers.as_primitive::<Float64Type>().unary::<_, Float64Type>(key))
+        Arc::new(numbers.as_primitive::<Float64Type>().unary::<_, Float64Type>(sort_key))
     } else {
         Arc::clone(&values)
     };
