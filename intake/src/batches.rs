@@ -219,7 +219,9 @@ impl Batches {
                 self.bytes += text.len();
                 for output in &mut self.outputs {
                     output.push(
-                        output.source.map_or(Ok(Cell::Null), |at| records.fields[at].cell(text))?,
+                        output.source.map_or(Ok(Cell::Null), |at| {
+                            records.fields[at].cell(text.as_bytes())
+                        })?,
                     )?;
                 }
             }

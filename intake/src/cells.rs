@@ -153,25 +153,21 @@ impl CellBuilder {
         matches!(self.values, Values::Str(..))
     }
 
+    /// Adds a double that is a few plain digits. Returns whether it was one.
+    #[inline]
+    pub(crate) fn push_short(&mut self, text: &[u8], reader: &CellReader) -> bool {
+        let (Values::F64(values), true) = (&mut self.values, reader.is_plain) else { return false };
+        let Some(value) = short_decimal(text) else { return false };
+        values.push(value);
+        self.nulls.append_non_null();
+        true
+    }
+
     /// Adds a value.
     ///
     /// # Errors
     /// A value that is not of the column's type; nothing is added then.
-    #[inline]
     pub fn push(&mut self, cell: Cell<'_>, reader: &mut CellReader) -> Result<()> {
-        if let (Values::F64(values), Cell::Text(text)) = (&mut self.values, cell)
-            && reader.is_plain
-            && let Some(value) = short_decimal(text)
-        {
-            values.push(value);
-            self.nulls.append_non_null();
-            return Ok(());
-        }
-        self.push_any(cell, reader)
-    }
-
-    #[inline(never)]
-    fn push_any(&mut self, cell: Cell<'_>, reader: &mut CellReader) -> Result<()> {
         let is_null = match cell {
             Cell::Text(text) => {
                 reader.source == Source::File

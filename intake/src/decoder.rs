@@ -328,19 +328,32 @@ impl Decoder {
     }
 
     fn push_fields(&mut self, rows: &mut Rows) -> Result<()> {
-        let (text, fields) = (input::text(self.records.text())?, &self.records.fields[..]);
+        let pushed = self.push_columns(rows);
+        // Each field that is read is UTF-8, or fails. A wrong encoding is the likelier cause, and has a remedy.
+        if pushed.is_err() || self.columns.len() < self.names.len() {
+            input::text(self.records.text())?;
+        }
+        pushed
+    }
+
+    fn push_columns(&mut self, rows: &mut Rows) -> Result<()> {
+        let (bytes, fields) = (self.records.text(), &self.records.fields[..]);
         // As they were sent, the delimiters between them tell them apart.
         let known = self.tags.clone().filter(|tags| {
             let (first, last) =
                 (fields[self.sources[tags.start]], fields[self.sources[tags.end - 1]]);
-            self.records.is_plain && rows.take_sent_tags(&text.as_bytes()[first.start..last.end])
+            self.records.is_plain && rows.take_sent_tags(&bytes[first.start..last.end])
         });
         let known = known.unwrap_or(0..0);
+        let (reader, date) = (&mut self.reader, self.date.map(|date| fields[date]));
         for range in [0..known.start, known.end..self.columns.len()] {
-            for at in range {
-                let column = &self.columns[at];
-                let cell = fields[self.sources[at]].cell(text)?;
-                let pushed = match (cell, self.date) {
+            for (at, source) in range.clone().zip(&self.sources[range]) {
+                let field = fields[*source];
+                if !field.is_null && rows.push_short(at, &bytes[field.start..field.end], reader) {
+                    continue;
+                }
+                let (column, cell) = (&self.columns[at], field.cell(bytes)?);
+                let pushed = match (cell, date) {
                     (Cell::Null, _) if column.not_null => return Err(Error::null(&column.name)),
                     (Cell::Text(""), _)
                         if column.kind == ColumnKind::Time && self.format == Format::Csv =>
@@ -348,15 +361,10 @@ impl Decoder {
                         return Err(Error::null(&column.name));
                     }
                     (Cell::Text(clock), Some(date)) if column.kind == ColumnKind::Time => {
-                        let date =
-                            text.get(fields[date].start..fields[date].end).unwrap_or_default();
-                        rows.push(
-                            at,
-                            Cell::Text(&format!("{} {clock}", date.trim())),
-                            &mut self.reader,
-                        )
+                        let date = input::text(&bytes[date.start..date.end])?;
+                        rows.push(at, Cell::Text(&format!("{} {clock}", date.trim())), reader)
                     }
-                    _ => rows.push(at, cell, &mut self.reader),
+                    _ => rows.push(at, cell, reader),
                 };
                 pushed.map_err(|error| refused(error, cell, column))?;
             }

@@ -157,14 +157,14 @@ pub(crate) fn out_of_range(type_name: &str, text: &str) -> Error {
 /// Reads a few digits, perhaps with a minus and a point: the fields of most rows. A double holds both the digits and
 /// their power of ten exactly, so the quotient is rounded correctly.
 #[inline]
-pub(crate) fn short_decimal(text: &str) -> Option<f64> {
+pub(crate) fn short_decimal(text: &[u8]) -> Option<f64> {
     const DIGITS_MAX: usize = 15;
-    let unsigned = text.strip_prefix('-').unwrap_or(text);
-    if unsigned.len() > DIGITS_MAX || matches!(unsigned, "" | ".") {
+    let unsigned = text.strip_prefix(b"-").unwrap_or(text);
+    if unsigned.len() > DIGITS_MAX || matches!(unsigned, b"" | b".") {
         return None;
     }
     let (mut digits, mut decimals) = (0_i64, None);
-    for (at, byte) in unsigned.bytes().enumerate() {
+    for (at, byte) in unsigned.iter().enumerate() {
         match byte {
             b'0'..=b'9' => digits = digits * 10 + i64::from(byte - b'0'),
             b'.' if decimals.is_none() => decimals = Some((unsigned.len() - at - 1) as u32),
@@ -240,7 +240,7 @@ pub(crate) fn float(cell: Cell<'_>) -> Result<f64> {
         Cell::I64(value) => Ok(value as f64),
         Cell::Text(text) | Cell::Number(text) => {
             let text = trimmed(text);
-            if let Some(value) = short_decimal(text) {
+            if let Some(value) = short_decimal(text.as_bytes()) {
                 return Ok(value);
             }
             let value: f64 = text.parse().map_err(|_| invalid(NAME, text))?;
@@ -283,7 +283,7 @@ mod tests {
             let len = random.random_range(0..18);
             let letters = (0..len).filter_map(|_| b"01234567890123456789..-".choose(&mut random));
             let text: String = letters.map(|byte| char::from(*byte)).collect();
-            if let Some(value) = short_decimal(&text) {
+            if let Some(value) = short_decimal(text.as_bytes()) {
                 assert_eq!(text.parse().map(f64::to_bits), Ok(value.to_bits()), "{text}");
                 read += 1;
             }

@@ -67,13 +67,16 @@ pub(crate) struct Records {
 }
 
 impl Field {
-    pub(crate) fn cell(self, text: &str) -> Result<Cell<'_>> {
-        match text.get(self.start..self.end) {
-            _ if self.is_null => Ok(Cell::Null),
-            Some(value) => Ok(Cell::Text(value)),
-            // Escapes have put the halves of a character into two fields.
-            None => Err(Error::new("22021", "invalid byte sequence for encoding \"UTF8\"")),
+    #[inline]
+    pub(crate) fn cell(self, text: &[u8]) -> Result<Cell<'_>> {
+        if self.is_null {
+            return Ok(Cell::Null);
         }
+        // Escapes may have put the halves of a character into two fields.
+        let value = str::from_utf8(&text[self.start..self.end]);
+        value
+            .map(Cell::Text)
+            .map_err(|_| Error::new("22021", "invalid byte sequence for encoding \"UTF8\""))
     }
 }
 
@@ -375,33 +378,37 @@ fn unquote(rest: &[u8], dialect: &Dialect, text: &mut Vec<u8>) -> Option<usize> 
 /// Splits a line in which nothing is escaped or in quotes.
 fn split_plain(line: &[u8], (delimiter, null): (u8, &[u8]), fields: &mut Vec<Field>) {
     let mut start = 0;
-    let mut end_field = |end| {
-        let field = &line[start..end];
-        // Comparing the first byte spares most fields a call of memcmp.
-        let is_null = field.first() == null.first() && field == null;
-        add_field(fields, Field { start, end, is_null });
-        start = end + 1;
-    };
-    each_position(delimiter, line, &mut end_field);
-    end_field(line.len());
-}
-
-/// Calls `found` for each position of a byte, eight bytes at a time. Fields are too short for a call of memchr each.
-#[inline]
-fn each_position(byte: u8, line: &[u8], mut found: impl FnMut(usize)) {
-    const LOW_BITS: u64 = u64::from_ne_bytes([0x7F; 8]);
-    let (words, rest) = line.as_chunks::<8>();
-    for (number, word) in words.iter().enumerate() {
-        let other = u64::from_le_bytes(*word) ^ u64::from_ne_bytes([byte; 8]);
-        // The high bit of each byte that is zero in `other`.
-        let mut matches = !(((other & LOW_BITS) + LOW_BITS) | other | LOW_BITS);
-        while matches != 0 {
-            found(number * 8 + matches.trailing_zeros() as usize / 8);
-            matches &= matches - 1;
+    for (number, part) in line.chunks(64).enumerate() {
+        let mut ends = positions(delimiter, part);
+        fields.extend((0..ends.count_ones()).map(|_| {
+            let end = number * 64 + ends.trailing_zeros() as usize;
+            ends &= ends - 1;
+            Field { start: std::mem::replace(&mut start, end + 1), end, is_null: false }
+        }));
+        if fields.len() > FIELDS_MAX {
+            break;
         }
     }
-    let positions = (words.len() * 8..).zip(rest);
-    positions.filter(|(_, other)| **other == byte).for_each(|(at, _)| found(at));
+    fields.push(Field { start, end: line.len(), is_null: false });
+    fields.truncate(FIELDS_MAX + 1);
+    // Most lines cannot hold a mark of NULL: it has a backslash, or a letter that they lack.
+    if null.first().is_none_or(|first| memchr(*first, line).is_some()) {
+        for field in fields {
+            field.is_null = line[field.start..field.end] == *null;
+        }
+    }
+}
+
+/// Returns a bit for each of up to 64 bytes: whether it is `byte`. Fields are too short for a call of memchr each.
+#[inline]
+fn positions(byte: u8, part: &[u8]) -> u64 {
+    /// Multiplying by this moves the lowest bit of each byte into the highest byte.
+    const GATHERER: u64 = 0x0102_0408_1020_4080;
+    let mut padded = [!byte; 64];
+    padded[..part.len()].copy_from_slice(part);
+    let flags = padded.map(|other| u8::from(other == byte));
+    let gather = |flags: &[u8; 8]| u64::from_le_bytes(*flags).wrapping_mul(GATHERER) >> 56;
+    flags.as_chunks().0.iter().rev().fold(0, |bits, flags| bits << 8 | gather(flags))
 }
 
 fn split_text(
@@ -475,9 +482,19 @@ mod tests {
             (0..=u8::MAX).flat_map(|byte| (0..=u8::MAX).map(move |other| (byte, other)))
         {
             let line = [byte, other, other, byte, byte, other, byte, other, other, byte, other];
-            let mut found = Vec::new();
-            each_position(byte, &line, |at| found.push(at));
-            assert!(memchr_iter(byte, &line).eq(found), "{byte} beside {other}");
+            let expected = memchr_iter(byte, &line).fold(0, |bits, at| bits | 1 << at);
+            assert_eq!(positions(byte, &line), expected, "{byte} beside {other}");
+        }
+    }
+
+    #[test]
+    fn a_plain_line_of_any_length_is_split_at_each_delimiter() {
+        for (len, null) in (0..200).flat_map(|len| [(len, ""), (len, "a")]) {
+            let line: String = "a,bcd,,efghij,".chars().cycle().take(len).collect();
+            let mut fields = Vec::new();
+            split_plain(line.as_bytes(), (b',', null.as_bytes()), &mut fields);
+            let found = fields.iter().map(|field| (&line[field.start..field.end], field.is_null));
+            assert!(found.eq(line.split(',').map(|text| (text, text == null))), "{line}");
         }
     }
 }

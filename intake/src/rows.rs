@@ -56,7 +56,6 @@ impl Rows {
     ///
     /// # Errors
     /// A value that is not of the column's type.
-    #[inline]
     pub fn push(&mut self, at: usize, cell: Cell<'_>, reader: &mut CellReader) -> Result<()> {
         self.bytes += match cell {
             Cell::Text(text) => text.len() + 4,
@@ -70,6 +69,15 @@ impl Rows {
             (ColumnBuilder::Tag(place), _) => self.series.push(*place, &text(cell)?),
             (ColumnBuilder::Values(builder), _) => builder.push(cell, reader),
         }
+    }
+
+    /// Adds the value of a column if it is of the commonest kind, a short double. Returns whether it did.
+    #[inline]
+    pub(crate) fn push_short(&mut self, at: usize, text: &[u8], reader: &CellReader) -> bool {
+        let ColumnBuilder::Values(builder) = &mut self.builders[at] else { return false };
+        let is_pushed = builder.push_short(text, reader);
+        self.bytes += if is_pushed { text.len() + 4 } else { 0 };
+        is_pushed
     }
 
     /// Ends the current row.
