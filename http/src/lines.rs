@@ -243,7 +243,7 @@ impl<'a> Reading<'a> {
         group.times.push(time);
         group.lines.push(number as u32);
         for ((_, column), (_, value)) in group.fields.iter_mut().zip(&self.fields) {
-            column.push(*value);
+            column.push(value);
         }
         Ok(())
     }
@@ -358,12 +358,12 @@ impl Column {
     }
 
     /// Adds a value of the column's type, which the group's shape promises.
-    fn push(&mut self, value: Value<'_>) {
+    fn push(&mut self, value: &Value<'_>) {
         match (self, value) {
-            (Self::F64(builder), Value::F64(value)) => builder.append_value(value),
-            (Self::I64(builder), Value::I64(value)) => builder.append_value(value),
-            (Self::U64(builder), Value::U64(value)) => builder.append_value(value),
-            (Self::Bool(builder), Value::Bool(value)) => builder.append_value(value),
+            (Self::F64(builder), Value::F64(value)) => builder.append_value(*value),
+            (Self::I64(builder), Value::I64(value)) => builder.append_value(*value),
+            (Self::U64(builder), Value::U64(value)) => builder.append_value(*value),
+            (Self::Bool(builder), Value::Bool(value)) => builder.append_value(*value),
             (Self::Text(builder), Value::Text(raw)) => builder.append_value(text_of(raw)),
             _ => unreachable!("a group's rows have the types of its shape"),
         }
@@ -465,22 +465,25 @@ fn parse_fields<'a>(
 ) -> Result<(&'a [u8], bool), String> {
     let (mut count, mut are_alike) = (0, true);
     let rest = loop {
+        if count == fields.len() {
+            fields.push((&[], Value::Bool(false)));
+        }
+        let (name, value) = fields.get_mut(count).ok_or("no field")?;
         // Comparing a name is quicker than looking for its end.
-        let known = fields
-            .get(count)
-            .and_then(|(name, _)| Some((*name, rest.strip_prefix(*name)?.strip_prefix(b"=")?)));
-        let (name, after) = known.map_or_else(|| parse_field_name(rest), Ok)?;
-        let (value, after) = parse_value(after)?;
-        match fields.get_mut(count) {
-            Some(field) => {
-                are_alike &= known.is_some() && field.1.code() == value.code();
-                *field = (name, value);
-            }
-            None if count == FIELDS_MAX => return Err(format!("more than {FIELDS_MAX} fields")),
-            None => {
+        let after = match rest.strip_prefix(*name).and_then(|after| after.strip_prefix(b"=")) {
+            Some(after) if !name.is_empty() => after,
+            _ => {
                 are_alike = false;
-                fields.push((name, value));
+                let found = parse_field_name(rest)?;
+                *name = found.0;
+                found.1
             }
+        };
+        let code = value.code();
+        let after = parse_value(after, value)?;
+        are_alike &= value.code() == code;
+        if count == FIELDS_MAX {
+            return Err(format!("more than {FIELDS_MAX} fields"));
         }
         count += 1;
         match after.split_first() {
@@ -504,28 +507,32 @@ fn parse_field_name(bytes: &[u8]) -> Result<(&[u8], &[u8]), String> {
     found.ok_or_else(|| "a field without a value".to_owned())
 }
 
-fn parse_value(bytes: &[u8]) -> Result<(Value<'_>, &[u8]), String> {
+/// Reads a value into its place, and returns what follows it. Returning the value would stall the processor on a copy.
+fn parse_value<'a>(bytes: &'a [u8], value: &mut Value<'a>) -> Result<&'a [u8], String> {
     if let Some(quoted) = bytes.strip_prefix(b"\"") {
         let (text, after) = split_unescaped(quoted, b'"').ok_or("a text without its end")?;
-        return Ok((Value::Text(text), after));
+        *value = Value::Text(text);
+        return Ok(after);
     }
     let end = bytes.iter().position(|byte| matches!(byte, b',' | b' ')).unwrap_or(bytes.len());
     let (token, after) = bytes.split_at(end);
     let wrong = || format!("not a value: {}", String::from_utf8_lossy(token));
-    let value = match token {
-        b"t" | b"T" | b"true" | b"True" | b"TRUE" => Value::Bool(true),
-        b"f" | b"F" | b"false" | b"False" | b"FALSE" => Value::Bool(false),
-        [digits @ .., b'i'] => Value::I64(lexical_core::parse::<i64>(digits).map_err(|_| wrong())?),
-        [digits @ .., b'u'] => Value::U64(lexical_core::parse::<u64>(digits).map_err(|_| wrong())?),
-        digits => {
-            let value = lexical_core::parse::<f64>(digits).map_err(|_| wrong())?;
-            if !value.is_finite() {
-                return Err(wrong());
-            }
-            Value::F64(value)
+    match token {
+        b"t" | b"T" | b"true" | b"True" | b"TRUE" => *value = Value::Bool(true),
+        b"f" | b"F" | b"false" | b"False" | b"FALSE" => *value = Value::Bool(false),
+        [digits @ .., b'i'] => {
+            *value = Value::I64(lexical_core::parse(digits).map_err(|_| wrong())?)
         }
-    };
-    Ok((value, after))
+        [digits @ .., b'u'] => {
+            *value = Value::U64(lexical_core::parse(digits).map_err(|_| wrong())?)
+        }
+        digits => {
+            let number =
+                lexical_core::parse::<f64>(digits).ok().filter(|number| number.is_finite());
+            *value = Value::F64(number.ok_or_else(wrong)?);
+        }
+    }
+    Ok(after)
 }
 
 fn parse_time(bytes: &[u8], precision: Precision) -> Result<i64, String> {
