@@ -14,6 +14,17 @@ const LANES: usize = 4;
 const SPREAD: usize = 159;
 /// The bytes that must follow the last bit that [`bits_at`] is asked for.
 pub(crate) const PADDING_BYTES: usize = 8;
+/// For each number of [`Weights::spread`]: the shift that makes a state of it. Some processors count leading zeros slowly.
+const SHIFTS: [u8; 2 * STATES] = {
+    let (mut shifts, mut number) = ([0; 2 * STATES], 1);
+    while number < shifts.len() {
+        #[allow(clippy::indexing_slicing, reason = "it runs when the program is compiled")]
+        let shift = &mut shifts[number];
+        *shift = (STATE_BITS - number.ilog2()) as u8;
+        number += 1;
+    }
+    shifts
+};
 
 /// How many states each symbol has. They add up to [`STATES`].
 pub(crate) struct Weights(Vec<usize>);
@@ -28,7 +39,11 @@ struct Move {
     base: u8,
 }
 
-pub(crate) struct Decoder([Move; STATES]);
+pub(crate) struct Decoder {
+    moves: [Move; STATES],
+    /// What each symbol stands for.
+    values: [i64; SYMBOLS_MAX],
+}
 
 pub(crate) struct Encoder {
     /// For each symbol: its weight, and where its states begin in `states`.
@@ -165,18 +180,18 @@ impl Encoder {
 }
 
 impl Decoder {
-    pub(crate) fn new(weights: &Weights) -> Self {
+    pub(crate) fn new(weights: &Weights, value_of: impl Fn(i64) -> i64) -> Self {
         let mut moves = [Move::default(); STATES];
         for (place, (symbol, number)) in moves.iter_mut().zip(weights.spread()) {
-            let bits = STATE_BITS - number.ilog2();
+            let bits = SHIFTS.get(number).copied().unwrap_or_default();
             // Dropping the highest bit subtracts the number of states.
             let (mask, base) = (((1_u32 << bits) - 1) as u8, (number << bits) as u8);
-            *place = Move { symbol, bits: bits as u8, mask, base };
+            *place = Move { symbol, bits, mask, base };
         }
-        Self(moves)
+        Self { moves, values: std::array::from_fn(|symbol| value_of(symbol as i64)) }
     }
 
-    /// Decodes a symbol into each place of `out`. The stream ends [`PADDING_BYTES`] before its bytes do.
+    /// Decodes the value of a symbol into each place of `out`. The stream ends [`PADDING_BYTES`] before its bytes do.
     pub(crate) fn decode(&self, padded: &[u8], out: &mut [i64]) -> Decoded<()> {
         let Some((lanes, padded)) = padded.split_first_chunk::<LANES>() else {
             return malformed("symbols without their first states");
@@ -185,8 +200,9 @@ impl Decoder {
         let mut decode = |places: &mut [i64]| {
             let mut word = bits_at(padded, position);
             for (place, lane) in places.iter_mut().zip(&mut lanes) {
-                let next = self.0.get(usize::from(*lane)).copied().unwrap_or_default();
-                *place = next.symbol.into();
+                let next = self.moves.get(usize::from(*lane)).copied().unwrap_or_default();
+                let value = self.values.get(usize::from(next.symbol) % SYMBOLS_MAX);
+                *place = value.copied().unwrap_or_default();
                 *lane = next.base | (word as u8 & next.mask);
                 word = word.wrapping_shr(next.bits.into());
                 position += usize::from(next.bits);
@@ -227,7 +243,8 @@ mod tests {
             let entropy = counts.iter().map(bits).sum::<f64>() / 8.0;
             assert!(bytes.len() as f64 <= entropy * 1.02 + 8.0, "{} of {entropy}", bytes.len());
             bytes.extend([0; PADDING_BYTES]);
-            let decoder = Decoder::new(&Weights::take(&mut Reader::new(&head)).unwrap());
+            let decoder =
+                Decoder::new(&Weights::take(&mut Reader::new(&head)).unwrap(), |symbol| symbol);
             let mut back = vec![0; len];
             decoder.decode(&bytes, &mut back).unwrap();
             assert!(back.iter().zip(&symbols).all(|(back, symbol)| *back == i64::from(*symbol)));

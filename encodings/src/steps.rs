@@ -154,7 +154,8 @@ pub(crate) fn unpress(
     if split.low_bits > LOW_BITS_MAX {
         return malformed(format!("{} low bits", split.low_bits));
     }
-    let decoder = Decoder::new(&Weights::take(reader)?);
+    let lowest_step = |symbol: i64| split.smallest.wrapping_add(symbol << split.low_bits);
+    let decoder = Decoder::new(&Weights::take(reader)?, lowest_step);
     let Some(wanted_counts) = counts.get(wanted.clone()) else {
         return malformed("no such vector");
     };
@@ -188,22 +189,22 @@ fn read_vector(padded: &[u8], split: Split, decoder: &Decoder, out: &mut [i64]) 
     };
     decoder.decode(symbols, rest)?;
     if low_bits > 0 {
-        for (at, offset) in rest.iter_mut().enumerate() {
+        for (at, step) in rest.iter_mut().enumerate() {
             let low = bits_at(bytes, at * low_bits) & split.low_mask();
-            *offset = *offset << low_bits | low.cast_signed();
+            *step = step.wrapping_add(low.cast_signed());
         }
     }
     let mut at = 0_usize;
     for (gap, step) in outliers {
         at = at.saturating_add(usize::try_from(gap).unwrap_or(usize::MAX));
-        let Some(offset) = rest.get_mut(at) else {
+        let Some(place) = rest.get_mut(at) else {
             return malformed("an outlier after the last step");
         };
-        *offset = split.offset(step).cast_signed();
+        *place = step;
     }
     let mut number = *first;
     for place in rest {
-        number = number.wrapping_add(place.wrapping_add(split.smallest));
+        number = number.wrapping_add(*place);
         *place = number;
     }
     Ok(())
