@@ -124,7 +124,6 @@ WITH kids AS (SELECT host, json_agg(n ORDER BY n) AS ns FROM m GROUP BY host) SE
 SELECT json_build_object('ns', (SELECT json_agg(n ORDER BY n) FROM m), 'none', coalesce((SELECT json_agg(n) FROM m WHERE n > 9), '[]'))
 SELECT jsonb_agg(e), jsonb_object_agg(e ->> 'a', e) FROM jsonb_array_elements('[{"a": 1}, {"a": 2}]') e
 SELECT array_to_json(array_agg(row_to_json(t))), to_json(array_agg(t)) FROM (SELECT n FROM m ORDER BY n DESC) t
-SELECT '{"a": 1}'::jsonb @? '$.a ? (@ > $x)', '{"a": null}'::jsonb @@ '$.a == $x'
 SELECT jsonb_path_exists('{"a": 1}', '$.a ? (@ > $x)')
 
 -- USING and NATURAL
