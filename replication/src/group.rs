@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use model::NodeId;
 use openraft::error::{CheckIsLeaderError, ClientWriteError, InitializeError, RaftError};
 use openraft::{BasicNode, Config, LogIdOptionExt, Raft, SnapshotPolicy};
@@ -20,6 +20,7 @@ use crate::error::{Error, Result};
 use crate::log::{Durable, LogStore, RaftLog, told};
 use crate::machine::{Files, Machine, RaftMachine};
 use crate::network::{Links, Network, node_entry, node_of};
+use crate::transfer::{LARGE_BYTES, announce};
 use crate::types::{Commands, TypeConfig};
 
 /// Proposals that may wait for the next entry.
@@ -28,7 +29,7 @@ const PROPOSALS_MAX: usize = 1_024;
 const ENTRIES_AHEAD_MAX: usize = 256;
 /// An entry is closed at this size.
 const ENTRY_BYTES: usize = 8 << 20;
-/// The same where entries travel: one must be sent and synced within a heartbeat.
+/// The same where entries travel: the commands of one entry wait until all of it has arrived.
 const ENTRY_BYTES_SENT: usize = 1 << 20;
 /// How long a group may take to open, to flush and to close.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -78,8 +79,8 @@ impl GroupConfig {
 
     /// Settings of groups whose members may be on several nodes.
     pub fn networked(network: Network) -> Self {
-        // openraft takes the interval for the deadline of a replication call too, so that it must
-        // outlast an fsync; a leader's loss is noticed within 0.6 to 1.4 s.
+        // openraft takes the interval for the deadline of a heartbeat too, so it must outlast a round
+        // trip. A leader's loss is noticed within 0.6 to 1.4 s.
         let raft = Config {
             heartbeat_interval: 200,
             election_timeout_min: 350,
@@ -177,7 +178,8 @@ impl Group {
         let machine = RaftMachine::new(machine, in_use);
         let durable = Durable::default();
         let covered = Some(machine.covered());
-        let log = RaftLog { store: log, covered, durable: durable.clone() };
+        let log =
+            RaftLog { store: log, covered, durable: durable.clone(), large_read: Weak::new() };
         let links = Links { network: config.network.clone(), member };
         let raft = Raft::new(member, Arc::clone(&config.raft), links, log, machine).await;
         let raft = raft.map_err(|error| Error::Stopped(error.to_string()))?;
@@ -199,6 +201,7 @@ impl Group {
         let entry_bytes = if config.network.is_some() { ENTRY_BYTES_SENT } else { ENTRY_BYTES };
         let stages = Stages {
             raft: raft.clone(),
+            network: config.network.clone(),
             lead: Arc::clone(&lead),
             entry_bytes,
             durable,
@@ -482,6 +485,7 @@ fn entries(members: &BTreeMap<u64, NodeId>) -> BTreeMap<u64, BasicNode> {
 /// What a proposer works with.
 struct Stages {
     raft: Raft<TypeConfig>,
+    network: Option<Network>,
     lead: Arc<RwLock<()>>,
     entry_bytes: usize,
     durable: Durable,
@@ -545,6 +549,21 @@ impl Stages {
             && metrics.membership_config.voter_ids().count() > VOTERS_WITHOUT_RETURN
     }
 
+    /// Tells the other voters that this member leads, while it writes a large entry. Never returns.
+    async fn announce_lead(&self, bytes: usize) {
+        if let Some(network) = self.network.as_ref().filter(|_| bytes >= LARGE_BYTES) {
+            let metrics = self.raft.metrics().borrow().clone();
+            let membership = metrics.membership_config.membership();
+            let others = membership.voter_ids().filter(|voter| *voter != metrics.id);
+            let targets =
+                others.filter_map(|voter| Some((node_of(membership.get_node(&voter)?)?, voter)));
+            let announced: Vec<_> =
+                targets.map(|target| announce(network, target, metrics.vote, bytes)).collect();
+            join_all(announced).await;
+        }
+        std::future::pending().await
+    }
+
     /// Returns once this member does not lead, or in another term than now.
     async fn deposed(&self) {
         let mut metrics = self.raft.metrics();
@@ -594,7 +613,7 @@ async fn propose_all(
         let _leads = stages.lead.read().await;
         let Some(first) = stages.admit(first) else { continue };
         let Gathered { commands, replies, guards, mut durable } = stages.gather(first, &mut queue);
-        let raft = stages.raft.clone();
+        let (raft, bytes) = (stages.raft.clone(), commands.bytes());
         let (place, durable_here) = stages.place_ahead(&mut durable, replies.len()).unzip();
         let noted = stages.durable.note(&commands, durable);
         let may_return = stages.removed_entries_may_return();
@@ -620,6 +639,7 @@ async fn propose_all(
             () = stages.deposed() => {
                 tokio::spawn(answer_later(stages.raft.clone(), writing, replies, guards));
             }
+            () = stages.announce_lead(bytes) => {}
         }
     }
 }

@@ -3,7 +3,7 @@
 //! | module      | holds                                             |
 //! |-------------|---------------------------------------------------|
 //! | `handshake` | the mutual proof before the first byte of HTTP/2  |
-//! | `client`    | one connection a node                             |
+//! | `client`    | two connections to each node                      |
 //! | `server`    | the port that other nodes call                    |
 
 mod client;

@@ -16,6 +16,7 @@
 //! | `host`    | the groups of a process, opened on need                     |
 //! | `messages`| bytes of what members say to each other                     |
 //! | `network` | openraft's links over a transport, and the service they call |
+//! | `transfer` | appends that take longer than a heartbeat                  |
 //! | `transport` | the seam between nodes: calls and streams to services     |
 //! | `grpc`    | nodes over gRPC, behind the cluster's secret                |
 //! | `suite`   | openraft's own storage tests, for the owners' logs          |
@@ -38,6 +39,7 @@ mod messages;
 mod network;
 mod runtime;
 pub mod suite;
+mod transfer;
 pub mod transport;
 mod types;
 

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use model::wire::Malformed;
@@ -19,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use crate::codec;
+use crate::transfer::{LARGE_BYTES, bytes_of};
 use crate::types::{Commands, Entry, LogId, StorageError, TypeConfig, Vote};
 
 /// Called with the outcome once entries are durable.
@@ -26,6 +28,8 @@ pub type Completion = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// The most bytes of entries sent to a follower at once.
 const READ_BYTES_MAX: usize = 1 << 20;
+/// How long a reader keeps large entries in memory.
+const LARGE_READ_KEPT: Duration = Duration::from_secs(1);
 
 /// The log of one member of one group. Entries and states are opaque bytes.
 pub trait LogStore: Clone + Send + Sync + 'static {
@@ -120,6 +124,9 @@ pub(crate) struct RaftLog<L> {
     pub(crate) durable: Durable,
     /// What the machine holds; `None` where no machine is asked, in tests of the log alone.
     pub(crate) covered: Option<watch::Receiver<Covered>>,
+    /// What this reader has read last, for a while, if it was large. openraft asks for the entries of
+    /// a slow transfer again with each heartbeat. A reader serves one leader, whose entries stay.
+    pub(crate) large_read: Weak<Vec<Entry>>,
 }
 
 fn read_error(error: &io::Error) -> StorageError {
@@ -180,7 +187,21 @@ impl<L: LogStore> RaftLogReader<TypeConfig> for RaftLog<L> {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, StorageError> {
+        if let Some(entries) = self.large_read.upgrade()
+            && entries.first().is_some_and(|first| first.log_id.index == start)
+            && entries.last().is_some_and(|last| last.log_id.index < end)
+        {
+            return Ok(Vec::clone(&entries));
+        }
         let entries = self.entries(start, end, READ_BYTES_MAX)?;
+        if bytes_of(&entries) >= LARGE_BYTES {
+            let kept = Arc::new(entries.clone());
+            self.large_read = Arc::downgrade(&kept);
+            tokio::spawn(async move {
+                tokio::time::sleep(LARGE_READ_KEPT).await;
+                drop(kept);
+            });
+        }
         let purged = self.get_log_state().await?.last_purged_log_id;
         match purged {
             // Purged meanwhile: openraft would ask for them for ever. An entry that does not follow is

@@ -134,6 +134,13 @@ impl Group {
         self.raft.metrics().borrow().state.is_leader()
     }
 
+    /// Returns the term in which this member leads, if it does.
+    pub fn leading_term(&self) -> Option<u64> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        metrics.state.is_leader().then_some(metrics.current_term)
+    }
+
     /// Keeps the member from sending heartbeats and from standing for election, or lets it again: who is
     /// about to be closed wakes nobody.
     pub fn keep_still(&self, still: bool) {

@@ -33,6 +33,8 @@ pub(crate) enum Message {
     Elect,
     /// Do you hear of a leader?
     HearsLeader,
+    /// I still lead, although my log keeps me from sending heartbeats.
+    Leads(Vote),
 }
 
 /// What is answered.
@@ -88,6 +90,10 @@ pub(crate) fn encode(target: u64, message: &Message) -> Bytes {
         }
         Message::Elect => out.put_u8(5),
         Message::HearsLeader => out.put_u8(6),
+        Message::Leads(vote) => {
+            out.put_u8(7);
+            put_vote(vote, &mut out);
+        }
     }
     out.into()
 }
@@ -129,6 +135,7 @@ pub(crate) fn decode(bytes: &Bytes) -> Decoded<(u64, Message)> {
         },
         5 => Message::Elect,
         6 => Message::HearsLeader,
+        7 => Message::Leads(take_vote(&mut reader)?),
         other => return malformed(format!("message kind {other}")),
     };
     reader.finish()?;
@@ -233,6 +240,7 @@ mod tests {
             Message::Piece { part: "tsm/1".to_owned(), offset: 5, len: 6 },
             Message::Elect,
             Message::HearsLeader,
+            Message::Leads(vote),
         ];
         for message in messages {
             let bytes = encode(5, &message);

@@ -13,11 +13,13 @@ use openraft::error::{
 use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::{AnyError, BasicNode, OptionalSend, Snapshot};
+use parking_lot::Mutex;
 
 use crate::error::{Error, Result};
 use crate::group::Group;
 use crate::machine::Image;
 use crate::messages::{self, AppendRequest, Message, Reply};
+use crate::transfer::{self, Transfer};
 use crate::transport::{Answer, CallError, Service, Transport};
 use crate::types::{TypeConfig, Vote};
 
@@ -40,15 +42,20 @@ impl Network {
         Self { transport, service, node }
     }
 
-    async fn ask(
+    pub(crate) async fn ask(
         &self,
         (node, member): (NodeId, u64),
         message: &Message,
         patience: Duration,
     ) -> std::result::Result<Reply, CallError> {
         let request = messages::encode(member, message);
-        let answer = self.transport.call(node, self.service, request, patience).await?;
-        match messages::decode_reply(&answer) {
+        let answer = match message {
+            Message::Piece { .. } => {
+                self.transport.call_for_bulk(node, self.service, request, patience)
+            }
+            _ => self.transport.call(node, self.service, request, patience),
+        };
+        match messages::decode_reply(&answer.await?) {
             Ok(Reply::Failed(reason)) => Err(CallError::Refused(reason)),
             Ok(reply) => Ok(reply),
             Err(error) => Err(CallError::Refused(error.to_string())),
@@ -109,10 +116,11 @@ pub(crate) struct Links {
 }
 
 /// openraft's way to one member.
-#[derive(Clone, Debug)]
 pub(crate) struct Link {
     links: Links,
     target: Option<(NodeId, u64)>,
+    /// Never locked: the mutex only makes the link `Sync`.
+    transfer: Mutex<Option<Transfer>>,
 }
 
 type Failed = RPCError<u64, BasicNode, RaftError<u64>>;
@@ -131,7 +139,7 @@ impl RaftNetworkFactory<TypeConfig> for Links {
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Link {
         let target = node_of(node).map(|node| (node, target));
-        Link { links: self.clone(), target }
+        Link { links: self.clone(), target, transfer: Mutex::default() }
     }
 }
 
@@ -154,9 +162,33 @@ impl Link {
     ) -> std::result::Result<Reply, CallError> {
         match (&self.links.network, self.target) {
             (Some(network), Some(target)) => network.ask(target, message, patience).await,
-            _ => Err(CallError::Refused("the group has one member".to_owned())),
+            _ => Err(alone()),
         }
     }
+
+    async fn append(
+        &mut self,
+        request: AppendRequest,
+        patience: Duration,
+    ) -> std::result::Result<AppendEntriesResponse<u64>, CallError> {
+        let (network, target) = self.links.network.as_ref().zip(self.target).ok_or_else(alone)?;
+        if request.entries.is_empty() {
+            return transfer::append(network, target, request, patience).await;
+        }
+        let (slot, leader_commit) = (self.transfer.get_mut(), request.leader_commit);
+        slot.take_if(|transfer| !transfer.serves(&request));
+        // It stays in the slot if openraft cancels this call.
+        let transfer = slot.get_or_insert_with(|| Transfer::begin(network, target, request));
+        let (answer, is_over) = transfer.progress(network, target, leader_commit).await;
+        if is_over {
+            *slot = None;
+        }
+        answer
+    }
+}
+
+fn alone() -> CallError {
+    CallError::Refused("the group has one member".to_owned())
 }
 
 impl RaftNetwork<TypeConfig> for Link {
@@ -170,11 +202,8 @@ impl RaftNetwork<TypeConfig> for Link {
             let error = io::Error::other("what was to be sent was purged meanwhile");
             return Err(RPCError::Network(NetworkError::new(&error)));
         }
-        match self.ask(&Message::Append(request), option.hard_ttl()).await {
-            Ok(Reply::Append(response)) => Ok(response),
-            Ok(_) => Err(unexpected()),
-            Err(error) => Err(RPCError::Unreachable(unreachable(&error))),
-        }
+        let answer = self.append(request, option.hard_ttl()).await;
+        answer.map_err(|error| RPCError::Unreachable(unreachable(&error)))
     }
 
     async fn vote(
@@ -184,7 +213,7 @@ impl RaftNetwork<TypeConfig> for Link {
     ) -> std::result::Result<VoteResponse<u64>, Failed> {
         match self.ask(&Message::Vote(request), option.hard_ttl()).await {
             Ok(Reply::Vote(response)) => Ok(response),
-            Ok(_) => Err(unexpected()),
+            Ok(_) => Err(RPCError::Unreachable(unreachable(&unexpected_reply()))),
             Err(error) => Err(RPCError::Unreachable(unreachable(&error))),
         }
     }
@@ -210,17 +239,14 @@ impl RaftNetwork<TypeConfig> for Link {
         };
         match answer {
             Ok(Reply::Image { vote }) => Ok(SnapshotResponse { vote }),
-            Ok(_) => Err(StreamingError::Unreachable(unreachable(&CallError::Refused(
-                "another answer was asked for".to_owned(),
-            )))),
+            Ok(_) => Err(StreamingError::Unreachable(unreachable(&unexpected_reply()))),
             Err(error) => Err(StreamingError::Unreachable(unreachable(&error))),
         }
     }
 }
 
-fn unexpected() -> Failed {
-    let error = CallError::Refused("another answer was asked for".to_owned());
-    RPCError::Unreachable(unreachable(&error))
+pub(crate) fn unexpected_reply() -> CallError {
+    CallError::Refused("the reply does not fit the request".to_owned())
 }
 
 /// Whatever holds a group.
@@ -328,6 +354,14 @@ impl<M: Members> RaftService<M> {
             }
             Message::Elect => {
                 group.raft.trigger().elect().await.map_err(|error| stopped(&error))?;
+                Reply::Done
+            }
+            Message::Leads(vote) => {
+                let is_current = vote >= group.raft.metrics().borrow().vote;
+                if !is_current {
+                    return Err(Error::NotLeader { leader: None });
+                }
+                group.elections.note_leader();
                 Reply::Done
             }
             Message::HearsLeader => {

@@ -31,7 +31,12 @@ impl<F: Fresh> StoreBuilder<TypeConfig, RaftLog<F::Log>, RaftMachine<F::Machine>
     ) -> Result<(F::Guard, RaftLog<F::Log>, RaftMachine<F::Machine>), StorageError> {
         let (guard, log, machine) = self.0.make().await;
         let (in_use, _) = tokio::sync::mpsc::channel(1);
-        let log = RaftLog { store: log, covered: None, durable: Durable::default() };
+        let log = RaftLog {
+            store: log,
+            covered: None,
+            durable: Durable::default(),
+            large_read: std::sync::Weak::new(),
+        };
         Ok((guard, log, RaftMachine::new(Arc::new(machine), in_use)))
     }
 }

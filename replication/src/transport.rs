@@ -16,6 +16,14 @@ use parking_lot::RwLock;
 /// The most bytes of one message between nodes.
 pub const MESSAGE_BYTES_MAX: usize = 256 << 20;
 
+/// The slowest link that large messages are given time for.
+const BYTES_PER_SECOND_MIN: u64 = 512 << 10;
+
+/// Returns how long so many bytes may take to reach another node, and its log.
+pub fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_millis(bytes as u64 * 1_000 / BYTES_PER_SECOND_MIN)
+}
+
 /// Why a call gave no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
@@ -63,6 +71,17 @@ pub trait Transport: Send + Sync + std::fmt::Debug + 'static {
         request: Bytes,
         patience: Duration,
     ) -> BoxFuture<'static, Answer>;
+
+    /// Like [`Self::call`], for a large answer, which must not delay heartbeats.
+    fn call_for_bulk(
+        &self,
+        node: NodeId,
+        service: &'static str,
+        request: Bytes,
+        patience: Duration,
+    ) -> BoxFuture<'static, Answer> {
+        self.call(node, service, request, patience)
+    }
 
     /// Says where a node is reached; a connection to elsewhere is let go of.
     fn set_address(&self, _node: NodeId, _addr: &str) {}

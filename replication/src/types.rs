@@ -9,6 +9,12 @@ use crate::runtime::Runtime;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Commands(pub(crate) Vec<Bytes>);
 
+impl Commands {
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.iter().map(Bytes::len).sum()
+    }
+}
+
 /// The answers to the commands of one entry, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Replies(pub(crate) Vec<Bytes>);

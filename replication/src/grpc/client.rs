@@ -1,4 +1,7 @@
-//! Calls to other nodes, over one connection each that is made again when it breaks.
+//! Calls to other nodes, over connections that are made again when they break.
+//!
+//! Each node gets two: one for streams and large messages, and one for the rest. So heartbeats, votes
+//! and leases never queue behind rows.
 
 use std::collections::HashMap;
 use std::io;
@@ -25,6 +28,8 @@ use crate::transport::{Answer, Answers, CallError, MESSAGE_BYTES_MAX, Transport}
 const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
 /// A silent connection is asked for a sign of life this often, and given up as long after.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// From this size on a request takes the connection for large messages.
+const BULK_BYTES: usize = 64 << 10;
 
 /// The way to other nodes by gRPC. Clones share their connections.
 #[derive(Clone)]
@@ -35,7 +40,8 @@ pub struct GrpcTransport {
 
 struct Peer {
     addr: String,
-    channel: Channel,
+    control: Channel,
+    bulk: Channel,
 }
 
 impl std::fmt::Debug for GrpcTransport {
@@ -92,7 +98,11 @@ impl GrpcTransport {
     /// # Errors
     /// A node whose address is not known.
     pub fn peer(&self, node: NodeId) -> Result<Channel, CallError> {
-        let found = self.nodes.lock().get(&node).map(|peer| peer.channel.clone());
+        self.channel_of(node, |peer| &peer.bulk)
+    }
+
+    fn channel_of(&self, node: NodeId, which: fn(&Peer) -> &Channel) -> Result<Channel, CallError> {
+        let found = self.nodes.lock().get(&node).map(|peer| which(peer).clone());
         let reason = || "its address is not known".to_owned();
         found.ok_or_else(|| CallError::Unreachable { node, reason: reason() })
     }
@@ -164,6 +174,20 @@ impl Transport for GrpcTransport {
         request: Bytes,
         patience: Duration,
     ) -> BoxFuture<'static, Answer> {
+        if request.len() >= BULK_BYTES {
+            return self.call_for_bulk(node, service, request, patience);
+        }
+        let channel = self.channel_of(node, |peer| &peer.control);
+        async move { call(channel?, node, service, request, patience).await }.boxed()
+    }
+
+    fn call_for_bulk(
+        &self,
+        node: NodeId,
+        service: &'static str,
+        request: Bytes,
+        patience: Duration,
+    ) -> BoxFuture<'static, Answer> {
         let channel = self.peer(node);
         async move { call(channel?, node, service, request, patience).await }.boxed()
     }
@@ -173,7 +197,8 @@ impl Transport for GrpcTransport {
         if nodes.get(&node).is_some_and(|peer| peer.addr == addr) {
             return;
         }
-        let peer = Peer { addr: addr.to_owned(), channel: self.channel(addr) };
+        let peer =
+            Peer { addr: addr.to_owned(), control: self.channel(addr), bulk: self.channel(addr) };
         nodes.insert(node, peer);
     }
 
