@@ -95,6 +95,8 @@ impl Cluster {
             let replaceable: Vec<_> = replaceable.map(|points| points.table).collect();
             let parts = self.place_all(database, batches, &made_for).await?;
             let count = parts.len();
+            // Other nodes must know the buckets and columns of rows that are acknowledged.
+            self.meta.publish().await;
             let refused = self.write_parts(parts, consistency).await?;
             let Some(bucket) = refused.first().map(|part| part.bucket.id) else {
                 return self.check_not_replaced(&replaceable).await;
@@ -151,6 +153,7 @@ impl Cluster {
                 self.wait_for_end(&part.bucket).await?;
                 parts.extend(self.place_all(database, part.batches, &part.made_for).await?);
             }
+            self.meta.publish().await;
             refused = self.write_parts(parts, consistency).await?;
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! What the rest of the program talks to: a cached catalog, and a way to change it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 use crate::catalog::Catalog;
 use crate::command::{Command, Reply};
 use crate::error::{Error, Result};
+use crate::lease::Lease;
 use crate::limits::RateGroup;
 use crate::placement::NodeLoad;
 use crate::service::{
@@ -23,6 +25,10 @@ use crate::service::{
 const DEADLINE: Duration = Duration::from_secs(30);
 /// How long one waits for another leader before asking again.
 const PAUSE: Duration = Duration::from_millis(100);
+/// How often a caller that waits for a silent leader asks whether another one leads.
+const LEADER_POLL: Duration = Duration::from_millis(400);
+/// Asks for the version of the leader's catalog.
+const VERSION: Request = Request::Version { passed_on: false, lease: None };
 
 /// Reads and changes the catalog. Clones share one cache.
 #[derive(Clone, Debug)]
@@ -32,9 +38,20 @@ pub struct MetaClient {
     pub(crate) here: Option<Arc<MetaService>>,
     /// The way to the members of other processes.
     pub(crate) transport: Option<Arc<dyn Transport>>,
+    pub(crate) lease: Arc<Lease>,
+    /// Counts which member a node without one of its own asks first.
+    first_asked: Arc<AtomicUsize>,
 }
 
 impl MetaClient {
+    pub(crate) fn new(
+        catalog: watch::Receiver<Arc<Catalog>>,
+        here: Option<Arc<MetaService>>,
+        transport: Option<Arc<dyn Transport>>,
+    ) -> Self {
+        Self { catalog, here, transport, lease: Arc::default(), first_asked: Arc::default() }
+    }
+
     /// Returns the catalog as this process knows it; never leaves the process.
     pub fn catalog(&self) -> Arc<Catalog> {
         Arc::clone(&self.catalog.borrow())
@@ -45,7 +62,8 @@ impl MetaClient {
         self.catalog.clone()
     }
 
-    /// Changes the catalog. The change is in this process's cache when this returns.
+    /// Changes the catalog. When this returns, the change is in this process's cache, and statements
+    /// that start on other nodes see it.
     ///
     /// # Errors
     /// `Refused`: nothing changed. `Unavailable`: nobody knows, or nobody leads.
@@ -58,6 +76,9 @@ impl MetaClient {
                     Ok(Response::Answer(answer)) => {
                         let reply = answer.outcome?;
                         self.wait_for(answer.version, deadline).await?;
+                        if command.is_published() {
+                            self.publish().await;
+                        }
                         return Ok(reply);
                     }
                     Ok(Response::NoLeader) => "no meta member leads".to_owned(),
@@ -82,7 +103,7 @@ impl MetaClient {
                 return false;
             }
             let known = self.catalog.borrow().version();
-            match self.ask(Request::Version { passed_on: false }).await {
+            match self.ask(VERSION).await {
                 Ok(Response::Version(version)) if version > known => {
                     self.wait_for(version, Instant::now() + DEADLINE).await.is_ok()
                 }
@@ -103,9 +124,7 @@ impl MetaClient {
         Box::pin(async move {
             let led = async {
                 loop {
-                    if let Ok(Response::Version(version)) =
-                        self.ask(Request::Version { passed_on: false }).await
-                    {
+                    if let Ok(Response::Version(version)) = self.ask(VERSION).await {
                         return version;
                     }
                     tokio::time::sleep(PAUSE).await;
@@ -122,9 +141,7 @@ impl MetaClient {
             if self.transport.is_none() {
                 return true;
             }
-            let Ok(Response::Version(version)) =
-                self.ask(Request::Version { passed_on: false }).await
-            else {
+            let Ok(Response::Version(version)) = self.ask(VERSION).await else {
                 return false;
             };
             self.wait_for(version, Instant::now() + DEADLINE).await.is_ok()
@@ -186,8 +203,19 @@ impl MetaClient {
 
     /// Returns the term in which the member of this process leads, as far as it knows.
     pub fn leading_term(&self) -> Option<u64> {
-        let group = &self.here.as_ref()?.group;
-        group.leads().then(|| group.status().term)
+        self.here.as_ref()?.group.leading_term()
+    }
+
+    /// Returns once another node than `than` is known to lead.
+    pub async fn wait_for_other_leader(&self, than: NodeId) {
+        loop {
+            tokio::time::sleep(LEADER_POLL).await;
+            match tokio::time::timeout(LEADER_POLL, self.nodes()).await {
+                Ok(Ok((leader, _))) if leader != than => return,
+                Ok(_) => {}
+                Err(_) => self.ask_another_member_first(),
+            }
+        }
     }
 
     /// Returns whether a majority confirms that the member of this process leads.
@@ -196,8 +224,13 @@ impl MetaClient {
         here.group.read_barrier().await.is_ok()
     }
 
+    /// Passes over the member that was asked first, because it may stand still.
+    pub(crate) fn ask_another_member_first(&self) {
+        self.first_asked.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Asks the member of this process, else those of others, one after another.
-    async fn ask(&self, request: Request) -> std::result::Result<Response, String> {
+    pub(crate) async fn ask(&self, request: Request) -> std::result::Result<Response, String> {
         if let Some(here) = &self.here {
             return Ok(here.answer(request).await);
         }
@@ -205,7 +238,10 @@ impl MetaClient {
         let catalog = self.catalog();
         let request = encode(&request);
         let mut failed = "no meta member is known".to_owned();
-        for node in catalog.nodes().filter(|node| node.roles.meta) {
+        let mut members: Vec<_> = catalog.nodes().filter(|node| node.roles.meta).collect();
+        let first = self.first_asked.load(Ordering::Relaxed) % members.len().max(1);
+        members.rotate_left(first);
+        for node in members {
             let asked = transport.call(node.id, META, request.clone(), COMMAND_PATIENCE).await;
             match asked.and_then(|answer| decode(&answer)) {
                 Ok(Response::NoLeader) => failed = format!("node {} knows no leader", node.id),
@@ -217,7 +253,7 @@ impl MetaClient {
         Err(failed)
     }
 
-    async fn wait_for(&self, version: u64, deadline: Instant) -> Result<()> {
+    pub(crate) async fn wait_for(&self, version: u64, deadline: Instant) -> Result<()> {
         let mut catalog = self.catalog.clone();
         let seen = catalog.wait_for(|catalog| catalog.version() >= version);
         let late = "it was done, but this node has not heard of it yet";

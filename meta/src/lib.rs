@@ -13,6 +13,7 @@
 //! | `backup`  | the catalog of a stopped node as text, and back                         |
 //! | `excerpt` | the rows that a backup holds                                            |
 //! | `client`  | what the rest of the program talks to                                   |
+//! | `lease`   | the lease that keeps a cached catalog current                           |
 //! | `node`    | a node's part: a member of the group, or a follower of one              |
 //! | `service` | what members do for other nodes                                         |
 //! | `placement` | which nodes get new vnodes                                            |
@@ -31,6 +32,7 @@ mod command;
 mod commits;
 mod error;
 mod excerpt;
+mod lease;
 mod limits;
 mod machine;
 mod node;

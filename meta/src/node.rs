@@ -18,6 +18,7 @@ use crate::catalog::Catalog;
 use crate::client::MetaClient;
 use crate::command::{Command, NewNode, Reply};
 use crate::error::{Error, Result};
+use crate::lease::{CACHE, CacheService};
 use crate::machine::{MetaMachine, catalog_of, changed};
 use crate::service::{
     COMMAND_PATIENCE, Event, META, MetaService, Request, Response, decode, encode,
@@ -38,6 +39,8 @@ const JOIN_PATIENCE: Duration = Duration::from_secs(60);
 const VOTE_PATIENCE: Duration = Duration::from_secs(10);
 /// How long the leader waits for a new member's log before it leaves the promotion to a later round.
 const CATCH_UP_PATIENCE: Duration = Duration::from_millis(400);
+/// A member sends an event each second. After this long without one, another member is followed.
+const EVENT_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// A pause before another member is asked.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -62,7 +65,7 @@ impl MetaNode {
             let catalog = machine.watch();
             let service = MetaService::new(node, Arc::clone(&group), &machine, None);
             let tasks = vec![tokio::spawn(keep_log_short(Arc::clone(&group), catalog.clone()))];
-            let client = MetaClient { catalog, here: Some(Arc::new(service)), transport: None };
+            let client = MetaClient::new(catalog, Some(Arc::new(service)), None);
             Ok(Self { group: Some(group), machine: Some(machine), client, tasks })
         })
     }
@@ -102,20 +105,22 @@ impl MetaNode {
             services.offer(META, Arc::<MetaService>::clone(&service));
             tasks.push(tokio::spawn(keep_members(Arc::clone(&group), catalog.clone())));
             tasks.push(tokio::spawn(keep_log_short(Arc::clone(&group), catalog.clone())));
-            let client = MetaClient { catalog, here: Some(service), transport };
+            let client = MetaClient::new(catalog, Some(service), transport);
+            tasks.push(start_lease(&client, node, network));
             Ok(Self { group: Some(group), machine: Some(machine), client, tasks })
         })
     }
 
     /// Follows the members that `catalog`, of this node's registration, names.
-    pub fn follow(catalog: Catalog, network: &NodeNetwork) -> Self {
+    pub fn follow(catalog: Catalog, node: NodeId, network: &NodeNetwork) -> Self {
         let transport = Arc::clone(&network.transport);
         let (sender, receiver) = watch::channel(Arc::new(catalog));
+        let client = MetaClient::new(receiver, None, Some(Arc::clone(&transport)));
         let tasks = vec![
-            tokio::spawn(keep_addresses(Arc::clone(&transport), receiver.clone())),
-            tokio::spawn(follow_members(Arc::clone(&transport), sender)),
+            tokio::spawn(keep_addresses(Arc::clone(&transport), client.watch())),
+            tokio::spawn(follow_members(transport, sender)),
+            start_lease(&client, node, network),
         ];
-        let client = MetaClient { catalog: receiver, here: None, transport: Some(transport) };
         Self { group: None, machine: None, client, tasks }
     }
 
@@ -162,6 +167,12 @@ impl MetaNode {
             }
         })
     }
+}
+
+/// Lets the leader ask for the node's cache, and then starts the task that renews its lease.
+fn start_lease(client: &MetaClient, node: NodeId, network: &NodeNetwork) -> JoinHandle<()> {
+    network.services.offer(CACHE, Arc::new(CacheService(client.watch())));
+    tokio::spawn(client.clone().keep_lease(node))
 }
 
 async fn open_store(folder: &Path) -> Result<MetaStore> {
@@ -305,21 +316,24 @@ async fn follow_one(
 ) -> std::result::Result<(), CallError> {
     let damaged = |error: std::io::Error| CallError::Refused(error.to_string());
     let mut events = transport.stream(node, META, Bytes::new()).await?;
-    while let Some(event) = events.next().await {
+    let mut next = events.next().await;
+    while let Some(event) = next {
         let fresh = match decode(&event?)? {
-            Event::Alive => continue,
+            Event::Alive => None,
             Event::Rows(rows) => {
                 let rows: Vec<Bytes> = rows.into_iter().map(Bytes::from).collect();
-                catalog_of(&rows).map_err(damaged)?
+                Some(catalog_of(&rows).map_err(damaged)?)
             }
-            Event::Changes(rows) => changed(&cache.borrow(), &rows).map_err(damaged)?,
+            Event::Changes(rows) => Some(changed(&cache.borrow(), &rows).map_err(damaged)?),
         };
-        // A member that lags behind another must not take back what is known.
-        if fresh.version() >= cache.borrow().version() {
+        if let Some(fresh) = fresh {
+            // A member that lags behind another must not take back what is known.
+            if fresh.version() < cache.borrow().version() {
+                return Ok(());
+            }
             cache.send_replace(Arc::new(fresh));
-        } else {
-            return Ok(());
         }
+        next = tokio::time::timeout(EVENT_TIMEOUT, events.next()).await.ok().flatten();
     }
     Ok(())
 }

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use crate::catalog::Catalog;
 use crate::command::{self, Command};
 use crate::error::{Error, Result};
+use crate::lease::grants::Grants;
 use crate::limits::RateGroup;
 use crate::machine::{Answer, CatalogChange, MetaMachine, Row, decode_answer};
 use crate::placement::{self, NodeLoad};
@@ -45,10 +46,23 @@ pub(crate) enum Request {
     Nodes { passed_on: bool },
     /// Tokens of a tenant's rate.
     Draw { tenant: TenantId, group: RateGroup, wanted: u64, passed_on: bool },
-    /// How often was the catalog changed?
-    Version { passed_on: bool },
+    /// How often was the catalog changed? Older releases ignore `lease`.
+    Version {
+        passed_on: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        lease: Option<LeaseRequest>,
+    },
     /// All rows, as the member asked knows them.
     Rows,
+}
+
+/// What the leader does about leases before it tells its version.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum LeaseRequest {
+    /// It grants a lease to a node.
+    Grant(NodeId),
+    /// It waits until all nodes with a lease have that version.
+    Publish,
 }
 
 /// What it answers.
@@ -62,6 +76,8 @@ pub(crate) enum Response {
     },
     Rows(Vec<Vec<u8>>),
     Version(u64),
+    /// A lease is granted, for a cache that has this version.
+    Leased(u64),
     /// So many tokens are given.
     Drawn(u64),
     /// Nothing was done: nobody leads, or nobody who is known.
@@ -112,6 +128,7 @@ pub(crate) struct MetaService {
     transport: Option<Arc<dyn Transport>>,
     alive: Mutex<HashMap<NodeId, (Instant, NodeLoad)>>,
     buckets: Buckets,
+    grants: Grants,
     /// Since when this member leads: before, it heard of nobody.
     leads_since: Mutex<Option<Instant>>,
 }
@@ -139,6 +156,7 @@ impl MetaService {
             transport,
             alive: Mutex::default(),
             buckets: Buckets::default(),
+            grants: Grants::new(node, machine.watch()),
             leads_since: Mutex::default(),
         }
     }
@@ -165,7 +183,9 @@ impl MetaService {
             Request::Draw { tenant, group, wanted, passed_on } => {
                 (passed_on, Request::Draw { tenant, group, wanted, passed_on: true })
             }
-            Request::Version { passed_on } => (passed_on, Request::Version { passed_on: true }),
+            Request::Version { passed_on, lease } => {
+                (passed_on, Request::Version { passed_on: true, lease })
+            }
             Request::Rows => (true, Request::Rows),
         };
         let leader = self.group.status().leader.map(|(_, node)| node);
@@ -196,8 +216,13 @@ impl MetaService {
         }
     }
 
+    /// Returns the term in which this member leads, if it does.
+    fn note_term(&self) -> Option<u64> {
+        self.group.leading_term().inspect(|term| self.grants.note_term(*term))
+    }
+
     fn leads(&self) -> bool {
-        let leads = self.group.leads();
+        let leads = self.note_term().is_some();
         let mut since = self.leads_since.lock();
         if leads && since.is_none() {
             *since = Some(Instant::now());
@@ -249,14 +274,24 @@ impl MetaService {
                 let rates = catalog.tenant_by_id(tenant).map(|tenant| &tenant.rates);
                 Response::Drawn(self.buckets.draw(rates, (tenant, group), wanted))
             }
-            Request::Version { .. } => match self.group.read_barrier().await {
-                Ok(()) => Response::Version(self.catalog.borrow().version()),
-                Err(_) => Response::NoLeader,
-            },
+            Request::Version { lease, .. } => self.version(lease).await,
             Request::Rows => match self.rows_and_changes() {
                 Ok((rows, _)) => Response::Rows(rows.iter().map(|row| row.to_vec()).collect()),
                 Err(error) => Response::Unknown(error.to_string()),
             },
+        }
+    }
+
+    async fn version(&self, lease: Option<LeaseRequest>) -> Response {
+        if self.group.read_barrier().await.is_err() || self.note_term().is_none() {
+            return Response::NoLeader;
+        }
+        match (lease, &self.transport) {
+            (Some(LeaseRequest::Grant(node)), _) => Response::Leased(self.grants.grant(node)),
+            (Some(LeaseRequest::Publish), Some(transport)) => {
+                Response::Version(self.grants.publish(&**transport).await)
+            }
+            _ => Response::Version(self.catalog.borrow().version()),
         }
     }
 

@@ -120,7 +120,7 @@ impl Membership {
             let opened = MetaNode::open_member(&folder, node, begins, &network).await;
             opened.map_err(|error| error.to_string())?
         } else {
-            MetaNode::follow(first_catalog(&*network.transport, seeds).await?, &network)
+            MetaNode::follow(first_catalog(&*network.transport, seeds).await?, node, &network)
         };
         if begins {
             bootstrap(&meta.client()).await?;

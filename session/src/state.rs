@@ -2,6 +2,7 @@
 
 pub(crate) mod advisory;
 mod backend;
+mod confirmed_catalog;
 pub(crate) mod connect;
 pub mod notice;
 pub mod prepared;

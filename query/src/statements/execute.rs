@@ -6,8 +6,8 @@ use cluster::{Consistency, ReadFrom};
 use datafusion::common::ScalarValue;
 use futures::future::{BoxFuture, FutureExt};
 use sql::parser::DISCARD_TEMP;
-use sql::statement::Statement;
 use sql::statement::definition::{Definition, UserAction};
+use sql::statement::{Show, Statement};
 use values::error::Result;
 
 use crate::statements::audit;
@@ -83,7 +83,13 @@ async fn execute_supervised(
     let (kind, text) = running::text_of(statement);
     let supervision = Supervision::begin(session, kind, text)?;
     // On the heap and without its type, which is deeper than the compiler follows.
-    let work = run_refreshed(session, statement, params).boxed();
+    let work = async {
+        if needs_catalog(statement) {
+            session.confirm_catalog().await?;
+        }
+        run_refreshed(session, statement, params).await
+    };
+    let work = work.boxed();
     let output = supervision.run(counted(statement), work).await;
     audit::audit(session, statement, &output);
     Ok(match output? {
@@ -100,6 +106,26 @@ async fn execute_supervised(
         }
         other => other,
     })
+}
+
+/// Returns whether a statement depends on the catalog. The others work on a node that is cut off, so
+/// that a client can end its transaction, and an administrator can see what is wrong.
+fn needs_catalog(statement: &Statement) -> bool {
+    !matches!(
+        statement,
+        Statement::Set(..)
+            | Statement::SetLocal(..)
+            | Statement::ResetAll
+            | Statement::Begin(..)
+            | Statement::Rollback
+            | Statement::Savepoint(_)
+            | Statement::Fetch(..)
+            | Statement::Move(..)
+            | Statement::Close(_)
+            | Statement::Deallocate(_)
+            | Statement::DiscardAll
+            | Statement::Show(Show::Nodes)
+    )
 }
 
 /// Runs a statement, and once more if it names an object that another node has just created.

@@ -52,6 +52,8 @@ async fn prepare_text(
         return Ok(Prepared::default());
     };
     transaction::check_not_failed(session, &statement)?;
+    // If it cannot be confirmed, that is told when the statement runs.
+    session.database().meta().confirm().await;
     if let Statement::Query(query) = &mut statement {
         cast_selected(query, oids);
     }
