@@ -2,6 +2,7 @@
 //!
 //! Invariant: a lock goes to another session only after its holder's node has given it up or has seen its lease end.
 //! So a lease is renewed only while a majority confirms the leader, and a new leader first lets all leases run out.
+//! Locks of rows are exempt and granted at once: they only make writers wait, and commits check the rows in any case.
 // FORMAT: docs/formats/rpc.md, v1
 
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::coordination::lock_table::{Claim, LockOutcome, LockTable, Renewal};
+use crate::coordination::lock_table::{Claim, LockKey, LockOutcome, LockTable, Renewal};
 use crate::peers::{decode, encode};
 
 /// The service's name.
@@ -133,7 +134,9 @@ impl Keeper {
         if !renewal.released.is_empty() {
             self.released.notify_waiters();
         }
-        let claim = claim.filter(|_| state.grants_from.is_none_or(|from| from <= now));
+        let are_old_leases_over = state.grants_from.is_none_or(|from| from <= now);
+        let claim =
+            claim.filter(|claim| are_old_leases_over || matches!(claim.key, LockKey::Row(_)));
         Response::Renewed(claim.map(|claim| state.table.take(claim)))
     }
 

@@ -236,7 +236,11 @@ impl AdvisoryLocks {
         let Some(transport) = self.transport.as_ref().filter(|_| leader != self.here.node) else {
             return Some((leader, self.here.answer(request).await));
         };
-        let answer = transport.call(leader, LOCKS, encode(request, &[]), PATIENCE).await;
+        let answer = tokio::select! {
+            answer = transport.call(leader, LOCKS, encode(request, &[]), PATIENCE) => answer,
+            // The keeper may be cut off, or stand still.
+            () = Box::pin(self.here.meta.wait_for_other_leader(leader)) => return None,
+        };
         let answer = answer.and_then(|answer| decode(&answer));
         let logged = answer.inspect_err(|error| tracing::debug!(%error, "no answer about locks"));
         Some((leader, logged.ok()?.0))
