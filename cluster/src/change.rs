@@ -3,7 +3,10 @@
 //! Whoever reads rows to change them holds the replica sets' change locks from before the reading
 //! until the change is applied, so that nothing written in between is lost. Writers wait meanwhile.
 
+pub(crate) mod host;
+
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +14,8 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 use meta::{Bucket, Catalog, ReplicaSet};
 use model::{DatabaseId, NodeId, ReplicaSetId, TimeRange, VnodeId};
-use replication::transport::CallError;
+use parking_lot::Mutex;
+use replication::transport::{CallError, transfer_time};
 use tokio::task::JoinHandle;
 
 use crate::Cluster;
@@ -24,7 +28,7 @@ use crate::vnodes::HostedVnode;
 use crate::write::{applied, fits_an_entry};
 
 /// A lock whose owner is gone ends after this long.
-const LEASE: Duration = Duration::from_secs(5);
+const LEASE: Duration = Duration::from_secs(4);
 /// How often a lock is renewed.
 const RENEWAL: Duration = Duration::from_secs(1);
 /// How long the node that leads may take to apply a change.
@@ -122,10 +126,19 @@ impl Cluster {
     async fn lock_set(self: Arc<Self>, bucket: Arc<Bucket>, set: ReplicaSet) -> Result<LockedSet> {
         let (cluster, lock) = (&self, self.held.lock_id(self.vnodes.session()));
         let here = |hosted: Arc<HostedVnode>| async move {
-            Ok((cluster.lock_here(hosted, lock, None).await?, Bytes::new()))
+            Ok((cluster.lock_here(hosted, lock, None, false).await?, Bytes::new()))
         };
-        let request = |vnode| Request::Lock { vnode, lock, lease: Some(LEASE) };
-        let (node, response, _) = self.ask_leader((&bucket, &set), request, &[], here).await?;
+        let asked = Mutex::new(None);
+        let request = |vnode| {
+            *asked.lock() =
+                set.vnodes.iter().find(|place| place.id == vnode).map(|place| place.node);
+            Request::Lock { vnode, lock, lease: Some(LEASE), renews_while_waiting: true }
+        };
+        let (node, response, _) = tokio::select! {
+            biased;
+            answer = self.ask_leader((&bucket, &set), request, &[], here) => answer?,
+            never = Box::pin(self.renew_request(lock, &asked)) => match never {},
+        };
         if matches!(response, Response::Busy) {
             return Err(Error::Locked { seconds: LOCK_PATIENCE.as_secs() });
         }
@@ -134,6 +147,19 @@ impl Cluster {
         let vnode = place.ok_or_else(|| Error::internal("the leader is no member"))?.id;
         let holder = Holder { cluster: self, node, vnode, lock };
         Ok(LockedSet { renewal: tokio::spawn(holder.clone().renew()), holder })
+    }
+
+    /// Tells the node that was `asked` for a lock that its owner still waits.
+    async fn renew_request(&self, lock: LockId, asked: &Mutex<Option<NodeId>>) -> Infallible {
+        loop {
+            tokio::time::sleep(RENEWAL).await;
+            let node = *asked.lock();
+            if let Some((peers, node)) = self.peers.as_ref().zip(node)
+                && let Err(error) = peers.ask(node, &Request::Renew { lock }, &[], RENEWAL).await
+            {
+                tracing::debug!(%error, "a request for a lock was not renewed");
+            }
+        }
     }
 
     /// Proposes a command. If its replica set is locked, only where the lock is held: elsewhere others may have written.
@@ -170,7 +196,7 @@ impl Cluster {
             };
             let search = Search::new(self, bucket, set);
             let answer = tokio::select! {
-                answer = peers.ask(holder.node, &request, &command, PROPOSE_PATIENCE) => answer,
+                answer = peers.ask(holder.node, &request, &command, PROPOSE_PATIENCE + 2 * transfer_time(command.len())) => answer,
                 // Readers of the transaction's other replica sets must not wait for a node that is cut off.
                 leader = Box::pin(search.other_leader(peers, holder.node)) => {
                     return Err(Error::Unanswered(format!("node {leader} took over the lead")));
@@ -241,7 +267,7 @@ impl Holder {
         loop {
             tokio::time::sleep(RENEWAL).await;
             let renewed = if self.is_here() {
-                self.cluster.held.renew(self.lock)
+                self.cluster.held.locks.renew(self.lock)
             } else {
                 self.ask(Request::Renew { lock: self.lock }).await
             };
@@ -256,7 +282,7 @@ impl Drop for LockedSet {
     fn drop(&mut self) {
         self.renewal.abort();
         if self.holder.is_here() {
-            return self.holder.cluster.held.unlock(self.holder.lock);
+            return self.holder.cluster.held.locks.unlock(self.holder.lock);
         }
         let holder = self.holder.clone();
         tokio::spawn(async move {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meta::{Bucket, ReplicaSet, VnodePlace};
 use model::{ErrorKind, NodeId, VnodeId};
-use replication::transport::CallError;
+use replication::transport::{CallError, transfer_time};
 use tokio::time::Instant;
 use tskv::{CommitStep, Outcome, commit_step};
 
@@ -198,7 +198,9 @@ impl<'a> Search<'a> {
         let Some(peers) = &self.cluster.peers else {
             return Err(Error::internal(format!("node {} is another one", place.node)));
         };
-        let asked = peers.ask(place.node, request, payload, ANSWER_PATIENCE);
+        // A command travels twice: to the leader, and on to its followers.
+        let patience = ANSWER_PATIENCE + 2 * transfer_time(payload.len());
+        let asked = peers.ask(place.node, request, payload, patience);
         let answer = tokio::select! {
             answer = asked => answer,
             // It may be cut off, or stand still: whoever leads now is asked instead. What the other

@@ -128,7 +128,7 @@ use peers::{Peers, ROWS};
 pub use read::states::StateShare;
 pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
 pub use read_mark::ReadMark;
-pub use read_view::ReadView;
+pub use read_view::{ExpectedScan, ReadView};
 pub use replica_set::{VnodeLogStore, VnodeMachine};
 pub use rowstore::{
     Condition, Digest, Direction, KeyRange, Page, RowChanges, fence_key, fence_value,

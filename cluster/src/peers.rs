@@ -85,6 +85,9 @@ pub(crate) enum Request {
         /// Missing from older nodes, which do not understand `Busy` either.
         #[serde(default)]
         lease: Option<Duration>,
+        /// Whether the lease is renewed while the request waits. It then counts from the last renewal.
+        #[serde(default)]
+        renews_while_waiting: bool,
     },
     /// Confirm that a lock is still held, and that its vnode has led all the time.
     CheckLock { lock: LockId },
@@ -110,6 +113,8 @@ pub(crate) enum Request {
         #[serde(default)]
         stale_ms: Option<u64>,
     },
+    /// Pin a scan at the moment of an earlier one; answer `Busy` if its table needs a new moment.
+    OpenScanAt { earlier: u64, scan: WireScan },
     /// Let go of it.
     CloseScan { scan: u64 },
     /// Read ordinary tables.
@@ -244,6 +249,9 @@ pub(crate) struct ScanInfo {
     /// Missing from nodes that cannot yield states.
     #[serde(default)]
     pub(crate) states: Option<StateReport>,
+    /// Whether the node understands `OpenScanAt`.
+    #[serde(default)]
+    pub(crate) keeps_snapshot: bool,
 }
 
 /// A vnode's group, as the vnode sees it.

@@ -1,21 +1,25 @@
 //! The read path below the query layer: prune buckets, find who leads, pin scans.
 
+pub(crate) mod moments;
 pub(crate) mod states;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arrow::array::ArrayRef;
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{Schema, SchemaRef};
 use arrow::ipc::writer::StreamWriter;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
-use meta::{Bucket, ReplicaSet};
+use meta::{Bucket, Catalog, ReplicaSet};
 use model::wire::Write;
-use model::{DatabaseId, ErrorKind, NodeId, TimeRange};
-use tskv::{ExactCounts, KnownGroup, ScanCounts, ScanRequest, SeenCommits, VnodeScan};
+use model::{ColumnId, DatabaseId, ErrorKind, NodeId, ReplicaSetId, TableId, TimeRange};
+use tskv::{
+    ExactCounts, KnownGroup, ScanCounts, ScanRequest, SeenCommits, SeriesFilter, VnodeScan,
+};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -28,6 +32,10 @@ use crate::remote_scan::RemoteScan;
 
 /// Replica sets whose scans are opened at once.
 const OPENED_AT_ONCE: usize = 16;
+/// So few series are found sooner than another thread begins.
+const SERIES_FEW: usize = 10_000;
+/// The same for decoding held changes.
+const HELD_BYTES_FEW: usize = 16 << 10;
 
 /// A scan of one vnode.
 #[derive(Debug)]
@@ -250,6 +258,28 @@ pub(crate) struct SetScan<'a> {
     pub(crate) held: &'a [Bytes],
 }
 
+impl SetScan<'_> {
+    /// Returns whether an async thread may open it, in a vnode with so many series.
+    pub(crate) fn opens_quickly(&self, series: usize) -> bool {
+        series <= SERIES_FEW && self.held.iter().map(Bytes::len).sum::<usize>() <= HELD_BYTES_FEW
+    }
+}
+
+/// Returns a request that reads nothing, but pins the replica sets of some times.
+pub(crate) fn without_series(table: TableId, times: TimeRange) -> ScanRequest {
+    // A term without values matches no series.
+    let terms = vec![(ColumnId::TIME, Vec::new())];
+    ScanRequest {
+        table,
+        columns: Vec::new(),
+        schema: Arc::new(Schema::empty()),
+        times,
+        filter: SeriesFilter { terms, tests: Vec::new() },
+        values: Vec::new(),
+        order: Vec::new(),
+    }
+}
+
 impl Cluster {
     /// Opens the scans of a table's rows.
     ///
@@ -275,12 +305,20 @@ impl Cluster {
         options: ReadOptions<'a>,
     ) -> BoxFuture<'a, Result<Scans>> {
         Box::pin(async move {
-            if let Some(view) = options.view.filter(|view| !view.is_confirmed()) {
-                return self.open_scans(database, request, options, view).await;
+            let (catalog, held) = match options.held {
+                [] => (self.meta.catalog(), Default::default()),
+                held => Box::pin(self.place_for_scan(held, request)).await?,
+            };
+            let mut wanted = Wanted { database, request, from: options.from, catalog, held };
+            if let Some(view) = options.view
+                && let Some(buckets) = wanted.buckets_in(view)
+            {
+                return self.open_scans(&wanted, buckets, view).await;
             }
             let view = self.read_view();
             loop {
-                let scans = self.open_scans(database, request, options, &view).await?;
+                wanted.catalog = self.meta.catalog();
+                let scans = self.open_scans(&wanted, wanted.buckets(), &view).await?;
                 if view.confirm().await? {
                     return Ok(scans);
                 }
@@ -290,26 +328,22 @@ impl Cluster {
 
     async fn open_scans(
         &self,
-        database: DatabaseId,
-        request: &ScanRequest,
-        ReadOptions { from, held, .. }: ReadOptions<'_>,
+        wanted: &Wanted<'_>,
+        buckets: Vec<Arc<Bucket>>,
         view: &ReadView,
     ) -> Result<Scans> {
-        let (catalog, held) = match held {
-            [] => (self.meta.catalog(), Default::default()),
-            held => Box::pin(self.place_for_scan(held, request)).await?,
-        };
-        let buckets = catalog.buckets(database, request.times);
+        let &Wanted { database, request, from, ref catalog, ref held } = wanted;
         let sets = buckets.iter().flat_map(|bucket| {
             bucket.replica_sets.iter().map(move |replica_set| (bucket, replica_set))
         });
         view.note_table(request.table);
-        let held = &held;
+        let moments = &view.shared().moments;
 
         let scans = sets.map(|(bucket, replica_set)| async move {
             let held = held.get(&replica_set.id).map_or(&[][..], Vec::as_slice);
-            let scan =
-                self.open_scan((bucket, replica_set), SetScan { request, held }, from).await?;
+            let request = SetScan { request, held };
+            let open_now = self.open_scan((bucket, replica_set), request, from);
+            let scan = moments.open(replica_set.id, request, Box::pin(open_now)).await?;
             // A replica that may lag cannot be waited for.
             if !matches!(from, ReadFrom::Any { stale } if !stale.is_zero()) {
                 view.note_scan(scan.seen_commits());
@@ -380,6 +414,36 @@ impl Cluster {
                 }
             }
         }
+    }
+}
+
+/// A request for the rows of a table, with the changes of its transaction placed.
+struct Wanted<'a> {
+    database: DatabaseId,
+    request: &'a ScanRequest,
+    from: ReadFrom,
+    catalog: Arc<Catalog>,
+    held: BTreeMap<ReplicaSetId, Vec<Bytes>>,
+}
+
+impl Wanted<'_> {
+    fn buckets(&self) -> Vec<Arc<Bucket>> {
+        self.catalog.buckets(self.database, self.request.times)
+    }
+
+    /// Returns the buckets to read as a part of a view; `None` if it is too late for that.
+    fn buckets_in(&self, view: &ReadView) -> Option<Vec<Arc<Bucket>>> {
+        let mut buckets = self.buckets();
+        if !view.is_confirmed() {
+            return Some(buckets);
+        }
+        let shared = view.shared();
+        let is_read = |set: &ReplicaSet| shared.moments.has(set.id, self.request.table);
+        let is_needed = |set: &ReplicaSet| is_read(set) || self.held.contains_key(&set.id);
+        buckets.retain(|bucket| {
+            shared.catalog.bucket(bucket.id).is_some() || bucket.replica_sets.iter().any(is_needed)
+        });
+        buckets.iter().flat_map(|bucket| &bucket.replica_sets).all(is_read).then_some(buckets)
     }
 }
 

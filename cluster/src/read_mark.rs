@@ -1,13 +1,11 @@
 //! Tells whether a table was written since it was read, so that a commit need not read it again.
 
-use std::sync::Arc;
-
-use arrow::datatypes::Schema;
 use futures::future::BoxFuture;
-use model::{ColumnId, DatabaseId, ReplicaSetId, TableId, TimeRange};
-use tskv::{ScanRequest, SeenCommits, SeriesFilter};
+use model::{DatabaseId, ReplicaSetId, TableId, TimeRange};
+use tskv::SeenCommits;
 
 use crate::error::Result;
+use crate::read::without_series;
 use crate::{Cluster, ReadFrom};
 
 /// The log positions at which the scans of a table were pinned.
@@ -48,17 +46,7 @@ impl Cluster {
         times: TimeRange,
     ) -> BoxFuture<'a, Result<ReadMark>> {
         Box::pin(async move {
-            // A term without values matches no series.
-            let terms = vec![(ColumnId::TIME, Vec::new())];
-            let request = ScanRequest {
-                table: mark.table,
-                columns: Vec::new(),
-                schema: Arc::new(Schema::empty()),
-                times,
-                filter: SeriesFilter { terms, tests: Vec::new() },
-                values: Vec::new(),
-                order: Vec::new(),
-            };
+            let request = without_series(mark.table, times);
             Ok(self.scan(mark.database, &request, ReadFrom::Leader).await?.mark)
         })
     }

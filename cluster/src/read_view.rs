@@ -3,12 +3,15 @@
 //! A transaction that any replica set applied before the view began was prepared in all its sets by then, and scans
 //! wait for what is prepared: they all see it. So the scans agree if none sees a transaction applied later. Otherwise
 //! they are opened again, from the third attempt on with commits to their tables paused. No clocks are compared.
+//!
+//! Within one attempt, and after the last, each replica set is read at one moment (`read::moments`).
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
-use model::{DatabaseId, ErrorKind, NodeId, TableId};
+use meta::Catalog;
+use model::{DatabaseId, ErrorKind, NodeId, TableId, TimeRange};
 use parking_lot::Mutex;
 use rowstore::CONTROL_TABLE;
 use tokio::runtime::Handle;
@@ -19,6 +22,8 @@ use crate::Cluster;
 use crate::commit_gate::DRAIN_PATIENCE;
 use crate::error::{Error, Result};
 use crate::peers::{LockId, Request};
+use crate::read::moments::Moments;
+use crate::read::{ReadFrom, ReadOptions, without_series};
 use crate::table_snapshot::TableSnapshot;
 
 const ATTEMPTS_MAX: u32 = 32;
@@ -32,6 +37,21 @@ pub struct ReadView {
     cluster: Weak<Cluster>,
     /// `None` once it is confirmed.
     attempt: Mutex<Option<Attempt>>,
+    shared: Mutex<Arc<Shared>>,
+}
+
+/// What the scans of one attempt share, also those that are opened after its confirmation.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    /// Buckets that it lacks hold nothing that was acknowledged before the attempt began.
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) moments: Moments,
+}
+
+impl Shared {
+    fn begin(cluster: &Cluster) -> Arc<Self> {
+        Arc::new(Self { catalog: cluster.meta.catalog(), moments: Moments::default() })
+    }
 }
 
 #[derive(Debug)]
@@ -41,6 +61,8 @@ struct Attempt {
     catalog_version: u64,
     /// A table that is read twice is here twice.
     tables: Vec<TableId>,
+    /// What the statement will scan while it runs.
+    expected: Vec<ExpectedScan>,
     scans: usize,
     /// One for all ordinary tables of a database, so that they agree.
     snapshots: Vec<(DatabaseId, TableSnapshot)>,
@@ -49,6 +71,19 @@ struct Attempt {
     /// The newest version of the catalog that a transaction in the scans names.
     catalog_wanted: u64,
     pause: Option<Pause>,
+}
+
+/// A scan that a statement opens while it runs, as a subquery does for each outer row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExpectedScan {
+    /// The table's database.
+    pub database: DatabaseId,
+    /// The table.
+    pub table: TableId,
+    /// Includes all times that it may read.
+    pub times: TimeRange,
+    /// Which replicas it reads.
+    pub from: ReadFrom,
 }
 
 /// Ends a pause on all nodes when dropped.
@@ -63,7 +98,11 @@ impl Cluster {
     /// Begins the view of a statement, before it looks up its tables.
     pub fn read_view(&self) -> ReadView {
         let attempt = Mutex::new(Some(Attempt::begin(self, 1, None)));
-        ReadView { cluster: Weak::clone(&self.this), attempt }
+        ReadView {
+            cluster: Weak::clone(&self.this),
+            attempt,
+            shared: Mutex::new(Shared::begin(self)),
+        }
     }
 
     async fn tell_coordinators(&self, request: &Request) {
@@ -81,11 +120,20 @@ impl Cluster {
 
 impl ReadView {
     /// Returns whether the scans opened so far see the same transactions. If not, all must be opened again.
-    /// Scans that are opened after a confirmation are checked table by table.
+    /// A later scan is part of the view if it was expected, or its table was read in the same
+    /// replica sets before. Otherwise it is checked by itself.
     ///
     /// # Errors
     /// Too many attempts.
     pub fn confirm(&self) -> BoxFuture<'_, Result<bool>> {
+        let expected =
+            self.attempt.lock().as_mut().map(|attempt| std::mem::take(&mut attempt.expected));
+        if let Some(expected) = expected.filter(|expected| !expected.is_empty()) {
+            return Box::pin(async move {
+                self.pin(expected).await?;
+                self.confirm().await
+            });
+        }
         let failed = self.attempt.lock().take().filter(Attempt::may_be_torn);
         match failed {
             None => Box::pin(std::future::ready(Ok(true))),
@@ -93,8 +141,30 @@ impl ReadView {
         }
     }
 
+    /// Makes a later scan part of the view: its replica sets are pinned before the confirmation.
+    pub fn expect(&self, scan: ExpectedScan) {
+        if let Some(attempt) = &mut *self.attempt.lock()
+            && !attempt.expected.contains(&scan)
+        {
+            attempt.expected.push(scan);
+        }
+    }
+
+    async fn pin(&self, expected: Vec<ExpectedScan>) -> Result<()> {
+        let Some(cluster) = self.cluster.upgrade() else { return Ok(()) };
+        for ExpectedScan { database, table, times, from } in expected {
+            let options = ReadOptions { from, held: &[], view: Some(self) };
+            cluster.scan_with(database, &without_series(table, times), options).await?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn is_confirmed(&self) -> bool {
         self.attempt.lock().is_none()
+    }
+
+    pub(crate) fn shared(&self) -> Arc<Shared> {
+        Arc::clone(&self.shared.lock())
     }
 
     pub(crate) fn note_table(&self, table: TableId) {
@@ -167,6 +237,7 @@ impl ReadView {
         }
         let mut next = Attempt::begin(&cluster, number + 1, pause);
         next.catalog_version = next.catalog_version.max(known);
+        *self.shared.lock() = Shared::begin(&cluster);
         *self.attempt.lock() = Some(next);
         Ok(())
     }
@@ -179,6 +250,7 @@ impl Attempt {
             began: Instant::now(),
             catalog_version: cluster.meta.catalog().version(),
             tables: Vec::new(),
+            expected: Vec::new(),
             scans: 0,
             snapshots: Vec::new(),
             saw_new_one_phase: false,

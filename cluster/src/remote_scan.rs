@@ -88,6 +88,15 @@ impl RemoteScan {
         self.pinned.node
     }
 
+    pub(crate) fn peers(&self) -> &Peers {
+        &self.pinned.peers
+    }
+
+    /// Returns whether that node can open further scans at the moment of this one.
+    pub(crate) fn keeps_snapshot(&self) -> bool {
+        self.pinned.info.keeps_snapshot
+    }
+
     /// Returns what that node knows the scan by. It is pinned as long as this is kept.
     pub(crate) fn pinned(&self) -> PinnedScan {
         PinnedScan {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use meta::{AlterTable, Catalog, Command};
 use model::{ErrorKind, TableId, TableSchema, TimeRange};
+use tskv::{CommitStep, commit_step, rows_written};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -71,6 +72,25 @@ impl Cluster {
 
     pub(crate) fn note_catalog_version(&self, version: u64) {
         self.committed_catalog.fetch_max(version, Ordering::AcqRel);
+    }
+
+    /// Refuses rows of a table that was dropped after their writer's catalog, of version `checked`.
+    pub(crate) fn refuse_dropped_tables(&self, command: &[u8], checked: Option<u64>) -> Result<()> {
+        let catalog = self.meta.catalog();
+        // A prepared transaction may create its tables.
+        if checked.is_none_or(|checked| checked >= catalog.version())
+            || commit_step(command) == Some(CommitStep::Prepare)
+        {
+            return Ok(());
+        }
+        let rows = rows_written(command).map_err(Error::internal)?;
+        match rows.iter().find(|rows| catalog.table_was_dropped(rows.table)) {
+            None => Ok(()),
+            Some(rows) => Err(Error::Remote {
+                kind: ErrorKind::Conflict,
+                message: format!("table {} was dropped meanwhile: send the rows again", rows.table),
+            }),
+        }
     }
 
     /// Fails a write that is applied if one of its replaceable tables is gone: the copy may lack its rows.

@@ -1,4 +1,4 @@
-//! What a node does for the rows of others: takes their commands, holds locks, pins and reads scans.
+//! What a node does for the rows of others: takes their commands, pins and reads scans.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,18 +13,20 @@ use meta::{Bucket, ReplicaSet};
 use model::wire::Reader;
 use model::{BucketId, ErrorKind, TransactionId, VnodeId};
 use parking_lot::Mutex;
-use replication::transport::{Answer, Answers, CallError, Service};
+use replication::transport::{Answer, Answers, CallError, Service, transfer_time};
 use replication::{Bounds, HoldsGroup, Members, told};
-use tokio::sync::{OwnedRwLockWriteGuard, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tskv::{CommitStep, Outcome, RowCommit, ScanColumn, ScanRequest, VnodeScan, commit_step};
 
 use crate::Cluster;
 use crate::backup::pins::HeldPins;
+use crate::change::host::{HeldLock, HeldLocks, exclude_writers};
 use crate::end::last_time;
 use crate::error::{Error, Result};
 use crate::peers::{self, LockId, PinnedScan, Request, Response, ScanInfo, WireScan, failed};
+use crate::read::moments::scan_snapshot;
 use crate::read::states::StateReport;
 use crate::read::{Scan, SetScan, UNCONFIRMED};
 use crate::stricter::OUTDATED;
@@ -36,43 +38,25 @@ use crate::wire_batch;
 pub(crate) const LOCK_PATIENCE: Duration = Duration::from_secs(10);
 /// How long a `prepare` waits for a lock. Not long: the holder may be waiting for it in another replica set.
 const PREPARE_PATIENCE: Duration = Duration::from_millis(20);
-/// The lease of a lock whose request names none.
-const LOCK_LEASE: Duration = Duration::from_secs(30);
 /// A scan nobody reads is let go of after so long.
 const SCAN_LEASE: Duration = Duration::from_secs(120);
 /// The most scans pinned for others.
 const SCANS_MAX: usize = 10_000;
-/// The most locks held by others.
-const LOCKS_MAX: usize = 10_000;
-/// How long a group may take to answer a proposal.
+/// How long a group may take to answer a proposal, apart from the time for its bytes.
 const PROPOSAL_PATIENCE: Duration = Duration::from_secs(10);
 /// How long a member may take to apply what others have.
 pub(crate) const APPLY_PATIENCE: Duration = Duration::from_secs(10);
 /// Batches a reader may lag behind.
 const BATCHES_AHEAD: usize = 4;
-/// So few series are found sooner than another thread begins.
-const SERIES_FEW: usize = 10_000;
-/// The same for decoding held changes.
-const HELD_BYTES_FEW: usize = 16 << 10;
 
 /// What is held for others, and for statements of this node.
 #[derive(Debug, Default)]
 pub(crate) struct Held {
     next: AtomicU64,
-    locks: Mutex<HashMap<LockId, HeldLock>>,
+    pub(crate) locks: HeldLocks,
     scans: Mutex<HashMap<u64, HeldScan>>,
     pub(crate) snapshots: HeldSnapshots,
     pub(crate) pins: HeldPins,
-}
-
-#[derive(Clone, Debug)]
-struct HeldLock {
-    hosted: Arc<HostedVnode>,
-    /// The term in which the rows were read: in another one others may have written.
-    term: u64,
-    guard: Arc<OwnedRwLockWriteGuard<()>>,
-    lease: Duration,
-    until: Instant,
 }
 
 #[derive(Debug)]
@@ -117,7 +101,7 @@ impl Held {
     /// Lets go of what nobody asked about for long.
     pub(crate) fn expire(&self) {
         let now = Instant::now();
-        self.locks.lock().retain(|_, lock| lock.until > now);
+        self.locks.expire(now);
         self.scans.lock().retain(|_, scan| scan.until > now);
         self.snapshots.expire(now);
         self.pins.expire(now);
@@ -125,76 +109,29 @@ impl Held {
 
     /// Lets go of everything.
     pub(crate) fn clear(&self) {
-        self.locks.lock().clear();
+        self.locks.clear();
         self.scans.lock().clear();
         self.snapshots.clear();
         self.pins.clear();
+    }
+
+    fn renewed_scan(&self, scan: u64) -> Result<VnodeScan> {
+        let mut scans = self.scans.lock();
+        let held = scans.get_mut(&scan).ok_or_else(|| Error::Remote {
+            kind: ErrorKind::Unavailable,
+            message: "the scan is not open any more".to_owned(),
+        })?;
+        held.until = Instant::now() + SCAN_LEASE;
+        Ok(held.scan.clone())
     }
 
     /// Returns an id for a lock, which no other lock of any node has.
     pub(crate) fn lock_id(&self, session: u64) -> LockId {
         LockId { session, number: self.number() }
     }
-
-    /// Lets go of the locks on a vnode that is to be removed.
-    pub(crate) fn unlock_vnode(&self, vnode: VnodeId) {
-        self.locks.lock().retain(|_, lock| lock.hosted.beside.vnode.id() != vnode);
-    }
-
-    pub(crate) fn unlock(&self, lock: LockId) {
-        self.locks.lock().remove(&lock);
-    }
-
-    pub(crate) fn renew(&self, lock: LockId) -> Result<()> {
-        let mut locks = self.locks.lock();
-        let held = locks.get_mut(&lock).ok_or(Error::LockLost)?;
-        held.until = Instant::now() + held.lease;
-        Ok(())
-    }
-
-    /// Renews a lock and returns it.
-    fn locked(&self, lock: LockId) -> Result<HeldLock> {
-        self.renew(lock)?;
-        self.locks.lock().get(&lock).cloned().ok_or(Error::LockLost)
-    }
 }
 
 impl Cluster {
-    /// Holds back the writers of a vnode's replica set, which it leads. A repetition finds the lock
-    /// that is held already.
-    pub(crate) async fn lock_here(
-        &self,
-        hosted: Arc<HostedVnode>,
-        lock: LockId,
-        lease: Option<Duration>,
-    ) -> Result<Response> {
-        if self.held.renew(lock).is_ok() {
-            return Ok(Response::Done);
-        }
-        let (guard, term) = match exclude_writers(&hosted).await {
-            Err(Error::Locked { .. }) if lease.is_some() => return Ok(Response::Busy),
-            excluded => excluded?,
-        };
-        let lease = lease.unwrap_or(LOCK_LEASE);
-        let until = Instant::now() + lease;
-        let mut locks = self.held.locks.lock();
-        if locks.len() >= LOCKS_MAX {
-            return Err(Error::Remote {
-                kind: ErrorKind::LimitReached,
-                message: format!("{LOCKS_MAX} replica sets are locked"),
-            });
-        }
-        locks.insert(lock, HeldLock { hosted, term, guard: Arc::new(guard), lease, until });
-        Ok(Response::Done)
-    }
-
-    /// Confirms that nobody else has written to a replica set since it was locked.
-    pub(crate) async fn check_lock_here(&self, lock: LockId) -> Result<()> {
-        let HeldLock { hosted, term, .. } = self.held.locked(lock)?;
-        let leads = hosted.group.read_barrier().await.is_ok();
-        if leads && hosted.group.status().term == term { Ok(()) } else { Err(Error::LockLost) }
-    }
-
     /// Proposes a command to a replica set that a vnode here leads. Returns the outcome's code and the index
     /// of its entry; where it is enough that the command is durable here, before anybody knows what becomes
     /// of it.
@@ -224,7 +161,7 @@ impl Cluster {
         // On the heap: few tenants have this limit, and its state would make every write's future large.
         let series = Box::pin(self.reserve_series(hosted, &command)).await?;
         if let Some(lock) = lock {
-            let HeldLock { hosted: locked, term, guard, .. } = self.held.locked(lock)?;
+            let HeldLock { hosted: locked, term, guard, .. } = self.held.locks.renewed(lock)?;
             if locked.beside.vnode.id() != hosted.beside.vnode.id() {
                 return Err(Error::LockLost);
             }
@@ -253,6 +190,7 @@ impl Cluster {
         if self.is_outdated(hosted, checked) {
             return Ok((OUTDATED, 0));
         }
+        self.refuse_dropped_tables(&command, checked)?;
         let bounds = Bounds { guard: Some(Box::new((shared, series))), ..Bounds::default() };
         let proposed =
             self.propose_bounded(hosted, (bucket, only_durable), bounds, command.clone()).await?;
@@ -314,13 +252,14 @@ impl Cluster {
         let is_ending =
             || self.meta.catalog().bucket(bucket).is_some_and(|bucket| bucket.ending.is_some());
         let may_be_busy = || !hosted.beside.vnode.prepared(Duration::ZERO).is_empty();
+        let patience = PROPOSAL_PATIENCE + transfer_time(command.len());
         let proposed = if only_durable && !is_ending() && !may_be_busy() {
             let (told_durable, durable) = oneshot::channel();
             bounds.durable = Some(told_durable);
             let Apart { mut proposed, task } = self.propose_apart(hosted, bounds, command);
             let broken_off = BrokenOff(Some(task));
             let proposed = tokio::select! {
-                proposed = tokio::time::timeout(PROPOSAL_PATIENCE, &mut proposed) => proposed,
+                proposed = tokio::time::timeout(patience, &mut proposed) => proposed,
                 () = told(Some(durable)) => {
                     self.flush_if_full(hosted);
                     self.note_catalog_version(hosted.beside.vnode.catalog_version());
@@ -336,10 +275,10 @@ impl Cluster {
             proposed.map(|proposed| proposed.unwrap_or_else(gone))
         } else {
             let proposed = hosted.group.propose_within(command, bounds);
-            tokio::time::timeout(PROPOSAL_PATIENCE, proposed).await
+            tokio::time::timeout(patience, proposed).await
         };
         let late = |_| {
-            let seconds = PROPOSAL_PATIENCE.as_secs();
+            let seconds = patience.as_secs();
             let message = format!("bucket {bucket}: no quorum answered within {seconds} s");
             replication::Error::NotReady(message)
         };
@@ -384,8 +323,7 @@ impl Cluster {
         hosted.group.read_barrier().await?;
         let vnode = &hosted.beside.vnode;
         wait_for_commits(hosted, request).await?;
-        let held_bytes: usize = request.held.iter().map(Bytes::len).sum();
-        if vnode.series() <= SERIES_FEW && held_bytes <= HELD_BYTES_FEW {
+        if request.opens_quickly(vnode.series()) {
             return Ok(vnode.scan_with(request.request.clone(), request.held)?);
         }
         Self::pin(hosted, request).await
@@ -427,17 +365,34 @@ impl Cluster {
         stale_ms: Option<u64>,
         scan: WireScan,
         payload: &Bytes,
-    ) -> Result<VnodeScan> {
-        let (request, held) = request_of(scan, payload)?;
-        let request = SetScan { request: &request, held: &held };
-        let Some(ms) = stale_ms else {
+    ) -> Result<Response> {
+        let (asked, held) = request_of(scan, payload)?;
+        let request = SetScan { request: &asked, held: &held };
+        let scan = if let Some(ms) = stale_ms {
+            let (bucket, set) = self.set_here(vnode)?;
+            self.open_scan_follower((&bucket, &set), Duration::from_millis(ms), request).await?
+        } else {
             let hosted = self.vnode_by_id(vnode).await?;
             hosted.group.read_barrier().await?;
             wait_for_commits(&hosted, request).await?;
-            return Self::pin(&hosted, request).await;
+            Self::pin(&hosted, request).await?
         };
-        let (bucket, set) = self.set_here(vnode)?;
-        self.open_scan_follower((&bucket, &set), Duration::from_millis(ms), request).await
+        self.hold_scan(scan, &asked.columns).map(Response::Scan)
+    }
+
+    async fn open_scan_at(
+        &self,
+        earlier: u64,
+        scan: WireScan,
+        payload: &Bytes,
+    ) -> Result<Response> {
+        let (request, held) = request_of(scan, payload)?;
+        let (earlier, scan) =
+            (self.held.renewed_scan(earlier)?, SetScan { request: &request, held: &held });
+        match scan_snapshot(earlier.snapshot(), scan).await? {
+            Some(scan) => Ok(Response::Scan(self.hold_scan(scan, &request.columns)?)),
+            None => Ok(Response::Busy),
+        }
     }
 
     /// Returns the index that holds all that a replica set has acknowledged.
@@ -469,6 +424,7 @@ impl Cluster {
             exact: scan.exact(),
             commits: scan.seen_commits(),
             states: Some(StateReport::of(&scan, columns)),
+            keeps_snapshot: true,
         };
         let mut scans = self.held.scans.lock();
         if scans.len() >= SCANS_MAX {
@@ -536,8 +492,9 @@ impl Cluster {
                 let (outcome, index) = self.propose_here(&hosted, how, payload).await?;
                 self.proposed(outcome, index)
             }
-            Request::Lock { vnode, lock, lease } => {
-                self.lock_here(self.vnode_by_id(vnode).await?, lock, lease).await?
+            Request::Lock { vnode, lock, lease, renews_while_waiting } => {
+                self.lock_here(self.vnode_by_id(vnode).await?, lock, lease, renews_while_waiting)
+                    .await?
             }
             Request::CheckLock { lock } => done(self.check_lock_here(lock).await)?,
             Request::Committing { transaction } => self.commit_state(transaction),
@@ -559,15 +516,16 @@ impl Cluster {
             Request::Lead { vnode } => {
                 done(read_index(&*self.vnode_by_id(vnode).await?).await.map(drop))?
             }
-            Request::Renew { lock } => done(self.held.renew(lock))?,
+            Request::Renew { lock } => done(self.held.locks.renew(lock))?,
             Request::Unlock { lock } => {
-                self.held.unlock(lock);
+                self.held.locks.unlock(lock);
                 Response::Done
             }
             Request::OpenScan { vnode, scan, stale_ms } => {
-                let columns = scan.columns.clone();
-                let scan = self.open_scan_for_others(vnode, stale_ms, scan, &payload).await?;
-                Response::Scan(self.hold_scan(scan, &columns)?)
+                self.open_scan_for_others(vnode, stale_ms, scan, &payload).await?
+            }
+            Request::OpenScanAt { earlier, scan } => {
+                self.open_scan_at(earlier, scan, &payload).await?
             }
             Request::CloseScan { scan } => {
                 self.held.scans.lock().remove(&scan);
@@ -603,15 +561,7 @@ impl Cluster {
     }
 
     fn held_scan(&self, pinned: &PinnedScan) -> Result<VnodeScan> {
-        let scan = {
-            let mut scans = self.held.scans.lock();
-            let held = scans.get_mut(&pinned.scan).ok_or_else(|| Error::Remote {
-                kind: ErrorKind::Unavailable,
-                message: "the scan is not open any more".to_owned(),
-            })?;
-            held.until = Instant::now() + SCAN_LEASE;
-            held.scan.clone()
-        };
+        let scan = self.held.renewed_scan(pinned.scan)?;
         let scan = scan.split(pinned.parts).into_iter().nth(pinned.part);
         let scan = scan.ok_or_else(|| Error::internal("a part of a scan that has fewer"))?;
         Ok(match &pinned.states {
@@ -647,21 +597,6 @@ impl Cluster {
 async fn read_index(hosted: &HostedVnode) -> Result<u64> {
     hosted.group.read_barrier().await?;
     Ok(hosted.group.status().applied.unwrap_or(0))
-}
-
-/// Takes the change lock of a vnode that leads, and waits until nothing is prepared there. Also returns the term.
-async fn exclude_writers(hosted: &HostedVnode) -> Result<(OwnedRwLockWriteGuard<()>, u64)> {
-    let excluded = async {
-        let guard = Arc::clone(&hosted.beside.changes).write_owned().await;
-        // Before the barrier: a term that begins later is another one.
-        let term = hosted.group.status().term;
-        hosted.group.read_barrier().await?;
-        let vnode = &hosted.beside.vnode;
-        vnode.wait_for_resolved(&vnode.prepared(Duration::ZERO)).await;
-        Ok((guard, term))
-    };
-    let excluded = tokio::time::timeout(LOCK_PATIENCE, excluded).await;
-    excluded.map_err(|_| Error::Locked { seconds: LOCK_PATIENCE.as_secs() })?
 }
 
 /// Waits for the transactions that may have committed before a scan arrived.

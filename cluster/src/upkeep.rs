@@ -297,7 +297,7 @@ impl Cluster {
     }
 
     async fn remove_vnode(&self, vnode: VnodeId, folder: PathBuf) -> Result<()> {
-        self.held.unlock_vnode(vnode);
+        self.held.locks.unlock_vnode(vnode);
         while !self.vnodes.close(vnode).await {
             // A statement or compaction that began before the drop still holds it.
             tokio::time::sleep(CLOSE_PAUSE).await;

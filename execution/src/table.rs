@@ -10,7 +10,8 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use cluster::{
-    Cluster, ReadFrom, ScanColumn, ScanPart, ScanRequest, Scans, SeriesFilter, TagTest, ValueTest,
+    Cluster, ExpectedScan, ReadFrom, ScanColumn, ScanPart, ScanRequest, Scans, SeriesFilter,
+    TagTest, ValueTest,
 };
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
@@ -227,6 +228,18 @@ impl TskvTable {
     pub(crate) fn for_outer(&self, outer: OuterValues) -> Self {
         let (table, cluster) = (self.table.clone(), Arc::clone(&self.cluster));
         Self { table, cluster, bound: BoundValues::default(), outer: Some(outer) }
+    }
+
+    /// Tells the statement's view that an inner query will read the table with these filters.
+    pub(crate) fn expect_scan(&self, filters: &[Expr], session: &SessionConfig) {
+        let ReadOptions { context: Some(context), from, .. } = ReadOptions::of(session) else {
+            return;
+        };
+        let fixed = filters.iter().filter(|filter| !reads_parameters(filter));
+        let ranges = fixed.filter_map(|filter| self.table.push(filter)?.times);
+        let times = ranges.fold(TimeRange::ALL, |times, range| times.intersect(&range));
+        let (database, table) = (self.table.database.id, self.table.table.id);
+        context.view.expect(ExpectedScan { database, table, times, from });
     }
 
     /// Returns the table as an aggregation by windows of time reads it.

@@ -2,6 +2,7 @@
 //! their scans. It is not replicated state: apply records the time and decides nothing by it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::{TableId, TimeRange};
@@ -36,11 +37,17 @@ pub(crate) struct LastCommits {
     changed: u64,
 }
 
-#[derive(Debug)]
-pub(crate) struct CommitTimes {
+/// The last transactions of all tables at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct TableCommits {
     /// Stands for the transactions in the files that were loaded.
     loaded: LastCommits,
-    tables: BTreeMap<TableId, LastCommits>,
+    tables: Arc<BTreeMap<TableId, LastCommits>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct CommitTimes {
+    pub(crate) last: TableCommits,
     changed: BTreeMap<TableId, ChangedTimes>,
 }
 
@@ -49,17 +56,9 @@ impl CommitTimes {
     pub(crate) fn new(whole: &VersionEdit) -> Self {
         let VersionEdit { catalog_version, applied, .. } = *whole;
         let two_phase = (catalog_version > 0).then(Instant::now);
-        Self {
-            loaded: LastCommits {
-                one_phase: None,
-                two_phase,
-                catalog_version,
-                applied,
-                changed: applied,
-            },
-            tables: BTreeMap::new(),
-            changed: BTreeMap::new(),
-        }
+        let loaded =
+            LastCommits { one_phase: None, two_phase, catalog_version, applied, changed: applied };
+        Self { last: TableCommits { loaded, tables: Arc::default() }, changed: BTreeMap::new() }
     }
 
     pub(crate) fn note(&mut self, change: &Change, step: CommitStep, catalog_version: u64) {
@@ -69,7 +68,8 @@ impl CommitTimes {
             _ => change.batches().iter().map(|points| points.table).collect(),
         };
         for table in tables {
-            let last = self.tables.entry(table).or_insert(self.loaded);
+            let last =
+                Arc::make_mut(&mut self.last.tables).entry(table).or_insert(self.last.loaded);
             let time =
                 if step == CommitStep::Whole { &mut last.one_phase } else { &mut last.two_phase };
             *time = Some(Instant::now());
@@ -85,7 +85,12 @@ impl CommitTimes {
 
     pub(crate) fn of(&self, table: TableId, times: TimeRange, applied: u64) -> LastCommits {
         let changed = self.changed.get(&table).map_or(0, |changed| changed.last_within(times));
-        let changed = changed.max(self.loaded.changed);
+        self.last.of(table, applied, changed.max(self.last.loaded.changed))
+    }
+}
+
+impl TableCommits {
+    pub(crate) fn of(&self, table: TableId, applied: u64, changed: u64) -> LastCommits {
         LastCommits { applied, changed, ..self.tables.get(&table).copied().unwrap_or(self.loaded) }
     }
 }

@@ -32,6 +32,7 @@
 //! | `reader`     | merged rows out of files and memory, or their window states               |
 //! | `decoded`    | what was read of files and decoded, kept in memory                        |
 //! | `ordered`    | series in the order of their tags                                         |
+//! | `snapshot`   | all tables at one moment, shared by the scans of a statement              |
 //! | `scan`       | Arrow batches of them                                                     |
 //!
 //! Write path: `wal` → (Raft) → `vnode::apply` → `runs` → `memcache` → `flush` → `tsm`, `summary`.
@@ -64,6 +65,7 @@ mod scan;
 mod schemas;
 pub mod sealed;
 mod sessions;
+mod snapshot;
 mod summary;
 mod tombstone;
 mod tsm;
@@ -94,5 +96,6 @@ pub use runs::{Comparison, Number, ValueTest};
 pub use scan::{ScanColumn, ScanRequest, VnodeScan};
 pub use schemas::{Schemas, TableFate};
 pub use sessions::{SESSION_WINDOW, WriteId};
+pub use snapshot::Snapshot;
 pub use states::{StatePart, StateRequest};
 pub use vnode::{MemcacheGauge, Progress, Vnode, VnodeConfig, VnodeSize};

@@ -1,5 +1,5 @@
 //! Rows not yet in a file, and the deletes that came with them: per table a list of sorted runs,
-//! oldest first. Runs never change, so a reader pins them by cloning the list.
+//! oldest first. Runs never change, so a reader pins them by sharing the lists.
 //!
 //! Invariant: runs are merged only with neighbours between which no delete of the table arrived.
 
@@ -44,16 +44,19 @@ impl MemoryRun {
 }
 
 /// The rows and deletes of one table, each with the order of its arrival.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TableRows {
     pub(crate) runs: Vec<MemoryRun>,
     pub(crate) tombstones: Vec<(u64, Arc<Tombstone>)>,
 }
 
+/// The rows of all tables. A writer copies what a snapshot still shares.
+pub(crate) type Tables = Arc<BTreeMap<TableId, Arc<TableRows>>>;
+
 /// The memcache of a vnode.
 #[derive(Debug, Default)]
 pub(crate) struct Memcache {
-    tables: BTreeMap<TableId, TableRows>,
+    pub(crate) tables: Tables,
     /// Writes to ordinary tables; `hold` counts their bytes.
     pub(crate) rows: Memtable,
     bytes: usize,
@@ -66,7 +69,7 @@ impl Memcache {
             return;
         }
         let bytes = run.bytes();
-        let rows = self.tables.entry(table).or_default();
+        let rows = self.table_mut(table);
         rows.runs.push(MemoryRun::new(order, run));
         while let Some(count) = rows.mergeable() {
             let newest: Vec<_> = rows.runs.drain(rows.runs.len() - count..).collect();
@@ -79,7 +82,7 @@ impl Memcache {
     /// Adds a delete of what arrived before it.
     pub(crate) fn delete(&mut self, order: u64, tombstone: Arc<Tombstone>) {
         let bytes = tombstone.bytes();
-        let rows = self.tables.entry(tombstone.table).or_default();
+        let rows = self.table_mut(tombstone.table);
         rows.tombstones.push((order, tombstone));
         self.bytes += bytes;
     }
@@ -92,7 +95,8 @@ impl Memcache {
         mut rows_max: usize,
         left_of: impl Fn(&Run) -> Option<Run>,
     ) {
-        let Some(rows) = self.tables.get_mut(&table) else { return };
+        let Some(rows) = Arc::make_mut(&mut self.tables).get_mut(&table) else { return };
+        let rows = Arc::make_mut(rows);
         for at in (0..rows.runs.len()).rev() {
             let one = &mut rows.runs[at];
             let Some(left) = rows_max.checked_sub(one.run.rows()) else { break };
@@ -112,12 +116,16 @@ impl Memcache {
 
     /// Returns what is held of a table.
     pub(crate) fn table(&self, table: TableId) -> Option<&TableRows> {
-        self.tables.get(&table)
+        self.tables.get(&table).map(Arc::as_ref)
+    }
+
+    fn table_mut(&mut self, table: TableId) -> &mut TableRows {
+        Arc::make_mut(Arc::make_mut(&mut self.tables).entry(table).or_default())
     }
 
     /// Returns all tables in order of id.
     pub(crate) fn tables(&self) -> impl Iterator<Item = (TableId, &TableRows)> {
-        self.tables.iter().map(|(table, rows)| (*table, rows))
+        self.tables.iter().map(|(table, rows)| (*table, rows.as_ref()))
     }
 
     /// Returns the time of the last row.

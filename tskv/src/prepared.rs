@@ -285,6 +285,12 @@ impl Prepared {
         self.0.values().filter_map(|parts| parts.footprint.last_written).max()
     }
 
+    /// Returns the tables of the transactions that may have committed already.
+    pub(crate) fn in_doubt(&self) -> impl Iterator<Item = TableId> {
+        let whole = self.0.values().filter(|parts| parts.newest.is_last);
+        whole.flat_map(|parts| parts.footprint.tables.iter().copied())
+    }
+
     fn ids(&self, keep: impl Fn(&Parts) -> bool) -> Vec<TransactionId> {
         self.0.iter().filter(|(_, parts)| keep(parts)).map(|(id, _)| *id).collect()
     }

@@ -14,7 +14,6 @@ use serde::{Deserialize, Serialize};
 use states::StateRequest;
 
 use crate::commit_times::{LastCommits, SeenCommits};
-use crate::damage::Damage;
 use crate::decoded::DecodedCache;
 use crate::error::{Error, Result};
 use crate::index::{SeriesFilter, SeriesView};
@@ -22,6 +21,7 @@ use crate::ordered::{OrderedSeries, SeriesAsked};
 use crate::reader::known::KnownGroup;
 use crate::reader::states::{StateQuery, StateReader, rows_in_states};
 use crate::reader::{ExactCounts, RowReader, RowRequest, ScanCounts};
+use crate::snapshot::Snapshot;
 use crate::version::SuperVersion;
 
 /// Rows of a batch.
@@ -102,7 +102,7 @@ pub struct VnodeScan {
     rows_about: usize,
     /// What is left of the last run.
     open: Option<OpenRun>,
-    damage: Damage,
+    snapshot: Arc<Snapshot>,
     commits: LastCommits,
 }
 
@@ -155,10 +155,10 @@ impl VnodeScan {
         pinned: SuperVersion,
         (mut ids, index): (Vec<u32>, SeriesView),
         request: ScanRequest,
-        (decoded, damage): (&Arc<DecodedCache>, Damage),
+        snapshot: Arc<Snapshot>,
         commits: LastCommits,
     ) -> Result<Self> {
-        let rows_about = rows_about(&pinned, &request);
+        let (rows_about, decoded) = (rows_about(&pinned, &request), &snapshot.decoded);
         let keeps_keys = ids.len() <= ORDERED_SERIES_MAX || rows_about / ids.len() >= ROWS_LONG;
         // Without the first of them nobody can tell that rows come in the order of their tags.
         let first = request.order.first().map(|first| ScanColumn::Tag(*first));
@@ -193,7 +193,7 @@ impl VnodeScan {
             rows_about,
             open: None,
             request,
-            damage,
+            snapshot,
             commits,
         })
     }
@@ -201,6 +201,11 @@ impl VnodeScan {
     /// Returns how long ago the newest transactions that the scan sees were applied.
     pub fn seen_commits(&self) -> SeenCommits {
         self.commits.seen_now()
+    }
+
+    /// Returns the moment that the scan reads.
+    pub fn snapshot(&self) -> Arc<Snapshot> {
+        Arc::clone(&self.snapshot)
     }
 
     /// Has the answer come in a schema that differs in which tags are dictionaries.
@@ -356,7 +361,7 @@ impl VnodeScan {
     /// `Corrupt`, naming file and offset; what the disk says.
     pub fn next_batch(&mut self) -> Result<Option<RecordBatch>> {
         let next = if self.states.is_some() { self.read_states() } else { self.read_batch() };
-        self.damage.note(next)
+        self.snapshot.damage.note(next)
     }
 
     fn read_states(&mut self) -> Result<Option<RecordBatch>> {

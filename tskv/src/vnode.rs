@@ -27,9 +27,8 @@ use crate::damage::Damage;
 use crate::decoded::DecodedCache;
 use crate::disk::{Disk, FewOpen};
 use crate::error::{Context, Error, Result};
-use crate::held;
 use crate::image::{self, PinnedImage};
-use crate::index::{SeriesCache, SeriesIndex, SeriesView};
+use crate::index::{SeriesCache, SeriesIndex};
 use crate::memcache::Memcache;
 use crate::prepared::{Logged, Prepared};
 use crate::reader::survivors;
@@ -37,6 +36,7 @@ use crate::rows;
 use crate::scan::{ScanRequest, VnodeScan};
 use crate::schemas::Schemas;
 use crate::sessions::{Seen, Sessions};
+use crate::snapshot::Sources;
 use crate::summary::{self, Summary, VersionEdit};
 use crate::tombstone::{Deleted, Masks, Tombstone};
 use crate::tsm::{Layer, RowGroup, TsmFile};
@@ -89,7 +89,7 @@ pub struct Vnode {
     pub(crate) schemas: Schemas,
     pub(crate) partitions: usize,
     pub(crate) cache: Arc<SeriesCache>,
-    decoded: Arc<DecodedCache>,
+    pub(crate) decoded: Arc<DecodedCache>,
     pub(crate) series: Arc<SeriesIndex>,
     pub(crate) state: Mutex<State>,
     /// Held through an entry, during which `state` may be unlocked: no flush sees a part of it. Taken before `state`.
@@ -540,24 +540,6 @@ impl Vnode {
         self.scan_with(request, &[])
     }
 
-    /// Like [`Self::scan`], as if the encoded writes and deletes in `held` had just been applied.
-    ///
-    /// # Errors
-    /// Also bytes that are not such commands.
-    pub fn scan_with(&self, request: ScanRequest, held: &[Bytes]) -> Result<VnodeScan> {
-        let (mut pinned, commits) = {
-            let state = self.state.lock();
-            let applied = state.progress.as_ref().map_or(0, |progress| progress.applied);
-            (state.pin(request.table), state.commits.of(request.table, request.times, applied))
-        };
-        // After the pin: rows pinned have their series already.
-        let mut series = SeriesView::new(&self.series);
-        held::overlay(&mut pinned, &mut series, request.table, held)?;
-        let ids = self.damage.note(series.matching(request.table, &request.filter))?;
-        let damage = self.damage.clone();
-        VnodeScan::new(pinned, (ids, series), request, (&self.decoded, damage), commits)
-    }
-
     pub(crate) fn pin(&self, table: TableId) -> SuperVersion {
         self.state.lock().pin(table)
     }
@@ -576,14 +558,7 @@ impl Vnode {
 
 impl State {
     pub(crate) fn pin(&self, table: TableId) -> SuperVersion {
-        let memcaches = [self.frozen.as_deref(), Some(&self.mutable)];
-        let rows = || memcaches.iter().flatten().filter_map(|memcache| memcache.table(table));
-        SuperVersion {
-            version: Arc::clone(&self.version),
-            runs: rows().flat_map(|rows| rows.runs.clone()).collect(),
-            tombstones: rows().flat_map(|rows| rows.tombstones.clone()).collect(),
-            closed: self.closed.clone(),
-        }
+        Sources::of(self).pin(table)
     }
 
     fn arrive(&mut self, table: TableId, index: u64, times: TimeRange) -> u64 {

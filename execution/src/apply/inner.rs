@@ -16,14 +16,15 @@ use datafusion::execution::{SessionState, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
+use datafusion::prelude::SessionConfig;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use values::error::Error;
 
-use crate::apply::is_volatile;
 use crate::apply::parameters::{OuterValues, reads_parameters};
+use crate::apply::{Apply, is_volatile};
 use crate::cancellation::interruptible;
 use crate::plan_nodes::PlannedPlan;
 use crate::plan_template::{filled, scans};
@@ -74,6 +75,7 @@ impl InnerQuery {
             read_by(node, (&values, takes.as_deref()), &mut cluster)
         });
         let plan = state.optimizer().optimize(plan.data()?, &state, |_, _| {})?;
+        expect_scans(&plan, state.config())?;
         // Storage is asked with the values themselves.
         let plan = plan.transform_up_with_subqueries(|node| match node {
             LogicalPlan::TableScan(_) => Ok(Transformed::no(node)),
@@ -189,6 +191,29 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>) -> bool {
     !plan.is::<RecursiveQueryExec>()
         && !plan.downcast_ref::<TskvScanExec>().is_some_and(is_fixed)
         && plan.children().into_iter().all(can_run_again)
+}
+
+/// Makes the scans of an inner query, and of those within it, part of the statement's view.
+fn expect_scans(plan: &LogicalPlan, config: &SessionConfig) -> Result<()> {
+    plan.apply_with_subqueries(|node| {
+        match node {
+            LogicalPlan::TableScan(scan) => {
+                if let Ok(provider) = source_as_provider(&scan.source)
+                    && let Some(table) = provider.downcast_ref::<TskvTable>()
+                {
+                    table.expect_scan(&scan.filters, config);
+                }
+            }
+            LogicalPlan::Extension(extension) => {
+                if let Some(apply) = extension.node.as_any().downcast_ref::<Apply>() {
+                    expect_scans(&apply.inner, config)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })
+    .map(drop)
 }
 
 /// Makes a scan one that may be asked with parameters.

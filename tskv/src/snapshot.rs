@@ -1,0 +1,118 @@
+//! All series tables of a vnode at one moment, so that the scans of a statement agree.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use model::TableId;
+use model::windows::KeptStates;
+
+use crate::commit_times::{LastCommits, TableCommits};
+use crate::damage::Damage;
+use crate::decoded::DecodedCache;
+use crate::error::Result;
+use crate::held;
+use crate::index::{SeriesIndex, SeriesView};
+use crate::memcache::Tables;
+use crate::scan::{ScanRequest, VnodeScan};
+use crate::version::{SuperVersion, Version};
+use crate::vnode::{State, Vnode};
+
+/// Files and rows in memory. Taking it copies nothing.
+pub(crate) struct Sources {
+    version: Arc<Version>,
+    /// Oldest first.
+    memcaches: [Option<Tables>; 2],
+    closed: Option<Arc<KeptStates>>,
+}
+
+/// What a vnode held when a scan was opened.
+pub struct Snapshot {
+    sources: Sources,
+    applied: u64,
+    commits: TableCommits,
+    /// Other tables than that of the first scan, for which a committed transaction may be missing.
+    in_doubt: BTreeSet<TableId>,
+    series: Arc<SeriesIndex>,
+    pub(crate) decoded: Arc<DecodedCache>,
+    pub(crate) damage: Damage,
+}
+
+impl Sources {
+    pub(crate) fn of(state: &State) -> Self {
+        let memcaches = [state.frozen.as_deref(), Some(&state.mutable)];
+        let memcaches = memcaches.map(|memcache| memcache.map(|one| Arc::clone(&one.tables)));
+        Self { version: Arc::clone(&state.version), memcaches, closed: state.closed.clone() }
+    }
+
+    pub(crate) fn pin(&self, table: TableId) -> SuperVersion {
+        let rows = || self.memcaches.iter().flatten().filter_map(|tables| tables.get(&table));
+        SuperVersion {
+            version: Arc::clone(&self.version),
+            runs: rows().flat_map(|rows| rows.runs.clone()).collect(),
+            tombstones: rows().flat_map(|rows| rows.tombstones.clone()).collect(),
+            closed: self.closed.clone(),
+        }
+    }
+}
+
+impl Vnode {
+    /// Like [`Self::scan`], as if the encoded writes and deletes in `held` had just been applied.
+    ///
+    /// # Errors
+    /// Also bytes that are not such commands.
+    pub fn scan_with(&self, request: ScanRequest, held: &[Bytes]) -> Result<VnodeScan> {
+        let state = self.state.lock();
+        let applied = state.progress.as_ref().map_or(0, |progress| progress.applied);
+        let commits = state.commits.of(request.table, request.times, applied);
+        let snapshot = Snapshot {
+            sources: Sources::of(&state),
+            applied,
+            commits: state.commits.last.clone(),
+            in_doubt: state.prepared.in_doubt().filter(|table| *table != request.table).collect(),
+            series: Arc::clone(&self.series),
+            decoded: Arc::clone(&self.decoded),
+            damage: self.damage.clone(),
+        };
+        drop(state);
+        Arc::new(snapshot).open(request, held, commits)
+    }
+}
+
+impl std::fmt::Debug for Snapshot {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Snapshot").field("applied", &self.applied).finish_non_exhaustive()
+    }
+}
+
+impl Snapshot {
+    /// Opens a scan of any table. Returns `None` if a transaction on that table was prepared at the
+    /// time of the snapshot: other vnodes may show it already. Blocks on the disk.
+    pub fn scan(
+        self: Arc<Self>,
+        request: ScanRequest,
+        held: &[Bytes],
+    ) -> Option<Result<VnodeScan>> {
+        let commits = self.commits.of(request.table, self.applied, self.applied);
+        (!self.in_doubt.contains(&request.table)).then(|| self.open(request, held, commits))
+    }
+
+    /// Returns how many series the vnode has.
+    pub fn series(&self) -> usize {
+        self.series.len()
+    }
+
+    fn open(
+        self: Arc<Self>,
+        request: ScanRequest,
+        held: &[Bytes],
+        commits: LastCommits,
+    ) -> Result<VnodeScan> {
+        let mut pinned = self.sources.pin(request.table);
+        // After the pin: rows pinned have their series already.
+        let mut series = SeriesView::new(&self.series);
+        held::overlay(&mut pinned, &mut series, request.table, held)?;
+        let ids = self.damage.note(series.matching(request.table, &request.filter))?;
+        VnodeScan::new(pinned, (ids, series), request, self, commits)
+    }
+}
