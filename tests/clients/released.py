@@ -1,4 +1,4 @@
-"""Opens what a released version stored: `unpack ARCHIVE FOLDER`, `ask URL FOLDER`, `change URL`."""
+"""Opens what a released version stored: `unpack ARCHIVE FOLDER`; `restore`, `ask` or `change` with `URL VERSION_FOLDER`."""
 
 import json
 import pathlib
@@ -6,6 +6,7 @@ import sys
 import tarfile
 
 import psycopg
+from psycopg import errors
 
 
 def unpack(archive, folder):
@@ -13,14 +14,23 @@ def unpack(archive, folder):
         data.extractall(folder, filter="data")
 
 
+def restore(url, _folder):
+    with psycopg.connect(url, autocommit=True) as connection:
+        connection.execute("VERIFY BACKUP FROM 'archive'")
+        connection.execute("RESTORE ALL FROM 'archive'")
+
+
 def ask(url, folder):
     """Compares the answers with those of the version that stored the rows."""
     folder = pathlib.Path(folder)
     questions, answers = (json.loads((folder / f"{name}.json").read_text()) for name in ("questions", "answers"))
     with psycopg.connect(url, autocommit=True) as connection:
+        # Until then, the time since the data was stored may be a wrong clock, and rows past their TTL stay visible.
+        connection.execute("ALTER SYSTEM CONFIRM CLOCK")
         connection.execute("SET timezone = 'UTC'")
-        # As that version wrote times.
-        connection.execute("SET timestamp_precision = 9")
+        if folder.name == "6eabc9d":
+            # As that version wrote times.
+            connection.execute("SET timestamp_precision = 9")
         for name, question in questions.items():
             rows = [[str(value) for value in row] for row in connection.execute(question).fetchall()]
             assert rows == answers[name], f"{name}: {rows[:3]} instead of {answers[name][:3]}"
@@ -34,7 +44,7 @@ def ask(url, folder):
         sys.exit("ann reads what she may not")
 
 
-def change(url):
+def change(url, folder):
     """Writes, deletes and compacts, and looks whether all is as it must be then."""
     with psycopg.connect(url, autocommit=True) as connection:
 
@@ -49,8 +59,57 @@ def change(url):
         for _ in range(2):
             assert (count(), count("unit = 'u3'"), count("unit = 'new'")) == (before - deleted + 3, 0, 3)
             connection.execute("COMPACT DATABASE plant")
+        if "sensors" in json.loads((pathlib.Path(folder) / "questions.json").read_text()):
+            keeps_constraints(connection)
+            continues_sequences(connection)
+            keeps_privileges(url)
+
+
+def refused(connection, error, statement):
+    try:
+        connection.execute(statement)
+    except error:
+        return
+    sys.exit(f"not refused: {statement}")
+
+
+def keeps_constraints(connection):
+    for error, statement in [
+        (errors.UniqueViolation, "INSERT INTO app.site (id, name) VALUES (1, 'new')"),
+        (errors.UniqueViolation, "INSERT INTO app.site (name) VALUES ('site 1')"),
+        (errors.UniqueViolation, "INSERT INTO app.sensor (site, label) VALUES (1, 'LABEL 3000')"),
+        (errors.CheckViolation, "INSERT INTO app.site (name, floors) VALUES ('cellar', 0)"),
+        (errors.NotNullViolation, "INSERT INTO app.site (name, country) VALUES ('nowhere', NULL)"),
+        (errors.ForeignKeyViolation, "INSERT INTO app.sensor (site) VALUES (999)"),
+        (errors.InvalidTextRepresentation, "INSERT INTO app.sensor (site, state) VALUES (1, 'lost')"),
+        (errors.NotNullViolation, "INSERT INTO plant.orders (time, amount) VALUES ('2024-01-01', 1)"),
+    ]:
+        refused(connection, error, statement)
+    of_site = "SELECT count(*) FROM app.sensor WHERE site = 100"
+    assert connection.execute(of_site).fetchone()[0] > 0
+    connection.execute("DELETE FROM app.site WHERE id = 100")
+    assert connection.execute(of_site).fetchone()[0] == 0
+    insert = "INSERT INTO plant.keyed (time, device, port) VALUES ('2024-01-01', 'new', 1) RETURNING watts, remark"
+    assert connection.execute(insert).fetchone() == (1.5, "none")
+
+
+def continues_sequences(connection):
+    last_id, last_ticket = connection.execute("SELECT max(id), max(ticket) FROM app.sensor").fetchone()
+    (site,) = connection.execute("INSERT INTO app.site (name) VALUES ('new') RETURNING id").fetchone()
+    insert = "INSERT INTO app.sensor (site) VALUES (%s) RETURNING id, ticket, state"
+    new_id, ticket, state = connection.execute(insert, [site]).fetchone()
+    assert site > 13 and new_id > last_id and ticket > last_ticket and ticket % 5 == 0 and state == "good"
+
+
+def keeps_privileges(url):
+    with psycopg.connect(url.replace("root@", "bob:correct-horse-2@"), autocommit=True) as bob:
+        assert bob.execute("UPDATE app.sensor SET alarm = 1 WHERE id = 3000").rowcount == 1
+        refused(bob, errors.InsufficientPrivilege, "DELETE FROM app.site")
+    with psycopg.connect(url, user="eve", password="correct-horse-3", dbname="acme", autocommit=True) as eve:
+        assert eve.execute("SELECT count(*) FROM t").fetchone()[0] > 0
+        eve.execute("INSERT INTO names VALUES ('new', 'row')")
 
 
 if __name__ == "__main__":
-    {"unpack": unpack, "ask": ask, "change": change}[sys.argv[1]](*sys.argv[2:])
+    {"unpack": unpack, "restore": restore, "ask": ask, "change": change}[sys.argv[1]](*sys.argv[2:])
     print("ok")

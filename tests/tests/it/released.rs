@@ -1,31 +1,65 @@
 //! What every released version stored opens in this one, with the same answers (tests/released).
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use tempfile::TempDir;
 use tests::Server;
 
 use crate::clients::python;
 
+/// Returns the folders of the versions that have an archive of this name.
+fn versions_with(archive: &str) -> Vec<PathBuf> {
+    let all = std::fs::read_dir("released").unwrap().map(|entry| entry.unwrap().path());
+    let found: Vec<_> = all.filter(|version| version.join(archive).is_file()).collect();
+    assert!(!found.is_empty(), "no version has {archive}");
+    found
+}
+
+fn text(path: &Path) -> String {
+    path.to_str().unwrap().to_owned()
+}
+
+/// Unpacks an archive beside settings that name the folder `backup` as the store `archive`.
+fn unpack(archive: &Path) -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    python("released.py", &["unpack".to_owned(), text(archive), text(folder.path())]);
+    let settings = format!("[stores.archive]\nurl = '{}/backup'\n", text(folder.path()));
+    std::fs::write(folder.path().join("cnosdb.toml"), settings).unwrap();
+    folder
+}
+
+fn start(folder: &Path) -> Server {
+    let settings = text(&folder.join("cnosdb.toml"));
+    Server::start_with(&folder.join("data"), &[("CNOSDB_CONFIG", &settings)])
+}
+
+fn run(step: &str, server: &Server, version: &Path) {
+    python("released.py", &[step.to_owned(), server.url(), text(version)]);
+}
+
+/// Asks the questions before and after a restart, then changes the data.
+fn check(server: Server, folder: &Path, version: &Path) {
+    run("ask", &server, version);
+    assert!(server.stop());
+    let server = start(folder);
+    run("ask", &server, version);
+    run("change", &server, version);
+}
+
 #[test]
 fn what_released_versions_stored_opens_with_the_same_answers() {
-    for version in std::fs::read_dir("released").unwrap() {
-        let version = version.unwrap().path();
-        if !version.is_dir() {
-            continue;
-        }
-        let folder = tempfile::tempdir().unwrap();
-        let text = |path: &Path| path.to_str().unwrap().to_owned();
-        let archive = text(&version.join("data.tar.xz"));
-        python("released.py", &["unpack".to_owned(), archive, text(folder.path())]);
-        let data = folder.path().join("data");
-        let ask = |server: &Server| {
-            python("released.py", &["ask".to_owned(), server.url(), text(&version)]);
-        };
-        let server = Server::start(&data);
-        ask(&server);
-        assert!(server.stop());
-        let server = Server::start(&data);
-        ask(&server);
-        python("released.py", &["change".to_owned(), server.url()]);
+    for version in versions_with("data.tar.xz") {
+        let folder = unpack(&version.join("data.tar.xz"));
+        check(start(folder.path()), folder.path(), &version);
+    }
+}
+
+#[test]
+fn backups_of_released_versions_are_restored_with_the_same_answers() {
+    for version in versions_with("backup.tar.xz") {
+        let folder = unpack(&version.join("backup.tar.xz"));
+        let server = start(folder.path());
+        run("restore", &server, &version);
+        check(server, folder.path(), &version);
     }
 }
