@@ -3,7 +3,10 @@
 //! | module           | holds                                                 |
 //! |------------------|-------------------------------------------------------|
 //! | `location`       | where objects are, and who may use which place        |
-//! | `clouds`         | the stores of the clouds, by the options of a user    |
+//! | `connection`     | the options by which a cloud is reached               |
+//! | `s3`, `clouds`   | the stores of S3; of Google Cloud Storage and Azure   |
+//! | `cloud_store`    | listings without folder markers                       |
+//! | `transport`      | HTTP requests, repeated while a store is busy or away |
 //! | `filtered_store` | a store without the files others keep for themselves  |
 //! | `upload`         | bytes to an object that nobody sees until it is whole |
 //! | `error`          | what can be wrong with all of that                    |
@@ -11,13 +14,17 @@
 //! Invariant: no file is opened and no host is called but those the node's configuration names, and no
 //! credentials of the node are used but those of a named store.
 
+mod cloud_store;
 mod clouds;
+mod connection;
 mod error;
 mod filtered_store;
 mod location;
+mod s3;
+mod transport;
 mod upload;
 
 pub use error::{Cause, Error, Result};
 pub use filtered_store::FilteredStore;
-pub use location::{FilesConfig, Location, NamedStore, locate};
+pub use location::{ConnectionReader, FilesConfig, Location, NamedStore, locate};
 pub use upload::{SendError, Sent, send};

@@ -9,8 +9,9 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 
-use crate::clouds;
+use crate::connection::{Connection, Source};
 use crate::error::{Cause, Error, Result};
+use crate::{clouds, s3};
 
 /// The most files that are read by one statement.
 const FILES_MAX: usize = 10_000;
@@ -28,13 +29,17 @@ pub struct FilesConfig {
     pub stores: BTreeMap<String, NamedStore>,
 }
 
+/// Returns the options of CONNECTION as they are now, or why they cannot be read. It may block.
+pub type ConnectionReader =
+    Arc<dyn Fn() -> std::result::Result<Vec<(String, String)>, String> + Send + Sync>;
+
 /// A store that the node's settings name, with the keys that reach it.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct NamedStore {
     /// Its URL, or the absolute path of a folder.
     pub url: String,
-    /// As the options of CONNECTION.
-    pub connection: Vec<(String, String)>,
+    /// Called for each statement, because temporary keys are replaced while the node runs.
+    pub connection: ConnectionReader,
 }
 
 impl std::fmt::Debug for NamedStore {
@@ -50,15 +55,13 @@ impl NamedStore {
     /// A URL or options that make no sense; a folder that cannot be created.
     pub async fn locate(&self) -> Result<Location> {
         let (scheme, rest) = self.url.split_once("://").unwrap_or(("file", &self.url));
-        let is_endpoint = |name: &str| matches!(name, "endpoint_url" | "gcs_base_url");
-        let endpoints = self.connection.iter().filter(|(name, _)| is_endpoint(name));
-        let config = FilesConfig {
-            folder: rest.into(),
-            urls: vec![format!("{scheme}://")],
-            endpoints: endpoints.map(|(_, url)| url.clone()).collect(),
-            stores: BTreeMap::new(),
-        };
-        locate(&config, "", if scheme == "file" { "" } else { &self.url }, &self.connection).await
+        if scheme == "file" {
+            let root = PathBuf::from(rest);
+            return blocking(move || local(&root, ("", ""))).await;
+        }
+        let read = Arc::clone(&self.connection);
+        let options = blocking(move || read().map_err(|why| Error::new(Cause::Store, why))).await?;
+        in_cloud(&self.url, &Connection { options: &options, source: Source::Settings }, None)
     }
 }
 
@@ -84,16 +87,31 @@ pub async fn locate(
     url: &str,
     connection: &[(String, String)],
 ) -> Result<Location> {
-    let invalid = || Error::invalid(format!("\"{url}\" is no location of files"));
     let (scheme, rest) = url.split_once("://").unwrap_or(("file", url));
     if scheme == "file" {
         let root = config.folder.join(own_folder);
         let (url, rest) = (url.to_owned(), rest.to_owned());
-        let found = tokio::task::spawn_blocking(move || local(&root, (&url, &rest))).await;
-        return found
-            .map_err(|error| Error::new(Cause::Internal, format!("internal error: {error}")))?;
+        return blocking(move || local(&root, (&url, &rest))).await;
     }
-    clouds::check_values(connection)?;
+    let source = Source::Statement { endpoints: &config.endpoints };
+    in_cloud(url, &Connection { options: connection, source }, Some(&config.urls))
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| Error::new(Cause::Internal, format!("internal error: {error}")))?
+}
+
+/// Returns a place in a cloud, which must be below one of the `allowed` URLs if these are given.
+fn in_cloud(
+    url: &str,
+    connection: &Connection<'_>,
+    allowed: Option<&[String]>,
+) -> Result<Location> {
+    let invalid = || Error::invalid(format!("\"{url}\" is no location of files"));
+    let (scheme, rest) = url.split_once("://").ok_or_else(invalid)?;
     let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     if bucket.is_empty() || !bucket.bytes().all(is_plain) {
@@ -103,23 +121,23 @@ pub async fn locate(
     let path = Path::parse(path.trim_end_matches('/')).map_err(|_| invalid())?;
     let account = match scheme {
         // Containers are an account's, and names of accounts are known to all.
-        "az" | "azblob" => format!("{}/", clouds::account_of(connection)?),
+        "az" | "azblob" => format!("{}/", connection.account()?),
         _ => String::new(),
     };
     let named = format!("{scheme}://{account}{bucket}/{path}");
-    if !config.urls.iter().any(|allowed| is_below(&named, allowed)) {
+    if allowed.is_some_and(|urls| !urls.iter().any(|allowed| is_below(&named, allowed))) {
         return Err(Error::outside(&named, "files.urls"));
     }
     let store = match scheme {
-        "s3" => clouds::s3(bucket, connection, config)?,
-        "gs" | "gcs" => clouds::gcs(bucket, connection, config)?,
-        "az" | "azblob" => clouds::azure(bucket, connection, config)?,
+        "s3" => s3::s3(bucket, connection)?,
+        "gs" | "gcs" => clouds::gcs(bucket, connection)?,
+        "az" | "azblob" => clouds::azure(bucket, connection)?,
         _ => {
             let error = Error::unsupported(format!("files by {scheme}://"));
             return Err(error.hint("file://, s3://, gcs://, azblob://"));
         }
     };
-    Ok(Location { store, path, folder: None })
+    Ok(Location { store: Arc::new(store), path, folder: None })
 }
 
 impl Location {
@@ -161,7 +179,7 @@ pub(crate) fn is_hidden(place: &Path, file: &Path) -> bool {
 }
 
 /// Returns whether a URL is one that is allowed, or below it.
-pub(crate) fn is_below(url: &str, allowed: &str) -> bool {
+fn is_below(url: &str, allowed: &str) -> bool {
     let allowed = allowed.trim_end_matches('/');
     url.strip_prefix(allowed).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

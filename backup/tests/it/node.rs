@@ -31,7 +31,8 @@ pub(crate) struct TestNode {
 }
 
 pub(crate) async fn store_at(folder: &Path) -> Store {
-    let named = NamedStore { url: folder.display().to_string(), connection: Vec::new() };
+    let named =
+        NamedStore { url: folder.display().to_string(), connection: Arc::new(|| Ok(Vec::new())) };
     Store::new(named.locate().await.unwrap(), "test")
 }
 

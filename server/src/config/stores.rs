@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use query::NamedStore;
 use serde::Deserialize;
@@ -22,7 +23,7 @@ struct Store {
 }
 
 impl Stores {
-    /// Reads the files of keys. No error quotes them.
+    /// Checks the stores and their files of keys. No error quotes a key.
     pub(crate) fn read(&self) -> Result<BTreeMap<String, NamedStore>, String> {
         let read = |(name, store): (&String, &Store)| {
             let named = store.read(name).map_err(|why| format!("stores.{name}: {why}"))?;
@@ -45,6 +46,14 @@ impl Store {
                 "url must be an absolute path, or begin with s3://, gcs:// or azblob://".to_owned()
             );
         }
+        self.options()?;
+        let (store, name) = (self.clone(), name.to_owned());
+        let connection = move || store.options().map_err(|why| format!("stores.{name}: {why}"));
+        Ok(NamedStore { url: self.url.clone(), connection: Arc::new(connection) })
+    }
+
+    /// Returns the options of the settings, and those that the file of keys has now.
+    fn options(&self) -> Result<Vec<(String, String)>, String> {
         let mut options = self.connection.clone();
         if let Some(path) = &self.keys_file {
             let text = std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?;
@@ -55,9 +64,11 @@ impl Store {
         let option = |(name, value)| match value {
             toml::Value::String(text) => Ok((name, text)),
             toml::Value::Boolean(flag) => Ok((name, flag.to_string())),
+            toml::Value::Integer(number) if name == "retry_seconds" => {
+                Ok((name, number.to_string()))
+            }
             _ => Err(format!("{name} must be a text, true or false")),
         };
-        let connection = options.into_iter().map(option).collect::<Result<_, _>>()?;
-        Ok(NamedStore { url: self.url.clone(), connection })
+        options.into_iter().map(option).collect()
     }
 }

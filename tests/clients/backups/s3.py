@@ -126,7 +126,7 @@ def check(cluster, db, pool, place):
     check_cancel(cluster, db, pool, backup, "sending", lambda: refused(db, backup, "55P03"))
     for fault, sqlstate in [(refuse, "42501"), (on_put(507), "53100"), (on_put(200), "58030"), (cut_off, "58030")]:
         Proxy.fault = fault
-        message = refused(db, backup, sqlstate)
+        message = refused(db, backup.replace("CONNECTION = (", "CONNECTION = (retry_seconds = '1', "), sqlstate)
         Proxy.fault = None
         assert "planted" not in message and not names(), message
     Proxy.fault = cut_off_once()

@@ -25,3 +25,8 @@ fn a_backup_of_one_node_is_restored_on_three_with_its_users_and_rights() {
 fn a_backup_in_s3_is_whole_or_absent_whatever_the_store_does() {
     run("s3.py", &[]);
 }
+
+#[test]
+fn stores_of_the_clouds_get_the_requests_and_credentials_that_they_need() {
+    run("clouds.py", &[]);
+}

@@ -1,0 +1,76 @@
+//! Sends the HTTP requests of a store, and repeats them while the store is busy or away.
+//!
+//! object_store's own retries cannot tell a wrong address from an outage. They stay short, and
+//! this layer below them waits for minutes, but only for a store that has shown that it exists.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+    ReqwestConnector,
+};
+use tokio::time::{Instant, sleep};
+
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// Short enough for the lease of a store to be renewed before it counts as abandoned.
+const PAUSE_MAX: Duration = Duration::from_secs(4);
+
+/// Makes the HTTP clients of one store.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Connector {
+    /// How long a request is repeated.
+    pub(crate) retry_time: Duration,
+}
+
+#[derive(Debug)]
+struct Transport {
+    client: HttpClient,
+    retry_time: Duration,
+    has_answered: AtomicBool,
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let client = ReqwestConnector::default().connect(options)?;
+        let has_answered = AtomicBool::new(false);
+        Ok(HttpClient::new(Transport { client, retry_time: self.retry_time, has_answered }))
+    }
+}
+
+#[async_trait]
+impl HttpService for Transport {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        // The client of GCS sends an empty token with writes that are not signed.
+        if request.headers().get("authorization").is_some_and(|value| value == "Bearer ") {
+            request.headers_mut().remove("authorization");
+        }
+        let (start, mut pause) = (Instant::now(), FIRST_PAUSE);
+        loop {
+            let outcome = self.client.execute(request.clone()).await;
+            if !self.is_transient(&outcome) || start.elapsed() >= self.retry_time {
+                return outcome;
+            }
+            drop(outcome);
+            sleep(pause).await;
+            pause = PAUSE_MAX.min(2 * pause);
+        }
+    }
+}
+
+impl Transport {
+    fn is_transient(&self, outcome: &Result<HttpResponse, HttpError>) -> bool {
+        let may_pass = match outcome.as_ref().map(|response| response.status().as_u16()) {
+            Ok(429 | 503) => return true,
+            Ok(408 | 500 | 502 | 504) => true,
+            Ok(_) => {
+                self.has_answered.store(true, Ordering::Relaxed);
+                false
+            }
+            Err(error) => !matches!(error.kind(), HttpErrorKind::Decode | HttpErrorKind::Unknown),
+        };
+        may_pass && self.has_answered.load(Ordering::Relaxed)
+    }
+}
