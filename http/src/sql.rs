@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
-use query::{Error, Output, RowWriter, Session, Statement, quoting};
+use query::{Error, Fragment, Output, RowWriter, Session, Statement};
 
 use crate::call::Call;
 use crate::failure::Failure;
@@ -55,14 +55,9 @@ pub(crate) async fn run(call: Call) -> Result<Response, Failure> {
 
 /// Gives the statements that make everything, or the tenant that is named, one a line.
 pub(crate) async fn dump_ddl(call: Call) -> Result<Response, Failure> {
-    let of = call
-        .parameters
-        .tenant
-        .as_ref()
-        .map_or_else(String::new, |tenant| format!(" FOR TENANT {}", quoting::name(tenant)));
-    let statements = query::parse(&format!("SHOW DDL{of}"))?;
-    let shown = statements.first().ok_or_else(|| Failure::bad_request("nothing to be shown"))?;
-    let Output::Rows(mut rows) = query::execute(&call.session, shown, &[]).await? else {
+    let tenant = call.parameters.tenant.as_deref().map(Fragment::name).unwrap_or_default();
+    let shown = Fragment::fill("SHOW DDL{0}", &[&tenant.clause(" FOR TENANT {0}")]).statement()?;
+    let Output::Rows(mut rows) = query::execute(&call.session, &shown, &[]).await? else {
         let status = StatusCode::INTERNAL_SERVER_ERROR;
         return Err(Failure::new(status, "XX000", "SHOW DDL gives rows"));
     };
@@ -103,12 +98,10 @@ fn written(writer: RowWriter, rows: Rows) -> impl Stream<Item = Result<Bytes, Er
 /// Runs a query and gives its rows to `visit`.
 pub(crate) async fn rows(
     session: &Arc<Session>,
-    sql: &str,
+    sql: &Fragment,
     visit: &mut (dyn FnMut(&RecordBatch) -> Result<(), Failure> + Send),
 ) -> Result<(), Failure> {
-    let mut statements = query::parse(sql)?;
-    let statement = statements.pop().ok_or_else(|| Failure::bad_request("no statement"))?;
-    let output = query::execute(session, &statement, &[]).await?;
+    let output = query::execute(session, &sql.statement()?, &[]).await?;
     let (Output::Rows(mut rows) | Output::Fetched(mut rows)) = output else { return Ok(()) };
     while let Some(batch) = rows.next().await {
         visit(&batch.map_err(Error::from)?)?;
@@ -119,7 +112,7 @@ pub(crate) async fn rows(
 /// Returns the texts of the first columns of a query.
 pub(crate) async fn texts<const N: usize>(
     session: &Arc<Session>,
-    sql: &str,
+    sql: &Fragment,
 ) -> Result<Vec<[String; N]>, Failure> {
     let mut found = Vec::new();
     rows(session, sql, &mut |batch| {

@@ -102,6 +102,20 @@ fn key(name: &str) -> Result<(Cow<'static, str>, Option<Definition>)> {
     }
 }
 
+/// Returns the first name of a list. In double quotes it may have commas, and `""` for a quote.
+fn first_name(list: &str) -> String {
+    if let Some(mut rest) = list.trim_start().strip_prefix('"') {
+        let mut name = String::new();
+        while let Some((part, after)) = rest.split_once('"') {
+            name.push_str(part);
+            let Some(more) = after.strip_prefix('"') else { return name };
+            name.push('"');
+            rest = more;
+        }
+    }
+    list.split(',').next().unwrap_or_default().trim().trim_matches(['"', '\'']).to_owned()
+}
+
 impl ShownSettings for Mutex<Settings> {
     fn shown(&self) -> Vec<(String, String)> {
         let all = self.lock().all();
@@ -146,9 +160,9 @@ impl Settings {
     fn checked(&self, known: &Definition, value: &str) -> Result<Option<String>> {
         if known.name == SEARCH_PATH {
             // Only the first name counts: one database is searched, then pg_catalog.
-            let first = value.split(',').next().unwrap_or_default().trim();
-            let first = first.trim_matches(['"', '\'']);
-            return Ok((!first.is_empty() && first != "$user").then(|| first.to_owned()));
+            return Ok(
+                Some(first_name(value)).filter(|first| !first.is_empty() && first != "$user")
+            );
         }
         if known.name == DATE_STYLE && value.trim().eq_ignore_ascii_case("ISO") {
             // Drivers send this. It says nothing about day and month.

@@ -45,7 +45,7 @@ impl Matcher {
     }
 
     /// Makes the matcher `name=~"pattern"`, or says what is wrong with the pattern.
-    pub(crate) fn regex(name: &str, pattern: &str) -> Result<Self, String> {
+    pub fn regex(name: &str, pattern: &str) -> Result<Self, String> {
         let test = match alternatives(pattern) {
             Some(values) => Test::OneOf(values),
             None => Test::Matches(anchored(pattern)?),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use instance::database::usage::Counted;
 pub use promql::{
-    Answer, Labels, NAME, Options, Steps, Value, format, parse_duration, parse_selector,
+    Answer, Labels, Matcher, NAME, Options, Steps, Value, format, parse_duration, parse_selector,
 };
 use promql::{Query, ValueType};
 use session::Session;
@@ -117,7 +117,7 @@ fn beside_if_long<T>(text: &str, work: impl FnOnce() -> T) -> T {
 }
 
 fn described(what: &str, listed: &Listed) -> String {
-    let selector = |matchers: &Vec<promql::Matcher>| {
+    let selector = |matchers: &Vec<Matcher>| {
         format!(" {{{}}}", matchers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
     };
     listed.selectors.iter().map(selector).fold(what.to_owned(), |text, selector| text + &selector)

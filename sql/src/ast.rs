@@ -6,9 +6,9 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use values::error::{Error, Result};
-use values::quoting;
 
 use crate::dialect::DIALECT;
+use crate::fragment::Fragment;
 use crate::parser::fold;
 use crate::statement::Statement;
 
@@ -67,9 +67,18 @@ pub fn joined(tables: Vec<(ast::ObjectName, ast::Ident)>, by: &str) -> Vec<ast::
 /// Returns a table by another name.
 pub fn table_as(name: ast::ObjectName, alias: ast::Ident) -> ast::TableFactor {
     let alias = ast::TableAlias { explicit: true, name: alias, columns: Vec::new(), at: None };
+    table_factor(name, Some(alias))
+}
+
+/// Returns a table as an item of FROM.
+pub fn table(name: ast::ObjectName) -> ast::TableWithJoins {
+    ast::TableWithJoins { relation: table_factor(name, None), joins: Vec::new() }
+}
+
+fn table_factor(name: ast::ObjectName, alias: Option<ast::TableAlias>) -> ast::TableFactor {
     ast::TableFactor::Table {
         name,
-        alias: Some(alias),
+        alias,
         args: None,
         with_hints: Vec::new(),
         version: None,
@@ -112,9 +121,7 @@ pub fn select_all(table: &[String]) -> Option<Statement> {
 
 /// Returns the query of all rows of a table.
 pub(crate) fn all_rows(table: &[String]) -> Option<Box<ast::Query>> {
-    let quoted = table.iter().map(|part| quoting::name(part));
-    let text = format!("SELECT * FROM {}", quoted.collect::<Vec<_>>().join("."));
-    Parser::new(&DIALECT).try_with_sql(&text).ok()?.parse_query().ok()
+    Fragment::fill("SELECT * FROM {0}", &[&Fragment::dotted(table)]).query().ok()
 }
 
 /// Returns a query to be filled.

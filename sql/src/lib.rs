@@ -21,6 +21,7 @@
 //! | `ast`, `visit` | parts of syntax trees, and one walk over them for all visitors            |
 //! | `position`     | where in a text the name is that an error is about                        |
 //! | `pg_types`     | SQL types that DataFusion does not know                                   |
+//! | `fragment`     | statements put together from constant SQL and users' names and strings    |
 //! | `written`      | a query as text that is read as the same query again                      |
 //!
 //! Nothing here knows sessions or storage, and nothing waits.
@@ -30,6 +31,7 @@ pub mod column_names;
 pub mod desugar;
 pub mod dialect;
 pub mod enum_casts;
+pub mod fragment;
 mod grouped_keys;
 pub mod integer_columns;
 pub mod locking;

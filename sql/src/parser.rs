@@ -52,7 +52,12 @@ pub(crate) const RECURSION_MAX: usize = 200;
 /// # Errors
 /// 42601 with its position, 54000 and 54001 for what is too large.
 pub fn parse(text: &str) -> Result<Vec<Statement>> {
-    let tokens = tokens(text)?;
+    parse_tokens(tokens(text)?, text)
+}
+
+/// Reads all statements of some tokens. Errors point into `text`.
+pub(crate) fn parse_tokens(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<Statement>> {
+    let tokens = rewritten(tokens, text)?;
     let parser = DFParserBuilder::new(tokens).with_dialect(&DIALECT);
     let mut parser = parser.with_recursion_limit(RECURSION_MAX).build().map_err(Error::from)?;
     let mut statements = Vec::new();
@@ -91,7 +96,10 @@ fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
         return Err(Error::new("54000", "statement is longer than 1 MiB"));
     }
     let tokens = Tokenizer::new(&DIALECT, text).tokenize_with_location();
-    let tokens = tokens.map_err(|error| Error::parser(&ParserError::from(error), text))?;
+    tokens.map_err(|error| Error::parser(&ParserError::from(error), text))
+}
+
+fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan>> {
     limits::check(&tokens)?;
     let tokens = joined_texts(tokens, text)?;
     let tokens = qualified::without_only(signs_apart(tokens));
@@ -587,7 +595,13 @@ fn modes_of(modes: &[ast::TransactionMode]) -> Modes {
 }
 
 fn setting(set: ast::Set) -> Parsed<Statement> {
+    // The quotes keep a comma within one name of the list.
+    let is_path = matches!(&set, ast::Set::SingleAssignment { variable, .. }
+        if variable.to_string().eq_ignore_ascii_case("search_path"));
     let text = |expression: &ast::Expr| match expression {
+        ast::Expr::Identifier(name) if is_path && name.quote_style.is_some() => {
+            quoting::name(&name.value)
+        }
         ast::Expr::Value(value) => match &value.value {
             ast::Value::SingleQuotedString(text) => text.clone(),
             other => other.to_string(),

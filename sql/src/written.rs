@@ -1,36 +1,46 @@
 //! A query as text that is read as the same query again.
 //!
-//! The parser's own text is none: it takes two quotes in a row within a literal for one that is escaped, so that
-//! `'a''''b'` would come back as `a'b`, and a backslash before a quote for an escape.
+//! Use this instead of sqlparser's `Display` wherever the text is stored or compared: `escapes` says why.
 
-use std::ops::ControlFlow;
+mod escapes;
+
+use std::fmt::Display;
 
 use datafusion::sql::parser::Statement as DfStatement;
-use datafusion::sql::sqlparser::ast::{
-    self, Expr, UnaryOperator, Value, ValueWithSpan, VisitorMut,
-};
+use datafusion::sql::sqlparser::ast::{self, Expr, VisitMut};
 use values::error::{Error, Result};
-use values::quoting;
 
 use crate::ast::template;
 use crate::parser::parse_one;
 use crate::statement::Statement;
-use crate::visit::visit_mut;
+
+/// Returns the text of a part of a query. Different parts have different texts.
+pub fn exact_text<Node: Clone + Display + VisitMut>(node: &Node) -> String {
+    let text = node.to_string();
+    if !escapes::may_be_inexact(&text) {
+        return text;
+    }
+    let mut node = node.clone();
+    escapes::prepare(&mut node);
+    node.to_string()
+}
+
+/// Returns the [`exact_text`] of a query; `None` for other statements of DataFusion.
+pub fn query_text(query: &DfStatement) -> Option<String> {
+    let DfStatement::Statement(query) = query else { return None };
+    Some(exact_text(query.as_ref()))
+}
 
 /// Writes a query.
 ///
 /// # Errors
 /// 0A000 where what is written would be read as another query.
 pub fn written(query: &ast::Query) -> Result<String> {
-    let mut quoted = query.clone();
-    let walked = visit_mut(&mut quoted, &mut Literals);
-    debug_assert!(walked.is_continue(), "nothing stops the walk");
-    let text = quoted.to_string();
+    let text = exact_text(query);
     if read(&text).is_some_and(|read| read == *query) {
         return Ok(text);
     }
-    let error = Error::unsupported("a query that cannot be kept as text");
-    Err(error.hint("give its columns names without quotation marks"))
+    Err(Error::unsupported("a query that cannot be kept as text"))
 }
 
 /// Writes an expression.
@@ -70,31 +80,6 @@ fn read(text: &str) -> Option<ast::Query> {
     Some(*read)
 }
 
-/// Puts what is to be written into the place of a parameter's name, which is written as it stands.
-struct Literals;
-
-impl VisitorMut for Literals {
-    type Break = ();
-
-    fn pre_visit_value(&mut self, value: &mut ValueWithSpan) -> ControlFlow<()> {
-        if let Value::SingleQuotedString(text) = &value.value {
-            value.value = Value::Placeholder(quoting::text(text));
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        // Two signs without a space begin a comment.
-        if let Expr::UnaryOp { op: UnaryOperator::Minus, expr: inner } = expr {
-            let text = inner.to_string();
-            if text.starts_with('-') {
-                **inner = Expr::Value(Value::Placeholder(format!(" {text}")).with_empty_span());
-            }
-        }
-        ControlFlow::Continue(())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::{read, written};
@@ -127,8 +112,15 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_would_change_is_refused() {
-        let query = read(r#"SELECT 1 AS "a""""b""#).expect("a query");
-        assert!(written(&query).is_err());
+    fn quotes_and_backslashes_in_names_come_back() {
+        let query = "WITH @ (@) AS (SELECT @.*) \
+            SELECT @, @.@ AS @, @(@ => 1, @.*) OVER @, f() OVER (@ ORDER BY 1), 1::@, 1::@[], \
+            x COLLATE @, (x).@ FROM @.@ AS @ (@) JOIN (b LEFT JOIN c USING (@)) AS @ USING (@), \
+            unnest(x) AS @, LATERAL @(1) AS @, (SELECT 1) AS @ WINDOW @ AS (@) FOR UPDATE OF @";
+        for name in [r#""a""""b""#, r#""a""b""#, r#""a\"" --""#, r#""\""#, r#""\""""""#] {
+            let query = read(&query.replace('@', name)).expect("a query");
+            let text = written(&query).expect("it is written");
+            assert_eq!(read(&text), Some(query), "{text}");
+        }
     }
 }

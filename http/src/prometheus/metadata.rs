@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, StringArray};
 use foldhash::fast::FixedState;
-use query::{RowBatch, Session, TagSet, quoting};
+use query::{Fragment, RowBatch, Session, TagSet};
 use tokio::sync::Mutex;
 
 use crate::failure::Failure;
@@ -102,13 +102,13 @@ pub(super) async fn read(
     session: &Arc<Session>,
     metric: Option<&str>,
 ) -> Result<Vec<[String; 4]>, Failure> {
-    let wanted =
-        metric.map_or("IS NOT NULL".to_owned(), |metric| format!("= {}", quoting::text(metric)));
+    let wanted = metric
+        .map_or(Fragment::sql("IS NOT NULL"), |metric| Fragment::text(metric).clause("= {0}"));
     let fields =
-        FIELDS.map(|field| format!("coalesce(last(time, {})::text, '')", quoting::name(field)));
-    let sql = format!(
-        "SELECT metric::text, {} FROM {TABLE} WHERE metric {wanted} GROUP BY metric ORDER BY metric",
-        fields.join(", ")
+        FIELDS.map(|field| Fragment::name(field).clause("coalesce(last(time, {0})::text, '')"));
+    let sql = Fragment::fill(
+        "SELECT metric::text, {0} FROM {1} WHERE metric {2} GROUP BY metric ORDER BY metric",
+        &[&Fragment::join(", ", fields), &Fragment::name(TABLE), &wanted],
     );
     match texts(session, &sql).await {
         Err(failure) if failure.is_denied() || failure.is_missing_table() => Ok(Vec::new()),

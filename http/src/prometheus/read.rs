@@ -1,4 +1,4 @@
-//! Remote read: matchers become SQL, rows become series.
+//! Remote read: matchers become SQL, rows become series. Patterns are matched as in PromQL.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use prost::Message;
-use query::promql::{VALUE, label_of, tag_of};
-use query::{Session, quoting};
+use query::promql::{Matcher, VALUE, label_of, tag_of};
+use query::{Fragment, Session};
 
 use super::messages::{
-    Label, Matcher, QueryResult, ReadQuery, ReadRequest, ReadResponse, Sample, TimeSeries,
+    Label, QueryResult, ReadQuery, ReadRequest, ReadResponse, Sample, TimeSeries,
 };
 use super::{MS_NS, NAME, STALE, chunks, message};
 use crate::call::Call;
@@ -26,6 +26,8 @@ const READ_BYTES_MAX: usize = 1 << 20;
 const ANSWER_BYTES_MAX: usize = 512 << 20;
 const SAMPLE_BYTES: usize = 16;
 const SERIES_BYTES: usize = 64;
+/// The most values of a label that are listed in SQL. Beyond that, all series are read and tested.
+const LISTED_MAX: usize = 10_000;
 /// The types of a response.
 const SAMPLES: i32 = 0;
 const STREAMED_CHUNKS: i32 = 1;
@@ -44,8 +46,9 @@ pub(crate) async fn read(call: Call) -> Result<Response, Failure> {
     let (mut results, mut left) = (Vec::new(), ANSWER_BYTES_MAX);
     for query in &request.queries {
         let mut timeseries = Vec::new();
-        for table in tables(session, query).await? {
-            match read_table(session, &table, query, &mut left).await {
+        let matchers = matchers(query)?;
+        for table in tables(session, &matchers).await? {
+            match read_table(session, &table, query, &matchers, &mut left).await {
                 Ok(found) => timeseries.extend(found),
                 // What may not be read is not there, unless it was asked for by its name.
                 Err(failure) if failure.is_denied() && !names(query, &table) => {}
@@ -64,91 +67,148 @@ pub(crate) async fn read(call: Call) -> Result<Response, Failure> {
     Ok((headers, packed).into_response())
 }
 
-/// Returns the condition of a matcher on what stands for a label.
-fn condition(matcher: &Matcher, column: &str) -> Result<String, Failure> {
-    let value = &matcher.value;
-    let anchored = || quoting::text(&format!("^(?:{value})$"));
-    Ok(match matcher.kind {
-        0 if value.is_empty() => format!("coalesce(CAST({column} AS TEXT), '') = ''"),
-        0 => format!("{column} = {}", quoting::text(value)),
-        1 => format!("coalesce(CAST({column} AS TEXT), '') <> {}", quoting::text(value)),
-        2 => format!("coalesce(CAST({column} AS TEXT), '') ~ {}", anchored()),
-        3 => format!("coalesce(CAST({column} AS TEXT), '') !~ {}", anchored()),
-        other => return Err(Failure::bad_request(format!("matcher of kind {other}"))),
-    })
+/// Returns the matchers of a query. Their kinds are `=`, `!=`, `=~` and `!~`.
+fn matchers(query: &ReadQuery) -> Result<Vec<Matcher>, Failure> {
+    let mut matchers = Vec::new();
+    for sent in &query.matchers {
+        let mut matcher = match sent.kind {
+            0 | 1 => Matcher::equal(&sent.name, &sent.value),
+            2 | 3 => Matcher::regex(&sent.name, &sent.value)
+                .map_err(|problem| query::Error::new("2201B", problem))?,
+            other => return Err(Failure::bad_request(format!("matcher of kind {other}"))),
+        };
+        matcher.is_negated = sent.kind % 2 == 1;
+        matchers.push(matcher);
+    }
+    Ok(matchers)
 }
 
-/// Returns the metrics a query asks for.
-async fn tables(session: &Arc<Session>, query: &ReadQuery) -> Result<Vec<String>, Failure> {
-    let mut conditions = Vec::new();
-    for matcher in query.matchers.iter().filter(|matcher| matcher.name == NAME) {
-        conditions.push(condition(matcher, "table_name")?);
-    }
-    let conditions = conditions.iter().map(|one| format!(" AND {one}")).collect::<String>();
-    let sql = format!(
+/// Returns the metrics that pass the matchers on `__name__`.
+async fn tables(session: &Arc<Session>, matchers: &[Matcher]) -> Result<Vec<String>, Failure> {
+    let on_names = || matchers.iter().filter(|matcher| matcher.name == NAME);
+    let named = on_names().find_map(Matcher::equal_to).map(Fragment::text).unwrap_or_default();
+    let sql = Fragment::fill(
         "SELECT table_name FROM information_schema.columns WHERE table_schema = current_schema() \
-         AND column_name = '{VALUE}' AND column_type = 'FIELD' AND data_type = 'double precision'\
-         {conditions} ORDER BY table_name"
+         AND column_name = {0} AND column_type = 'FIELD' AND data_type = 'double precision' {1} \
+         ORDER BY table_name",
+        &[&Fragment::text(VALUE), &named.clause("AND table_name = {0}")],
     );
-    let names = texts::<1>(session, &sql).await?;
-    Ok(names.into_iter().map(|[name]| name).collect())
+    let names = texts::<1>(session, &sql).await?.into_iter().map(|[name]| name);
+    Ok(names.filter(|name| on_names().all(|matcher| matcher.matches(name))).collect())
 }
 
 /// Returns the tags of a table.
 async fn tags(session: &Arc<Session>, table: &str) -> Result<Vec<String>, Failure> {
-    let sql = format!("SHOW TAG KEYS FROM {}", quoting::name(table));
-    let keys = texts::<2>(session, &sql).await?;
+    let keys = texts::<2>(session, &Fragment::name(table).clause("SHOW TAG KEYS FROM {0}")).await?;
     Ok(keys.into_iter().map(|[_, key]| key).collect())
 }
 
 /// Returns whether a table has more fields than `value`.
 async fn has_others(session: &Arc<Session>, table: &str) -> Result<bool, Failure> {
-    let sql = format!("SHOW FIELD KEYS FROM {}", quoting::name(table));
+    let sql = Fragment::name(table).clause("SHOW FIELD KEYS FROM {0}");
     Ok(texts::<2>(session, &sql).await?.len() > 1)
+}
+
+/// Returns `FROM … WHERE …` for rows that include those of the series that pass the matchers on
+/// tags; `None` if there are none.
+async fn source(
+    session: &Arc<Session>,
+    table: &str,
+    query: &ReadQuery,
+    on_tags: &[(&str, &Matcher)],
+) -> Result<Option<Fragment>, Failure> {
+    let mut terms = vec![Fragment::name(table).clause("FROM {0} WHERE true")];
+    for (operator, ms) in [(">=", query.start_ms), ("<=", query.end_ms)] {
+        // What no instant can be bounds nothing.
+        if let Some(ns) = ms.checked_mul(MS_NS) {
+            terms.push(Fragment::fill(
+                "time {0} arrow_cast({1}, 'Timestamp(Nanosecond, Some(\"+00:00\"))')",
+                &[&Fragment::sql(operator), &Fragment::integer(ns)],
+            ));
+        }
+    }
+    let mut others = Vec::new();
+    for (tag, matcher) in on_tags {
+        let tag = Fragment::name(tag);
+        match matcher.equal_to().filter(|value| !value.is_empty()) {
+            Some(value) => terms.push(Fragment::join(" = ", [tag, Fragment::text(value)])),
+            None => others.push((tag, matcher)),
+        }
+    }
+    for (tag, matcher) in others {
+        // With max(time), only the newest row of each series is read.
+        let sql = Fragment::fill(
+            "SELECT coalesce(CAST({0} AS TEXT), '') \
+             FROM (SELECT {0}, max(time) AS time {1} GROUP BY {0}) AS series",
+            &[&tag, &Fragment::join(" AND ", terms.clone())],
+        );
+        let mut values = texts::<1>(session, &sql).await?;
+        let count = values.len();
+        values.retain(|[value]| matcher.matches(value));
+        if values.is_empty() {
+            return Ok(None);
+        }
+        if values.len() < count && values.len() <= LISTED_MAX {
+            let list = Fragment::join(", ", values.iter().map(|[value]| Fragment::text(value)));
+            terms.push(Fragment::fill("coalesce(CAST({0} AS TEXT), '') IN ({1})", &[&tag, &list]));
+        }
+    }
+    // Beside other fields a row may say nothing of the value.
+    if has_others(session, table).await? {
+        terms.push(Fragment::name(VALUE).clause("{0} IS NOT NULL"));
+    }
+    Ok(Some(Fragment::join(" AND ", terms)))
 }
 
 async fn read_table(
     session: &Arc<Session>,
     table: &str,
     query: &ReadQuery,
+    matchers: &[Matcher],
     left: &mut usize,
 ) -> Result<Vec<TimeSeries>, Failure> {
     let tags = tags(session, table).await?;
-    // Beside other fields a row may say nothing of the value.
-    let mut conditions = vec!["true".to_owned()];
-    if has_others(session, table).await? {
-        conditions.push(format!("{VALUE} IS NOT NULL"));
-    }
-    for (op, ms) in [(">=", query.start_ms), ("<=", query.end_ms)] {
-        // What no instant can be bounds nothing.
-        if let Some(ns) = ms.checked_mul(MS_NS) {
-            conditions.push(format!(
-                "time {op} arrow_cast({ns}, 'Timestamp(Nanosecond, Some(\"+00:00\"))')"
-            ));
+    let mut on_tags = Vec::new();
+    for matcher in matchers.iter().filter(|matcher| matcher.name != NAME) {
+        let name = tag_of(matcher.name.clone());
+        match tags.iter().find(|tag| **tag == name) {
+            Some(tag) => on_tags.push((tag.as_str(), matcher)),
+            // A label that no series has is empty in all of them.
+            None if matcher.matches("") => {}
+            None => return Ok(Vec::new()),
         }
     }
-    for matcher in query.matchers.iter().filter(|matcher| matcher.name != NAME) {
-        let tag = tag_of(matcher.name.clone());
-        // A label that no series has is empty in all of them.
-        let column =
-            if tags.contains(&tag) { quoting::name(&tag) } else { "NULL::text".to_owned() };
-        conditions.push(condition(matcher, &column)?);
-    }
-    let columns: Vec<String> = tags.iter().map(|tag| quoting::name(tag)).collect();
-    let list = |more: &str| {
-        columns.iter().cloned().chain([more.to_owned()]).collect::<Vec<_>>().join(", ")
+    let Some(source) = source(session, table, query, &on_tags).await? else {
+        return Ok(Vec::new());
     };
-    let sql = format!(
-        "SELECT {VALUE}, {} FROM {} WHERE {} ORDER BY {}",
-        list("time"),
-        quoting::name(table),
-        conditions.join(" AND "),
-        list("time")
+    let key = Fragment::names(tags.iter().map(String::as_str).chain(["time"]));
+    let sql = Fragment::fill(
+        "SELECT {0}, {1} {2} ORDER BY {1}",
+        &[&Fragment::name(VALUE), &key, &source],
     );
+    let passes = |labels: &[Label]| {
+        matchers.iter().all(|matcher| {
+            let label = labels.iter().find(|label| label.name == matcher.name);
+            // SQL has tested equality, by the type of the tag.
+            matcher.equal_to().is_some_and(|value| !value.is_empty())
+                || matcher.matches(label.map_or("", |label| &label.value))
+        })
+    };
+    series(session, &sql, (table, &tags), &passes, left).await
+}
+
+/// Runs a query for the value, the tags and the time, and returns the series whose labels pass.
+async fn series(
+    session: &Arc<Session>,
+    sql: &Fragment,
+    (table, tags): (&str, &[String]),
+    passes: &(dyn Fn(&[Label]) -> bool + Sync),
+    left: &mut usize,
+) -> Result<Vec<TimeSeries>, Failure> {
+    let mut is_wanted = false;
     let mut found: Vec<TimeSeries> = Vec::new();
     let mut current: Option<Vec<Option<String>>> = None;
-    rows(session, &sql, &mut |batch| {
-        take(left, batch.num_rows() * SAMPLE_BYTES)?;
+    rows(session, sql, &mut |batch| {
         let values = batch.column(0).as_primitive::<Float64Type>();
         let times = batch.column(tags.len() + 1).as_primitive::<TimestampNanosecondType>();
         // A tag may be a number or a date.
@@ -163,12 +223,18 @@ async fn read_table(
             if !same {
                 let set: Vec<Option<String>> =
                     (0..tags.len()).map(|at| value(at).map(str::to_owned)).collect();
-                let labels = labels(table, &tags, &set);
-                let bytes: usize = labels.iter().map(|one| one.name.len() + one.value.len()).sum();
-                take(left, bytes + SERIES_BYTES)?;
-                found.push(TimeSeries { labels, samples: Vec::new() });
-                current = Some(set);
+                let labels = labels(table, tags, &set);
+                (current, is_wanted) = (Some(set), passes(&labels));
+                if is_wanted {
+                    let bytes = labels.iter().map(|one| one.name.len() + one.value.len());
+                    take(left, bytes.sum::<usize>() + SERIES_BYTES)?;
+                    found.push(TimeSeries { labels, samples: Vec::new() });
+                }
             }
+            if !is_wanted {
+                continue;
+            }
+            take(left, SAMPLE_BYTES)?;
             let value =
                 if values.is_valid(row) { values.value(row) } else { f64::from_bits(STALE) };
             let sample = Sample { value, timestamp: times.value(row).div_euclid(MS_NS) };

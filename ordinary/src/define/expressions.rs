@@ -7,13 +7,13 @@ use datafusion::logical_expr::Volatility;
 use datafusion::sql::sqlparser::ast::{self, Expr, VisitorMut};
 use datafusion::sql::sqlparser::keywords::ALL_KEYWORDS;
 use model::ordinary::{ColumnType, OrdinaryColumn};
+use sql::ast::{cast_to, quoted, select_from_all};
 use sql::desugar::literal_text;
-use sql::parser::{fold, parse_one};
+use sql::parser::fold;
 use sql::statement::Statement;
 use sql::visit::{visit_expressions, visit_mut};
 use sql::written::{read_expression, written_expression};
 use values::error::{Error, Result};
-use values::quoting;
 
 use super::conversions::{is_assignable, type_of};
 use super::draft::{Draft, Table};
@@ -157,16 +157,19 @@ impl Draft<'_> {
     ) -> Result<String> {
         let text = written_expression(expression)?;
         let database = self.scope.catalog.database_by_id(table.database);
-        let database = quoting::name(database.map_or("", |database| &database.name));
-        let query = match &place {
+        let database = database.map_or("", |database| &database.name);
+        let (from, value) = match &place {
             Place::Using => return Ok(text),
             Place::Default(column) if literal_text(expression).is_some() => {
-                format!("SELECT CAST({text} AS {})", column.column_type.sql())
+                (Vec::new(), cast_to(expression.clone(), type_name(&column.column_type)?))
             }
-            Place::Default(_) => format!("SELECT {text}"),
-            _ => format!("SELECT {text} FROM {database}.{}", quoting::name(&table.name)),
+            Place::Default(_) => (Vec::new(), expression.clone()),
+            _ => {
+                let name = vec![quoted(database), quoted(&table.name)];
+                (vec![sql::ast::table(name.into())], expression.clone())
+            }
         };
-        let query = parse_one(&query)?.ok_or_else(|| Error::internal("a query was made"))?;
+        let query = select_from_all(from, None, vec![ast::SelectItem::UnnamedExpr(value)]);
         self.plan.probes.push(Probe { query, is_run, place });
         Ok(text)
     }
@@ -209,6 +212,17 @@ impl Draft<'_> {
             }
             _ => Ok(()),
         }
+    }
+}
+
+fn type_name(column_type: &ColumnType) -> Result<ast::DataType> {
+    if let ColumnType::Enum(own) = column_type {
+        return Ok(ast::DataType::Custom(vec![quoted(&own.name)].into(), Vec::new()));
+    }
+    // The other types are written with keywords and numbers alone.
+    match read_expression(&format!("CAST(NULL AS {})", column_type.sql()))? {
+        Expr::Cast { data_type, .. } => Ok(data_type),
+        _ => Err(Error::internal("a cast was expected")),
     }
 }
 
@@ -308,7 +322,7 @@ pub(super) fn renamed(text: &str, from: &str, to: &str) -> Result<String> {
     let is_plain = to.starts_with(|c: char| c.is_ascii_lowercase())
         && to.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_'))
         && !ALL_KEYWORDS.contains(&to.to_ascii_uppercase().as_str());
-    let name = if is_plain { ast::Ident::new(to) } else { sql::ast::quoted(to) };
+    let name = if is_plain { ast::Ident::new(to) } else { quoted(to) };
     let mut expression = read_expression(text)?;
     change(&mut expression, &mut |part| {
         if column_named(part).is_some_and(|column| column == from) {

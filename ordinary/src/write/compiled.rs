@@ -17,7 +17,7 @@ use datafusion::sql::sqlparser::ast;
 use expressions::rules::float_matches::with_float_matches;
 use parking_lot::Mutex;
 use sql::ast::quoted;
-use sql::parser::parse_one;
+use sql::fragment::Fragment;
 use sql::written::read_expression;
 use values::error::{Error, Result};
 
@@ -121,8 +121,12 @@ impl Context<'_> {
         if let Some(Some(expression)) = kept {
             return evaluated(&expression, &batch_of(nothing, Vec::new(), count)?);
         }
-        let query = parse_one(&format!("SELECT {text} FROM generate_series(1, {count})"))?;
-        let query = query.ok_or_else(|| Error::internal("a query was expected"))?;
+        let count = Fragment::integer(count as u64);
+        let mut query = count.clause("SELECT 1 FROM generate_series(1, {0})").query()?;
+        if let ast::SetExpr::Select(select) = query.body.as_mut() {
+            select.projection = vec![ast::SelectItem::UnnamedExpr(read_expression(text)?)];
+        }
+        let query = sql::ast::of_query(query);
         Ok(Arc::clone(self.collect(&query, &[]).await?.column(0)))
     }
 

@@ -9,12 +9,13 @@ use std::sync::Arc;
 use influxql::{Condition, DataType, Expr, Measurement, Variable};
 use instance::access::Need;
 use session::Session;
+use sql::fragment::Fragment;
 use sql::statement::definition::Definition;
 use values::error::Result;
 
 use super::measurements::{
-    Budget, LIST_VALUES_MAX, Policies, Table, condition, find, one_of, statement, time_terms,
-    variables,
+    Budget, LIST_VALUES_MAX, Policies, Table, condition, find, one_of, time_terms, variables,
+    where_clause,
 };
 use super::{Defaults, define, invalid, policies};
 use crate::statements::execute::run_refreshed;
@@ -33,10 +34,11 @@ pub(super) async fn rows(
     }
     let condition = condition(session, clause)?;
     for table in &tables {
-        let start = format!("DELETE FROM {}", table.quoted());
         for mut terms in tag_terms(session, table, &condition).await? {
             terms.extend(time_terms(condition.times));
-            Box::pin(run_refreshed(session, &statement(&start, &terms, "")?, &[])).await?;
+            let delete =
+                Fragment::fill("DELETE FROM {0} {1}", &[&table.quoted(), &where_clause(terms)]);
+            Box::pin(run_refreshed(session, &delete.statement()?, &[])).await?;
         }
     }
     Ok(())
@@ -86,7 +88,7 @@ async fn tag_terms(
     session: &Arc<Session>,
     table: &Table,
     condition: &Condition,
-) -> Result<Vec<Vec<String>>> {
+) -> Result<Vec<Vec<Fragment>>> {
     let named = variables(condition.rest.as_ref());
     let tags = named.iter().filter_map(|one| Some((one.name.as_str(), table.tag(&one.name)?)));
     let (keys, tags): (Vec<_>, Vec<_>) = tags.collect::<BTreeMap<_, _>>().into_iter().unzip();
@@ -99,7 +101,7 @@ async fn tag_terms(
     let Some(listed) = (0..tags.len()).max_by_key(distinct) else {
         return Ok(vec![Vec::new(); matching.len()]);
     };
-    let mut lists: BTreeMap<Vec<String>, Vec<&str>> = BTreeMap::new();
+    let mut lists: BTreeMap<Vec<Fragment>, Vec<&str>> = BTreeMap::new();
     for values in &matching {
         let others = (0..tags.len()).filter(|at| *at != listed);
         let others = others.map(|at| one_of(tags[at], &values[at..=at])).collect();

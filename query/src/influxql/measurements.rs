@@ -14,10 +14,9 @@ use influxql::{Condition, Expr, Measurement, Operator, TimeRange, Value, Variabl
 use instance::access::{Need, Object};
 use model::{Column, TableSchema, ValueType};
 use session::{Session, planning};
-use sql::parser::parse_one;
+use sql::fragment::Fragment;
 use sql::statement::Statement;
 use values::error::{Error, Result};
-use values::quoting;
 
 use super::select::tables::key_of;
 use super::{Defaults, invalid, policies, select};
@@ -150,31 +149,32 @@ pub(super) fn variables(clause: Option<&Expr>) -> BTreeSet<&Variable> {
 }
 
 /// Returns the conditions of SQL for a range of times.
-pub(super) fn time_terms(times: TimeRange) -> Vec<String> {
-    let bounds = [(">=", times.min, TimeRange::ALL.min), ("<=", times.max, TimeRange::ALL.max)];
+pub(super) fn time_terms(times: TimeRange) -> Vec<Fragment> {
+    let bounds = [
+        ("time >= {0}", times.min, TimeRange::ALL.min),
+        ("time <= {0}", times.max, TimeRange::ALL.max),
+    ];
     let bounds = bounds.into_iter().filter(|(_, time, open)| time != open);
-    bounds.map(|(sign, time, _)| format!("time {sign} '{}'", format_time(time, None))).collect()
+    bounds.map(|(bound, time, _)| Fragment::text(&format_time(time, None)).clause(bound)).collect()
 }
 
 /// Returns the condition of SQL that a tag has one of some values.
-pub(super) fn one_of(tag: &Column, values: &[impl AsRef<str>]) -> String {
-    let name = quoting::name(&tag.name);
+pub(super) fn one_of(tag: &Column, values: &[impl AsRef<str>]) -> Fragment {
+    let name = Fragment::name(&tag.name);
     // A tag of another type than text is never empty.
     let texts = values.iter().map(AsRef::as_ref);
     let texts = texts.filter(|value| !value.is_empty() || tag.declared.is_none());
-    let texts: Vec<_> = texts.map(quoting::text).collect();
-    let listed = (!texts.is_empty()).then(|| format!("{name} IN ({})", texts.join(", ")));
+    let texts: Vec<_> = texts.map(Fragment::text).collect();
+    let listed = (!texts.is_empty())
+        .then(|| Fragment::fill("{0} IN ({1})", &[&name, &Fragment::join(", ", texts)]));
     let has_empty = values.iter().any(|value| value.as_ref().is_empty());
-    let terms: Vec<_> =
-        listed.into_iter().chain(has_empty.then(|| format!("{name} IS NULL"))).collect();
-    format!("({})", terms.join(" OR "))
+    let terms = listed.into_iter().chain(has_empty.then(|| name.clause("{0} IS NULL")));
+    Fragment::join(" OR ", terms).clause("({0})")
 }
 
-/// Parses a statement of SQL that ends in a WHERE clause of some terms, and a rest.
-pub(super) fn statement(start: &str, terms: &[String], rest: &str) -> Result<Statement> {
-    let keyword = if terms.is_empty() { "" } else { "WHERE" };
-    let parsed = parse_one(&format!("{start} {keyword} {} {rest}", terms.join(" AND ")))?;
-    parsed.ok_or_else(|| Error::internal("a statement was written"))
+/// Returns the WHERE clause of some terms; nothing if there are none.
+pub(super) fn where_clause(terms: Vec<Fragment>) -> Fragment {
+    Fragment::join(" AND ", terms).clause("WHERE {0}")
 }
 
 impl Table {
@@ -183,8 +183,8 @@ impl Table {
     }
 
     /// Returns its name in SQL.
-    pub(super) fn quoted(&self) -> String {
-        format!("{}.{}", quoting::name(&self.database.name), quoting::name(&self.schema.name))
+    pub(super) fn quoted(&self) -> Fragment {
+        Fragment::dotted([&self.database.name, &self.schema.name])
     }
 
     /// Returns the keys of its tags as senders write them, sorted.
@@ -253,19 +253,18 @@ impl Table {
         tags: impl Iterator<Item = &'a Column>,
         condition: &Condition,
     ) -> Result<Statement> {
-        let tags: Vec<_> = tags.map(|tag| quoting::name(&tag.name)).collect();
+        let tags = Fragment::names(tags.map(|tag| &tag.name));
         let mut terms = time_terms(condition.times);
         if let Some(rest) = &condition.rest {
             self.add_index_terms(rest, &mut terms);
         }
-        let columns: String = tags.iter().map(|tag| format!(", {tag}")).collect();
-        let groups =
-            if tags.is_empty() { String::new() } else { format!("GROUP BY {}", tags.join(", ")) };
-        statement(&format!("SELECT max(time){columns} FROM {}", self.quoted()), &terms, &groups)
+        let (columns, groups) = (tags.clause(", {0}"), tags.clause("GROUP BY {0}"));
+        let parts = [&columns, &self.quoted(), &where_clause(terms), &groups];
+        Fragment::fill("SELECT max(time){0} FROM {1} {2} {3}", &parts).statement()
     }
 
     /// Adds the parts of a condition that list the values of a tag: the index answers those.
-    fn add_index_terms(&self, condition: &Expr, terms: &mut Vec<String>) {
+    fn add_index_terms(&self, condition: &Expr, terms: &mut Vec<Fragment>) {
         let (left, operator, right) = match condition {
             Expr::Paren(inner) => return self.add_index_terms(inner, terms),
             Expr::Binary(left, operator, right) => (&**left, *operator, &**right),

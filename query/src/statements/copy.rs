@@ -46,7 +46,7 @@ pub(crate) async fn copy(
     if *to {
         let encoding = options.encoding.unwrap_or_else(|| session.client_encoding());
         session.check(Need::See)?;
-        let rows = planning::answer(session, &query_of(source)?, params).await?;
+        let rows = planning::answer(session, &query_of(source), params).await?;
         let schema = rows.schema();
         let names: Vec<&str> = schema.fields().iter().map(|one| one.name().as_str()).collect();
         let quoted = options.force_quote.places(&names, "FORCE_QUOTE")?;
@@ -83,20 +83,18 @@ pub(crate) async fn copy(
     Ok(Output::CopyIn(Box::new(CopyIn(Destination::Series(Box::new(rows))))))
 }
 
-fn query_of(source: &ast::CopySource) -> Result<Statement> {
-    let text = match source {
-        ast::CopySource::Query(query) => {
-            return Ok(sql::ast::of_query(query.clone()));
-        }
-        ast::CopySource::Table { table_name, columns } if columns.is_empty() => {
-            format!("SELECT * FROM {table_name}")
-        }
-        ast::CopySource::Table { table_name, columns } => {
-            let columns: Vec<String> = columns.iter().map(ToString::to_string).collect();
-            format!("SELECT {} FROM {table_name}", columns.join(", "))
-        }
+fn query_of(source: &ast::CopySource) -> Statement {
+    let (table_name, columns) = match source {
+        ast::CopySource::Query(query) => return sql::ast::of_query(query.clone()),
+        ast::CopySource::Table { table_name, columns } => (table_name, columns),
     };
-    sql::parser::parse_one(&text)?.ok_or_else(|| Error::internal("a query was expected"))
+    let item =
+        |name: &ast::Ident| ast::SelectItem::UnnamedExpr(ast::Expr::Identifier(name.clone()));
+    let mut items: Vec<_> = columns.iter().map(item).collect();
+    if items.is_empty() {
+        items.push(ast::SelectItem::Wildcard(ast::WildcardAdditionalOptions::default()));
+    }
+    sql::ast::select_from(sql::ast::table(table_name.clone()), None, items)
 }
 
 /// What the first line is.

@@ -5,14 +5,13 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, VisitorMut};
 use model::{ColumnKind, TableSchema};
-use sql::parser::parse_one;
-use sql::statement::{SeriesShown, Show, Statement, TagKeys};
+use sql::ast::of_query;
+use sql::fragment::Fragment;
+use sql::statement::{SeriesShown, Show, TagKeys};
 use sql::visit::visit_mut;
 use values::error::{Error, Result};
-use values::quoting;
 
 use crate::statements::output::Output;
 use instance::access::Need;
@@ -20,9 +19,8 @@ use session::Session;
 use session::planning;
 
 /// Returns the expression that writes a column as line protocol has it in a series' key.
-fn escaped(column: &str) -> String {
-    let column = quoting::name(column);
-    format!("replace(replace(replace(CAST({column} AS TEXT), ',', '\\,'), '=', '\\='), ' ', '\\ ')")
+fn escaped(column: &Fragment) -> Fragment {
+    column.clause(r"replace(replace(replace(CAST({0} AS TEXT), ',', '\,'), '=', '\='), ' ', '\ ')")
 }
 
 /// Puts a condition where the table is read.
@@ -63,19 +61,15 @@ fn shown_table(
 
 /// Runs a query with the conditions put into it as they were parsed: printed they could mean
 /// something else.
-async fn rows_of(session: &Arc<Session>, sql: &str, shown: &SeriesShown) -> Result<Output> {
-    let made = || Error::internal("a query was made");
-    let Some(Statement::Query(mut query)) = parse_one(sql)? else { return Err(made()) };
-    if let DfStatement::Statement(statement) = query.as_mut() {
-        if let Some(selection) = &shown.selection {
-            let walked = visit_mut(statement.as_mut(), &mut Where { selection });
-            debug_assert!(walked.is_continue());
-        }
-        let ast::Statement::Query(outer) = statement.as_mut() else { return Err(made()) };
-        outer.order_by.clone_from(&shown.order_by);
-        outer.limit_clause.clone_from(&shown.limit);
+async fn rows_of(session: &Arc<Session>, sql: &Fragment, shown: &SeriesShown) -> Result<Output> {
+    let mut query = sql.query()?;
+    if let Some(selection) = &shown.selection {
+        let walked = visit_mut(query.as_mut(), &mut Where { selection });
+        debug_assert!(walked.is_continue());
     }
-    Ok(Output::Rows(planning::query(session, &Statement::Query(query), &[]).await?))
+    query.order_by.clone_from(&shown.order_by);
+    query.limit_clause.clone_from(&shown.limit);
+    Ok(Output::Rows(planning::query(session, &of_query(query), &[]).await?))
 }
 
 pub(crate) async fn show_series(session: &Arc<Session>, shown: &SeriesShown) -> Result<Output> {
@@ -83,22 +77,19 @@ pub(crate) async fn show_series(session: &Arc<Session>, shown: &SeriesShown) -> 
     let (database, table) = shown_table(session, shown.database.as_ref(), &shown.table)?;
     let tags: Vec<&str> = table.tags().map(|tag| tag.name.as_str()).collect();
     let part = |tag: &&str| {
-        let (column, prefix, value) =
-            (quoting::name(tag), quoting::text(&format!(",{tag}=")), escaped(tag));
-        format!(", CASE WHEN {column} IS NULL THEN '' ELSE concat({prefix}, {value}) END")
+        let (column, prefix) = (Fragment::name(tag), Fragment::text(&format!(",{tag}=")));
+        let parts = [&column, &prefix, &escaped(&column)];
+        Fragment::fill("CASE WHEN {0} IS NULL THEN '' ELSE concat({1}, {2}) END", &parts)
     };
-    let parts: String = tags.iter().map(part).collect();
-    let from = format!("{}.{}", quoting::name(&database.name), quoting::name(&table.name));
-    let columns: Vec<String> = tags.iter().map(|tag| quoting::name(tag)).collect();
-    let group = if columns.is_empty() {
-        " HAVING count(*) > 0".to_owned()
+    let key = [Fragment::text(&table.name)].into_iter().chain(tags.iter().map(part));
+    let group = if tags.is_empty() {
+        Fragment::sql("HAVING count(*) > 0")
     } else {
-        format!(" GROUP BY {}", columns.join(", "))
+        Fragment::names(&tags).clause("GROUP BY {0}")
     };
-    let sql = format!(
-        "SELECT key FROM (SELECT concat({}{parts}) AS key, max(time) FROM {from}{group}) \
-         AS series",
-        quoting::text(&table.name)
+    let sql = Fragment::fill(
+        "SELECT key FROM (SELECT concat({0}) AS key, max(time) FROM {1} {2}) AS series",
+        &[&Fragment::join(", ", key), &Fragment::dotted([&database.name, &table.name]), &group],
     );
     rows_of(session, &sql, shown).await
 }
@@ -110,23 +101,23 @@ pub(crate) async fn show_tag_values(
 ) -> Result<Output> {
     session.check(Need::See)?;
     let (database, table) = shown_table(session, shown.database.as_ref(), &shown.table)?;
-    let from = format!("{}.{}", quoting::name(&database.name), quoting::name(&table.name));
+    let from = Fragment::dotted([&database.name, &table.name]);
     let wanted = table.tags().filter(|tag| keys.names.contains(&tag.name) != keys.others);
-    let parts: Vec<String> = wanted
+    let parts: Vec<_> = wanted
         .map(|tag| {
-            let (name, column) = (quoting::text(&tag.name), quoting::name(&tag.name));
-            format!(
-                "SELECT {name} AS key, CAST({column} AS TEXT) AS value FROM (SELECT {column}, max(time) \
-                 FROM {from} GROUP BY {column}) AS t WHERE {column} IS NOT NULL"
+            Fragment::fill(
+                "SELECT {0} AS key, CAST({1} AS TEXT) AS value \
+                 FROM (SELECT {1}, max(time) FROM {2} GROUP BY {1}) AS t WHERE {1} IS NOT NULL",
+                &[&Fragment::text(&tag.name), &Fragment::name(&tag.name), &from],
             )
         })
         .collect();
     let all = if parts.is_empty() {
-        "SELECT ''::text AS key, ''::text AS value WHERE false".to_owned()
+        Fragment::sql("SELECT ''::text AS key, ''::text AS value WHERE false")
     } else {
-        parts.join(" UNION ALL ")
+        Fragment::join(" UNION ALL ", parts)
     };
-    rows_of(session, &format!("SELECT key, value FROM ({all}) AS tags"), shown).await
+    rows_of(session, &all.clause("SELECT key, value FROM ({0}) AS tags"), shown).await
 }
 
 /// Lists tags or fields of tables.

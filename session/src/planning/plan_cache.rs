@@ -189,7 +189,7 @@ impl Session {
         if params.len() > taken.parameters {
             return None;
         }
-        let text = taken.query.to_string();
+        let text = sql::written::query_text(&taken.query)?;
         let zone = self.zone();
         let kind = QueryKind {
             identity: self.identity(),

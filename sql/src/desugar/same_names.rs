@@ -8,6 +8,7 @@ use datafusion::sql::sqlparser::ast::{self, Expr, VisitorMut};
 
 use crate::desugar::function;
 use crate::visit::{visit_expressions, visit_mut};
+use crate::written::exact_text;
 
 /// How many arguments of `coalesce` give an expression a name of its own, by its text.
 type Depths = BTreeMap<String, usize>;
@@ -39,7 +40,7 @@ fn depths(select: &ast::Select) -> Depths {
     let mut named: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut note = |expr: &Expr| {
         let texts = named.entry(without_casts(expr)).or_default();
-        let text = expr.to_string();
+        let text = exact_text(expr);
         if !texts.contains(&text) {
             texts.push(text);
         }
@@ -81,7 +82,7 @@ fn without_casts(expr: &Expr) -> String {
     let mut bare = expr.clone();
     let walked = visit_mut(&mut bare, &mut Bare);
     debug_assert!(walked.is_continue());
-    bare.to_string()
+    exact_text(&bare)
 }
 
 /// Returns whether a column is cast somewhere in an expression: literals are left as functions may need them.
@@ -103,7 +104,7 @@ impl VisitorMut for Apart {
     type Break = ();
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        let Some(depth) = self.0.get(&expr.to_string()).copied() else {
+        let Some(depth) = self.0.get(&exact_text(&*expr)).copied() else {
             return ControlFlow::Continue(());
         };
         let wrapped = |inner: &Expr| function("coalesce", vec![inner.clone(); depth]);

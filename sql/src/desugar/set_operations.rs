@@ -1,13 +1,11 @@
 //! `EXCEPT ALL` and `INTERSECT ALL`: every copy of a row has a number, and rows are compared with it.
 
 use datafusion::sql::sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier};
-use datafusion::sql::sqlparser::parser::Parser;
 use values::error::{Error, Result};
-use values::quoting;
 
 use crate::ast::template;
-use crate::dialect::DIALECT;
-use crate::parser::{RECURSION_MAX, fold};
+use crate::fragment::Fragment;
+use crate::parser::fold;
 
 /// Rewrites the operations of a query.
 pub(super) fn copies(body: &mut SetExpr) -> Result<()> {
@@ -24,28 +22,26 @@ pub(super) fn copies(body: &mut SetExpr) -> Result<()> {
         let hint = "name the columns instead of *";
         return Err(Error::unsupported(format!("{op} ALL of SELECT *")).hint(hint));
     };
-    let columns = names.join(", ");
-    let numbered = |side: &mut SetExpr, alias: &str| {
-        let copy = format!("{columns}, row_number() OVER (PARTITION BY {columns}) AS __copy");
+    let columns = Fragment::names(names);
+    let copy = Fragment::fill("{0}, row_number() OVER (PARTITION BY {0}) AS __copy", &[&columns]);
+    let numbered = |side: &mut SetExpr, alias: &'static str| {
         let side = std::mem::replace(side, *template().body);
-        select_of(&copy, side, &format!("{alias}({columns})")).map(Box::new)
+        select_of(&copy, side, &Fragment::fill(alias, &[&columns])).map(Box::new)
     };
     let set = SetExpr::SetOperation {
         op,
         set_quantifier: SetQuantifier::None,
-        left: numbered(left, "__left")?,
-        right: numbered(right, "__right")?,
+        left: numbered(left, "__left({0})")?,
+        right: numbered(right, "__right({0})")?,
     };
-    *body = select_of(&columns, set, "__copies")?;
+    *body = select_of(&columns, set, &Fragment::sql("__copies"))?;
     Ok(())
 }
 
 /// Selects columns from the rows of `inner`, which is put in as it was parsed.
-fn select_of(columns: &str, inner: SetExpr, alias: &str) -> Result<SetExpr> {
-    let text = format!("SELECT {columns} FROM (SELECT 1) AS {alias}");
-    let parser = Parser::new(&DIALECT).with_recursion_limit(RECURSION_MAX);
-    let parsed = parser.try_with_sql(&text).and_then(|mut parser| parser.parse_query());
-    let mut body = *parsed.map_err(|error| Error::parser(&error, &text))?.body;
+fn select_of(columns: &Fragment, inner: SetExpr, alias: &Fragment) -> Result<SetExpr> {
+    let query = Fragment::fill("SELECT {0} FROM (SELECT 1) AS {1}", &[columns, alias]);
+    let mut body = *query.query()?.body;
     if let SetExpr::Select(select) = &mut body
         && let [from] = select.from.as_mut_slice()
         && let ast::TableFactor::Derived { subquery, .. } = &mut from.relation
@@ -56,7 +52,7 @@ fn select_of(columns: &str, inner: SetExpr, alias: &str) -> Result<SetExpr> {
     Err(Error::internal("a query was made"))
 }
 
-/// Returns the names of the columns of a query, quoted; `None` where only the planner knows them.
+/// Returns the names of the columns of a query; `None` where only the planner knows them.
 fn names(body: &SetExpr) -> Option<Vec<String>> {
     match body {
         SetExpr::SetOperation { left, .. } => names(left),
@@ -69,23 +65,19 @@ fn names(body: &SetExpr) -> Option<Vec<String>> {
             let mut names: Vec<String> = Vec::new();
             for (at, item) in select.projection.iter().enumerate() {
                 let name = match item {
-                    ast::SelectItem::ExprWithAlias { alias, .. } => quoted(alias),
-                    ast::SelectItem::UnnamedExpr(ast::Expr::Identifier(name)) => quoted(name),
+                    ast::SelectItem::ExprWithAlias { alias, .. } => fold(alias),
+                    ast::SelectItem::UnnamedExpr(ast::Expr::Identifier(name)) => fold(name),
                     ast::SelectItem::UnnamedExpr(ast::Expr::CompoundIdentifier(parts)) => {
-                        quoted(parts.last()?)
+                        fold(parts.last()?)
                     }
-                    ast::SelectItem::UnnamedExpr(_) => format!("\"?column {}?\"", at + 1),
+                    ast::SelectItem::UnnamedExpr(_) => format!("?column {}?", at + 1),
                     _ => return None,
                 };
                 let is_taken = names.contains(&name);
-                names.push(if is_taken { format!("\"?column {}?\"", at + 1) } else { name });
+                names.push(if is_taken { format!("?column {}?", at + 1) } else { name });
             }
             Some(names)
         }
         _ => None,
     }
-}
-
-fn quoted(name: &ast::Ident) -> String {
-    quoting::name(&fold(name))
 }

@@ -11,10 +11,9 @@ use futures::{StreamExt, TryStreamExt};
 use meta::{AlterTable, Command, MetaClient, NewColumn};
 use model::time::Span;
 use model::{Codec, Column, ColumnKind, TableSchema, TimeRange, ValueType};
-use sql::parser::parse_one;
+use sql::fragment::Fragment;
 use sql::statement::Statement;
 use values::error::{Error, Result};
-use values::quoting;
 
 use crate::statements::transaction;
 use instance::access::{Need, Object};
@@ -133,9 +132,8 @@ pub(super) fn checked_key_name(
 
 /// Returns how many rows were read.
 async fn copy_rows(session: &Arc<Session>, from: &TableSchema, to: &Target) -> Result<i64> {
-    let names: Vec<String> =
-        from.columns.iter().map(|column| quoting::name(&column.name)).collect();
-    let all = select(&names.join(", "), (&to.database, from), "")?;
+    let names = Fragment::names(from.columns.iter().map(|column| &column.name));
+    let all = statement("SELECT {1} FROM {0}", (&to.database, from), &names)?;
     let mut rows = coalesce_batches(planning::checked::noted(session, (&all, &[]), true).await?);
     let mut count = 0;
     while let Some(batch) = rows.next().await {
@@ -155,8 +153,9 @@ async fn copy_rows(session: &Arc<Session>, from: &TableSchema, to: &Target) -> R
 
 async fn count_rows(session: &Arc<Session>, of: &Target) -> Result<i64> {
     let _leaders = ReadingLeaders::begin(session);
-    let mut rows =
-        planning::query(session, &select("count(*)", (&of.database, &of.table), "")?, &[]).await?;
+    let table = Fragment::dotted([&of.database.name, &of.table.name]);
+    let count = Fragment::fill("SELECT count(*) FROM {0}", &[&table]).statement()?;
+    let mut rows = planning::query(session, &count, &[]).await?;
     let batch = rows.try_next().await?.ok_or_else(|| Error::internal("a count has a row"))?;
     Ok(batch.column(0).as_primitive::<Int64Type>().value(0))
 }
@@ -168,9 +167,8 @@ async fn refuse_duplicates(
     key: &[String],
 ) -> Result<()> {
     let _leaders = ReadingLeaders::begin(session);
-    let key = key.iter().map(|name| quoting::name(name)).collect::<Vec<_>>().join(", ");
-    let grouped = format!("GROUP BY {key} HAVING count(*) > 1");
-    let query = select("count(*)", (&copy.database, table), &grouped)?;
+    let grouped = Fragment::names(key).clause("GROUP BY {0} HAVING count(*) > 1");
+    let query = statement("SELECT count(*) FROM {0} {1}", (&copy.database, table), &grouped)?;
     let mut rows = planning::query(session, &query, &[]).await?;
     while let Some(batch) = rows.try_next().await? {
         if batch.num_rows() > 0 {
@@ -217,17 +215,13 @@ fn drop_unchanged(table: &TableSchema) -> Vec<Command> {
     ]
 }
 
-fn select(
-    list: &str,
+/// Returns a statement with a table in the place of `{0}` and `part` in that of `{1}`.
+fn statement(
+    template: &'static str,
     (database, table): (&meta::Database, &TableSchema),
-    rest: &str,
+    part: &Fragment,
 ) -> Result<Statement> {
-    let text = format!(
-        "SELECT {list} FROM {}.{} {rest}",
-        quoting::name(&database.name),
-        quoting::name(&table.name)
-    );
-    parse_one(&text)?.ok_or_else(|| Error::internal("a query was made"))
+    Fragment::fill(template, &[&Fragment::dotted([&database.name, &table.name]), part]).statement()
 }
 
 /// Returns the columns of a table in their order, with those of the key as tags.

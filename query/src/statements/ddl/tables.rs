@@ -12,11 +12,10 @@ use meta::{AlterTable, Command, Formats, NewColumn, View};
 use model::comments::Commented;
 use model::{Column, ColumnId, ColumnKind, DeclaredType, TableSchema, TimeRange, ValueType};
 use ordinary::define::{like_ordinary, undecided};
-use sql::parser::parse_one;
+use sql::fragment::Fragment;
 use sql::statement::definition::{AlterTableAction, ColumnDefinition, NewColumnKind, TableLike};
 use sql::statement::ordinary::NewTable;
 use values::error::{Error, Result};
-use values::quoting;
 
 use crate::statements::ddl::comments;
 use crate::statements::ddl::ordinary::has_ordinary_tables;
@@ -358,16 +357,16 @@ async fn fit_rows(
     (database, table): (&meta::Database, &TableSchema),
     changes: &[AlterTable],
 ) -> Result<()> {
-    let name = format!("{}.{}", quoting::name(&database.name), quoting::name(&table.name));
+    let name = Fragment::dotted([&database.name, &table.name]);
     for change in changes {
         let AlterTable::Add(column) = change else { continue };
         if column.default.is_none() {
             continue;
         }
-        let column = quoting::name(&column.name);
+        let parts = [&name, &Fragment::name(&column.name)];
         // Others may have written the column since it is there.
-        let update = format!("UPDATE {name} SET {column} = DEFAULT WHERE {column} IS NULL");
-        let update = parse_one(&update)?.ok_or_else(|| Error::internal("an UPDATE was made"))?;
+        let update =
+            Fragment::fill("UPDATE {0} SET {1} = DEFAULT WHERE {1} IS NULL", &parts).statement()?;
         change::backfill(session, &update).await?;
     }
     for change in changes {
@@ -377,8 +376,9 @@ async fn fit_rows(
             _ => continue,
         };
         let _leaders = ReadingLeaders::begin(session);
-        let nulls = format!("SELECT 1 FROM {name} WHERE {} IS NULL LIMIT 1", quoting::name(column));
-        let nulls = parse_one(&nulls)?.ok_or_else(|| Error::internal("a query was made"))?;
+        let parts = [&name, &Fragment::name(column)];
+        let nulls =
+            Fragment::fill("SELECT 1 FROM {0} WHERE {1} IS NULL LIMIT 1", &parts).statement()?;
         let (lock, mut rows) = if session.held().is_some() {
             (None, planning::checked::noted(session, (&nulls, &[]), true).await?)
         } else {

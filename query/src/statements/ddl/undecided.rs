@@ -11,12 +11,11 @@ use futures::future::BoxFuture;
 use meta::Command;
 use model::TableSchema;
 use ordinary::define::{alterations, undecided};
-use sql::parser::parse_one;
+use sql::fragment::Fragment;
 use sql::statement::Statement;
 use sql::statement::definition::AlterTableAction;
 use sql::statement::ordinary::TableAction;
 use values::error::{Error, Result};
-use values::quoting::{self, dotted};
 
 use super::primary_key::{outlives_rows, swap};
 use crate::statements::ddl::ordinary::apply_ddl;
@@ -94,7 +93,7 @@ pub(super) async fn decide(
     table: &TableSchema,
 ) -> Result<bool> {
     let Some(step) = undecided::decision(table) else { return Ok(false) };
-    let any = statement(&format!("SELECT 1 FROM {} LIMIT 1", dotted(name)))?;
+    let any = Fragment::dotted(name).clause("SELECT 1 FROM {0} LIMIT 1").statement()?;
     if count_checked(session, table, &any).await? > 0 {
         return Ok(false);
     }
@@ -143,12 +142,11 @@ async fn decide_with_rows(
         let (id, database, name) = (copy.id, copy.database, copy.name.clone());
         Command::CreateRelation { id, database, name, relation }
     }));
-    let columns = table.columns.iter().map(|column| quoting::name(&column.name));
-    let columns = columns.collect::<Vec<_>>().join(", ");
-    let all = format!("SELECT {columns} FROM {}", dotted(name));
-    count_checked(session, table, &statement(&all)?).await?;
-    let finer = format!("{all} WHERE time <> date_trunc('microseconds', time) LIMIT 1");
-    if count_checked(session, table, &statement(&finer)?).await? > 0 {
+    let columns = Fragment::names(table.columns.iter().map(|column| &column.name));
+    let all = Fragment::fill("SELECT {0} FROM {1}", &[&columns, &Fragment::dotted(name)]);
+    count_checked(session, table, &all.statement()?).await?;
+    let finer = all.clause("{0} WHERE time <> date_trunc('microseconds', time) LIMIT 1");
+    if count_checked(session, table, &finer.statement()?).await? > 0 {
         let what = format!("a key without \"time\" for \"{}\", which has nanoseconds,", table.name);
         return Err(Error::unsupported(what).hint("add time to the key"));
     }
@@ -157,8 +155,9 @@ async fn decide_with_rows(
         table.name
     )));
     apply_step(session, step, &[]).await?;
-    let into = dotted(&[session.split_table(name)?.0, copy.name.clone()]);
-    let insert = statement(&format!("INSERT INTO {into} ({columns}) {all}"))?;
+    let into = Fragment::dotted([&session.split_table(name)?.0, &copy.name]);
+    let insert =
+        Fragment::fill("INSERT INTO {0} ({1}) {2}", &[&into, &columns, &all]).statement()?;
     let _leaders = ReadingLeaders::begin(session);
     session::write::ordinary::change(session, &insert, &[]).await?;
     session.submit_all(swap(table, &copy)).await
@@ -202,8 +201,4 @@ pub(super) async fn alter_any_table(
         return Ok(Output::Done("ALTER TABLE"));
     }
     tables::alter_table(session, (name, if_exists), series).await
-}
-
-fn statement(text: &str) -> Result<Statement> {
-    parse_one(text)?.ok_or_else(|| Error::internal("a statement was made"))
 }
