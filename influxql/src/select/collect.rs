@@ -92,15 +92,21 @@ impl Collector {
 
     /// Takes aggregates of rows that pass the filter, by the grouped tags and the intervals of the grid.
     ///
-    /// The time of a row is any of its interval. There is a column for each fold; `First` and `Last`
-    /// are followed by one more with the time of their value.
-    pub fn push_aggregates(&mut self, batch: &impl Batch, meter: &mut Meter) -> Result<()> {
+    /// The time of a row is any of its interval. There is a column for each of the read's `folds` at
+    /// these places; `First` and `Last` are followed by one more with the time of their value.
+    pub fn push_aggregates(
+        &mut self,
+        batch: &impl Batch,
+        folds: Range<usize>,
+        meter: &mut Meter,
+    ) -> Result<()> {
         let mut start = 0;
         for end in batch.run_ends() {
             let rows = std::mem::replace(&mut start, end)..end;
             let place = self.place(batch, rows.start, self.read.grouped_tags, meter)?;
             let (mut column, mut bytes) = (0, 0);
-            for (folded, partials) in self.read.folds.iter().zip(&mut self.series[place].partials) {
+            let partials = &mut self.series[place].partials[folds.clone()];
+            for (folded, partials) in self.read.folds[folds.clone()].iter().zip(partials) {
                 let is_timed = matches!(folded.fold, Fold::First | Fold::Last);
                 for row in rows.clone() {
                     let time = match is_timed.then(|| batch.value(column + 1, row)) {

@@ -8,7 +8,8 @@ use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use futures::TryStreamExt;
 use influxql::{
-    Batch, Collector, DataType, Filter, Fold, Grid, Meter, Read, Shortcut, TimeRange, format_time,
+    Batch, Collector, DataType, Filter, Fold, FoldedField, Grid, Meter, Read, Shortcut, TimeRange,
+    format_time,
 };
 use session::Session;
 use values::error::{Error, Result};
@@ -22,6 +23,8 @@ use super::{OUT_OF_MEMORY, error};
 const PUSHDOWN: &str = "influxql.pushdown";
 /// With a higher limit, finding its last row costs more than it saves.
 const PROBED_ROWS_MAX: usize = 1_000_000;
+/// The most folds of one query. DataFusion's time to plan grows with the square of their number.
+const FOLDS_MAX: usize = 64;
 
 pub(super) struct Reader<'a> {
     session: &'a Arc<Session>,
@@ -85,8 +88,12 @@ impl<'a> Reader<'a> {
             None => None,
         };
         let whole = match self.grid {
-            Some(grid) => ("AGGREGATES", self.sql.aggregates(times, grid, EndTimes::OfRows)),
-            None => ("ROWS", self.sql.rows(times)),
+            Some(grid) => {
+                let query = |folds| self.sql.aggregates(folds, times, grid, EndTimes::OfRows);
+                let parts = self.read.folds.chunks(FOLDS_MAX);
+                parts.map(|folds| ("AGGREGATES", query(folds))).collect()
+            }
+            None => vec![("ROWS", self.sql.rows(times))],
         };
         let shown = |value: &ScalarValue| match value {
             ScalarValue::TimestampNanosecond(Some(time), _) => format_time(*time, None),
@@ -94,9 +101,9 @@ impl<'a> Reader<'a> {
         };
         let line = |(purpose, query): (&str, Query)| {
             let parameters: Vec<_> = query.parameters.iter().map(shown).collect();
-            format!("{purpose}: {} {parameters:?}", query.text)
+            format!("{purpose}: {} {parameters:?}", query.sql)
         };
-        first.into_iter().chain([whole]).map(line).collect()
+        first.into_iter().chain(whole).map(line).collect()
     }
 
     pub(super) async fn collect(&self, meter: &mut Meter) -> Result<Collector> {
@@ -132,28 +139,31 @@ impl<'a> Reader<'a> {
         let before = meter.bytes();
         'attempts: for end_times in [EndTimes::OfRows, EndTimes::OfValues] {
             meter.release_to(before);
-            let query = self.sql.aggregates(times, grid, end_times);
-            let (mut collector, mut batches) =
-                (Collector::new(self.read), self.start(&query).await?);
-            while let Some(batch) = batches.try_next().await? {
-                // Without rows, an aggregate without groups gives one of nulls.
-                if batch.num_rows() == 0 || batch.column(0).is_null(0) {
-                    continue;
+            let mut collector = Collector::new(self.read);
+            for (part, folds) in self.read.folds.chunks(FOLDS_MAX).enumerate() {
+                let query = self.sql.aggregates(folds, times, grid, end_times);
+                let places = part * FOLDS_MAX..part * FOLDS_MAX + folds.len();
+                let mut batches = self.start(&query).await?;
+                while let Some(batch) = batches.try_next().await? {
+                    // Without rows, an aggregate without groups gives one of nulls.
+                    if batch.num_rows() == 0 || batch.column(0).is_null(0) {
+                        continue;
+                    }
+                    let batch = ArrowBatch::new(&batch, query.tags)?;
+                    if end_times == EndTimes::OfRows && Self::lacks_end_times(folds, &batch) {
+                        continue 'attempts;
+                    }
+                    collector.push_aggregates(&batch, places.clone(), meter).map_err(error)?;
                 }
-                let batch = ArrowBatch::new(&batch, query.tags)?;
-                if end_times == EndTimes::OfRows && self.lacks_end_times(&batch) {
-                    continue 'attempts;
-                }
-                collector.push_aggregates(&batch, meter).map_err(error)?;
             }
             return Ok(collector);
         }
         Err(Error::internal("the last way to aggregate was given up"))
     }
 
-    fn lacks_end_times(&self, batch: &ArrowBatch) -> bool {
+    fn lacks_end_times(folds: &[FoldedField], batch: &ArrowBatch) -> bool {
         let mut column = 0;
-        self.read.folds.iter().any(|one| {
+        folds.iter().any(|one| {
             let is_end = matches!(one.fold, Fold::First | Fold::Last);
             column += 1 + usize::from(is_end);
             is_end && (0..batch.times().len()).any(|row| batch.value(column - 1, row).is_null())
@@ -183,8 +193,7 @@ impl<'a> Reader<'a> {
     }
 
     async fn start(&self, query: &Query) -> Result<SendableRecordBatchStream> {
-        let statement = sql::parser::parse_one(&query.text)?;
-        let statement = statement.ok_or_else(|| Error::internal("a read without a statement"))?;
+        let statement = query.sql.statement()?;
         session::planning::query(self.session, &statement, &query.parameters).await
     }
 }

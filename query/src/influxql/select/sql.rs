@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
 use influxql::{
-    Filter, Fold, Grid, Operator, Pattern, Read, TagTest, TimeRange, Value, format_time,
+    Filter, Fold, FoldedField, Grid, Operator, Pattern, Read, TagTest, TimeRange, Value,
+    format_time,
 };
-use values::quoting;
+use sql::fragment::Fragment;
 
 use super::tables::StoredTable;
 
@@ -17,7 +18,7 @@ const MILLISECOND: i64 = 1_000_000;
 
 /// A query whose columns are the time, `tags` tags, and values.
 pub(super) struct Query {
-    pub(super) text: String,
+    pub(super) sql: Fragment,
     pub(super) parameters: Vec<ScalarValue>,
     pub(super) tags: usize,
 }
@@ -37,7 +38,7 @@ pub(super) struct Writer<'a> {
     /// The zone of the session's timestamps.
     zone: Arc<str>,
     /// The filter as far as SQL can test it, and its parameters.
-    filter: Option<String>,
+    filter: Option<Fragment>,
     parameters: Vec<ScalarValue>,
     tests: usize,
     /// Whether `filter` passes no more rows than the read's.
@@ -55,19 +56,18 @@ impl<'a> Writer<'a> {
 
     /// Returns the query for all rows.
     pub(super) fn rows(&self, times: TimeRange) -> Query {
-        self.query(&format!("SELECT {}", self.row_columns()), times, "", self.read.tags.len())
+        self.query(&self.row_columns(), times, &Fragment::default(), self.read.tags.len())
     }
 
     /// Returns the query for the newest row of each series.
     pub(super) fn last_rows(&self, times: TimeRange) -> Query {
-        let (tags, columns) = (self.table.all_tags().join(", "), self.row_columns());
+        let (tags, columns) = (self.table.all_tags(), self.row_columns());
         let (head, tail) = if tags.is_empty() {
-            (format!("SELECT {columns}"), " ORDER BY time DESC LIMIT 1".to_owned())
+            (columns, Fragment::sql(" ORDER BY time DESC LIMIT 1"))
         } else {
-            (
-                format!("SELECT DISTINCT ON ({tags}) {columns}"),
-                format!(" ORDER BY {tags}, time DESC"),
-            )
+            let tags = Fragment::join(", ", tags);
+            let head = Fragment::fill("DISTINCT ON ({0}) {1}", &[&tags, &columns]);
+            (head, tags.clause(" ORDER BY {0}, time DESC"))
         };
         self.query(&head, times, &tail, self.read.tags.len())
     }
@@ -75,24 +75,22 @@ impl<'a> Writer<'a> {
     /// Returns the query for the time of the `count`th row that has a required field.
     pub(super) fn time_of_row(&self, count: usize, ascending: bool) -> Query {
         let fields =
-            self.read.required.iter().map(|field| format!("{} IS NOT NULL", self.field(*field)));
-        let fields = fields.take(TESTS_MAX).collect::<Vec<_>>().join(" OR ");
-        let direction = if ascending { "ASC" } else { "DESC" };
+            self.read.required.iter().map(|field| self.field(*field).clause("{0} IS NOT NULL"));
+        let fields = Fragment::join(" OR ", fields.take(TESTS_MAX));
+        let direction = Fragment::sql(if ascending { "ASC" } else { "DESC" });
         let is_unbounded = self.filter.is_none() && self.read.times == TimeRange::ALL;
-        let keyword = if is_unbounded { "WHERE" } else { "AND" };
-        let tail =
-            format!(" {keyword} ({fields}) ORDER BY time {direction} LIMIT 1 OFFSET {}", count - 1);
-        self.query("SELECT time", self.read.times, &tail, 0)
+        let keyword = Fragment::sql(if is_unbounded { "WHERE" } else { "AND" });
+        let tail = Fragment::fill(
+            " {0} ({1}) ORDER BY time {2} LIMIT 1 OFFSET {3}",
+            &[&keyword, &fields, &direction, &Fragment::integer(count as u64 - 1)],
+        );
+        self.query(&Fragment::sql("time"), self.read.times, &tail, 0)
     }
 
     /// Returns the query for the time of the oldest or the newest row.
     pub(super) fn edge(&self, ascending: bool) -> Query {
-        self.query(
-            if ascending { "SELECT min(time)" } else { "SELECT max(time)" },
-            self.read.times,
-            "",
-            0,
-        )
+        let edge = Fragment::sql(if ascending { "min(time)" } else { "max(time)" });
+        self.query(&edge, self.read.times, &Fragment::default(), 0)
     }
 
     /// Returns whether SQL can write the intervals of a grid.
@@ -100,81 +98,80 @@ impl<'a> Writer<'a> {
         grid.step % MILLISECOND == 0 && grid.origin % MILLISECOND == 0
     }
 
-    /// Returns the query for the read's folds, by its tags and the intervals of a grid.
-    pub(super) fn aggregates(&self, times: TimeRange, grid: Grid, end_times: EndTimes) -> Query {
+    /// Returns the query for some of the read's folds, by its tags and the intervals of a grid.
+    pub(super) fn aggregates(
+        &self,
+        folds: &[FoldedField],
+        times: TimeRange,
+        grid: Grid,
+        end_times: EndTimes,
+    ) -> Query {
         let tags = &self.read.tags[..self.read.grouped_tags];
         let tags: Vec<_> = tags.iter().map(|key| self.table.tag(key)).collect();
         // Where series have values for the same time, the evaluator chooses among them.
-        let has_ends =
-            self.read.folds.iter().any(|one| matches!(one.fold, Fold::First | Fold::Last));
+        let has_ends = folds.iter().any(|one| matches!(one.fold, Fold::First | Fold::Last));
         let mut keys = if has_ends { self.table.all_tags() } else { tags.clone() };
         let time = if grid.step == 0 {
-            "min(time)".to_owned()
+            Fragment::sql("min(time)")
         } else {
-            let (step, origin) = (grid.step / MILLISECOND, format_time(grid.origin, None));
+            let step = Fragment::text(&format!("{} milliseconds", grid.step / MILLISECOND));
+            let origin = Fragment::text(&format_time(grid.origin, None));
             let window =
-                format!("date_bin(INTERVAL '{step} milliseconds', time, TIMESTAMPTZ '{origin}')");
+                Fragment::fill("date_bin(INTERVAL {0}, time, TIMESTAMPTZ {1})", &[&step, &origin]);
             keys.push(window.clone());
             window
         };
-        let values = self
-            .read
-            .folds
-            .iter()
-            .flat_map(|one| aggregate(one.fold, &self.field(one.field), end_times));
+        let values =
+            folds.iter().flat_map(|one| aggregate(one.fold, &self.field(one.field), end_times));
         let columns = numbered([time].into_iter().chain(tags).chain(values));
-        let tail =
-            if keys.is_empty() { String::new() } else { format!(" GROUP BY {}", keys.join(", ")) };
-        self.query(&format!("SELECT {columns}"), times, &tail, self.read.grouped_tags)
+        let tail = Fragment::join(", ", keys).clause(" GROUP BY {0}");
+        self.query(&columns, times, &tail, self.read.grouped_tags)
     }
 
-    fn field(&self, field: usize) -> String {
+    fn field(&self, field: usize) -> Fragment {
         self.table.field(&self.read.fields[field])
     }
 
-    fn row_columns(&self) -> String {
+    fn row_columns(&self) -> Fragment {
         let tags = self.read.tags.iter().map(|key| self.table.tag(key));
         let fields = self.read.fields.iter().map(|key| self.table.field(key));
-        ["time".to_owned()].into_iter().chain(tags).chain(fields).collect::<Vec<_>>().join(", ")
+        Fragment::join(", ", [Fragment::sql("time")].into_iter().chain(tags).chain(fields))
     }
 
-    fn query(&self, head: &str, times: TimeRange, tail: &str, tags: usize) -> Query {
+    fn query(&self, columns: &Fragment, times: TimeRange, tail: &Fragment, tags: usize) -> Query {
         let mut parameters = self.parameters.clone();
         let mut conditions = Vec::from_iter(self.filter.clone());
-        for (operator, time, open) in
-            [(">=", times.min, TimeRange::ALL.min), ("<=", times.max, TimeRange::ALL.max)]
-        {
+        for (bound, time, open) in [
+            ("time >= {0}", times.min, TimeRange::ALL.min),
+            ("time <= {0}", times.max, TimeRange::ALL.max),
+        ] {
             if time != open {
                 parameters.push(ScalarValue::TimestampNanosecond(
                     Some(time),
                     Some(Arc::clone(&self.zone)),
                 ));
-                conditions.push(format!("time {operator} ${}", parameters.len()));
+                conditions.push(Fragment::parameter(parameters.len()).clause(bound));
             }
         }
-        let keyword = if conditions.is_empty() { "" } else { " WHERE " };
-        let condition = conditions.join(" AND ");
-        Query {
-            text: format!("{head} FROM {}{keyword}{condition}{tail}", self.table.name()),
-            parameters,
-            tags,
-        }
+        let condition = Fragment::join(" AND ", conditions).clause(" WHERE {0}");
+        let parts = [columns, &self.table.name(), &condition, tail];
+        Query { sql: Fragment::fill("SELECT {0} FROM {1}{2}{3}", &parts), parameters, tags }
     }
 
     /// Returns a condition that all rows pass which pass the filter; nothing stands for true.
-    fn condition(&mut self, filter: &Filter) -> Option<String> {
+    fn condition(&mut self, filter: &Filter) -> Option<Fragment> {
         self.tests += 1;
         let before = self.parameters.len();
         let written = match filter {
             _ if self.tests > TESTS_MAX => None,
             Filter::All(parts) => {
                 let parts: Vec<_> = parts.iter().filter_map(|part| self.condition(part)).collect();
-                return (!parts.is_empty()).then(|| format!("({})", parts.join(" AND ")));
+                return (!parts.is_empty()).then(|| Fragment::join(" AND ", parts).clause("({0})"));
             }
-            Filter::Any(parts) if parts.is_empty() => Some("false".to_owned()),
+            Filter::Any(parts) if parts.is_empty() => Some(Fragment::sql("false")),
             Filter::Any(parts) => {
                 let parts: Option<Vec<_>> = parts.iter().map(|part| self.condition(part)).collect();
-                parts.map(|parts| format!("({})", parts.join(" OR ")))
+                parts.map(|parts| Fragment::join(" OR ", parts).clause("({0})"))
             }
             Filter::Tag { tag, test, negated } => self.tag_test(*tag, test, *negated),
             Filter::Field { field, operator, value } => self.comparison(*field, *operator, value),
@@ -187,49 +184,45 @@ impl<'a> Writer<'a> {
         written
     }
 
-    fn tag_test(&mut self, tag: usize, test: &TagTest, negated: bool) -> Option<String> {
+    fn tag_test(&mut self, tag: usize, test: &TagTest, negated: bool) -> Option<Fragment> {
         let column = self.table.tag(&self.read.tags[tag]);
-        let written = match test {
+        let ([plain, negation], operand) = match test {
             TagTest::OneOf(values) => {
                 let values: Vec<_> =
                     values.iter().map(|value| self.parameter(value)).collect::<Option<_>>()?;
-                match values.as_slice() {
-                    [value] => format!("{column} {} {value}", if negated { "<>" } else { "=" }),
-                    _ => format!(
-                        "{column} {} ({})",
-                        if negated { "NOT IN" } else { "IN" },
-                        values.join(", ")
-                    ),
-                }
+                let tests = match values.len() {
+                    1 => ["{0} = {1}", "{0} <> {1}"],
+                    _ => ["{0} IN ({1})", "{0} NOT IN ({1})"],
+                };
+                (tests, Fragment::join(", ", values))
             }
             TagTest::Matches(pattern) => {
-                format!(
-                    "{column} {} {}",
-                    if negated { "!~" } else { "~" },
-                    quoting::text(&in_sql(pattern)?)
-                )
+                (["{0} ~ {1}", "{0} !~ {1}"], Fragment::text(&in_sql(pattern)?))
             }
         };
-        let passes_missing = test.passes("") != negated;
-        Some(if passes_missing { format!("({written} OR {column} IS NULL)") } else { written })
+        let written = Fragment::fill(if negated { negation } else { plain }, &[&column, &operand]);
+        if test.passes("") == negated {
+            return Some(written);
+        }
+        Some(Fragment::fill("({0} OR {1} IS NULL)", &[&written, &column]))
     }
 
-    fn comparison(&mut self, field: usize, operator: Operator, value: &Value) -> Option<String> {
+    fn comparison(&mut self, field: usize, operator: Operator, value: &Value) -> Option<Fragment> {
         let value = match value {
-            Value::Float(value) if value.is_finite() => format!("{value:e}::double precision"),
-            Value::Integer(value) => value.to_string(),
-            Value::Unsigned(value) => value.to_string(),
-            Value::Boolean(value) => value.to_string(),
+            Value::Float(value) if value.is_finite() => Fragment::double(*value),
+            Value::Integer(value) => Fragment::integer(*value),
+            Value::Unsigned(value) => Fragment::integer(*value),
+            Value::Boolean(value) => Fragment::sql(if *value { "true" } else { "false" }),
             Value::String(text) => self.parameter(text)?,
             _ => return None,
         };
-        Some(format!("{} {} {value}", self.field(field), operator.symbol()))
+        Some(Fragment::join(" ", [self.field(field), Fragment::sql(operator.symbol()), value]))
     }
 
-    fn parameter(&mut self, text: &str) -> Option<String> {
+    fn parameter(&mut self, text: &str) -> Option<Fragment> {
         (self.parameters.len() < PARAMETERS_MAX).then(|| {
             self.parameters.push(text.into());
-            format!("${}", self.parameters.len())
+            Fragment::parameter(self.parameters.len())
         })
     }
 }
@@ -255,30 +248,35 @@ fn in_sql(pattern: &Pattern) -> Option<String> {
 }
 
 /// Returns the columns of a fold.
-fn aggregate(fold: Fold, field: &str, end_times: EndTimes) -> Vec<String> {
-    let (function, end) = match fold {
-        Fold::Count => return vec![format!("count({field})")],
-        Fold::Sum => return vec![format!("sum({field})")],
-        Fold::Min => return vec![format!("min({field})")],
-        Fold::Max => return vec![format!("max({field})")],
-        Fold::First => ("first_value", "min"),
-        Fold::Last => ("last_value", "max"),
+fn aggregate(fold: Fold, field: &Fragment, end_times: EndTimes) -> Vec<Fragment> {
+    let (value, time) = match fold {
+        Fold::Count => return vec![field.clause("count({0})")],
+        Fold::Sum => return vec![field.clause("sum({0})")],
+        Fold::Min => return vec![field.clause("min({0})")],
+        Fold::Max => return vec![field.clause("max({0})")],
+        Fold::First => ("first_value({0} ORDER BY time)", "min(time)"),
+        Fold::Last => ("last_value({0} ORDER BY time)", "max(time)"),
     };
-    let (value, time) = (format!("{function}({field} ORDER BY time)"), format!("{end}(time)"));
+    let (value, parts) = (field.clause(value), [field, &Fragment::sql(time)]);
     match end_times {
         EndTimes::OfRows => {
-            vec![value, format!("CASE WHEN count({field}) IN (0, count(*)) THEN {time} END")]
+            vec![
+                value,
+                Fragment::fill("CASE WHEN count({0}) IN (0, count(*)) THEN {1} END", &parts),
+            ]
         }
         // With FILTER instead, DataFusion's `last_value` overflows where no row passes.
         EndTimes::OfValues => vec![
-            format!("{value} IGNORE NULLS"),
-            format!("{time} FILTER (WHERE {field} IS NOT NULL)"),
+            value.clause("{0} IGNORE NULLS"),
+            Fragment::fill("{1} FILTER (WHERE {0} IS NOT NULL)", &parts),
         ],
     }
 }
 
 /// Gives columns names of their own, as several may be the same expression.
-fn numbered(columns: impl Iterator<Item = String>) -> String {
-    let columns = columns.enumerate().map(|(number, column)| format!("{column} AS \"#{number}\""));
-    columns.collect::<Vec<_>>().join(", ")
+fn numbered(columns: impl Iterator<Item = Fragment>) -> Fragment {
+    let named = |(number, column): (usize, Fragment)| {
+        Fragment::join(" AS ", [column, Fragment::name(&format!("#{number}"))])
+    };
+    Fragment::join(", ", columns.enumerate().map(named))
 }

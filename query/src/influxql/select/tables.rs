@@ -7,8 +7,8 @@ use influxql::{DataType, Measurement, Select, Table};
 use instance::access::{Need, Object};
 use model::{Column, ColumnKind, TableSchema, ValueType};
 use session::Session;
+use sql::fragment::Fragment;
 use values::error::Result;
-use values::quoting;
 
 use crate::influxql::policies;
 
@@ -56,23 +56,23 @@ impl Tables {
 
 impl StoredTable {
     /// Returns the table's name in SQL.
-    pub(super) fn name(&self) -> String {
-        format!("{}.{}", quoting::name(&self.database), quoting::name(&self.schema.name))
+    pub(super) fn name(&self) -> Fragment {
+        Fragment::dotted([&self.database, &self.schema.name])
     }
 
     /// Returns the SQL for the tag with a key.
-    pub(super) fn tag(&self, key: &str) -> String {
+    pub(super) fn tag(&self, key: &str) -> Fragment {
         self.column(key, self.schema.tags())
     }
 
     /// Returns the SQL for the field with a key.
-    pub(super) fn field(&self, key: &str) -> String {
+    pub(super) fn field(&self, key: &str) -> Fragment {
         self.column(key, self.schema.fields().map(|(column, _)| column))
     }
 
     /// Returns the names in SQL of all tags.
-    pub(super) fn all_tags(&self) -> Vec<String> {
-        self.schema.tags().map(|tag| quoting::name(&tag.name)).collect()
+    pub(super) fn all_tags(&self) -> Vec<Fragment> {
+        self.schema.tags().map(|tag| Fragment::name(&tag.name)).collect()
     }
 
     /// Returns whether a series has at most one row for each time.
@@ -80,13 +80,13 @@ impl StoredTable {
         !self.schema.keyless
     }
 
-    fn column<'a>(&self, key: &str, mut columns: impl Iterator<Item = &'a Column>) -> String {
+    fn column<'a>(&self, key: &str, mut columns: impl Iterator<Item = &'a Column>) -> Fragment {
         let found = columns
             .find(|column| column.name.starts_with(key) && key_of(&self.schema, column) == key);
-        let name = quoting::name(found.map_or(key, |column| &column.name));
+        let name = Fragment::name(found.map_or(key, |column| &column.name));
         // InfluxQL sees the texts that a column of type BIGINT, DATE or UUID is stored as.
         match found.and_then(|column| column.declared) {
-            Some(_) => format!("CAST({name} AS text)"),
+            Some(_) => name.clause("CAST({0} AS text)"),
             None => name,
         }
     }
