@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header::AUTHORIZATION};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use query::{Database, PublicKey, Remembered, Session, user_of};
+use query::{Database, PublicKey, Remembered, Session, quoting, user_of};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -87,12 +87,18 @@ impl Parameters {
 pub(crate) struct Doorkeeper {
     database: Arc<Database>,
     pub(crate) own_names: OwnNames,
+    /// What `aud` of signed tokens must name, if anything.
+    audience: Option<String>,
     remembered: Mutex<HashMap<Remembered, Instant>>,
 }
 
 impl Doorkeeper {
-    pub(crate) fn new(database: Arc<Database>, own_names: OwnNames) -> Self {
-        Self { database, own_names, remembered: Mutex::default() }
+    pub(crate) fn new(
+        database: Arc<Database>,
+        own_names: OwnNames,
+        audience: Option<String>,
+    ) -> Self {
+        Self { database, own_names, audience, remembered: Mutex::default() }
     }
 
     /// Opens a session for who asks.
@@ -106,10 +112,7 @@ impl Doorkeeper {
         let tenant = parameters.tenant.as_deref().unwrap_or("cnosdb");
         let session = Session::connect(&self.database, &user, tenant, None)?;
         if let Some(database) = parameters.database() {
-            if database.is_empty() {
-                return Err(Failure::bad_request("the request names a database without a name"));
-            }
-            session.set("search_path", Some(database))?;
+            use_database(&session, database)?;
         }
         if let Some(consistency) = parameters.consistency.as_deref().filter(|name| !name.is_empty())
         {
@@ -127,7 +130,8 @@ impl Doorkeeper {
     ) -> Result<String, Failure> {
         if let Some(token) = bearer(headers) {
             let user = user_of(token).ok_or_else(unreadable)?;
-            let signed = |key: &PublicKey| key.signed(token, &user, self.database.now_ns());
+            let (audience, now_ns) = (self.audience.as_deref(), self.database.now_ns());
+            let signed = |key: &PublicKey| key.signed(token, &user, audience, now_ns);
             self.check_key(&user, peer, signed)?;
             return Ok(user);
         }
@@ -141,7 +145,12 @@ impl Doorkeeper {
             None if self.needs_no_password(&user, peer) => {
                 self.own_names.refuse_strangers(headers)?;
             }
-            None => self.check(&user, password.as_deref(), peer).await?,
+            None => {
+                if is_basic(headers) {
+                    self.own_names.refuse_other_pages(headers)?;
+                }
+                self.check(&user, password.as_deref(), peer).await?;
+            }
         }
         Ok(user)
     }
@@ -208,6 +217,20 @@ impl Doorkeeper {
         }
         Ok(())
     }
+}
+
+/// Makes the database that a request names the session's. An empty name leaves the default.
+pub(crate) fn use_database(session: &Session, name: &str) -> query::Result<()> {
+    // Blanks and quotes around a name count only if there is such a database.
+    let bare = name.trim().trim_matches(['"', '\'']);
+    let name = if bare != name && session.user_database(name).is_err() { bare } else { name };
+    session.set("search_path", Some(&quoting::name(name)))
+}
+
+/// Returns whether the credentials are of the kind that a browser remembers and adds by itself.
+fn is_basic(headers: &HeaderMap) -> bool {
+    let scheme = headers.get(AUTHORIZATION).and_then(|header| header.as_bytes().get(..6));
+    scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"basic "))
 }
 
 fn unreadable() -> Failure {

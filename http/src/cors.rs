@@ -8,18 +8,21 @@ use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
 
+/// Returns whether `http.cors_origins` has an origin.
+pub(crate) fn is_listed(origins: &[String], origin: &HeaderValue) -> bool {
+    origins.iter().any(|listed| {
+        listed == "*"
+            || listed.trim_end_matches('/').as_bytes().eq_ignore_ascii_case(origin.as_bytes())
+    })
+}
+
 pub(crate) async fn allow(
     State(origins): State<Arc<[String]>>,
     request: Request,
     next: Next,
 ) -> Response {
-    let is_listed = |origin: &&HeaderValue| {
-        origins.iter().any(|listed| {
-            listed == "*"
-                || listed.trim_end_matches('/').as_bytes().eq_ignore_ascii_case(origin.as_bytes())
-        })
-    };
-    let origin = request.headers().get(header::ORIGIN).filter(is_listed).cloned();
+    let origin =
+        request.headers().get(header::ORIGIN).filter(|one| is_listed(&origins, one)).cloned();
     let wanted_headers = request.headers().get(header::ACCESS_CONTROL_REQUEST_HEADERS).cloned();
     let is_options = request.method() == Method::OPTIONS;
     let mut response = next.run(request).await;

@@ -1,5 +1,5 @@
 //! Where a request comes from. A browser lets the page of any site send requests to this machine; who asks without a password
-//! must not be such a page.
+//! must not be such a page. Nor may one that sends basic credentials, which the browser may have added by itself.
 //!
 //! Browsers tell it by `Sec-Fetch-Site` and `Origin`. A site whose own name leads to this machine is told by `Host`.
 
@@ -8,17 +8,43 @@ use std::net::IpAddr;
 use axum::http::header::{HOST, ORIGIN};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 
+use crate::cors::is_listed;
 use crate::failure::Failure;
 
 const SITE: &str = "sec-fetch-site";
 
-/// The names that people reach this server by, beside `localhost` and addresses.
+/// The names and pages that belong to this server.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct OwnNames(Vec<String>);
+pub(crate) struct OwnNames {
+    /// The names that people reach it by, beside `localhost` and addresses.
+    hosts: Vec<String>,
+    /// The origins of pages that may use it with a password.
+    origins: Vec<String>,
+}
 
 impl OwnNames {
-    pub(crate) fn new(names: Vec<String>) -> Self {
-        Self(names)
+    pub(crate) fn new(hosts: Vec<String>, origins: Vec<String>) -> Self {
+        Self { hosts, origins }
+    }
+
+    /// Refuses a request of a page of another host, unless its origin is listed.
+    ///
+    /// # Errors
+    /// 403.
+    pub(crate) fn refuse_other_pages(&self, headers: &HeaderMap) -> Result<(), Failure> {
+        let site = headers.get(SITE).map(HeaderValue::as_bytes);
+        let is_own = match site {
+            // The browser knows better than `Host`, which a proxy may have changed.
+            Some(b"same-origin" | b"none") => true,
+            Some(b"cross-site") => false,
+            _ => other_origin(headers).is_none(),
+        };
+        if is_own || headers.get(ORIGIN).is_some_and(|origin| is_listed(&self.origins, origin)) {
+            return Ok(());
+        }
+        let message = "the request comes from a page of another site: add its origin to \
+                       http.cors_origins, or use a token instead of basic authentication";
+        Err(Failure::new(StatusCode::FORBIDDEN, "28000", message))
     }
 
     /// Refuses a request that may be of a page of another site, as it comes without a password.
@@ -30,27 +56,17 @@ impl OwnNames {
             let message = format!("{message}: this needs a user with a password");
             Err(Failure::new(StatusCode::FORBIDDEN, "28000", message))
         };
-        let text = |header: &HeaderValue| String::from_utf8_lossy(header.as_bytes()).into_owned();
         if headers.get(SITE).is_some_and(|site| site == "cross-site") {
             return refused("the request comes from a page of another site".to_owned());
         }
-        let host = headers.get(HOST).map(text);
-        if let Some(host) = &host
-            && !self.leads_here(name_of(host))
+        if let Some(host) = headers.get(HOST).map(text)
+            && !self.leads_here(name_of(&host))
         {
             return refused(format!("\"{host}\" is none of the names in http.hosts"));
         }
-        // Beside its own pages, which there are none of, only what is no page sends none.
-        let same = |origin: &String| {
-            let (_, authority) = origin.split_once("://").unwrap_or_default();
-            host.as_deref()
-                .is_some_and(|host| name_of(host).eq_ignore_ascii_case(name_of(authority)))
-        };
-        match headers.get(ORIGIN).map(text) {
-            Some(origin) if !same(&origin) => {
-                refused(format!("the request comes from a page of {origin}"))
-            }
-            _ => Ok(()),
+        match other_origin(headers) {
+            Some(origin) => refused(format!("the request comes from a page of {origin}")),
+            None => Ok(()),
         }
     }
 
@@ -59,8 +75,21 @@ impl OwnNames {
         name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
             || name.eq_ignore_ascii_case("localhost")
             || name.to_ascii_lowercase().ends_with(".localhost")
-            || self.0.iter().any(|own| own.eq_ignore_ascii_case(name))
+            || self.hosts.iter().any(|own| own.eq_ignore_ascii_case(name))
     }
+}
+
+fn text(header: &HeaderValue) -> String {
+    String::from_utf8_lossy(header.as_bytes()).into_owned()
+}
+
+/// Returns `Origin` if it names another host than `Host` does.
+fn other_origin(headers: &HeaderMap) -> Option<String> {
+    let origin = text(headers.get(ORIGIN)?);
+    let (_, authority) = origin.split_once("://").unwrap_or_default();
+    let host = headers.get(HOST).map(text);
+    let is_same = host.is_some_and(|host| name_of(&host).eq_ignore_ascii_case(name_of(authority)));
+    (!is_same).then_some(origin)
 }
 
 /// Returns a host without its port.
@@ -79,7 +108,7 @@ mod tests {
         let headers = headers
             .iter()
             .map(|(name, value)| (name.parse().unwrap(), HeaderValue::from_str(value).unwrap()));
-        let own = OwnNames::new(vec!["plant-7".to_owned()]);
+        let own = OwnNames::new(vec!["plant-7".to_owned()], Vec::new());
         own.refuse_strangers(&headers.collect()).is_ok()
     }
 

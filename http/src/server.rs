@@ -55,6 +55,8 @@ pub struct HttpConfig {
     pub own_names: Vec<String>,
     /// The origins of web pages that may read answers; `*` stands for all.
     pub cors_origins: Vec<String>,
+    /// What `aud` of signed tokens must name; `None` if it is not read.
+    pub token_audience: Option<String>,
 }
 
 /// Returns all paths that are served: what for, for whose clients, and by what.
@@ -113,8 +115,9 @@ impl HttpServer {
         let known =
             routes.iter().map(|(path, purpose, dialect, _)| (*path, *purpose, *dialect)).collect();
         let metrics = Metrics::default();
-        let own_names = OwnNames::new(config.own_names.clone());
-        let doorkeeper = Doorkeeper::new(Arc::clone(&database), own_names);
+        let own_names = OwnNames::new(config.own_names.clone(), config.cors_origins.clone());
+        let doorkeeper =
+            Doorkeeper::new(Arc::clone(&database), own_names, config.token_audience.clone());
         let counted = Routes { known, metrics: metrics.clone() };
         let bodies = Bodies::new(config.bodies_bytes_max);
         let described = Described::default();

@@ -2,7 +2,7 @@
 //! that the private one signed, or, as users of the original do, the private key itself.
 //!
 //! Tokens are JSON Web Tokens (RFC 7519) signed by RS256 (RFC 7518, 3.3): `sub` is the user, `exp` says
-//! when they end.
+//! when they end and `nbf` when they begin. `aud` is checked if the server has an audience.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -15,6 +15,8 @@ use values::error::{Error, Result};
 
 /// The longest time a token may still have, seconds.
 const TOKEN_SECONDS_MAX: f64 = 86_400.0;
+/// How far the clock of a token's issuer may be ahead, seconds (RFC 7519, 4.1.5).
+const LEEWAY_SECONDS: f64 = 30.0;
 /// The longest token and key that are looked at, in bytes.
 const PROOF_BYTES_MAX: usize = 16 << 10;
 /// The algorithm of a key that is RSA's, in DER: rsaEncryption and no parameters (RFC 8017, A.1).
@@ -38,6 +40,10 @@ struct Claims {
     sub: String,
     /// Seconds since 1970, fractions allowed.
     exp: f64,
+    nbf: Option<f64>,
+    /// A string or a list of strings.
+    #[serde(default)]
+    aud: serde_json::Value,
 }
 
 /// Returns the user a token says it is of, whoever signed it.
@@ -67,12 +73,20 @@ impl PublicKey {
         Ok(Self(key.to_vec()))
     }
 
-    /// Returns whether a token names the user, has not ended, and was signed by the private key.
-    pub fn signed(&self, token: &str, user: &str, now_ns: i64) -> bool {
-        self.check_token(token, user, now_ns).is_some()
+    /// Returns whether a token names the user and the audience, is valid now, and was signed by
+    /// the private key.
+    pub fn signed(&self, token: &str, user: &str, audience: Option<&str>, now_ns: i64) -> bool {
+        let Some(Claims { sub, exp, nbf, aud }) = self.verified_claims(token) else { return false };
+        let now = now_ns as f64 / 1e9;
+        let audiences = aud.as_array().map_or(std::slice::from_ref(&aud), Vec::as_slice);
+        sub == user
+            && now < exp
+            && exp - now <= TOKEN_SECONDS_MAX
+            && nbf.is_none_or(|nbf| nbf - now <= LEEWAY_SECONDS)
+            && audience.is_none_or(|own| audiences.iter().any(|one| one.as_str() == Some(own)))
     }
 
-    fn check_token(&self, token: &str, user: &str, now_ns: i64) -> Option<()> {
+    fn verified_claims(&self, token: &str) -> Option<Claims> {
         if token.len() > PROOF_BYTES_MAX {
             return None;
         }
@@ -86,9 +100,7 @@ impl PublicKey {
         UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, &self.0)
             .verify(signed.as_bytes(), &part(signature)?)
             .ok()?;
-        let claims: Claims = serde_json::from_slice(&part(claims)?).ok()?;
-        let left = claims.exp - now_ns as f64 / 1e9;
-        (claims.sub == user && left > 0.0 && left <= TOKEN_SECONDS_MAX).then_some(())
+        serde_json::from_slice(&part(claims)?).ok()
     }
 
     /// Returns whether a private key, its PEM in base64, belongs to this one.

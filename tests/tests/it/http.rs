@@ -112,7 +112,7 @@ fn every_refusal_has_its_status() {
     let write = |request: &str| http(server.http_port, request, &[basic], b"m f=1").unwrap().status;
     assert_eq!(write("POST /api/v1/write?db=nowhere"), 404);
     assert_eq!(write("POST /api/v1/write?tenant=nowhere"), 404);
-    assert_eq!(write("POST /write?db="), 400);
+    assert_eq!(write("POST /write?db="), 204);
     assert_eq!(write("POST /api/v1/write?precision=d"), 400);
     assert_eq!(write("GET /api/v1/write"), 405);
     assert_eq!(write("POST /nowhere"), 404);
