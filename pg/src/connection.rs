@@ -341,10 +341,25 @@ where
     Ok(params)
 }
 
+/// Splits `options` at blanks. A backslash makes the next character part of the word.
+fn split_words(text: &str) -> Vec<String> {
+    let (mut words, mut chars) = (vec![String::new()], text.chars());
+    while let Some(char) = chars.next() {
+        match (char, words.last_mut()) {
+            ('\\', Some(word)) => word.extend(chars.next()),
+            (char, Some(word)) if !char.is_ascii_whitespace() => word.push(char),
+            _ => words.push(String::new()),
+        }
+    }
+    words.retain(|word| !word.is_empty());
+    words
+}
+
 /// Reads `-c name=value`, `-cname=value` and `--name=value`.
 fn options(text: &str) -> PgWireResult<Vec<(String, String)>> {
     let mut found = Vec::new();
-    let mut words = text.split_whitespace();
+    let words = split_words(text);
+    let mut words = words.iter().map(String::as_str);
     while let Some(word) = words.next() {
         let setting = match word.strip_prefix("--") {
             Some(setting) => Some(setting),

@@ -11,6 +11,7 @@ use pgwire::tokio::TlsAcceptor;
 use query::{CancelHandle, Database};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, JoinSet};
@@ -24,6 +25,11 @@ const SOCKETS_OVER_SESSIONS: usize = 64;
 const STOP_PATIENCE: Duration = Duration::from_secs(3);
 /// How long to wait when the system gives no socket.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// A client that has vanished loses its session and locks after two minutes.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(60))
+    .with_interval(Duration::from_secs(10))
+    .with_retries(6);
 
 /// Settings of the front end.
 #[derive(Clone)]
@@ -105,6 +111,9 @@ async fn accept(
                     tracing::warn!(%peer, "too many connections");
                     continue;
                 };
+                if let Err(error) = SockRef::from(&tcp).set_tcp_keepalive(&KEEPALIVE) {
+                    tracing::warn!(%peer, %error, "a connection has no TCP keepalive");
+                }
                 let connection = Arc::new(Connection::new(Arc::clone(&shared), peer));
                 let tls = tls.clone();
                 connections.spawn(async move {

@@ -1,5 +1,6 @@
 //! SCRAM-SHA-256 verifiers in PostgreSQL's form (RFC 5802, RFC 7677): the only secret that is stored.
 
+use std::borrow::Cow;
 use std::num::NonZeroU32;
 
 use base64::Engine;
@@ -50,7 +51,7 @@ impl Verifier {
         (verifier.stored_key.len() == 32 && verifier.server_key.len() == 32).then_some(verifier)
     }
 
-    /// Computes the verifier of a password.
+    /// Computes the verifier of a password's bytes as they are.
     pub fn of(password: &str, salt: Vec<u8>, iterations: u32) -> Self {
         let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
         let mut salted = [0; 32];
@@ -66,6 +67,12 @@ impl Verifier {
 
     /// Returns whether a password is the one of this verifier. Takes milliseconds of hashing.
     pub fn matches(&self, password: &str) -> bool {
+        let prepared = prepared(password);
+        // Verifiers that 0.2.0 and earlier stored are of the password as it was typed.
+        self.is_of(&prepared) || (prepared != password && self.is_of(password))
+    }
+
+    fn is_of(&self, password: &str) -> bool {
         let given = Self::of(password, self.salt.clone(), self.iterations);
         // Compared as MACs, which takes the same time for every wrong password.
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.server_key);
@@ -100,6 +107,17 @@ impl Verifier {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Remembered(Vec<u8>);
 
+/// Returns what libpq hashes: the password after SASLprep (RFC 4013), or as it is if that fails.
+fn prepared(password: &str) -> Cow<'_, str> {
+    use stringprep::tables::{change_display_properties_or_deprecated, unassigned_code_point};
+    // PostgreSQL looks for prohibited characters before it normalizes, which would hide these.
+    let is_prohibited = |c| unassigned_code_point(c) || change_display_properties_or_deprecated(c);
+    match stringprep::saslprep(password) {
+        Ok(prepared) if !prepared.is_empty() && !password.chars().any(is_prohibited) => prepared,
+        _ => password.into(),
+    }
+}
+
 fn mac(key: &[u8], message: &[u8]) -> Vec<u8> {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), message).as_ref().to_vec()
 }
@@ -118,7 +136,7 @@ pub fn make_verifier(password: &str) -> Result<String> {
     let mut salt = vec![0; SALT_BYTES];
     let random = ring::rand::SystemRandom::new();
     random.fill(&mut salt).map_err(|_| Error::internal("no randomness"))?;
-    Ok(Verifier::of(password, salt, ITERATIONS).text())
+    Ok(Verifier::of(&prepared(password), salt, ITERATIONS).text())
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! and its category, as the columns of `pg_settings`.
 //! Invariant: rows are in the order of their names in lower case.
 
-pub(super) const ROWS: [&str; 356] = [
+pub(super) const ROWS: [&str; 357] = [
     "allow_in_place_tablespaces|bool||superuser||||off|Developer Options",
     "allow_system_table_mods|bool||superuser||||off|Developer Options",
     "application_name|string||user|||||Reporting and Logging / What to Log",
@@ -321,6 +321,8 @@ pub(super) const ROWS: [&str; 356] = [
     "transaction_deferrable|bool||user||||off|Client Connection Defaults / Statement Behavior",
     "transaction_isolation|enum||user|||serializable,repeatable read,read committed,read uncommitted|read committed|Client Connection Defaults / Statement Behavior",
     "transaction_read_only|bool||user||||off|Client Connection Defaults / Statement Behavior",
+    // Of PostgreSQL 17, whose pg_dump sets it for any server. There is no such limit here.
+    "transaction_timeout|integer|ms|user|0|0||0|Client Connection Defaults / Statement Behavior",
     "transform_null_equals|bool||user||||off|Version and Platform Compatibility / Other Platforms and Clients",
     "unix_socket_directories|string||postmaster||||/var/run/postgresql|Connections and Authentication / Connection Settings",
     "unix_socket_group|string||postmaster|||||Connections and Authentication / Connection Settings",
