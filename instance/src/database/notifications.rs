@@ -1,7 +1,8 @@
 //! LISTEN and NOTIFY: the listeners of this node, and what waits for each.
-//! Invariant: a listener gets the notifications of each sender once, in order. One that falls too far behind is terminated.
+//! Invariant: a listener gets the notifications of each sender once, in order. If it falls too far behind, senders
+//! on its node are refused. Those on other nodes cannot be: their notifications are dropped, and the listener is warned.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use cluster::Relay;
@@ -14,8 +15,12 @@ use values::error::{Error, Result};
 use crate::database::backends::Backend;
 use crate::database::messages::broadcast;
 
-/// The most notifications that wait for one session.
-const WAITING_MAX: usize = 10_000;
+/// The most notifications of one transaction.
+const UNSENT_MAX: usize = 10_000;
+/// The most memory of the notifications that wait for one session.
+const WAITING_BYTES_MAX: usize = 80 << 20;
+/// What a notification costs beside its channel and payload.
+const NOTIFICATION_BYTES: usize = 128;
 /// The longest name of a channel, and the longest payload.
 const CHANNEL_BYTES_MAX: usize = 63;
 const PAYLOAD_BYTES_MAX: usize = 7_999;
@@ -33,6 +38,20 @@ pub struct Notification {
     pub payload: String,
 }
 
+impl Notification {
+    fn bytes(&self) -> usize {
+        NOTIFICATION_BYTES + self.channel.len() + self.payload.len()
+    }
+}
+
+/// The notifications that wait for one session.
+#[derive(Debug, Default)]
+struct Unread {
+    notifications: Vec<Notification>,
+    bytes: usize,
+    dropped_count: usize,
+}
+
 /// The sessions that listen.
 #[derive(Debug, Default)]
 pub struct Listeners {
@@ -46,21 +65,43 @@ impl Listeners {
         Self { mailboxes: Mutex::default(), relay }
     }
 
-    /// Hands notifications to a tenant's listeners on this node.
-    pub(super) fn deliver(&self, tenant: TenantId, notifications: &[Notification]) {
+    fn of_tenant(&self, tenant: TenantId) -> Vec<Arc<Mailbox>> {
         let all: Vec<_> = self.mailboxes.lock().iter().filter_map(Weak::upgrade).collect();
-        for listener in all.iter().filter(|one| one.backend.who.tenant == tenant) {
+        all.into_iter().filter(|one| one.backend.who.tenant == tenant).collect()
+    }
+
+    /// Refuses notifications for which a listener on this node has no room.
+    fn check_room(&self, tenant: TenantId, notifications: &[Notification]) -> Result<()> {
+        for listener in self.of_tenant(tenant) {
+            let channels = listener.channels.lock();
+            let wanted = notifications.iter().filter(|one| channels.contains(&one.channel));
+            let bytes: usize = wanted.map(Notification::bytes).sum();
+            if bytes > 0 && listener.heard.lock().bytes + bytes > WAITING_BYTES_MAX {
+                let pid = listener.backend.pid();
+                return Err(Error::new("54000", "too many notifications in the NOTIFY queue")
+                    .detail(format!("The session with pid {pid} does not read its notifications."))
+                    .hint("it must end its transaction, or be ended by pg_terminate_backend"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Hands the notifications of another node to a tenant's listeners that have room for them.
+    pub(super) fn deliver(&self, tenant: TenantId, notifications: &[Notification]) {
+        self.deliver_within(tenant, notifications, WAITING_BYTES_MAX);
+    }
+
+    fn deliver_within(&self, tenant: TenantId, notifications: &[Notification], bytes_max: usize) {
+        for listener in self.of_tenant(tenant) {
             let channels = listener.channels.lock();
             let mut heard = listener.heard.lock();
             for one in notifications.iter().filter(|one| channels.contains(&one.channel)) {
-                if heard.len() >= WAITING_MAX {
-                    let message = format!(
-                        "terminating connection because {WAITING_MAX} notifications are unread"
-                    );
-                    listener.backend.terminate(Error::new("54000", message));
-                    break;
+                if heard.bytes + one.bytes() > bytes_max {
+                    heard.dropped_count += 1;
+                    continue;
                 }
-                heard.push_back(one.clone());
+                heard.bytes += one.bytes();
+                heard.notifications.push(one.clone());
                 listener.arrived.notify_one();
             }
         }
@@ -73,7 +114,7 @@ pub struct Mailbox {
     listeners: Arc<Listeners>,
     backend: Arc<Backend>,
     channels: Mutex<BTreeSet<String>>,
-    heard: Mutex<VecDeque<Notification>>,
+    heard: Mutex<Unread>,
     arrived: Notify,
     /// What is told once the block of statements is committed.
     untold: Mutex<Vec<Notification>>,
@@ -126,7 +167,7 @@ impl Mailbox {
     /// Tells all that listen on a channel, at once or with the end of the block of statements.
     ///
     /// # Errors
-    /// 22023 for a name or a payload that is too long or empty.
+    /// 22023 for a name or a payload that is too long or empty, 54000 if a listener has no room.
     pub fn tell(&self, channel: &str, payload: &str, in_block: bool) -> Result<()> {
         if channel.is_empty() {
             return Err(Error::new("22023", "channel name cannot be empty"));
@@ -140,17 +181,31 @@ impl Mailbox {
         let pid = self.backend.pid();
         let told = Notification { pid, channel: channel.to_owned(), payload: payload.to_owned() };
         if !in_block {
-            return self.deliver(vec![told]);
+            let told = vec![told];
+            self.listeners.check_room(self.backend.who.tenant, &told)?;
+            return self.deliver(told);
         }
         let mut untold = self.untold.lock();
         // As in PostgreSQL, the same is told once in a block.
         if !untold.contains(&told) {
-            if untold.len() >= WAITING_MAX {
+            if untold.len() >= UNSENT_MAX {
                 return Err(Error::new("54000", "too many notifications in a transaction"));
             }
             untold.push(told);
         }
         Ok(())
+    }
+
+    /// Checks before COMMIT that the listeners have room for the transaction's notifications.
+    ///
+    /// # Errors
+    /// 54000.
+    pub fn check_room(&self) -> Result<()> {
+        let untold = self.untold.lock();
+        if untold.is_empty() {
+            return Ok(());
+        }
+        self.listeners.check_room(self.backend.who.tenant, &untold)
     }
 
     /// Returns how many notifications wait for COMMIT.
@@ -174,7 +229,8 @@ impl Mailbox {
             return Ok(());
         }
         let tenant = self.backend.who.tenant;
-        self.listeners.deliver(tenant, &told);
+        // There was room. Senders that were checked at the same time may exceed it together.
+        self.listeners.deliver_within(tenant, &told, usize::MAX);
         if let Some(relay) = self.listeners.relay.upgrade() {
             told.into_iter().for_each(|one| broadcast(&relay, tenant, one));
         }
@@ -183,7 +239,14 @@ impl Mailbox {
 
     /// Returns what was heard since the last call.
     pub fn take_heard(&self) -> Vec<Notification> {
-        self.heard.lock().drain(..).collect()
+        let mut heard = self.heard.lock();
+        heard.bytes = 0;
+        std::mem::take(&mut heard.notifications)
+    }
+
+    /// Returns how many notifications of other nodes were dropped since the last call.
+    pub fn take_dropped_count(&self) -> usize {
+        std::mem::take(&mut self.heard.lock().dropped_count)
     }
 
     /// Waits until something may have been heard.
@@ -203,14 +266,16 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_that_reads_nothing_is_terminated_before_it_misses_a_notification() {
-        let listeners = Arc::default();
-        let (listener, sender) = (mailbox(&listeners, 1), mailbox(&listeners, 1));
+    fn a_listener_that_reads_nothing_counts_what_other_nodes_sent_in_vain() {
+        let listeners = Arc::<Listeners>::default();
+        let listener = mailbox(&listeners, 1);
         listener.listen("news").unwrap();
-        (0..WAITING_MAX).for_each(|_| sender.tell("news", "", false).unwrap());
+        let payload = "x".repeat(PAYLOAD_BYTES_MAX);
+        let sent = [Notification { pid: 1, channel: "news".to_owned(), payload }];
+        let room = WAITING_BYTES_MAX / sent[0].bytes();
+        (0..room + 2).for_each(|_| listeners.deliver(TenantId(1), &sent));
         assert!(listener.backend.check().is_ok());
-        sender.tell("news", "", false).unwrap();
-        assert_eq!(listener.backend.check().unwrap_err().sqlstate, "54000");
+        assert_eq!((listener.take_heard().len(), listener.take_dropped_count()), (room, 2));
     }
 
     #[test]

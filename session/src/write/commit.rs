@@ -31,6 +31,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// 40001 for a conflict, 40003 if the outcome is unknown.
 pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
+        session.actor.mailbox.check_room()?;
         let Some(held) = session.held().filter(|_| session.has_changes()) else {
             session.warn_of_unrepeatable_reads().await;
             return Ok(());
