@@ -94,6 +94,7 @@ impl Cluster {
         Box::pin(async move {
             match request {
                 BackupRequest::Index { vnode } => {
+                    self.before_opening(vnode).await;
                     return self.index_here(&*self.vnode_by_id(vnode).await?).await;
                 }
                 BackupRequest::Pin { vnode, index, pin } => {

@@ -157,6 +157,13 @@ pub(crate) fn use_now(hosted: &HostedVnode) {
     hosted.beside.last_use.lock().at = Instant::now();
 }
 
+/// Lets a vnode count as unused for `idle`, until it is used again.
+pub(crate) fn backdate_use(hosted: &HostedVnode, idle: Duration) {
+    if let Some(at) = Instant::now().checked_sub(idle) {
+        *hosted.beside.last_use.lock() = LastUse { at, applied: hosted.group.status().applied };
+    }
+}
+
 impl Cluster {
     /// Returns this node's member of a replica set, opening it where it is not open and founding the
     /// group where nobody has.

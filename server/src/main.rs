@@ -20,6 +20,8 @@ use tokio::runtime::{Handle, Runtime};
 const STOP_PATIENCE: Duration = Duration::from_secs(1);
 /// Threads that plan and run queries need room for deep plans.
 const STACK_BYTES: usize = 16 << 20;
+/// A lower limit of open files gets a warning: the default numbers of connections take 1,100.
+const OPEN_FILES_MIN: u64 = 4_096;
 
 /// A time-series SQL database that speaks PostgreSQL.
 #[derive(Parser)]
@@ -103,6 +105,7 @@ fn main() -> ExitCode {
 
 fn run(config: Config) -> Result<(), String> {
     start_log(&config)?;
+    raise_open_files_limit();
     // A connection that panics ends alone; one line of it is enough.
     std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "a task panicked")));
     if rustls::crypto::ring::default_provider().install_default().is_err() {
@@ -115,6 +118,23 @@ fn run(config: Config) -> Result<(), String> {
     // What RocksDB still does must end before the process does: its own end would pull the ground away.
     runtime.shutdown_timeout(STOP_PATIENCE);
     outcome
+}
+
+/// Raises the soft limit of open files to the hard one. Each session and each file of an open vnode
+/// takes one, and the usual soft limit is 1,024.
+fn raise_open_files_limit() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    match setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+        Ok(()) if maximum.is_some_and(|limit| limit < OPEN_FILES_MIN) => {
+            tracing::warn!(
+                limit = maximum,
+                "few files may be open: raise the hard limit (ulimit -Hn)"
+            );
+        }
+        Ok(()) => tracing::info!(limit = maximum, before = current, "limit of open files"),
+        Err(error) => tracing::warn!(limit = current, %error, "the limit of open files stays"),
+    }
 }
 
 fn threads(name: &str) -> Result<Runtime, String> {
@@ -147,10 +167,17 @@ fn stop_signal() -> Result<impl Future<Output = ()>, String> {
     let at = |error: std::io::Error| format!("listen to signals: {error}");
     let mut terminate = signal(SignalKind::terminate()).map_err(at)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(at)?;
+    // Hooks of logrotate and certbot send it, and by default it would end the process.
+    let mut hangup = signal(SignalKind::hangup()).map_err(at)?;
     Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
+        loop {
+            tokio::select! {
+                _ = terminate.recv() => break,
+                _ = interrupt.recv() => break,
+                Some(()) = hangup.recv() => {
+                    tracing::warn!("SIGHUP is ignored: settings and certificates need a restart");
+                }
+            }
         }
     })
 }

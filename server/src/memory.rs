@@ -122,15 +122,18 @@ fn groups(lines: &str) -> Vec<PathBuf> {
     for line in lines.lines() {
         let mut parts = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(group)) = (parts.next(), parts.next()) else { continue };
-        let (folder, file) = match controllers {
-            "" => ("sys/fs/cgroup", "memory.max"),
+        let (folder, names): (_, &[&str]) = match controllers {
+            // Above `memory.high`, which is systemd's `MemoryHigh`, a process is throttled.
+            "" => ("sys/fs/cgroup", &["memory.max", "memory.high"]),
             named if named.split(',').any(|one| one == "memory") => {
-                ("sys/fs/cgroup/memory", "memory.limit_in_bytes")
+                ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
             }
             _ => continue,
         };
         let own = Path::new(group.trim_start_matches('/'));
-        files.extend(own.ancestors().map(|above| Path::new(folder).join(above).join(file)));
+        for above in own.ancestors() {
+            files.extend(names.iter().map(|name| Path::new(folder).join(above).join(name)));
+        }
     }
     files
 }
@@ -156,6 +159,8 @@ mod tests {
         put("sys/fs/cgroup/system.slice/db.service/memory.max", "max\n");
         put("sys/fs/cgroup/system.slice/memory.max", "1073741824\n");
         assert_eq!(available(root.path()), 1 << 30);
+        put("sys/fs/cgroup/system.slice/db.service/memory.high", "805306368\n");
+        assert_eq!(available(root.path()), 768 << 20);
         put("proc/self/limits", "Max address space  536870912  unlimited  bytes\n");
         assert_eq!(available(root.path()), 512 << 20);
         put("proc/self/limits", "");

@@ -20,10 +20,12 @@ use super::{BackupRequest, LEASE, PATIENCE, RENEWAL, blocking, unavailable};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::peers::{LockId, Request, Response};
-use crate::vnodes::HostedVnode;
+use crate::vnodes::{HostedVnode, backdate_use};
 
 /// The most vnodes of a node that are pinned at once.
 const PINS_MAX: usize = 10_000;
+/// The most vnodes that stay open because a backup has opened them. Each holds several files.
+const OPENED_MAX: usize = 64;
 /// How long a replica that does not lead may take; then the leader is pinned.
 const FOLLOWER_PATIENCE: Duration = Duration::from_secs(2);
 /// How long a flush may take.
@@ -32,9 +34,14 @@ const FLUSH_PATIENCE: Duration = Duration::from_secs(600);
 /// Files that are written by now, or will be.
 type Flush = Shared<BoxFuture<'static, std::result::Result<Arc<PinnedFiles>, (ErrorKind, String)>>>;
 
-/// The pins on this node, each with the end of its lease.
+/// What backups hold on this node.
 #[derive(Debug, Default)]
-pub(crate) struct HeldPins(Mutex<HashMap<LockId, (Flush, Instant)>>);
+pub(crate) struct HeldPins {
+    /// The pins, each with the end of its lease.
+    leases: Mutex<HashMap<LockId, (Flush, Instant)>>,
+    /// The vnodes that were closed until a backup asked for them, the oldest first.
+    opened: Mutex<Vec<VnodeId>>,
+}
 
 /// The pinned files of a replica set, released when it is dropped.
 #[derive(Debug)]
@@ -61,19 +68,19 @@ pub struct PinnedImage {
 
 impl HeldPins {
     pub(crate) fn expire(&self, now: Instant) {
-        self.0.lock().retain(|_, (_, until)| *until > now);
+        self.leases.lock().retain(|_, (_, until)| *until > now);
     }
 
     pub(crate) fn clear(&self) {
-        self.0.lock().clear();
+        self.leases.lock().clear();
     }
 
     pub(super) fn remove(&self, pin: LockId) {
-        self.0.lock().remove(&pin);
+        self.leases.lock().remove(&pin);
     }
 
     pub(super) fn renew(&self, pin: LockId) -> Result<Flush> {
-        let mut held = self.0.lock();
+        let mut held = self.leases.lock();
         let lost = || unavailable("the node that held files for the backup has lost them");
         let (flush, until) = held.get_mut(&pin).ok_or_else(lost)?;
         *until = Instant::now() + LEASE;
@@ -132,6 +139,9 @@ impl Cluster {
         bucket: &Bucket,
         set: &ReplicaSet,
     ) -> Result<(VnodePlace, u64)> {
+        if let Some(own) = set.vnodes.iter().find(|place| place.node == self.config.node) {
+            self.before_opening(own.id).await;
+        }
         let here = |hosted: Arc<HostedVnode>| async move { self.index_here(&hosted).await };
         let request = |vnode| Request::Backup(BackupRequest::Index { vnode });
         let (node, response, _) = self.ask_leader((bucket, set), request, &[], here).await?;
@@ -139,6 +149,30 @@ impl Cluster {
             (Some(leader), Response::Proposed { index, .. }) => Ok((*leader, index)),
             (_, other) => Err(other.into_error()),
         }
+    }
+
+    /// Notes that a backup is about to use a vnode, and closes the oldest of those that backups
+    /// have opened. Pinned files stay readable.
+    pub(super) async fn before_opening(&self, vnode: VnodeId) {
+        if self.vnodes.open_one(vnode).await.is_some() {
+            return;
+        }
+        let oldest: Vec<_> = {
+            let mut opened = self.held.pins.opened.lock();
+            opened.push(vnode);
+            if opened.len() <= OPENED_MAX {
+                return;
+            }
+            opened.drain(..OPENED_MAX / 2).collect()
+        };
+        for vnode in oldest {
+            let hosted = self.vnodes.open_one(vnode).await;
+            // One that has rows in memory has got writers since.
+            if let Some(hosted) = hosted.filter(|one| one.beside.vnode.memcache_bytes() == 0) {
+                backdate_use(&hosted, self.config.idle_after);
+            }
+        }
+        Box::pin(self.close_idle()).await;
     }
 
     /// Asks the vnode itself: what Raft reports may lag behind an acknowledgement.
@@ -168,7 +202,7 @@ impl Cluster {
     }
 
     pub(super) async fn pin_here(&self, vnode: VnodeId, index: u64, pin: LockId) -> Result<()> {
-        if self.held.pins.0.lock().len() >= PINS_MAX {
+        if self.held.pins.leases.lock().len() >= PINS_MAX {
             let message = format!("{PINS_MAX} vnodes of a node are being backed up");
             return Err(Error::Remote { kind: ErrorKind::LimitReached, message });
         }
@@ -180,7 +214,7 @@ impl Cluster {
             let flushed = flushed.map_err(Error::internal).and_then(|flushed| flushed);
             flushed.map(Arc::new).map_err(|error| (error.kind(), error.to_string()))
         });
-        self.held.pins.0.lock().insert(pin, (flush.boxed().shared(), Instant::now() + LEASE));
+        self.held.pins.leases.lock().insert(pin, (flush.boxed().shared(), Instant::now() + LEASE));
         match frozen.await {
             Ok(()) => Ok(()),
             Err(_) => self.held.pins.files(pin).await.map(drop),
