@@ -1,5 +1,5 @@
 //! What was done over HTTP, counted; and `/metrics`, which gives it with what the database measures of
-//! itself, as text for Prometheus (OpenMetrics 1.0).
+//! itself, as OpenMetrics 1.0 or in Prometheus' text format 0.0.4.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use crate::call::Call;
 use crate::failure::Failure;
-use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
+use crate::form::weighted;
+use axum::http::header::{ACCEPT, CONTENT_TYPE};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
@@ -111,8 +112,44 @@ pub(crate) async fn scrape(call: Call) -> Result<Response, Failure> {
     measures.extend(shared.database.measures().await);
     let text = shared.metrics.text(measures);
     let text = text.map_err(|_| Failure::bad_request("the numbers could not be written"))?;
-    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+    let (kind, text) = if prefers_plain_text(&call.headers) {
+        ("text/plain; version=0.0.4; charset=utf-8", plain_text(&text))
+    } else {
+        ("application/openmetrics-text; version=1.0.0; charset=utf-8", text)
+    };
     Ok(([(CONTENT_TYPE, kind)], text).into_response())
+}
+
+/// Returns whether `Accept` ranks Prometheus' text format above OpenMetrics.
+fn prefers_plain_text(headers: &HeaderMap) -> bool {
+    let ranges = weighted(headers, ACCEPT);
+    // The most specific range gives the weight. Of equal weights, the more specific range wins.
+    let rank = |names: [&str; 3]| {
+        names.into_iter().rev().enumerate().rev().find_map(|(specificity, name)| {
+            let weights = ranges.iter().filter(|(range, _)| range == name);
+            weights.map(|(_, weight)| (*weight, specificity)).max()
+        })
+    };
+    rank(["text/plain", "text/*", "*/*"]).filter(|(weight, _)| *weight > 0)
+        > rank(["application/openmetrics-text", "application/*", "*/*"])
+}
+
+/// Turns OpenMetrics into Prometheus' text format. The samples are the same, but a counter is
+/// described by the name of its samples, and there is no `# EOF`.
+fn plain_text(open_metrics: &str) -> String {
+    let lines: Vec<&str> = open_metrics.split_terminator('\n').collect();
+    let mut text = String::with_capacity(open_metrics.len());
+    for (at, line) in lines.iter().enumerate().filter(|(_, line)| **line != "# EOF") {
+        // HELP stands right before TYPE.
+        let mut types = lines[at..].iter().take(2).filter(|_| line.starts_with('#'));
+        let described = types.find_map(|line| line.strip_prefix("# TYPE "));
+        match described.and_then(|described| described.strip_suffix(" counter")) {
+            Some(name) => text += &line.replacen(name, &format!("{name}_total"), 1),
+            None => text += line,
+        }
+        text.push('\n');
+    }
+    text
 }
 
 /// Returns what the system knows of this process; nothing where it does not say.
