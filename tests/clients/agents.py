@@ -114,7 +114,7 @@ def test_openhab_asks_whether_the_server_is_ready_and_names_a_retention_policy()
 def test_the_java_client_finds_the_words_after_which_it_does_not_repeat_a_write():
     sql("CREATE DATABASE recent WITH TTL '1d'")
     send(204, "/write?db=recent", "m f=1")
-    for line, words in [("m f=", "unable to parse"), ("m f=1i", "field type conflict"), ("m f=1 1", "points beyond retention policy")]:
+    for line, words in [("m f=", "unable to parse"), ("m f=true", "field type conflict"), ("m f=1 1", "points beyond retention policy")]:
         assert words in send(400, "/write?db=recent", line).json()["error"]
 
 

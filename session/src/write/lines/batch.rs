@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, UInt32Array};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
 use datafusion::arrow::compute::take;
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, Float64Type, Int64Type, UInt64Type};
 use intake::declared::spelling;
 use model::points::{PointsColumn, SeriesDictionary, array_bytes};
 use model::series_key::TAG_VALUE_BYTES_MAX;
@@ -120,6 +120,33 @@ pub(super) fn value_type(data_type: &DataType) -> Result<ValueType> {
         .ok_or_else(|| Error::internal("a field of another type than fields have"))
 }
 
+/// Returns whether a column takes the values that were sent. A field of doubles also takes
+/// integers: many senders write 0.0 as `0i`.
+pub(super) fn takes(column: ColumnKind, sent: ColumnKind) -> bool {
+    column == sent
+        || (column == ColumnKind::Field(ValueType::F64)
+            && matches!(sent, ColumnKind::Field(ValueType::I64 | ValueType::U64)))
+}
+
+/// Converts integers for a field of doubles, and refuses those that a double would round.
+fn as_doubles(values: &ArrayRef, table: &TableSchema, column: &Column) -> Result<ArrayRef> {
+    let exact = |value: i128| {
+        let double = value as f64;
+        if double as i128 == value {
+            return Ok(double);
+        }
+        let message = format!(
+            "column \"{}\" of \"{}\" is DOUBLE, which would round {value}",
+            column.name, table.name
+        );
+        Err(Error::new("42804", message).hint("send it without i or u if rounding is acceptable"))
+    };
+    Ok(Arc::new(match values.as_primitive_opt::<Int64Type>() {
+        Some(values) => values.try_unary::<_, Float64Type, _>(|value| exact(value.into()))?,
+        None => values.as_primitive::<UInt64Type>().try_unary(|value| exact(value.into()))?,
+    }))
+}
+
 /// Turns rows into points of a table that has all their columns.
 pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> Result<Points> {
     let table = &target.table;
@@ -159,6 +186,10 @@ pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> 
         let kind_of = |name: &str| table.column(name).map(|column| column.kind);
         let column = table.column(&column_name(name, ColumnKind::Field(value_type), kind_of));
         let column = column.ok_or_else(|| Error::internal("a column was just made"))?;
+        if column.kind != ColumnKind::Field(value_type) {
+            let values = as_doubles(values, table, column)?;
+            return Ok(PointsColumn { id: column.id, value_type: ValueType::F64, values });
+        }
         Ok(PointsColumn { id: column.id, value_type, values: Arc::clone(values) })
     });
     let mut fields = fields.collect::<Result<Vec<_>>>()?;

@@ -8,7 +8,7 @@ use model::schema::COLUMNS_MAX;
 use model::{Codec, ColumnKind, TableSchema};
 use values::error::{Error, Result};
 
-use super::batch::{RowBatch, column_name, value_type};
+use super::batch::{RowBatch, column_name, takes, value_type};
 use crate::state::Session;
 use instance::access::{Need, Object};
 
@@ -117,7 +117,7 @@ fn add_missing(
         }
         let name = column_name(name, kind, kind_of).into_owned();
         match kind_of(&name) {
-            Some(known) if known == kind => Ok(()),
+            Some(known) if takes(known, kind) => Ok(()),
             Some(_) => {
                 let message = format!("column \"{name}\" of \"{}\" is not {in_words}", batch.table);
                 Err(Error::new("42804", message))
