@@ -12,6 +12,5 @@ ENV CNOSDB_DATA_DIR=/var/lib/cnosdb CNOSDB_CONFIG=/opt/container.toml \
 COPY --chown=root container.toml /opt/container.toml
 VOLUME /var/lib/cnosdb
 EXPOSE 5432 8902
-HEALTHCHECK --start-period=30s \
-    CMD ["sh", "-c", "PGPASSWORD=${PGPASSWORD:-$CNOSDB_ROOT_PASSWORD} cnosdb-cli -c 'SELECT 1'"]
+HEALTHCHECK --start-period=30s CMD ["cnosdb-cli", "ready"]
 CMD ["cnosdb", "run"]

@@ -225,7 +225,9 @@ impl Shell {
             ("d", table) => self.statement(&format!("DESCRIBE TABLE {table}"), expanded).await?,
             ("c" | "connect" | "conninfo", "") => println!("{}", self.client.told()),
             ("change_tenant", tenant) => {
-                self.client = self.client.reconnect(tenant).await?;
+                // SHOW DDL writes odd names as JSON strings.
+                let quoted = serde_json::from_str::<String>(tenant).ok();
+                self.client = self.client.reconnect(quoted.as_deref().unwrap_or(tenant)).await?;
                 self.names_changed = true;
             }
             ("c" | "connect", dbname) => {

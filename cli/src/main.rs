@@ -12,6 +12,7 @@ mod output;
 mod password;
 mod plot;
 mod progress;
+mod ready;
 mod render;
 mod repl;
 
@@ -81,6 +82,8 @@ enum Task {
     },
     /// Fills a table with series and tells the rate.
     Generate(generate::Generate),
+    /// Ends with 0 if the server takes connections, else with 1. Needs no password.
+    Ready,
     /// Runs what dump-ddl printed.
     RestoreDumpDdl {
         /// Files, run one after another.
@@ -117,6 +120,9 @@ fn main() -> ExitCode {
 }
 
 async fn run(arguments: Arguments) -> ExitCode {
+    if matches!(arguments.task, Some(Task::Ready)) {
+        return done(ready::check(&arguments.host, arguments.port).await);
+    }
     let password = if arguments.password {
         match password::wanted(&arguments.user) {
             Some(password) => Some(password),
@@ -144,7 +150,7 @@ async fn run(arguments: Arguments) -> ExitCode {
             }
             return if well { ExitCode::SUCCESS } else { ExitCode::from(1) };
         }
-        Some(Task::Completions { .. } | Task::Man { .. }) | None => {}
+        Some(Task::Completions { .. } | Task::Man { .. } | Task::Ready) | None => {}
     }
     for text in &command {
         well = well && shell.run_text(text).await;

@@ -94,7 +94,7 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
     }
     lines.push(format!("CREATE TENANT IF NOT EXISTS {name}"));
     lines.push(format!("ALTER TENANT {name} SET {}", options.join(", ")));
-    lines.push(format!("\\change_tenant {}", tenant.name));
+    lines.push(change_tenant(&tenant.name));
     for (role, custom) in &tenant.roles {
         let inherits = custom.inherits.name();
         lines.push(format!("CREATE ROLE IF NOT EXISTS {} INHERIT {inherits}", quoting::name(role)));
@@ -130,6 +130,19 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
             lines.push(format!("ALTER TENANT {name} ADD USER {user} AS {role}"));
         }
     }
+}
+
+/// Returns the command of `cnosdb-cli` that enters a tenant. A name that would not be read as it is
+/// becomes a JSON string, which has no line break.
+fn change_tenant(name: &str) -> String {
+    let is_plain = name == name.trim()
+        && !name.starts_with('"')
+        && !name.ends_with(';')
+        && !name.contains(char::is_control);
+    if is_plain {
+        return format!("\\change_tenant {name}");
+    }
+    format!("\\change_tenant {}", serde_json::Value::from(name))
 }
 
 fn object_name(catalog: &Catalog, object: GrantObject) -> Option<String> {

@@ -20,6 +20,10 @@ pub(super) async fn define_tenant(session: &Session, definition: &Definition) ->
             if *if_not_exists && session.catalog().tenant(name).is_some() {
                 return Ok(skip(session, "tenant", name, "already exists", "CREATE TENANT"));
             }
+            if name.contains(char::is_control) {
+                let message = format!("the name of tenant {name:?} has a control character");
+                return Err(Error::new("42602", message).hint("leave out line breaks and tabs"));
+            }
             let create = Command::CreateTenant {
                 name: name.clone(),
                 comment: options.comment.clone().unwrap_or_default(),
