@@ -1,8 +1,12 @@
 # One node:    CNOSDB_ROOT_PASSWORD=… docker compose up
-# Three nodes: CNOSDB_ROOT_PASSWORD=… docker compose up node1 node2 node3   (needs a file `secret`: openssl rand -base64 32 > secret)
+# Three nodes: CNOSDB_ROOT_PASSWORD=… docker compose up node1 node2 node3
+# They need a file `secret` that the container's user can read, because a secret keeps its owner and mode:
+#   (umask 077; openssl rand -base64 32 > secret); sudo chown 10001 secret
 x-node: &node
   image: cnosdb
   restart: unless-stopped
+  # What is in memory is written to files before it ends.
+  stop_grace_period: 3m
   environment: &environment
     CNOSDB_ROOT_PASSWORD: ${CNOSDB_ROOT_PASSWORD:?set a password}
     PGPASSWORD: ${CNOSDB_ROOT_PASSWORD}

@@ -12,7 +12,7 @@ Version: {version}
 Architecture: {architecture}
 Maintainer: CnosDB <cnosdb@localhost>
 Installed-Size: {kib}
-Depends: libc6 (>= 2.35), libstdc++6 (>= 12), libgcc-s1, passwd
+Depends: libc6 (>= 2.35), libstdc++6 (>= 12), libgcc-s1, passwd, init-system-helpers
 Recommends: tzdata
 Section: database
 Priority: optional

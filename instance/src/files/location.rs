@@ -20,8 +20,13 @@ pub fn files_error(error: impl Into<objects::Error>) -> Error {
         Cause::Store => "58030",
         Cause::Internal => "XX000",
     };
+    let is_read_only = message.contains("Read-only file system");
     let error = Error::new(sqlstate, message);
     match hint {
+        None if is_read_only => error.hint(
+            "the systemd service writes only below /var/lib/cnosdb: run systemctl edit cnosdb, \
+             and add ReadWritePaths=FOLDER under [Service]",
+        ),
         Some(hint) => error.hint(hint),
         None => error,
     }
