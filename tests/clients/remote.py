@@ -50,7 +50,31 @@ def write2(symbols, references, pairs, more=b""):
     return snappy.compress(b"".join(field(4, symbol) for symbol in symbols) + field(5, series))
 
 
-def read(patterns, chunks=False):
-    """Asks for all samples of the series whose labels match regular expressions."""
-    matchers = b"".join(field(3, field(1, 2) + field(2, name) + field(3, pattern)) for name, pattern in patterns.items())
+def read(patterns, chunks=False, kind=2):
+    """Asks for all samples of the series whose labels match. The kinds 0 to 3 are =, !=, =~ and !~."""
+    matchers = b"".join(field(3, field(1, kind) + field(2, name) + field(3, pattern)) for name, pattern in patterns.items())
     return snappy.compress(field(1, field(2, 1 << 42) + matchers) + field(2, int(chunks)))
+
+
+def parts(message, wanted):
+    """Returns the values of a field of bytes."""
+    found, rest = [], iter(message)
+
+    def number(byte):
+        return byte if byte < 128 else byte & 127 | number(next(rest)) << 7
+
+    for key in rest:
+        size = {0: 0, 1: 8}[key & 7] if key & 7 != 2 else number(next(rest))
+        if key & 7 == 0:
+            number(next(rest))
+        value = bytes(next(rest) for _ in range(size))
+        if key >> 3 == wanted:
+            found.append(value)
+    return found
+
+
+def labels_read(answer):
+    """Returns the labels of each series in the answer to a read."""
+    (result,) = parts(snappy.decompress(answer), 1)
+    pairs = ([(*parts(label, 1), *parts(label, 2)) for label in parts(series, 1)] for series in parts(result, 1))
+    return [{name.decode(): value.decode() for name, value in labels} for labels in pairs]

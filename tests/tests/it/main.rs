@@ -17,6 +17,7 @@ mod cancel;
 mod clients;
 mod clocks;
 mod cluster;
+mod conventions;
 mod coordination;
 mod damaged_catalog;
 mod damaged_log;
