@@ -57,19 +57,29 @@ impl Cluster {
     /// Returns whether all nodes read the formats of transactions. Once it is true, older nodes cannot join.
     pub fn has_transactions(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
-            let catalog = self.meta.catalog();
-            if catalog.has_transactions() {
-                return true;
-            }
-            let reads = |formats: Formats| formats.catalog >= Formats::TRANSACTIONS;
-            let reports = self.meta.nodes().await.map(|(_, reports)| reports).unwrap_or_default();
-            let all_read = catalog.nodes().all(|node| {
-                let heard = reports
-                    .iter()
-                    .find(|one| one.node == node.id && one.load != NodeLoad::default());
-                node.id == self.config.node || reads(heard.map_or(node.reads, |one| one.load.reads))
-            });
-            all_read && self.meta.submit(&Command::EnableTransactions).await.is_ok()
+            self.meta.catalog().has_transactions()
+                || (self.all_nodes_read(Formats::TRANSACTIONS).await
+                    && self.meta.submit(&Command::EnableTransactions).await.is_ok())
+        })
+    }
+
+    /// Returns whether a version of [`Formats`], from 5 on, may be used. Once it is true, older nodes cannot join.
+    pub fn enable_formats(&self, version: u32) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            self.meta.catalog().uses_formats(version)
+                || (self.all_nodes_read(version).await
+                    && self.meta.submit(&Command::EnableFormats(version)).await.is_ok())
+        })
+    }
+
+    /// Returns whether each node has said that it reads a version: lately, or else when it joined.
+    async fn all_nodes_read(&self, version: u32) -> bool {
+        let reports = self.meta.nodes().await.map(|(_, reports)| reports).unwrap_or_default();
+        self.meta.catalog().nodes().all(|node| {
+            let heard =
+                reports.iter().find(|one| one.node == node.id && one.load != NodeLoad::default());
+            let reads = heard.map_or(node.reads, |one| one.load.reads);
+            node.id == self.config.node || reads.catalog >= version
         })
     }
 

@@ -22,6 +22,9 @@ const SHARE: u64 = 100;
 const SEGMENT_SHARE: u64 = 16;
 /// The smallest segment.
 const SEGMENT_BYTES_MIN: u64 = 1 << 20;
+/// A disk is filling if less than this share of it is free, and less than [`FILLING_BYTES`].
+const FILLING_SHARE: u64 = 10;
+const FILLING_BYTES: u64 = 10 << 30;
 
 /// What a node knows of the room on its disk.
 #[derive(Debug)]
@@ -72,6 +75,12 @@ impl DiskSpace {
     /// Returns whether the disk is full and a flush of so many bytes can help: it frees segments of the log.
     pub(crate) fn gains_by_flush(&self, bytes: usize) -> bool {
         self.is_full.load(Ordering::Acquire) && bytes as u64 >= SEGMENT_BYTES_MIN
+    }
+
+    /// Returns whether the disk is full or soon may be, so that nothing is kept that is not needed.
+    pub(crate) fn is_filling(&self) -> bool {
+        let is_short = |(free, size): (u64, u64)| free < FILLING_BYTES.min(size / FILLING_SHARE);
+        self.is_full.load(Ordering::Acquire) || space(&self.folder).is_some_and(is_short)
     }
 
     fn reserve(&self, size: u64) -> u64 {

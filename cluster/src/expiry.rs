@@ -21,14 +21,30 @@ use crate::service::APPLY_PATIENCE;
 pub(crate) struct ThinVnodes(Mutex<HashMap<VnodeId, KeptStates>>);
 
 impl Cluster {
-    /// Has the catalog drop or downsample the buckets of a database whose time is over.
+    /// Has the catalog drop or downsample the buckets of a database whose time is over. Those within the grace
+    /// period of a shortened TTL stay, unless they take space on this node and its disk is filling.
     pub(crate) async fn expire_buckets(&self, database: DatabaseId) -> Result<()> {
+        let needs_space = |bucket: &Bucket| {
+            let mut places = bucket.replica_sets.iter().flat_map(|set| &set.vnodes);
+            places.any(|place| place.node == self.config.node) && self.space.is_filling()
+        };
+        self.expire(database, &needs_space).await
+    }
+
+    async fn expire(
+        &self,
+        database: DatabaseId,
+        ends_grace: &(dyn Fn(&Bucket) -> bool + Sync),
+    ) -> Result<()> {
         let (catalog, now) = (self.meta.catalog(), self.old_by_ns());
-        let ttl = catalog.database_by_id(database).map(|found| found.options.ttl);
-        let Some(Span::Ns(ttl)) = ttl else { return Ok(()) };
+        let Some(found) = catalog.database_by_id(database) else { return Ok(()) };
+        let Span::Ns(ttl) = found.options.ttl else { return Ok(()) };
         let old = TimeRange { min: i64::MIN, max: now.saturating_sub(ttl) };
         for bucket in catalog.buckets(database, old) {
             let Some(expiry) = catalog.expiry(&bucket, now) else { continue };
+            if found.is_recoverable(&bucket, now) && !ends_grace(&bucket) {
+                continue;
+            }
             tracing::info!(%database, bucket = %bucket.id, ?expiry, "bucket expired");
             // Older nodes know only the second. Nothing is downsampled while there may be any.
             let command = match catalog.has_transactions() {
@@ -41,12 +57,16 @@ impl Cluster {
     }
 
     /// Closes all replicas of the buckets of a database that are due for downsampling, so that a compaction makes them thin.
+    /// The caller asks for space, so no grace period protects a bucket.
     pub(crate) async fn close_expired(&self, database: DatabaseId) -> Result<()> {
         let catalog = self.meta.catalog();
         let is_downsampled =
             !catalog.retained(database).is_empty() || catalog.has_thin_buckets(database);
-        if is_downsampled && !self.clock_in_doubt() {
-            self.expire_buckets(database).await?;
+        let is_in_grace = catalog
+            .database_by_id(database)
+            .is_some_and(|found| found.recoverable_ttl(self.old_by_ns()) > found.options.ttl);
+        if (is_downsampled || is_in_grace) && !self.clock_in_doubt() {
+            self.expire(database, &|_| true).await?;
         }
         for bucket in self.meta.catalog().buckets(database, TimeRange::ALL) {
             let Some(kept) = &bucket.thin else { continue };

@@ -109,6 +109,9 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
     match command {
         Command::All(_) | Command::Commit(_) | Command::Settle(_) => return Err(nested()),
         Command::EnableTransactions => changes.counters.transactions = true,
+        Command::EnableFormats(version) => {
+            changes.counters.formats = catalog.counters.formats.max(version)
+        }
         Command::ReserveTable => return Ok(reserve_table(changes)),
         Command::WithId { id, create } => create_with_id(catalog, id, *create, changes)?,
         Command::ExpectBuckets { database, newest } => expect_buckets(catalog, database, newest)?,

@@ -1,10 +1,12 @@
 //! The whole catalog, in memory. A reader holds an immutable snapshot of it.
 
+mod counters;
 mod downsampling;
 mod nodes;
 mod retention;
 mod rows;
 mod schedules;
+mod ttl_grace;
 mod views;
 
 use std::collections::BTreeMap;
@@ -19,11 +21,13 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{ObjectLimits, Rates};
+pub(crate) use counters::Counters;
 pub use downsampling::{Downsample, Expiry, Retained, States, Tier};
 pub use nodes::{Node, NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms};
 pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
 pub(crate) use rows::{Change, Entity, Key};
 pub use schedules::{Progress, Schedule, ScheduleDefinition, ScheduleKind};
+pub(crate) use ttl_grace::TtlGrace;
 pub use views::{Materialized, View};
 
 /// A tenant.
@@ -260,6 +264,9 @@ pub struct Database {
     /// The types that CREATE TYPE has defined.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub enums: Vec<model::ordinary::EnumType>,
+    /// The longer TTL by which buckets still expire for a while.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_grace: Option<TtlGrace>,
 }
 
 /// A table, with its schema.
@@ -355,69 +362,6 @@ impl VnodeState {
             Self::Joining => "joining",
             Self::Leaving => "leaving",
             Self::Rebuilding => "rebuilding",
-        }
-    }
-}
-
-/// Ids handed out so far, of each kind; the next is one higher.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Counters {
-    pub(crate) tenant: u32,
-    pub(crate) user: u32,
-    pub(crate) database: u32,
-    pub(crate) table: u32,
-    pub(crate) bucket: u32,
-    pub(crate) replica_set: u32,
-    pub(crate) vnode: u64,
-    pub(crate) session: u64,
-    #[serde(default)]
-    pub(crate) node: u64,
-    /// How often the catalog was changed.
-    #[serde(default)]
-    pub(crate) version: u64,
-    /// Tells this cluster from others: of the identity of the node that began it; 0 before that.
-    #[serde(default)]
-    pub(crate) cluster: u64,
-    #[serde(default)]
-    pub(crate) policy: u32,
-    #[serde(default)]
-    pub(crate) schedule: u32,
-    /// Ids of vnodes, from before the first to the last, that a restored catalog leaves out: others may have been given them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) vnodes_skipped: Option<(u64, u64)>,
-    /// Whether the formats of transactions are in use.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) transactions: bool,
-    /// Added to a session in the ids of new rows of ordinary tables: restored rows may have all lower numbers.
-    #[serde(default)]
-    pub(crate) row_sessions_skipped: u64,
-}
-
-impl Counters {
-    /// Returns the counters with so many ids of each kind left out, but for the cluster, which stays itself.
-    pub(crate) fn raised(self, by: u32) -> Self {
-        let (one, other) =
-            (|id: u32| id.saturating_add(by), |id: u64| id.saturating_add(by.into()));
-        Self {
-            tenant: one(self.tenant),
-            user: one(self.user),
-            database: one(self.database),
-            table: one(self.table),
-            bucket: one(self.bucket),
-            replica_set: one(self.replica_set),
-            vnode: other(self.vnode),
-            session: other(self.session),
-            node: other(self.node),
-            version: other(self.version),
-            cluster: self.cluster,
-            transactions: self.transactions,
-            row_sessions_skipped: self.row_sessions_skipped,
-            policy: one(self.policy),
-            schedule: one(self.schedule),
-            vnodes_skipped: Some((
-                self.vnodes_skipped.map_or(self.vnode, |(first, _)| first),
-                other(self.vnode),
-            )),
         }
     }
 }

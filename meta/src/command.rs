@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::catalog::{
     DatabaseOptions, Downsample, GrantObject, Level, Materialized, NodeRoles, NodeState,
-    PlacementTerms, Progress, Role, ScheduleDefinition, SystemRole,
+    PlacementTerms, Progress, Role, ScheduleDefinition, SystemRole, TtlGrace,
 };
 use crate::commits::Commit;
 use crate::error::{Error, Result};
@@ -34,6 +34,8 @@ pub enum Command {
     NewSession,
     /// Allows the formats of transactions, and refuses nodes that do not read them from now on.
     EnableTransactions,
+    /// The same for a later version of [`Formats::catalog`], from 5 on.
+    EnableFormats(u32),
     /// Commits a prepared transaction, unless it was aborted.
     Commit(Commit),
     /// Returns the outcome of a transaction, aborting it if it has none yet.
@@ -458,6 +460,7 @@ impl Command {
                 | Self::DropTable { .. }
                 | Self::DropSchedule { .. }
                 | Self::EnableTransactions
+                | Self::EnableFormats(_)
                 | Self::Settle(_)
                 | Self::ExpectTable { .. }
                 | Self::ExpectBuckets { .. }
@@ -496,13 +499,13 @@ pub struct NewNode {
 pub struct Formats {
     /// Commands of the catalog. 1: CREATE TABLE says where `time` stands. 2: it makes tables without a key; who reads
     /// that reads their rows. 3: columns have defaults, and fields refuse NULL. 4: transactions and ordinary
-    /// tables, here and in vnodes.
+    /// tables, here and in vnodes. 5: what needs [`Command::EnableFormats`].
     pub catalog: u32,
 }
 
 impl Formats {
     /// What this version reads.
-    pub const OWN: Self = Self { catalog: Self::TRANSACTIONS };
+    pub const OWN: Self = Self { catalog: Self::TTL_GRACE };
     /// Since which version of the catalog there are tables without a key.
     pub const KEYLESS: u32 = 2;
     /// Since which version of the catalog columns have defaults and fields refuse NULL.
@@ -521,6 +524,12 @@ impl Formats {
     pub const SCHEDULES: u32 = 4;
     /// The first version with window states, downsampling and materialized views.
     pub const WINDOW_STATES: u32 = 4;
+    /// The first version in which a database has a grace period after a shorter TTL.
+    pub const TTL_GRACE: u32 = 5;
+    /// The first version in which a downsampled bucket keeps a window set for some of a view's fields.
+    pub const PARTIAL_SETS: u32 = 5;
+    /// The first version in which long buckets do not count against the limit of a minute.
+    pub const LONG_BUCKETS: u32 = 5;
 }
 
 /// A change of a node.
@@ -615,6 +624,8 @@ pub enum UserChange {
 pub enum DatabaseChange {
     /// Another life time of rows.
     Ttl(model::time::Span),
+    /// A longer TTL that protects buckets for a while.
+    TtlGrace(TtlGrace),
     /// Another number of shards in new buckets.
     Shards(u32),
     /// Another length of new buckets.
@@ -730,6 +741,7 @@ impl Command {
             Self::Bootstrap { .. }
                 | Self::NewSession
                 | Self::EnableTransactions
+                | Self::EnableFormats(_)
                 | Self::Commit(_)
                 | Self::Settle(_)
                 | Self::ReserveTable

@@ -370,3 +370,50 @@ async fn an_option_of_life_time_is_kept_with_the_database() {
     assert_eq!(catalog.database_by_id(database).unwrap().options.ttl, Span::Ns(DAY));
     node.stop().await;
 }
+
+#[tokio::test]
+async fn buckets_expire_by_the_old_ttl_until_the_grace_period_ends() {
+    const HOUR: i64 = DAY / 24;
+    let folder = tempfile::tempdir().unwrap();
+    let node = TestNode::start(folder.path()).await.unwrap();
+    let (database, client) = (node.database(), node.client());
+    let create = async |time: i64| {
+        let command = Command::CreateBucket { database, time, nodes: Vec::new(), now: 0 };
+        client.submit(&command).await.unwrap();
+    };
+    // Upkeep looks for expired buckets once a minute.
+    let expires = async |time: i64| {
+        let mut catalogs = client.watch();
+        for _ in 0..100 {
+            tokio::time::pause();
+            tokio::time::advance(Duration::from_secs(61)).await;
+            tokio::time::resume();
+            let gone = catalogs.wait_for(|catalog| catalog.bucket_of(database, time).is_none());
+            if tokio::time::timeout(Duration::from_millis(300), gone).await.is_ok() {
+                return;
+            }
+        }
+        panic!("the bucket of {time} stays");
+    };
+    create(-10 * DAY).await;
+    let change = DatabaseChange::Ttl(Span::Ns(400 * DAY));
+    client.submit(&Command::AlterDatabase { database, change }).await.unwrap();
+    let grace = client
+        .catalog()
+        .database_by_id(database)
+        .unwrap()
+        .grace_for(Span::Ns(400 * DAY), -12 * HOUR);
+    for change in [DatabaseChange::TtlGrace(grace), DatabaseChange::Ttl(Span::Ns(HOUR))] {
+        client.submit(&Command::AlterDatabase { database, change }).await.unwrap();
+    }
+    node.clock.set(2 * HOUR);
+    // The second round shows that the first is over.
+    for _ in 0..2 {
+        create(-800 * DAY).await;
+        expires(-800 * DAY).await;
+    }
+    assert!(client.catalog().bucket_of(database, -10 * DAY).is_some());
+    node.clock.set(13 * HOUR);
+    expires(-10 * DAY).await;
+    node.stop().await;
+}

@@ -9,7 +9,7 @@ use crate::catalog::{
     Bucket, Catalog, Database, Entity, Expiry, Key, PlacementPolicy, ReplicaSet, VnodePlace,
     VnodeState,
 };
-use crate::command::Reply;
+use crate::command::{Formats, Reply};
 use crate::error::{Error, Result};
 use crate::placement::choose;
 
@@ -23,6 +23,15 @@ const BUCKETS_MAX: usize = 100_000;
 const BUCKETS_PER_MINUTE_MAX: u32 = 200;
 /// So many of them are left to writers that do not wait for the next minute.
 const LEFT_PER_MINUTE: u32 = 20;
+/// Buckets of at least this length do not count against that limit: all times that exist fill fewer than 2,400.
+const LONG_BUCKET_NS: i64 = 90 * 24 * 60 * MINUTE_NS;
+
+impl Database {
+    /// Returns whether it gets its buckets at any rate, once [`Formats::LONG_BUCKETS`] is in use.
+    pub fn has_long_buckets(&self) -> bool {
+        self.options.vnode_duration_ns >= LONG_BUCKET_NS
+    }
+}
 
 /// Returns how long a writer that loads many rows waits before it has a bucket made; `None`: it need not wait.
 pub fn pause_before_bucket(database: &Database, now: i64) -> Option<Duration> {
@@ -197,6 +206,9 @@ fn check_bucket_limits(catalog: &Catalog, database: &mut Database, now: i64) -> 
     let name = &database.name;
     if catalog.buckets(database.id, TimeRange::ALL).len() >= BUCKETS_MAX {
         return limit(format!("database \"{name}\" has {BUCKETS_MAX} buckets"));
+    }
+    if database.has_long_buckets() && catalog.uses_formats(Formats::LONG_BUCKETS) {
+        return Ok(());
     }
     let (start, count) = database.bucket_minute;
     if now.saturating_sub(start) >= MINUTE_NS || now < start {

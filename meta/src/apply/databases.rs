@@ -200,6 +200,7 @@ pub(super) fn new_database(
         comment: None,
         enums: Vec::new(),
         retention,
+        ttl_grace: None,
     };
     changes.put(Entity::Database(database));
 }
@@ -219,6 +220,7 @@ fn alter_database(
     let options = &mut database.options;
     match change {
         DatabaseChange::Ttl(ttl) => options.ttl = *ttl,
+        DatabaseChange::TtlGrace(grace) => database.ttl_grace = Some(*grace),
         DatabaseChange::Shards(shards) => options.shards = *shards,
         DatabaseChange::VnodeDuration(ns) => options.vnode_duration_ns = *ns,
         DatabaseChange::Replicas(replicas) => {

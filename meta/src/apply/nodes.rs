@@ -56,6 +56,11 @@ pub(super) fn register_node(
         let message = format!("node \"{name}\" is of a version without schedules: upgrade it");
         return refuse(ErrorKind::Conflict, message);
     }
+    if reads.catalog < catalog.counters.formats {
+        let message =
+            format!("node \"{name}\" does not read the formats that the cluster uses: upgrade it");
+        return refuse(ErrorKind::Conflict, message);
+    }
     // Whoever listens there now is the node that asks: one with an empty directory, say.
     let others = catalog.nodes().filter(|node| node.identity != identity);
     for other in others.filter(|node| !addr.is_empty() && node.addr == addr) {

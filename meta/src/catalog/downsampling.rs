@@ -10,6 +10,7 @@ use model::{DatabaseId, TableId};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Bucket, Catalog};
+use crate::command::Formats;
 
 /// The most steps of a database.
 const TIERS_MAX: usize = 4;
@@ -171,6 +172,15 @@ impl States {
         has_parts && other.step_ns() % self.step_ns() == 0
     }
 
+    /// Returns what these have of a window set with further fields or sketches, if they have any of its fields.
+    pub fn part_of(&self, other: &Self) -> Option<WindowSet> {
+        let (Self::Set(_, set), Self::Set(table, wanted)) = (self, other) else { return None };
+        let mut part = wanted.clone();
+        part.fields.retain(|field| set.fields.contains(field));
+        part.sketches.retain(|sketch| set.sketches.contains(sketch));
+        (!part.fields.is_empty() && self.cover(&Self::Set(*table, part.clone()))).then_some(part)
+    }
+
     /// Returns what a downsampled bucket must keep of the states it has, where these are wanted.
     fn best_of(self, there: &[Self]) -> Option<Self> {
         let steps = there.iter().filter(|one| matches!(one, Self::Step(_)));
@@ -240,9 +250,15 @@ impl Catalog {
         let retained = self.retained(bucket.database).into_iter();
         let wanted = retained.filter(|one| bucket.times.max >= one.oldest(now, DAY_NS));
         let there = bucket.thin.as_ref().map(States::all_of);
-        let states = wanted.filter_map(|one| match &there {
-            Some(there) => one.states.best_of(there),
-            None => Some(one.states),
+        let keeps_parts = self.uses_formats(Formats::PARTIAL_SETS);
+        let states = wanted.flat_map(|Retained { states, .. }| {
+            let Some(there) = &there else { return vec![states] };
+            // A view that got a further field keeps the history of its other fields.
+            let parts = there.iter().filter(|one| keeps_parts && one.part_of(&states).is_some());
+            states
+                .clone()
+                .best_of(there)
+                .map_or_else(|| parts.cloned().collect(), |best| vec![best])
         });
         let mut kept = KeptStates { times: bucket.times, steps_ns: Vec::new(), sets: Vec::new() };
         let mut unique = Vec::new();

@@ -1,6 +1,6 @@
 //! The fate of old buckets as TTL, DOWNSAMPLE and materialized views change. Time is a number of days.
 
-use meta::{Catalog, Command, DatabaseChange, Downsample, NewNode, NodeRoles};
+use meta::{Catalog, Command, DatabaseChange, Downsample, Formats, NewNode, NodeRoles};
 use model::time::{Span, exact_span, parse_span};
 use model::{BucketId, DatabaseId, NodeId};
 
@@ -22,7 +22,7 @@ impl OneDay {
             name: "one".to_owned(),
             zone: String::new(),
             roles: NodeRoles { meta: true, data: true, query: true },
-            reads: meta::Formats::OWN,
+            reads: Formats::OWN,
         }));
         day.alter(DatabaseChange::VnodeDuration(DAY));
         day.apply(&Command::CreateBucket {
@@ -87,6 +87,54 @@ fn a_node_that_does_not_know_of_downsample_yet_drops_nothing() {
     let mut day = OneDay::new("10d", "1h:30d");
     day.apply(&Command::DropBucket { bucket: BUCKET });
     assert_eq!(day.on(11), "1h");
+}
+
+#[test]
+fn a_bucket_is_recoverable_while_the_grace_lasts_and_the_old_ttl_covers_it() {
+    let is_recoverable = |ttls: &[&str], now: i64| {
+        let mut day = OneDay::new("1d", "off");
+        for ttl in ttls {
+            let database = day.0.database_by_id(DATABASE).unwrap();
+            day.alter(DatabaseChange::TtlGrace(
+                database.grace_for(parse_span(ttl).unwrap(), 10 * DAY),
+            ));
+        }
+        day.0.database_by_id(DATABASE).unwrap().is_recoverable(day.0.bucket(BUCKET).unwrap(), now)
+    };
+    assert!(is_recoverable(&["INF"], 11 * DAY - 1) && is_recoverable(&["20d", "5d"], 10 * DAY));
+    assert!(!is_recoverable(&["INF"], 11 * DAY) && !is_recoverable(&["5d"], 10 * DAY));
+}
+
+#[test]
+fn only_long_buckets_exceed_the_limit_of_a_minute_and_only_once_all_nodes_agree() {
+    for (days, version, made) in [(365, 5, 250), (365, 0, 199), (30, 5, 199)] {
+        let mut day = OneDay::new("INF", "off");
+        day.apply(&Command::EnableFormats(version));
+        day.alter(DatabaseChange::VnodeDuration(days * DAY));
+        let create = |number: i64| {
+            let (time, nodes) = (-number * days * DAY, vec![NodeId(1)]);
+            let command = Command::CreateBucket { database: DATABASE, time, nodes, now: 0 };
+            day.0.with(&command).map(|catalog| day.0 = catalog).ok()
+        };
+        assert_eq!((1..=250).map_while(create).count(), made, "{days} days, version {version}");
+    }
+}
+
+#[test]
+fn a_node_that_does_not_read_the_enabled_formats_cannot_join() {
+    let mut day = OneDay::new("INF", "off");
+    let join = Command::RegisterNode(NewNode {
+        identity: "1".repeat(32),
+        known_as: None,
+        addr: String::new(),
+        name: "two".to_owned(),
+        zone: String::new(),
+        roles: NodeRoles { meta: true, data: true, query: true },
+        reads: Formats { catalog: Formats::TRANSACTIONS },
+    });
+    assert!(day.0.with(&join).is_ok());
+    day.apply(&Command::EnableFormats(Formats::TTL_GRACE));
+    assert!(day.0.with(&join).is_err());
 }
 
 #[test]

@@ -1,0 +1,83 @@
+//! The one row of the catalog that counts its ids and changes, and says which formats are in use.
+
+use serde::{Deserialize, Serialize};
+
+use super::Catalog;
+
+/// Ids handed out so far, of each kind; the next is one higher.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Counters {
+    pub(crate) tenant: u32,
+    pub(crate) user: u32,
+    pub(crate) database: u32,
+    pub(crate) table: u32,
+    pub(crate) bucket: u32,
+    pub(crate) replica_set: u32,
+    pub(crate) vnode: u64,
+    pub(crate) session: u64,
+    #[serde(default)]
+    pub(crate) node: u64,
+    /// How often the catalog was changed.
+    #[serde(default)]
+    pub(crate) version: u64,
+    /// Tells this cluster from others: of the identity of the node that began it; 0 before that.
+    #[serde(default)]
+    pub(crate) cluster: u64,
+    #[serde(default)]
+    pub(crate) policy: u32,
+    #[serde(default)]
+    pub(crate) schedule: u32,
+    /// Ids of vnodes, from before the first to the last, that a restored catalog leaves out: others may have been given them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) vnodes_skipped: Option<(u64, u64)>,
+    /// Whether the formats of transactions are in use.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) transactions: bool,
+    /// The version of the formats that all nodes were found to read, from version 5 on.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) formats: u32,
+    /// Added to a session in the ids of new rows of ordinary tables: restored rows may have all lower numbers.
+    #[serde(default)]
+    pub(crate) row_sessions_skipped: u64,
+}
+
+impl Counters {
+    /// Returns the counters with so many ids of each kind left out, but for the cluster, which stays itself.
+    pub(crate) fn raised(self, by: u32) -> Self {
+        let (one, other) =
+            (|id: u32| id.saturating_add(by), |id: u64| id.saturating_add(by.into()));
+        Self {
+            tenant: one(self.tenant),
+            user: one(self.user),
+            database: one(self.database),
+            table: one(self.table),
+            bucket: one(self.bucket),
+            replica_set: one(self.replica_set),
+            vnode: other(self.vnode),
+            session: other(self.session),
+            node: other(self.node),
+            version: other(self.version),
+            cluster: self.cluster,
+            transactions: self.transactions,
+            formats: self.formats,
+            row_sessions_skipped: self.row_sessions_skipped,
+            policy: one(self.policy),
+            schedule: one(self.schedule),
+            vnodes_skipped: Some((
+                self.vnodes_skipped.map_or(self.vnode, |(first, _)| first),
+                other(self.vnode),
+            )),
+        }
+    }
+}
+
+impl Catalog {
+    /// Returns whether `Command::EnableFormats` has allowed a version of the formats. Apply may depend on it.
+    pub fn uses_formats(&self, version: u32) -> bool {
+        self.counters.formats >= version
+    }
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
+}

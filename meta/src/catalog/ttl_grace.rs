@@ -1,0 +1,43 @@
+//! The day after a TTL was shortened, or after expired rows were restored. Queries follow the new TTL at once, but
+//! buckets expire by the old one, so that a longer TTL brings their rows back.
+//!
+//! The node that asks for a bucket's expiry honours it. Apply does not, because a full disk overrides it.
+
+use model::time::Span;
+use serde::{Deserialize, Serialize};
+
+use super::{Bucket, Database};
+
+/// How long expired rows can be brought back.
+const GRACE_NS: i64 = 86_400 * 1_000_000_000;
+
+/// A TTL that still protects buckets.
+// FORMAT: docs/formats/meta.md, v1
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TtlGrace {
+    /// Buckets within this TTL stay as they are.
+    pub ttl: Span,
+    /// When that ends, nanoseconds since the epoch.
+    pub until: i64,
+}
+
+impl Database {
+    /// Returns a grace period that starts at `now`, for the rows within `ttl` and all that are still recoverable.
+    pub fn grace_for(&self, ttl: Span, now: i64) -> TtlGrace {
+        TtlGrace { ttl: ttl.max(self.recoverable_ttl(now)), until: now.saturating_add(GRACE_NS) }
+    }
+
+    /// Returns the longest TTL whose rows are still stored at `now`.
+    pub fn recoverable_ttl(&self, now: i64) -> Span {
+        let grace = self.ttl_grace.filter(|grace| now < grace.until);
+        grace.map_or(self.options.ttl, |grace| grace.ttl.max(self.options.ttl))
+    }
+
+    /// Returns whether a bucket is within that TTL.
+    pub fn is_recoverable(&self, bucket: &Bucket, now: i64) -> bool {
+        match self.recoverable_ttl(now) {
+            Span::Infinite => true,
+            Span::Ns(ttl) => bucket.times.max >= now.saturating_sub(ttl),
+        }
+    }
+}
