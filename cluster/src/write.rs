@@ -244,6 +244,8 @@ impl Cluster {
                 return Ok(catalog);
             };
             let (now, nodes) = (self.clock.now_ns(), Vec::new());
+            // This writer does not wait, but the limit may be lifted for it.
+            self.pause_before_bucket(&catalog, database, now).await;
             self.meta.submit(&Command::CreateBucket { database, time, nodes, now }).await?;
         }
     }
@@ -264,14 +266,27 @@ impl Cluster {
                 let Some(time) = missing_bucket(&catalog, database, times) else {
                     return Ok(None);
                 };
-                let found = catalog.database_by_id(database);
-                if let Some(pause) = found.and_then(|one| meta::pause_before_bucket(one, now)) {
+                if let Some(pause) = self.pause_before_bucket(&catalog, database, now).await {
                     return Ok(Some(pause));
                 }
                 let create = Command::CreateBucket { database, time, nodes: Vec::new(), now };
                 self.meta.submit(&create).await?;
             }
         })
+    }
+
+    /// Returns how long a database gets no more buckets for loads. For long buckets it lifts that limit, if it can.
+    async fn pause_before_bucket(
+        &self,
+        catalog: &Catalog,
+        database: DatabaseId,
+        now: i64,
+    ) -> Option<Duration> {
+        let found = catalog.database_by_id(database)?;
+        let pause = meta::pause_before_bucket(found, now)?;
+        let is_lifted =
+            found.has_long_buckets() && self.enable_formats(meta::Formats::LONG_BUCKETS).await;
+        (!is_lifted).then_some(pause)
     }
 
     async fn write_part(&self, part: &SetWrite, consistency: Consistency) -> Result<()> {
