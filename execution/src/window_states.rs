@@ -10,15 +10,18 @@
 //! | `functions` | the partial results of aggregate functions             |
 //! | `digests`   | stored t-digests as DataFusion's partial results       |
 //! | `history`   | what outlives the TTL                                  |
+//! | `joins`     | states that pass through joins with other tables       |
 
 mod digests;
 mod functions;
 pub(crate) mod grain;
-pub(crate) mod history;
+pub mod history;
+mod joins;
 
 use std::sync::Arc;
 
 use cluster::ScanColumn;
+use datafusion::arrow::datatypes::Schema;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
@@ -28,6 +31,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use model::TableId;
 use model::windows::WindowSet;
@@ -37,8 +41,10 @@ use crate::scan::TskvScanExec;
 use crate::scan::states::StateQuery;
 use crate::window_states::functions::StateFunction;
 use crate::window_states::grain::Grain;
+use crate::window_states::joins::Side;
 
 type Expression = Arc<dyn PhysicalExpr>;
+type Plan = Arc<dyn ExecutionPlan>;
 
 /// Has aggregations read window states.
 #[derive(Debug)]
@@ -78,6 +84,7 @@ pub fn window_set_of(plan: &Arc<dyn ExecutionPlan>) -> Option<(TableId, WindowSe
 struct Rollup {
     scan: TskvScanExec,
     filters: Vec<Expression>,
+    path: Vec<Side>,
     keys: Vec<Expression>,
     functions: Vec<StateFunction>,
     query: StateQuery,
@@ -92,8 +99,11 @@ impl Rollup {
         if !is_first_half || !(groups.is_single() || groups.is_empty()) {
             return None;
         }
-        let input = Input::of(aggregate.input())?;
-        let scan = input.scan;
+        Input::all_of(aggregate.input()).into_iter().find_map(|input| Self::over(aggregate, input))
+    }
+
+    fn over(aggregate: &AggregateExec, input: Input<'_>) -> Option<Self> {
+        let (groups, scan) = (aggregate.group_expr(), input.scan);
         let keys = groups.expr().iter().map(|(key, _)| input.over_scan(key));
         let keys: Vec<Expression> = keys.collect::<Option<_>>()?;
         let mut grain = Grain::of_all(&keys, scan)?;
@@ -111,6 +121,10 @@ impl Rollup {
         if !scan.can_yield_states() || (!grain.is_of_time() && is_cheap) {
             return None;
         }
+        // Joins are widened only to read history, and that needs windows.
+        if !input.path.is_empty() && !has_windows {
+            return None;
+        }
         let mut parts = Vec::new();
         for part in functions.iter().flat_map(StateFunction::parts) {
             if !parts.contains(&part) {
@@ -118,14 +132,24 @@ impl Rollup {
             }
         }
         let query = StateQuery { grain, has_windows, parts };
-        Some(Self { scan: scan.clone(), filters: input.filters, keys, functions, query })
+        Some(Self {
+            scan: scan.clone(),
+            filters: input.filters,
+            path: input.path,
+            keys,
+            functions,
+            query,
+        })
     }
 
     /// Returns what takes the place of the aggregation. Where states spare too little, that is the aggregation
     /// itself; its scan then remembers the query, so that a kept plan is not used once they do.
     fn plan(self, node: &Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-        let Self { scan: rows, filters, keys, functions, query } = self;
-        let scan = rows.clone().for_states(Arc::new(query.clone()))?;
+        let scan = self.scan.clone().for_states(Arc::new(self.query.clone()))?;
+        if !self.path.is_empty() {
+            return joins::plan(&self, node, scan);
+        }
+        let Self { scan: rows, filters, keys, functions, query, .. } = self;
         if !scan.is_of_states() {
             let scan: Arc<dyn ExecutionPlan> = Arc::new(scan);
             let put = |node: Arc<dyn ExecutionPlan>| match node.is::<TskvScanExec>() {
@@ -144,42 +168,55 @@ impl Rollup {
         for function in &functions {
             columns.extend(function.partial_result(&query.parts, &schema)?);
         }
-        let wanted = node.schema();
-        let names = wanted.fields().iter().map(|field| field.name().clone());
-        let named: Vec<(Expression, String)> = columns.into_iter().zip(names).collect();
-        Ok(Arc::new(ProjectionExec::try_new(named, plan)?))
+        projected(columns, &node.schema(), plan)
     }
 }
 
-/// Filters and projections over a scan.
+/// Returns a projection whose columns are named as those of a schema.
+fn projected(columns: Vec<Expression>, names: &Schema, input: Plan) -> Result<Plan> {
+    let names = names.fields().iter().map(|field| field.name().clone());
+    let named: Vec<(Expression, String)> = columns.into_iter().zip(names).collect();
+    Ok(Arc::new(ProjectionExec::try_new(named, input)?))
+}
+
+/// Filters, projections and joins over a scan.
 struct Input<'a> {
     scan: &'a TskvScanExec,
-    /// What each of their columns is.
+    /// What each of their columns is. Those of other tables are NULL: they do not change with the time of a row.
     columns: Vec<Expression>,
-    /// In the order in which rows pass them.
+    /// In the order in which rows pass them, with the conditions of joins.
     filters: Vec<Expression>,
+    /// The side on which the scan lies at each join, the lowest first.
+    path: Vec<Side>,
 }
 
 impl<'a> Input<'a> {
-    fn of(node: &'a Arc<dyn ExecutionPlan>) -> Option<Self> {
+    /// Returns a plan as the input of each scan that it reads by such nodes alone.
+    fn all_of(node: &'a Plan) -> Vec<Self> {
         if let Some(scan) = node.downcast_ref::<TskvScanExec>() {
-            let schema = scan.schema();
-            let columns = schema.fields().iter().enumerate();
-            let columns = columns.map(|(at, field)| Arc::new(Column::new(field.name(), at)) as _);
-            return Some(Self { scan, columns: columns.collect(), filters: Vec::new() });
+            let columns = joins::columns_of(&scan.schema());
+            return vec![Self { scan, columns, filters: Vec::new(), path: Vec::new() }];
+        }
+        if let Some(join) = node.downcast_ref::<HashJoinExec>() {
+            return joins::inputs(join);
         }
         if let Some(projection) = node.downcast_ref::<ProjectionExec>() {
-            let below = Self::of(projection.input())?;
-            let columns = projection.expr().iter().map(|column| below.over_scan(&column.expr));
-            let columns = columns.collect::<Option<_>>()?;
-            return Some(Self { columns, ..below });
+            let project = |below: Self| {
+                let columns = projection.expr().iter().map(|column| below.over_scan(&column.expr));
+                let columns = columns.collect::<Option<_>>()?;
+                Some(Self { columns, ..below })
+            };
+            return Self::all_of(projection.input()).into_iter().filter_map(project).collect();
         }
         let filter = node.downcast_ref::<FilterExec>();
         let filter =
-            filter.filter(|filter| filter.projection().is_none() && node.fetch().is_none())?;
-        let mut below = Self::of(filter.input())?;
-        below.filters.push(below.over_scan(filter.predicate())?);
-        Some(below)
+            filter.filter(|filter| filter.projection().is_none() && node.fetch().is_none());
+        let Some(filter) = filter else { return Vec::new() };
+        let add = |mut below: Self| {
+            below.filters.push(below.over_scan(filter.predicate())?);
+            Some(below)
+        };
+        Self::all_of(filter.input()).into_iter().filter_map(add).collect()
     }
 
     /// Returns an expression of its columns as one of the scan's.

@@ -29,6 +29,7 @@ use crate::cancellation::interruptible;
 use crate::plan_nodes::PlannedPlan;
 use crate::plan_template::{filled, scans};
 use crate::scan::TskvScanExec;
+use crate::table::context::ScanContext;
 use crate::table::{ReadOptions, TskvTable};
 use crate::{scan_by, stages};
 
@@ -104,6 +105,9 @@ impl InnerQuery {
             let mut kept = self.kept.lock().await;
             self.values.set(values);
             let plan = self.physical_plan(&mut kept, &context, interrupt.as_ref()).await?;
+            if let Some(scans) = self.state.config().get_extension::<ScanContext>() {
+                scans.notices.take().into_iter().for_each(|text| scans.notices.add_late(text));
+            }
             let mut stream = execute_stream(plan, context)?;
             let (mut rows, mut count) = (Vec::new(), 0);
             while count < rows_max

@@ -118,6 +118,11 @@ impl TskvScanExec {
             && !self.is_of_states()
     }
 
+    /// Returns whether it has opened downsampled times, which only states can read.
+    pub(crate) fn reads_history(&self) -> bool {
+        self.states.history.as_ref().is_some_and(|history| history.is_open)
+    }
+
     /// Returns the times that the filters name, if downsampled ones are among them.
     pub fn times_with_history(&self) -> Option<TimeRange> {
         self.states.history.as_ref().map(|_| self.states.asked)

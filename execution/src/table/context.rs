@@ -1,6 +1,6 @@
 //! What the scans of one query share: the changes of its transaction, and one view of the commits of others.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -21,24 +21,49 @@ pub struct ScanContext {
     pub notices: ScanNotices,
 }
 
-/// The notices of a query's scans.
+/// The notices of a query's scans. A clone shares them.
+#[derive(Clone, Debug, Default)]
+pub struct ScanNotices(Arc<Mutex<Notices>>);
+
 #[derive(Debug, Default)]
-pub struct ScanNotices(Mutex<Vec<ScanNotice>>);
+struct Notices {
+    /// Those of scans whose plan may not be complete.
+    open: Vec<ScanNotice>,
+    /// Those that came while the query ran, and whether they were taken.
+    late: BTreeMap<String, bool>,
+}
 
 impl ScanNotices {
-    /// A subquery may open scans for each outer row.
+    /// The most of each kind.
     const MAX: usize = 256;
 
     pub(crate) fn add(&self, notice: ScanNotice) {
-        let mut notices = self.0.lock();
-        if notices.len() < Self::MAX {
-            notices.push(notice);
+        let open = &mut self.0.lock().open;
+        if open.len() < Self::MAX {
+            open.push(notice);
         }
     }
 
     /// Returns those of the scans that were opened since the last call, each text once.
     pub fn take(&self) -> BTreeSet<String> {
-        self.0.lock().drain(..).filter_map(|notice| notice.lock().take()).collect()
+        self.0.lock().open.drain(..).filter_map(|notice| notice.lock().take()).collect()
+    }
+
+    /// Adds a notice while the query runs.
+    pub fn add_late(&self, text: String) {
+        let late = &mut self.0.lock().late;
+        if late.len() < Self::MAX {
+            late.entry(text).or_insert(false);
+        }
+    }
+
+    /// Returns the notices that came while the query ran. No text is returned twice.
+    pub fn take_late(&self) -> Vec<String> {
+        let late = &mut self.0.lock().late;
+        let new = late.iter_mut().filter_map(|(text, was_taken)| {
+            (!std::mem::replace(was_taken, true)).then(|| text.clone())
+        });
+        new.collect()
     }
 }
 

@@ -61,9 +61,14 @@ impl StateFunction {
         };
         let is_time = column(&argument) == Some(&ScanColumn::Time);
         let is_constant =
-            argument.downcast_ref::<Literal>().is_some_and(|one| !one.value().is_null());
+            argument.downcast_ref::<Literal>().is_some_and(|one| !one.value().is_null())
+                && (input.path.is_empty() || arguments[0].is::<Literal>());
+        // An outer join makes rows without a time.
+        let has_times = input.path.iter().all(|side| !side.is_optional);
         let found = match (function.fun().name(), arguments.len(), function.order_bys()) {
-            ("count", 1, []) if is_time || is_constant => Self::Own(StateColumn::Rows),
+            ("count", 1, []) if (is_time && has_times) || is_constant => {
+                Self::Own(StateColumn::Rows)
+            }
             ("min", 1, []) if is_time => Self::Own(StateColumn::FirstTime),
             ("max", 1, []) if is_time => Self::Own(StateColumn::LastTime),
             ("count", 1, []) => Self::Part(field(&argument)?, StatePart::Count),

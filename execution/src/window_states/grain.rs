@@ -2,10 +2,11 @@
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::Volatility;
+use datafusion::logical_expr::{Operator, Volatility};
 use datafusion::physical_expr::ScalarFunctionExpr;
-use datafusion::physical_expr::expressions::{CastExpr, Column, Literal};
+use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
 use datafusion::physical_plan::ExecutionPlan;
+use expressions::functions::epoch::EPOCH_OF;
 use expressions::functions::time_window::WINDOW_START;
 use expressions::rules::timestamps::{TIMEZONE, zone_named};
 use model::TimeRange;
@@ -47,12 +48,15 @@ impl Grain {
         }
         let call = expr.downcast_ref::<ScalarFunctionExpr>();
         if call.is_some_and(|call| call.fun().signature().volatility == Volatility::Volatile) {
-            return is_slot(expr).then(Self::default);
+            // The value of an outer row is a constant for each run of a subquery.
+            let is_outer =
+                call.is_some_and(|call| call.name() == "outer_value" && call.args().is_empty());
+            return (is_outer || is_slot(expr)).then(Self::default);
         }
         Self::of_window(expr, scan).or_else(|| Self::of_all(expr.children(), scan))
     }
 
-    /// Returns the grain of `date_bin`, `date_trunc`, the windows of gap filling or a cast to a date, of the time itself.
+    /// Returns the grain of a function that rounds the time itself, or takes a part of it.
     fn of_window(expr: &Expression, scan: &TskvScanExec) -> Option<Self> {
         let by_the_clock = |step_ns, time: &Expression| {
             let mut zones = zones_of_time(time, scan)?;
@@ -68,6 +72,14 @@ impl Grain {
         let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
         match (call.name(), call.args()) {
             ("date_trunc", [unit, time]) => by_the_clock(unit_step(text(unit)?)?, time),
+            ("date_part", [unit, time]) => by_the_clock(part_step(text(unit)?)?, time),
+            ("to_char", [time, pattern]) => by_the_clock(pattern_step(text(pattern)?)?, time),
+            ("floor", [quotient]) => {
+                let (seconds, width) = operands(quotient, Operator::Divide)?;
+                let (time, shift_ns) = shifted_epoch(seconds)?;
+                let step_ns = gcd(whole_seconds_ns(width).filter(|ns| *ns > 0)?, shift_ns);
+                Some(Self { step_ns, zones: zones_of_time(time, scan)? })
+            }
             ("date_bin", [width, time, origin @ ..])
             | (WINDOW_START, [time, width, _, origin @ ..])
             | (WINDOW_START, [time, width, origin @ ..]) => {
@@ -150,6 +162,59 @@ fn unit_step(unit: &str) -> Option<i64> {
         "day" | "week" | "month" | "quarter" | "year" => Some(DAY_NS),
         _ => None,
     }
+}
+
+/// Returns a step within which a part of a time, as `extract` names it, does not change.
+fn part_step(part: &str) -> Option<i64> {
+    match part.to_ascii_lowercase().as_str() {
+        // It has a fraction.
+        "second" => None,
+        "dow" | "isodow" | "doy" | "isoyear" | "decade" | "century" => Some(DAY_NS),
+        unit => unit_step(unit),
+    }
+}
+
+/// Returns a step within which a pattern of `to_char` gives one text; `None` if it has any but the usual parts.
+fn pattern_step(pattern: &str) -> Option<i64> {
+    let step = |word: &str| match word.to_ascii_uppercase().as_str() {
+        "YYYY" | "YY" | "IYYY" | "Q" | "MM" | "MON" | "MONTH" | "IW" | "WW" | "DD" | "DY"
+        | "DAY" | "YYYYMM" | "YYYYMMDD" => Some(DAY_NS),
+        "HH24" => unit_step("hour"),
+        "MI" => unit_step("minute"),
+        _ => word.bytes().all(|byte| byte == b'0').then_some(0),
+    };
+    let mut words = pattern.split([' ', '-', '/', '.', ':', ',']);
+    words.try_fold(0, |all, word| Some(gcd(all, step(word)?))).filter(|step| *step > 0)
+}
+
+/// Returns the operands of an arithmetic operator, or of the function that checks a division.
+fn operands(expr: &Expression, operator: Operator) -> Option<(&Expression, &Expression)> {
+    if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
+        return (*binary.op() == operator).then(|| (binary.left(), binary.right()));
+    }
+    let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
+    match (call.name(), operator, call.args()) {
+        ("checked_divide", Operator::Divide, [left, right]) => Some((left, right)),
+        _ => None,
+    }
+}
+
+/// Returns the time in `extract(epoch FROM time)`, and by how much a constant moves those seconds.
+/// Grafana's `$__timeGroup` divides them by the width of its windows.
+fn shifted_epoch(seconds: &Expression) -> Option<(&Expression, i64)> {
+    let shifted = operands(seconds, Operator::Plus).or_else(|| operands(seconds, Operator::Minus));
+    let (epoch, shift_ns) = match shifted {
+        Some((epoch, shift)) => (epoch, whole_seconds_ns(shift)?),
+        None => (seconds, 0),
+    };
+    let call = epoch.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == EPOCH_OF)?;
+    Some((call.args().first()?, shift_ns))
+}
+
+/// Returns the nanoseconds of a constant that is a whole number of seconds.
+fn whole_seconds_ns(expr: &Expression) -> Option<i64> {
+    let ScalarValue::Float64(Some(seconds)) = literal(expr)? else { return None };
+    (seconds.fract() == 0.0).then_some(*seconds as i64)?.checked_mul(SECOND_NS)
 }
 
 /// Returns a step that divides all windows of a width of `date_bin`.

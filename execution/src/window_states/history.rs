@@ -12,7 +12,8 @@ use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use meta::{Catalog, Retained, States};
 use model::time::{Span, exact_span};
-use model::{TableSchema, TimeRange};
+use model::windows::WindowSet;
+use model::{TableId, TableSchema, TimeRange};
 use parking_lot::Mutex;
 
 use crate::table::TskvTable;
@@ -23,14 +24,15 @@ pub(crate) type ScanNotice = Arc<Mutex<Option<String>>>;
 
 /// Times past the TTL during which the same states are kept.
 #[derive(Debug)]
-pub(crate) struct Band {
-    pub(crate) times: TimeRange,
+pub struct Band {
+    /// Those times.
+    pub times: TimeRange,
     states: Vec<States>,
 }
 
 /// The part of a scan that has only window states, or has rows that only they may be made of.
 #[derive(Clone, Debug)]
-pub(crate) struct History {
+pub struct History {
     table: String,
     /// The times of the query's filters.
     asked: TimeRange,
@@ -47,6 +49,8 @@ struct Part {
     scan: Scan,
     /// The times of its bucket.
     times: TimeRange,
+    /// The times that are read of it.
+    read: TimeRange,
     /// What the settings keep at its age; `None` within the TTL.
     wanted: Option<Vec<States>>,
     /// What the bucket has; `None` while it has rows.
@@ -54,12 +58,7 @@ struct Part {
 }
 
 /// Returns the bands of a table that overlap `expired` and have buckets, newest first.
-pub(crate) fn bands(
-    catalog: &Catalog,
-    table: &TableSchema,
-    expired: TimeRange,
-    now: i64,
-) -> Vec<Band> {
+pub fn bands(catalog: &Catalog, table: &TableSchema, expired: TimeRange, now: i64) -> Vec<Band> {
     let mut retained = catalog.retained(table.database);
     retained.retain(|one| one.states.are_of(table.id));
     retained.sort_by_key(|one| one.keep);
@@ -82,12 +81,34 @@ pub(crate) fn bands(
     bands
 }
 
-/// Returns what the downsampled bucket of a part has; `None` if it has rows.
-pub(crate) fn kept_in(
+/// Returns the last of some times at which a table has only states, or `None` if there is no such time.
+pub fn last_time(
     catalog: &Catalog,
     table: &TableSchema,
-    part: &ScanPart,
-) -> Option<Vec<States>> {
+    times: TimeRange,
+    now: i64,
+) -> Option<i64> {
+    let expired = match catalog.database_by_id(table.database)?.options.ttl {
+        Span::Infinite => TimeRange::EMPTY,
+        Span::Ns(ttl) => {
+            TimeRange { min: i64::MIN, max: now.saturating_sub(ttl).saturating_sub(1) }
+        }
+    };
+    let expired = expired.intersect(&times);
+    let newest =
+        (!expired.is_empty()).then(|| bands(catalog, table, expired, now)).into_iter().flatten();
+    let thin = catalog.buckets(table.database, times).into_iter().filter(|bucket| {
+        let kept = bucket.thin.as_ref().map(States::all_of).unwrap_or_default();
+        kept.iter().any(|states| states.are_of(table.id))
+    });
+    newest
+        .map(|band| band.times.max)
+        .chain(thin.map(|bucket| bucket.times.max.min(times.max)))
+        .max()
+}
+
+/// Returns what the downsampled bucket of a part has; `None` if it has rows.
+pub fn kept_in(catalog: &Catalog, table: &TableSchema, part: &ScanPart) -> Option<Vec<States>> {
     let mut kept =
         States::all_of(catalog.bucket_of(table.database, part.times.min)?.thin.as_ref()?);
     kept.retain(|states| states.are_of(table.id));
@@ -97,7 +118,7 @@ pub(crate) fn kept_in(
 impl History {
     /// Begins with the bands of a scan and its downsampled buckets within the TTL, which a raised TTL leaves.
     /// Returns `None` if there are neither.
-    pub(crate) fn new(
+    pub fn new(
         catalog: &Catalog,
         (table, asked): (&TableSchema, TimeRange),
         bands: &[Band],
@@ -123,7 +144,7 @@ impl History {
     }
 
     /// Adds the scans of a band.
-    pub(crate) fn add(
+    pub fn add(
         &mut self,
         catalog: &Catalog,
         table: &TableSchema,
@@ -133,7 +154,8 @@ impl History {
         for part in parts.into_iter().filter(|part| part.scan.counts().series > 0) {
             let (kept, wanted) =
                 (kept_in(catalog, table, &part), band.map(|band| band.states.clone()));
-            self.parts.push(Part { scan: part.scan, times: part.times, wanted, kept });
+            let read = band.map_or(part.times, |band| band.times.intersect(&part.times));
+            self.parts.push(Part { scan: part.scan, times: part.times, read, wanted, kept });
         }
     }
 
@@ -147,17 +169,41 @@ impl History {
         all.intersect(&self.asked)
     }
 
+    /// Returns each scan with its times, and with the shortest step in which it has the tags and fields of a set.
+    pub fn in_finest_steps(self, table: TableId, set: &WindowSet) -> Vec<(ScanPart, Option<i64>)> {
+        let finest = |part: &Part| {
+            let steps = part.kept.iter().chain(&part.wanted).flatten().map(States::step_ns);
+            let has = |step_ns: &i64| {
+                let need = States::Set(table, WindowSet { step_ns: *step_ns, ..set.clone() });
+                covers(part.wanted.as_deref(), &need) && covers(part.kept.as_deref(), &need)
+            };
+            steps.filter(has).min()
+        };
+        let with_step = |part: Part| {
+            let step_ns = finest(&part);
+            (ScanPart { times: part.read, scan: part.scan }, step_ns)
+        };
+        self.parts.into_iter().map(with_step).collect()
+    }
+
     /// Returns the scans that can give the states a query needs, and notes what is to be said of the others.
     pub(crate) fn take_for(&self, need: &States) -> Vec<Scan> {
-        let has = |states: &Option<Vec<States>>| {
-            states.as_ref().is_none_or(|all| all.iter().any(|one| one.cover(need)))
+        let is_whole = |part: &Part| covers(part.kept.as_deref(), need);
+        let has_some_fields = |part: &Part| {
+            part.wanted.is_some()
+                && part.kept.iter().flatten().any(|one| lacks_only_fields(one, need))
         };
-        let (usable, others): (Vec<&Part>, Vec<&Part>) =
-            self.parts.iter().partition(|part| has(&part.wanted) && has(&part.kept));
+        let (usable, others): (Vec<&Part>, Vec<&Part>) = self.parts.iter().partition(|part| {
+            covers(part.wanted.as_deref(), need) && (is_whole(part) || has_some_fields(part))
+        });
         let lacking = others.iter().filter_map(|part| part.kept.as_ref().or(part.wanted.as_ref()));
         let lacking: Vec<States> = lacking.flatten().cloned().collect();
         let which = if usable.is_empty() { "its older times" } else { "its oldest times" };
         *self.notice.lock() = match lacking.is_empty() {
+            true if !usable.iter().all(|part| is_whole(part)) => Some(format!(
+                "table \"{}\" is downsampled, and its oldest times have no values of the fields that a materialized view got later",
+                self.table
+            )),
             true => usable.iter().find_map(|part| self.rounded(part, need)),
             false => Some(self.left_out(which, &lacking)),
         };
@@ -195,7 +241,19 @@ impl History {
     }
 }
 
-/// Marks the scans right below an aggregation that groups by something made of the time.
+/// Returns whether some states can give others. `None` stands for rows, which give all.
+fn covers(states: Option<&[States]>, need: &States) -> bool {
+    states.is_none_or(|all| all.iter().any(|one| one.cover(need)))
+}
+
+/// Returns whether states give all that is needed of some fields, and have nothing of the others.
+fn lacks_only_fields(states: &States, need: &States) -> bool {
+    let (Some(part), States::Set(_, set)) = (states.part_of(need), need) else { return false };
+    let is_there = |id| part.fields.iter().any(|field| field.0 == id);
+    set.sketches.iter().all(|sketch| !is_there(sketch.0) || part.sketches.contains(sketch))
+}
+
+/// Marks the scans below an aggregation that groups by something made of the time.
 pub(crate) fn mark_windowed(plan: LogicalPlan) -> Result<LogicalPlan> {
     plan.transform_up_with_subqueries(|node| {
         let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
@@ -225,7 +283,10 @@ pub(crate) fn may_have_history(plan: &LogicalPlan) -> Result<bool> {
 fn mark_scan(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let mut scan = match node {
         LogicalPlan::TableScan(scan) => scan,
-        LogicalPlan::Filter(_) | LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) => {
+        LogicalPlan::Filter(_)
+        | LogicalPlan::Projection(_)
+        | LogicalPlan::SubqueryAlias(_)
+        | LogicalPlan::Join(_) => {
             return Ok(Transformed::no(node));
         }
         other => return Ok(Transformed::new(other, false, TreeNodeRecursion::Jump)),

@@ -11,7 +11,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::sync::Arc;
 
-use model::windows::{WindowSet, window_of};
+use model::windows::{WindowSet, WindowWishes, window_of};
 use model::{ColumnId, TableId, TimeRange};
 use states::{FieldLayout, States, Stretch, states_within};
 
@@ -93,6 +93,20 @@ impl StateQuery {
             self.tags.as_ref().is_some_and(|tags| tags.iter().all(|tag| set.tags.contains(tag)))
         };
         self.takes_step(step_ns) && set.is_none_or(has_tags) && self.layout.iter().all(has_field)
+    }
+
+    /// Returns it without the fields that a closed vnode lacks, if the vnode has no states with all of them: a view
+    /// that got a further field has no values of it for older times. The set with the most fields counts.
+    fn without_missing_fields(&self, kept: &WindowWishes) -> Option<Self> {
+        if kept.steps_ns.iter().any(|step| self.takes(*step, None)) {
+            return None;
+        }
+        let part = |set: &WindowSet| {
+            let mut part = self.clone();
+            part.layout.retain(|field| set.fields.contains(&(field.id, field.value_type)));
+            (!part.layout.is_empty() && part.takes(set.step_ns, Some(set))).then_some(part)
+        };
+        kept.sets.iter().filter_map(part).max_by_key(|part| part.layout.len())
     }
 
     /// Returns how many windows some times touch.

@@ -50,6 +50,8 @@ pub(super) fn stored(
     query: &StateQuery,
 ) -> (TimeRange, Vec<Stored>) {
     let kept = pinned.closed.as_ref().map(|kept| kept.of(table));
+    let part = kept.as_ref().and_then(|kept| query.without_missing_fields(kept));
+    let query = part.as_ref().unwrap_or(query);
     let mut finest = 1;
     if let Some(kept) = &kept {
         let of_series = kept.steps_ns.iter().map(|step| (*step, None));
