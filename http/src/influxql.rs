@@ -20,10 +20,11 @@ use futures::StreamExt;
 use query::influxql::{
     Defaults, Effect, Parameters, SeriesStream, Statement, execute, parse, read_only_warning,
 };
-use query::{Error, Session};
+use query::{Error, Notice, Session};
 
 use crate::call::Call;
 use crate::failure::add_influx_error;
+use crate::notices;
 use fields::Fields;
 use output::{Ending, Output};
 
@@ -160,10 +161,15 @@ impl Run {
         (self.result, self.at) = (None, self.at + 1);
         let Some(error) = error else {
             let warning = || read_only_warning(&self.session, statement, &self.defaults);
-            let warning = self.is_read_only.then(warning).flatten();
-            return self
-                .output
-                .end_statement(warning.as_deref().map_or(Ending::Done, Ending::Warning));
+            let mut warnings = Vec::from_iter(self.is_read_only.then(warning).flatten());
+            if self.output.has_messages() {
+                // InfluxDB is silent where SQL has a plain notice, such as "does not exist, skipping".
+                let notices = notices::take(&self.session).into_iter().filter(Notice::is_warning);
+                warnings.extend(notices.map(|notice| notice.message));
+            }
+            let ending =
+                if warnings.is_empty() { Ending::Done } else { Ending::Warnings(&warnings) };
+            return self.output.end_statement(ending);
         };
         self.output.end_statement(Ending::Error(&message_of(error)));
         while !self.is_over() {

@@ -25,6 +25,7 @@
 //! | `ping`    | says that the server is there                                         |
 //! | `sql`     | the SQL route                                                         |
 //! | `form`    | the forms that rows are given in, as HTTP names them                  |
+//! | `notices` | a session's notices and warnings, as headers                          |
 //! | `failure` | errors as status and JSON, in the dialect of the route                |
 //!
 //! Change a route: also touch docs/http.md and tests/clients.
@@ -38,6 +39,7 @@ mod form;
 mod influxql;
 mod lines;
 mod metrics;
+mod notices;
 mod opentsdb;
 mod origin;
 mod pack;

@@ -9,11 +9,12 @@ use axum::http::Uri;
 use axum::middleware::Next;
 use axum::response::Response;
 use futures::StreamExt;
-use query::{Admission, RouteUsage};
+use query::{Admission, RouteUsage, Session};
 use tokio::time::Instant;
 
 use crate::failure::{Dialect, Failure};
 use crate::metrics::Metrics;
+use crate::notices;
 use crate::prometheus::is_remote_write;
 
 /// What a route is for.
@@ -44,6 +45,7 @@ pub(crate) struct Route {
 struct Asking {
     usage: RouteUsage,
     admission: Admission,
+    session: Arc<Session>,
 }
 
 impl Route {
@@ -51,17 +53,14 @@ impl Route {
     ///
     /// # Errors
     /// 429 where the tenant has used up what it may ask for.
-    pub(crate) async fn asked(
-        &self,
-        session: &query::Session,
-        bytes: usize,
-    ) -> Result<(), Failure> {
+    pub(crate) async fn asked(&self, session: &Arc<Session>, bytes: usize) -> Result<(), Failure> {
         if self.purpose == Purpose::Watch {
             return Ok(());
         }
         let asking = self.asking.get_or_init(|| Asking {
             usage: session.route_usage(self.path),
             admission: session.admission(),
+            session: Arc::clone(session),
         });
         let writes = self.purpose == Purpose::Write;
         asking.usage.asked(writes, bytes);
@@ -98,7 +97,7 @@ fn fits(route: &str, path: &str) -> bool {
     }
 }
 
-/// Counts a request and its answer, which gets the dialect of its route.
+/// Counts a request and its answer, which gets the dialect of its route and the notices of its session.
 pub(crate) async fn count(
     State(routes): State<Routes>,
     mut request: Request,
@@ -112,16 +111,15 @@ pub(crate) async fn count(
     let route = Route { path, purpose, asking: Arc::default() };
     request.extensions_mut().insert(route.clone());
     let begun = Instant::now();
-    let response = dialect.translate(next.run(request).await);
+    let mut response = dialect.translate(next.run(request).await);
     routes.metrics.answered(path, response.status(), begun.elapsed());
-    match route.asking.get() {
-        Some(asking) => counted(response, asking.clone()),
-        None => response,
-    }
+    let Some(asking) = route.asking.get() else { return response };
+    notices::add_headers(&asking.session, response.headers_mut());
+    counted(response, asking.usage.clone(), asking.admission.clone())
 }
 
 /// Counts the bytes of an answer as they go.
-fn counted(response: Response, Asking { usage, admission }: Asking) -> Response {
+fn counted(response: Response, usage: RouteUsage, admission: Admission) -> Response {
     let count = move |bytes: usize| {
         usage.answered(bytes);
         admission.answered(bytes);

@@ -127,6 +127,8 @@ async fn connection(
         let whole = memchr::memrchr(b'\n', &buffer).map_or(0, |end| end + 1);
         let mut answer = take(&session, &buffer[..whole]).await;
         buffer.advance(whole);
+        // The protocol has no place for them, and the session lives long.
+        session.take_notices();
         if buffer.len() > LINE_BYTES_MAX {
             answer.text.push_str("error: the line is too long\n");
             answer.ends = true;

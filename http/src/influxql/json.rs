@@ -120,13 +120,16 @@ impl Json {
                 self.key("partial");
                 self.bytes.extend_from_slice(b"true");
             }
-            Ending::Warning(text) => {
+            Ending::Warnings(texts) => {
                 self.key("messages");
                 self.open(b"[]");
-                self.member();
-                self.open(b"{}");
-                self.text_member("level", "warning");
-                self.text_member("text", text);
+                for text in texts {
+                    self.member();
+                    self.open(b"{}");
+                    self.text_member("level", "warning");
+                    self.text_member("text", text);
+                    self.close();
+                }
             }
             Ending::Error(message) => {
                 self.bytes.truncate(self.series_start.unwrap_or(self.bytes.len()));

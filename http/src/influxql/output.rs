@@ -22,7 +22,8 @@ pub(super) enum Ending<'a> {
     Done,
     /// More rows follow in another chunk.
     Partial,
-    Warning(&'a str),
+    /// It succeeded, with at least one warning.
+    Warnings(&'a [String]),
     Error(&'a str),
 }
 
@@ -69,6 +70,11 @@ impl Output {
 
     pub(super) fn content_type(&self) -> &'static str {
         if matches!(self.form, Form::Csv(_)) { "text/csv" } else { "application/json" }
+    }
+
+    /// Returns whether results have the field `messages`.
+    pub(super) fn has_messages(&self) -> bool {
+        !matches!(self.form, Form::Csv(_))
     }
 
     /// Returns the body of an answer that has an error instead of results.

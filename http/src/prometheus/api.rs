@@ -11,6 +11,7 @@ use serde_json::json;
 
 use crate::call::Call;
 use crate::failure::Failure;
+use crate::notices;
 use crate::prometheus::{MS_NS, metadata};
 use answer::success;
 use parameters::{Parameters, invalid};
@@ -59,7 +60,7 @@ async fn evaluate(call: &Call, parameters: &Parameters, steps: Steps) -> Answere
         "42601" => invalid("query", error.message),
         _ => error.into(),
     })?;
-    Ok(answer::of_query(evaluated, steps, limit))
+    Ok(answer::of_query(evaluated, steps, limit, notices::take(&call.session)))
 }
 
 /// Lists the series that match selectors.
@@ -70,7 +71,10 @@ pub(crate) async fn series(RawQuery(url): RawQuery, call: Call) -> Answered {
     }
     let listed = listed(&parameters)?;
     let found = promql::series(&call.session, &listed).await?;
-    Ok(tokio::task::block_in_place(|| answer::of_list(&found, listed.limit, answer::put_labels)))
+    let notices = notices::take(&call.session);
+    Ok(tokio::task::block_in_place(|| {
+        answer::of_list(&found, listed.limit, &notices, answer::put_labels)
+    }))
 }
 
 /// Lists the names of labels.
@@ -91,7 +95,8 @@ pub(crate) async fn label_values(
 async fn texts(call: &Call, label: Option<&str>, url: Option<&str>) -> Answered {
     let listed = listed(&Parameters::new(url, call)?)?;
     let found = promql::labels(&call.session, label, &listed).await?;
-    Ok(answer::of_list(&found, listed.limit, |out, text| answer::put_text(out, text)))
+    let notices = notices::take(&call.session);
+    Ok(answer::of_list(&found, listed.limit, &notices, |out, text| answer::put_text(out, text)))
 }
 
 fn listed(parameters: &Parameters) -> Result<Listed, Failure> {

@@ -5,11 +5,12 @@ use values::error::Result;
 use crate::state::Session;
 
 impl Session {
-    /// Lists the session among the connections, and returns its process id.
+    /// Lists the session among the connections, and returns its process id. Its settings must be in place.
     ///
     /// # Errors
     /// 53300 if there is no free one.
     pub fn register(&self) -> Result<i32> {
+        self.warn_dump();
         self.database.backends().register(&self.actor.backend, self.database.cluster().node())
     }
 

@@ -1,5 +1,7 @@
 //! What a user should know that is no error.
 
+mod downsampled;
+
 use std::sync::Arc;
 
 use intake::report::Report;
@@ -28,6 +30,16 @@ impl Notice {
 
     pub fn warning(sqlstate: &'static str, message: impl Into<String>) -> Self {
         Self { severity: "WARNING", sqlstate, message: message.into() }
+    }
+
+    /// Makes a notice that an answer leaves something out. Protocols that have only warnings pass it on.
+    pub fn incomplete(message: impl Into<String>) -> Self {
+        Self { severity: "NOTICE", sqlstate: "01000", message: message.into() }
+    }
+
+    /// Returns whether its severity or the class of its SQLSTATE is that of a warning.
+    pub fn is_warning(&self) -> bool {
+        self.severity == "WARNING" || self.sqlstate.starts_with("01")
     }
 }
 

@@ -8,6 +8,7 @@ use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, stream};
+use query::Notice;
 use query::promql::{Answer, Evaluated, Labels, Steps, Value};
 use serde_json::json;
 
@@ -34,18 +35,26 @@ fn json(body: impl Into<Body>) -> Response {
 pub(super) fn of_list<T>(
     items: &BTreeSet<T>,
     limit: usize,
+    notices: &[Notice],
     put: impl Fn(&mut Vec<u8>, &T),
 ) -> Response {
     let mut out = br#"{"status":"success","data":"#.to_vec();
     put_list(&mut out, items.iter().take(limit), put);
-    put_notes(&mut out, "warnings", (items.len() > limit).then_some(TRUNCATED));
+    let truncated = (items.len() > limit).then_some(TRUNCATED);
+    put_notes(&mut out, "warnings", warnings_of(notices).chain(truncated));
+    put_notes(&mut out, "infos", infos_of(notices));
     out.push(b'}');
     json(out)
 }
 
 /// Answers with the result of a query, of at most `limit` series.
-pub(super) fn of_query(evaluated: Evaluated, steps: Steps, limit: usize) -> Response {
-    let writer = Writer::new(evaluated, steps, limit);
+pub(super) fn of_query(
+    evaluated: Evaluated,
+    steps: Steps,
+    limit: usize,
+    notices: Vec<Notice>,
+) -> Response {
+    let writer = Writer::new(evaluated, steps, limit, notices);
     let pieces = writer.pieces();
     if let [only] = pieces.as_slice() {
         return json(writer.piece(only.clone()));
@@ -62,6 +71,7 @@ pub(super) fn of_query(evaluated: Evaluated, steps: Steps, limit: usize) -> Resp
 
 struct Writer {
     evaluated: Evaluated,
+    notices: Vec<Notice>,
     is_instant: bool,
     /// `[time,"` for each step.
     openings: Vec<Vec<u8>>,
@@ -71,7 +81,7 @@ struct Writer {
 }
 
 impl Writer {
-    fn new(evaluated: Evaluated, steps: Steps, limit: usize) -> Self {
+    fn new(evaluated: Evaluated, steps: Steps, limit: usize, notices: Vec<Notice>) -> Self {
         let count_all = match &evaluated.answer().value {
             Value::Scalar(_) | Value::Text(_) => 0,
             Value::Series(all) => all.len(),
@@ -84,7 +94,7 @@ impl Writer {
         };
         let openings = (0..steps.count()).map(opening).collect();
         let (is_instant, count) = (steps.is_instant(), count_all.min(limit));
-        Self { evaluated, is_instant, openings, count, count_all }
+        Self { evaluated, notices, is_instant, openings, count, count_all }
     }
 
     /// Returns the series of each piece. There is at least one piece.
@@ -136,8 +146,13 @@ impl Writer {
         }
         out.push(b'}');
         let truncated = (self.count < self.count_all).then_some(TRUNCATED);
-        put_notes(&mut out, "warnings", warnings.iter().map(String::as_str).chain(truncated));
-        put_notes(&mut out, "infos", infos.iter().map(String::as_str));
+        let warnings = warnings.iter().map(String::as_str).chain(warnings_of(&self.notices));
+        put_notes(&mut out, "warnings", warnings.chain(truncated));
+        put_notes(
+            &mut out,
+            "infos",
+            infos.iter().map(String::as_str).chain(infos_of(&self.notices)),
+        );
         out.push(b'}');
         out
     }
@@ -172,6 +187,14 @@ impl Writer {
         out.extend_from_slice(&self.openings[step]);
         put_value(out, value);
     }
+}
+
+fn warnings_of(notices: &[Notice]) -> impl Iterator<Item = &str> {
+    notices.iter().filter(|notice| notice.is_warning()).map(|notice| notice.message.as_str())
+}
+
+fn infos_of(notices: &[Notice]) -> impl Iterator<Item = &str> {
+    notices.iter().filter(|notice| !notice.is_warning()).map(|notice| notice.message.as_str())
 }
 
 fn put_list<T>(

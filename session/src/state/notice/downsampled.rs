@@ -1,0 +1,52 @@
+//! Whether a table has downsampled times, and the warnings for exports, which hold rows alone.
+
+use execution::window_states::history;
+use instance::access::{Need, Object};
+use model::{TableSchema, TimeRange};
+
+use crate::state::Session;
+use crate::state::notice::Notice;
+
+/// The most databases that a dump is warned of.
+const NAMED_MAX: usize = 10;
+
+impl Session {
+    /// Returns the last of some times at which a table has window states instead of rows, if there is one.
+    pub fn last_downsampled_time(&self, table: &TableSchema, times: TimeRange) -> Option<i64> {
+        history::last_time(&self.catalog(), table, times, self.database().old_by_ns())
+    }
+
+    /// Makes warnings of the notices that say what a statement leaves out.
+    pub fn warn_of_incomplete(&self) {
+        for notice in self.notices.lock().iter_mut().filter(|notice| notice.is_warning()) {
+            notice.severity = "WARNING";
+        }
+    }
+
+    /// Warns `pg_dump` of the databases that have downsampled times. It prints what comes with its first statement,
+    /// but later warnings only with `--verbose`.
+    pub(in crate::state) fn warn_dump(&self) {
+        if !self.setting("application_name").is_ok_and(|name| name == "pg_dump") {
+            return;
+        }
+        let catalog = self.catalog();
+        let has_history = |database: &&std::sync::Arc<meta::Database>| {
+            let may_have =
+                !catalog.retained(database.id).is_empty() || catalog.has_thin_buckets(database.id);
+            may_have
+                && catalog.tables(database.id).any(|table| {
+                    self.check(Need::Read(Object::table(database.id, table.id))).is_ok()
+                        && self.last_downsampled_time(table, TimeRange::ALL).is_some()
+                })
+        };
+        for database in
+            catalog.databases(self.identity().tenant).filter(has_history).take(NAMED_MAX)
+        {
+            let message = format!(
+                "schema \"{}\" has downsampled history, which a dump does not hold: BACKUP DATABASE saves it",
+                database.name
+            );
+            self.notice(Notice::warning("01000", message));
+        }
+    }
+}
