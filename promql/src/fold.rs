@@ -12,13 +12,14 @@ use crate::budget::Budget;
 use crate::error::Result;
 use crate::groups::Groups;
 use crate::labels::Labels;
-use crate::over_time::{Pass, Sliding};
+use crate::over_time::{Pass, Sliding, Summary};
 use crate::series::{RawSeries, STALE, Series, is_present, overlay};
 use crate::syntax::{Grouping, Reduction};
 
 /// What is to be done with the series of a selection.
 pub struct Fold<'a> {
     pub(crate) sliding: Sliding,
+    pub(crate) summary: Option<Summary>,
     /// Whether the samples themselves are wanted.
     pub(crate) is_raw: bool,
     pub(crate) aggregation: Option<(Reduction, &'a Grouping)>,
@@ -61,6 +62,11 @@ impl<'a> Fold<'a> {
     /// Returns the length of a window. Pieces that are not much longer consist mostly of edge samples.
     pub fn window_ms(&self) -> i64 {
         self.sliding.windows.range_ms
+    }
+
+    /// Returns what is to be pushed for times that have only summaries; `None` if those are of no use.
+    pub fn summary(&self) -> Option<Summary> {
+        self.summary
     }
 
     /// Joins folders into one.

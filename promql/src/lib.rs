@@ -42,6 +42,7 @@ pub use error::{Error, Result};
 pub use fold::{Fold, Folder};
 pub use labels::{Labels, NAME};
 pub use matcher::{Matcher, Test};
+pub use over_time::Summary;
 pub use parse::durations::parse_duration;
 pub use query::{Answer, Options, Query, Selection, Source, Value, format, parse_selector};
 pub use series::{RawSeries, STALE, Series};

@@ -45,7 +45,42 @@ pub(crate) enum OverTime {
     TimeOfMin,
 }
 
+/// What a function takes instead of the samples of a stretch of time of which only a summary is left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Summary {
+    /// The first and the last sample.
+    Edges,
+    /// The lowest value, at the time of the last sample.
+    Min,
+    /// The highest value, likewise.
+    Max,
+    /// The sum of the values, likewise.
+    Sum,
+    /// Their number, likewise. A sample that is still there has the value 1.
+    Count,
+}
+
 impl OverTime {
+    /// Returns what it can work with; `None` if it needs all samples. Counts and means are made of sums.
+    pub(crate) fn summary(self) -> Option<Summary> {
+        match self {
+            Self::Min => Some(Summary::Min),
+            Self::Max => Some(Summary::Max),
+            Self::Sum => Some(Summary::Sum),
+            Self::Latest
+            | Self::TimeOfLatest
+            | Self::First
+            | Self::TimeOfFirst
+            | Self::Last
+            | Self::TimeOfLast
+            | Self::Present
+            | Self::Rate
+            | Self::Increase
+            | Self::Delta => Some(Summary::Edges),
+            _ => None,
+        }
+    }
+
     pub(crate) fn keeps_name(self) -> bool {
         matches!(self, Self::Latest | Self::First | Self::Last)
     }

@@ -53,8 +53,14 @@ pub struct Selection {
 
 /// Where samples come from.
 pub trait Source {
-    /// Pushes the series of a selection, given by its index, into folders of the fold. Each selection is read at most once.
+    /// Pushes the series of a selection, given by its index, into folders of the fold. Each selection is read at most
+    /// once, or twice if it has summaries.
     fn read<'a>(&mut self, selection: usize, fold: &'a Fold<'a>) -> Result<Vec<Folder<'a>>>;
+
+    /// Returns whether some times of a selection have summaries instead of samples: see [`Fold::summary`].
+    fn has_summaries(&self, _selection: usize) -> bool {
+        false
+    }
 }
 
 /// The result of a query.

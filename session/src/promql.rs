@@ -4,12 +4,14 @@
 //! |------------------|------------------------------------------------------------|
 //! | `metrics`        | which tables and fields a selector means, and the rights   |
 //! | `scans`          | opens the scans of those tables                            |
+//! | `history`        | window states of downsampled times, as samples             |
 //! | `cursor`         | the rows of a scan, series by series                       |
 //! | `reading`        | evaluates a query over its scans, on several threads       |
 //! | `listing`        | series, label names and label values, without samples      |
 //! | `table_function` | `promql()` in SQL                                          |
 
 mod cursor;
+mod history;
 mod listing;
 mod metrics;
 mod reading;

@@ -43,7 +43,9 @@ impl Evaluator<'_> {
         it: &Aggregation,
         steps: Steps,
     ) -> Result<Vec<Series>> {
-        if let Some(ranged) = Ranged::of(&it.operand).filter(Ranged::folds_into_groups) {
+        if let Some(ranged) = Ranged::of(&it.operand).filter(Ranged::folds_into_groups)
+            && !self.is_mean_of_summaries(&ranged)
+        {
             return self.fold(&ranged, Some((reduction, &it.grouping)), steps);
         }
         let mut groups = Groups::new(reduction, &it.grouping, steps.count);

@@ -7,9 +7,9 @@ use crate::evaluate::{Evaluator, remove_names};
 use crate::fold::Fold;
 use crate::functions::Kind;
 use crate::labels::{Labels, quoted};
-use crate::over_time::{OverTime, Sliding};
+use crate::over_time::{OverTime, Sliding, Summary};
 use crate::series::{RawSeries, Series};
-use crate::steps::Steps;
+use crate::steps::{Steps, Windows};
 use crate::syntax::{Expr, Grouping, Node, Reduction, Selector, Subquery, ValueType};
 
 const COUNTER_SUFFIXES: [&str; 4] = ["_total", "_sum", "_count", "_bucket"];
@@ -68,7 +68,16 @@ impl<'a> Evaluator<'a> {
         match &ranged.operand.node {
             Node::Selector(selector) => {
                 let windows = self.query.selector_windows(selector, steps)?;
-                let fold = Fold { aggregation, ..self.plain_fold(sliding(windows)) };
+                if self.is_mean_of_summaries(ranged) {
+                    return self.mean_of_summaries(selector, steps, windows);
+                }
+                let fold = match ranged.function {
+                    OverTime::Count if self.source.has_summaries(selector.index) => {
+                        self.sum_of(Summary::Count, steps, windows)
+                    }
+                    _ => self.plain_fold(sliding(windows)),
+                };
+                let fold = Fold { aggregation, ..fold };
                 let all = fold.finish(self.source.read(selector.index, &fold)?)?;
                 if !all.is_empty() {
                     self.check_counter(ranged, selector);
@@ -85,7 +94,39 @@ impl<'a> Evaluator<'a> {
 
     fn plain_fold(&self, sliding: Sliding) -> Fold<'a> {
         let delays_name_removal = self.query.options.delays_name_removal;
-        Fold { sliding, is_raw: false, aggregation: None, delays_name_removal, budget: self.budget }
+        let (summary, budget) = (sliding.function.summary(), self.budget);
+        Fold { sliding, summary, is_raw: false, aggregation: None, delays_name_removal, budget }
+    }
+
+    fn sum_of(&self, summary: Summary, steps: Steps, windows: Windows) -> Fold<'a> {
+        let sliding = Sliding { function: OverTime::Sum, steps, windows, parameters: Vec::new() };
+        Fold { summary: Some(summary), ..self.plain_fold(sliding) }
+    }
+
+    /// Returns whether it is a mean that takes two readings, so that it cannot be aggregated as it is read.
+    pub(super) fn is_mean_of_summaries(&self, ranged: &Ranged<'_>) -> bool {
+        ranged.function == OverTime::Avg
+            && ranged.selector().is_some_and(|it| self.source.has_summaries(it.index))
+    }
+
+    /// Divides sums by counts, so that each summary weighs as much as its samples did.
+    fn mean_of_summaries(
+        &mut self,
+        selector: &Selector,
+        steps: Steps,
+        windows: Windows,
+    ) -> Result<Vec<Series>> {
+        let [sums, counts] =
+            [Summary::Sum, Summary::Count].map(|of| self.sum_of(of, steps, windows));
+        let mut all = sums.finish(self.source.read(selector.index, &sums)?)?;
+        let counts = counts.finish(self.source.read(selector.index, &counts)?)?;
+        for series in &mut all {
+            let found = counts.binary_search_by(|other| other.labels.cmp(&series.labels));
+            let counts = found.map_or(&[][..], |at| &counts[at].values);
+            series.map(|step, sum| counts.get(step).map_or(f64::NAN, |count| sum / count));
+        }
+        counts.iter().for_each(|series| self.budget.release(series.size_bytes()));
+        Ok(all)
     }
 
     fn fold_subquery(

@@ -9,10 +9,11 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Float64Type, TimestampNanosecondType, UInt32Type};
 use datafusion::arrow::record_batch::RecordBatch;
 use execution::storage_error::storage_error;
-use promql::{Budget, Labels, STALE};
+use promql::{Budget, Labels, STALE, Summary};
 use values::error::Result;
 
 use crate::promql::error;
+use crate::promql::history::as_rows;
 use crate::promql::metrics::{Metric, Selected};
 use crate::promql::scans::{MS_NS, is_pushed};
 
@@ -22,6 +23,8 @@ pub(super) type Key = Vec<Option<Arc<str>>>;
 /// A position at the start of a series.
 pub(super) struct Cursor<'a> {
     scan: Scan,
+    /// What its states stand for, if it is a scan of states.
+    summary: Option<Summary>,
     budget: &'a Budget,
     /// The batch of the next row; `None` at the end.
     batch: Option<RecordBatch>,
@@ -40,8 +43,13 @@ pub(super) struct Samples {
 
 impl<'a> Cursor<'a> {
     /// Begins to read a scan that has so many tags.
-    pub(super) fn new(scan: Scan, tags: usize, budget: &'a Budget) -> Result<Self> {
-        let mut cursor = Self { scan, budget, batch: None, row: 0, key: vec![None; tags] };
+    pub(super) fn new(
+        scan: Scan,
+        summary: Option<Summary>,
+        tags: usize,
+        budget: &'a Budget,
+    ) -> Result<Self> {
+        let mut cursor = Self { scan, summary, budget, batch: None, row: 0, key: vec![None; tags] };
         cursor.next_batch()?;
         cursor.read_key();
         Ok(cursor)
@@ -89,6 +97,9 @@ impl<'a> Cursor<'a> {
         loop {
             self.budget.check().map_err(error)?;
             (self.batch, self.row) = (self.scan.next_batch().map_err(storage_error)?, 0);
+            if let Some((states, summary)) = self.batch.as_mut().zip(self.summary) {
+                *states = as_rows(states, self.key.len(), summary)?;
+            }
             if self.batch.as_ref().is_none_or(|batch| batch.num_rows() > 0) {
                 return Ok(());
             }
@@ -143,6 +154,12 @@ impl Samples {
         self.times_ms.clear();
         self.columns.resize_with(metrics, Vec::new);
         self.columns.iter_mut().for_each(Vec::clear);
+    }
+
+    /// Gives each sample the value 1, so that a sum counts it.
+    pub(super) fn replace_by_ones(&mut self) {
+        let values = self.columns.iter_mut().flatten();
+        values.filter(|value| value.to_bits() != STALE.to_bits()).for_each(|value| *value = 1.0);
     }
 
     fn append(&mut self, batch: &RecordBatch, rows: Range<usize>, budget: &Budget) -> Result<()> {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
-use promql::{Budget, Labels, Matcher};
+use promql::{Budget, Labels, Matcher, Summary};
 use values::error::Result;
 
 use crate::promql::cursor::{Cursor, Key};
@@ -135,9 +135,12 @@ fn sized(text: &str) -> (String, usize) {
 }
 
 impl<T: Ord> Found<T> {
-    fn read(&mut self, Opened { selected, scans }: Opened, budget: &Budget) -> Result<()> {
-        for (scan, _) in scans {
-            let mut rows = Cursor::new(scan.only_last_rows(), selected.tags.len(), budget)?;
+    fn read(&mut self, Opened { selected, scans, history }: Opened, budget: &Budget) -> Result<()> {
+        let of_rows = scans.into_iter().map(|(scan, _)| (scan.only_last_rows(), None));
+        let of_states =
+            history.iter().filter_map(|one| Some((one.of_series()?, Some(Summary::Count))));
+        for (scan, summary) in of_rows.chain(of_states) {
+            let mut rows = Cursor::new(scan, summary, selected.tags.len(), budget)?;
             while let Some(key) = rows.key().filter(|_| self.items.len() <= self.limit) {
                 self.add(&selected, key, budget)?;
                 rows.skip_equal_rows()?;

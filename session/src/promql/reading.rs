@@ -13,10 +13,12 @@ use execution::storage_error::storage_error;
 use execution::table::context::ScanContext;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
-use promql::{Answer, Budget, Fold, Folder, Query, STALE, Source};
+use parking_lot::Mutex;
+use promql::{Answer, Budget, Fold, Folder, Query, STALE, Source, Summary};
 use values::error::{Error, Result};
 
 use crate::promql::cursor::{Cursor, Key, Samples};
+use crate::promql::history::Remarks;
 use crate::promql::metrics::Selected;
 use crate::promql::scans::{OPENED_AT_ONCE, Opened};
 use crate::promql::{Scope, error};
@@ -114,8 +116,8 @@ impl Scope {
         opened: impl AsRef<[Vec<Opened>]> + Send + 'static,
     ) -> Result<Evaluated> {
         let threads = self.instance.template().config().target_partitions();
-        let (memory, warning) = (self.memory(), self.downsampled_warning(&query));
-        let failure = Arc::clone(&memory.failure);
+        let (memory, remarks) = (self.memory(), Arc::<Mutex<Remarks>>::default());
+        let (failure, noted) = (Arc::clone(&memory.failure), Arc::clone(&remarks));
         let evaluate = move |budget: &Budget| {
             let met_empty_tag = AtomicBool::new(false);
             let (query, opened, failure) = (&*query, opened.as_ref(), &*failure);
@@ -125,6 +127,7 @@ impl Scope {
                 budget,
                 threads,
                 failure,
+                remarks: &noted,
                 merges_sparse: false,
                 met_empty_tag: &met_empty_tag,
             };
@@ -135,7 +138,9 @@ impl Scope {
             query.evaluate(&mut Reader { merges_sparse: true, ..reader }, budget).map_err(error)
         };
         let mut answer = self.blocking(&memory, evaluate).await?;
-        answer.warnings.extend(warning);
+        let Remarks { warnings, infos } = std::mem::take(&mut *remarks.lock());
+        answer.warnings.extend(warnings);
+        answer.infos.extend(infos);
         Ok(Evaluated { answer, _memory: memory })
     }
 
@@ -174,6 +179,7 @@ struct Reader<'a> {
     budget: &'a Budget,
     threads: usize,
     failure: &'a OnceLock<Error>,
+    remarks: &'a Mutex<Remarks>,
     /// Whether series that lack a tag are gathered, so that they merge with those in which it is empty.
     merges_sparse: bool,
     met_empty_tag: &'a AtomicBool,
@@ -183,6 +189,8 @@ struct Reader<'a> {
 struct Job<'a> {
     selected: &'a Selected,
     scans: Vec<Scan>,
+    /// Whether they yield window states.
+    is_history: bool,
     /// The times in which no other job has rows of its series.
     complete_ms: RangeInclusive<i64>,
 }
@@ -196,7 +204,9 @@ impl Source for Reader<'_> {
         let (low_ms, high_ms) = self.query.selections()[selection].times_ms.clone().into_inner();
         let window_share = fold.window_ms() as f64 / (high_ms - low_ms + 1) as f64;
         let tables = self.opened[selection].iter();
-        let jobs: Vec<Job<'_>> = tables.flat_map(|table| self.jobs(table, window_share)).collect();
+        let mut jobs: Vec<Job<'_>> =
+            tables.clone().flat_map(|table| self.jobs(table, window_share)).collect();
+        jobs.extend(tables.flat_map(|table| self.history_jobs(table, fold)));
         let rows: usize = jobs.iter().flat_map(|job| &job.scans).map(rows_of).sum();
         let threads = (rows / THREAD_ROWS_MIN).min(self.threads).min(jobs.len()).max(1);
         // Jobs are dealt out in a fixed way, so that sums round alike each time.
@@ -216,6 +226,10 @@ impl Source for Reader<'_> {
         });
         folders.into_iter().collect::<Option<_>>().ok_or(promql::Error::Stopped)
     }
+
+    fn has_summaries(&self, selection: usize) -> bool {
+        self.opened[selection].iter().any(|table| !table.history.is_empty())
+    }
 }
 
 fn rows_of(scan: &Scan) -> usize {
@@ -225,31 +239,46 @@ fn rows_of(scan: &Scan) -> usize {
 impl<'a> Reader<'a> {
     /// Divides the scans of a table. `window_share` is the length of a window as a share of all times that are read.
     fn jobs(&self, table: &'a Opened, window_share: f64) -> Vec<Job<'a>> {
-        let Opened { selected, scans } = table;
+        let Opened { selected, scans, history } = table;
         let borders = scans.chunk_by(|one, next| one.1 == next.1).count().saturating_sub(1);
         let rows: usize = scans.iter().map(|(scan, _)| rows_of(scan)).sum();
         let edge_share = (2.0 * window_share * borders as f64).min(1.0);
         let are_most = edge_share > 0.5 && rows > THREAD_ROWS_MIN;
         if (are_most || rows as f64 * edge_share > EDGE_SAMPLES_MAX)
+            && history.is_empty()
             && scans.iter().all(|(scan, _)| scan.is_ordered())
         {
             let scans = scans.iter().map(|(scan, _)| scan.clone()).collect();
-            return vec![Job { selected, scans, complete_ms: ALL_TIMES }];
+            return vec![Job { selected, scans, is_history: false, complete_ms: ALL_TIMES }];
         }
         let mut jobs = Vec::new();
         for (scan, complete_ms) in scans {
             for part in scan.clone().split((rows_of(scan) / THREAD_ROWS_MIN).min(self.threads)) {
-                jobs.push(Job { selected, scans: vec![part], complete_ms: complete_ms.clone() });
+                jobs.push(Job {
+                    selected,
+                    scans: vec![part],
+                    is_history: false,
+                    complete_ms: complete_ms.clone(),
+                });
             }
         }
         jobs
+    }
+
+    fn history_jobs(&self, table: &'a Opened, fold: &Fold<'_>) -> Vec<Job<'a>> {
+        let (selected, mut remarks) = (&*table.selected, self.remarks.lock());
+        let jobs = table.history.iter().filter_map(|one| {
+            let scans = vec![one.for_fold(selected, fold, &mut remarks)?];
+            Some(Job { selected, scans, is_history: true, complete_ms: one.complete_ms.clone() })
+        });
+        jobs.collect()
     }
 
     /// Does the jobs of one thread. Returns `None` if it failed, or if the attempt must be repeated.
     fn run<'f>(&self, jobs: Vec<Job<'_>>, fold: &'f Fold<'f>) -> Option<Folder<'f>> {
         let (mut folder, mut samples) = (fold.folder(), Samples::default());
         for job in jobs {
-            if let Err(error) = self.read_job(job, &mut samples, &mut folder) {
+            if let Err(error) = self.read_job(job, fold.summary(), &mut samples, &mut folder) {
                 self.failure.get_or_init(|| error);
                 self.budget.cancel();
                 return None;
@@ -258,9 +287,17 @@ impl<'a> Reader<'a> {
         (!self.met_empty_tag.load(Ordering::Relaxed)).then_some(folder)
     }
 
-    fn read_job(&self, job: Job<'_>, samples: &mut Samples, folder: &mut Folder<'_>) -> Result<()> {
-        let Job { selected, scans, complete_ms } = job;
-        let cursor = |scan| Cursor::new(scan, selected.tags.len(), self.budget);
+    fn read_job(
+        &self,
+        job: Job<'_>,
+        summary: Option<Summary>,
+        samples: &mut Samples,
+        folder: &mut Folder<'_>,
+    ) -> Result<()> {
+        let Job { selected, scans, is_history, complete_ms } = job;
+        let cursor = |scan| {
+            Cursor::new(scan, summary.filter(|_| is_history), selected.tags.len(), self.budget)
+        };
         let mut cursors = scans.into_iter().map(cursor).collect::<Result<Vec<_>>>()?;
         while let Some(key) = cursors.iter().filter_map(Cursor::key).min_by(key_order).cloned() {
             if !self.merges_sparse && key.iter().flatten().any(|value| value.is_empty()) {
@@ -273,6 +310,9 @@ impl<'a> Reader<'a> {
             samples.reset(selected.metrics.len());
             for cursor in cursors.iter_mut().filter(|cursor| cursor.key() == Some(&key)) {
                 cursor.advance(is_kept.then_some(&mut *samples))?;
+            }
+            if summary == Some(Summary::Count) && !is_history {
+                samples.replace_by_ones();
             }
             let is_sparse = || key.iter().any(|value| value.as_deref().is_none_or(str::is_empty));
             let has_twins = selected.is_ambiguous || (self.merges_sparse && is_sparse());

@@ -4,17 +4,21 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use cluster::{ReadOptions, Scan, ScanColumn, ScanPart, ScanRequest, SeriesFilter, TagTest};
-use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use execution::storage_error::storage_error;
 use execution::table::context::{OpenedScan, ScanContext, ScanNotices};
+use execution::window_states::history::{self, History};
 use futures::future::BoxFuture;
 use model::schema::time_type;
 use model::time::Span;
-use model::{ColumnId, TimeRange};
-use promql::{Matcher, Query, Test};
+use model::windows::{WindowSet, window_of};
+use model::{ColumnId, TableSchema, TimeRange};
+use promql::{Matcher, Test};
 use values::error::Result;
+use values::interval::DAY_NS;
 
 use crate::promql::Scope;
+use crate::promql::history::HistoryScan;
 use crate::promql::metrics::Selected;
 
 pub(super) const MS_NS: i64 = 1_000_000;
@@ -27,6 +31,7 @@ pub(super) struct Opened {
     pub(super) selected: Arc<Selected>,
     /// The scans that have series, each with the times in which no other bucket has rows.
     pub(super) scans: Vec<(Scan, RangeInclusive<i64>)>,
+    pub(super) history: Vec<HistoryScan>,
 }
 
 impl Scope {
@@ -47,16 +52,6 @@ impl Scope {
         }
     }
 
-    /// Returns a warning if a query reaches into times of which only downsampled history is kept.
-    pub(super) fn downsampled_warning(&self, query: &Query) -> Option<String> {
-        let database = self.database().ok()?;
-        let start_ms = query.selections().iter().map(|it| *it.times_ms.start()).min()?;
-        let is_too_old = start_ms.saturating_mul(MS_NS) < self.oldest_ns(database);
-        (is_too_old && !self.catalog.retained(database.id).is_empty()).then(|| {
-            "samples older than the TTL are downsampled, and PromQL does not read them".to_owned()
-        })
-    }
-
     /// Opens the scans of a table's tags, and of its metrics if samples are wanted.
     pub(super) fn open<'a>(
         &'a self,
@@ -67,24 +62,100 @@ impl Scope {
         let min = times_ms.start().saturating_mul(MS_NS);
         let max = times_ms.end().saturating_mul(MS_NS).saturating_add(MS_NS - 1);
         Box::pin(async move {
-            let (database, cluster) = (self.database()?, self.instance.cluster());
-            let times = TimeRange { min: min.max(self.oldest_ns(database)), max };
-            if times.min > times.max {
-                return Ok(Opened { selected, scans: Vec::new() });
+            let oldest_ns = self.oldest_ns(self.database()?);
+            let request =
+                request(&selected, wants_samples, TimeRange { min: min.max(oldest_ns), max });
+            let mut parts = self.scan(&request, context).await?;
+            let count = parts.len();
+            parts.retain(|part| history::kept_in(&self.catalog, &selected.table, part).is_none());
+            let mut old = Vec::new();
+            if min < oldest_ns || parts.len() < count {
+                let asked = ScanRequest { times: TimeRange { min, max }, ..request.clone() };
+                old = Box::pin(self.open_history(&selected.table, &asked, oldest_ns, context))
+                    .await?;
             }
-            let request = request(&selected, wants_samples, times);
-            let transaction = context.transaction.as_ref();
-            let held = transaction.map_or(&[][..], |transaction| &transaction.held);
-            let options = ReadOptions { from: self.from, held, view: Some(&context.view) };
-            let scans = cluster.scan_with(database.id, &request, options).await;
-            let scans = scans.map_err(storage_error)?;
-            if let Some(transaction) = transaction {
-                let (database, table, mark) = (database.id, request.table, Some(scans.mark));
-                transaction.observer.opened(OpenedScan { database, table, times, mark });
-            }
-            Ok(Opened { selected, scans: with_times(scans.parts, &request) })
+            parts.retain(|part| part.scan.counts().series > 0);
+            parts.iter_mut().for_each(|part| part.times.min = part.times.min.max(oldest_ns));
+            let all = parts.iter().chain(old.iter().map(|(part, _)| part));
+            let neighbours = Neighbours::new(all.map(|part| part.times).collect(), &request);
+            let scans = parts.into_iter().map(|part| neighbours.with_times(part)).collect();
+            let history = old.into_iter().map(|(part, step_ns)| {
+                let (scan, complete_ms) = neighbours.with_times(part);
+                HistoryScan { scan, complete_ms, step_ns }
+            });
+            Ok(Opened { selected, scans, history: history.collect() })
         })
     }
+
+    /// Opens the times of a request that have only window states. Returns each scan with the step that it can give.
+    async fn open_history(
+        &self,
+        table: &TableSchema,
+        request: &ScanRequest,
+        oldest_ns: i64,
+        context: &ScanContext,
+    ) -> Result<Vec<(ScanPart, Option<i64>)>> {
+        // A window is read only if it starts within the times, and every step divides a day.
+        let asked = TimeRange { min: window_of(request.times.min, DAY_NS).min, ..request.times };
+        let expired = TimeRange { max: asked.max.min(oldest_ns.saturating_sub(1)), ..asked };
+        let bands = match asked.min < oldest_ns {
+            true => history::bands(&self.catalog, table, expired, self.instance.old_by_ns()),
+            false => Vec::new(),
+        };
+        let mut thin = Vec::new();
+        if self.catalog.has_thin_buckets(table.database) {
+            let times = TimeRange { min: asked.min.max(oldest_ns), ..asked };
+            thin = self.scan(&ScanRequest { times, ..request.clone() }, context).await?;
+            thin.retain(|part| history::kept_in(&self.catalog, table, part).is_some());
+            thin.iter_mut().for_each(|part| part.times.min = part.times.min.max(oldest_ns));
+        }
+        let Some(mut history) = History::new(&self.catalog, (table, asked), &bands, thin) else {
+            return Ok(Vec::new());
+        };
+        for band in &bands {
+            let parts =
+                self.scan(&ScanRequest { times: band.times, ..request.clone() }, context).await?;
+            history.add(&self.catalog, table, Some(band), parts);
+        }
+        Ok(history.in_finest_steps(table.id, &set_of(request)))
+    }
+
+    /// Pins the scans of a request, and tells the transaction of them.
+    async fn scan(&self, request: &ScanRequest, context: &ScanContext) -> Result<Vec<ScanPart>> {
+        if request.times.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (database, transaction) = (self.database()?.id, context.transaction.as_ref());
+        let held = transaction.map_or(&[][..], |transaction| &transaction.held);
+        let options = ReadOptions { from: self.from, held, view: Some(&context.view) };
+        let scans = self.instance.cluster().scan_with(database, request, options).await;
+        let scans = scans.map_err(storage_error)?;
+        if let Some(transaction) = transaction {
+            let (table, times, mark) = (request.table, request.times, Some(scans.mark));
+            transaction.observer.opened(OpenedScan { database, table, times, mark });
+        }
+        Ok(scans.parts)
+    }
+}
+
+/// Returns the tags and fields that states must have for a request. The step is left open.
+fn set_of(request: &ScanRequest) -> WindowSet {
+    let SeriesFilter { terms, tests } = &request.filter;
+    let tested = terms.iter().map(|term| term.0).chain(tests.iter().map(|test| test.0));
+    let mut set = WindowSet {
+        step_ns: DAY_NS,
+        tags: tested.collect(),
+        fields: Vec::new(),
+        sketches: Vec::new(),
+    };
+    for column in &request.columns {
+        match column {
+            ScanColumn::Tag(id) => set.tags.push(*id),
+            ScanColumn::Field(id, value_type) => set.fields.push((*id, *value_type)),
+            ScanColumn::Time => {}
+        }
+    }
+    set
 }
 
 fn request(selected: &Selected, wants_samples: bool, times: TimeRange) -> ScanRequest {
@@ -134,23 +205,30 @@ fn filter(matchers: &[(ColumnId, Matcher)]) -> SeriesFilter {
     filter
 }
 
-/// Returns the scans that have series, each with the whole milliseconds between its neighbouring buckets.
-fn with_times(mut parts: Vec<ScanPart>, request: &ScanRequest) -> Vec<(Scan, RangeInclusive<i64>)> {
-    parts.retain(|part| part.scan.counts().series > 0);
-    let buckets: Vec<TimeRange> = parts.iter().map(|part| part.times).collect();
-    let numbered = DataType::Dictionary(Box::new(DataType::UInt32), Box::new(DataType::Utf8));
-    let fields = request.schema.fields().iter().map(|field| match field.data_type() {
-        DataType::Utf8 => field.as_ref().clone().with_data_type(numbered.clone()),
-        _ => field.as_ref().clone(),
-    });
-    let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-    let scan = |ScanPart { times, mut scan }| {
-        scan.in_schema(&schema);
-        let is_first = buckets.iter().all(|other| other.min >= times.min);
-        let is_last = buckets.iter().all(|other| other.max <= times.max);
+/// The times of all scans of a table.
+struct Neighbours {
+    times: Vec<TimeRange>,
+    /// The schema of the scans, with tags as dictionaries.
+    schema: SchemaRef,
+}
+
+impl Neighbours {
+    fn new(times: Vec<TimeRange>, request: &ScanRequest) -> Self {
+        let numbered = DataType::Dictionary(Box::new(DataType::UInt32), Box::new(DataType::Utf8));
+        let fields = request.schema.fields().iter().map(|field| match field.data_type() {
+            DataType::Utf8 => field.as_ref().clone().with_data_type(numbered.clone()),
+            _ => field.as_ref().clone(),
+        });
+        Self { times, schema: Arc::new(Schema::new(fields.collect::<Vec<_>>())) }
+    }
+
+    /// Returns a scan with the whole milliseconds between its neighbours.
+    fn with_times(&self, ScanPart { times, mut scan }: ScanPart) -> (Scan, RangeInclusive<i64>) {
+        scan.in_schema(&self.schema);
+        let is_first = self.times.iter().all(|other| other.min >= times.min);
+        let is_last = self.times.iter().all(|other| other.max <= times.max);
         let low = if is_first { i64::MIN } else { (times.min - 1).div_euclid(MS_NS) + 1 };
         let high = if is_last { i64::MAX } else { (times.max + 1).div_euclid(MS_NS) - 1 };
         (scan, low..=high)
-    };
-    parts.into_iter().map(scan).collect()
+    }
 }

@@ -18,7 +18,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use execution::plan_nodes::PlannedPlan;
 use execution::scan_by;
-use execution::table::context::ScanContext;
+use execution::table::context::{ScanContext, ScanNotices};
 use futures::{StreamExt, TryStreamExt, stream};
 use promql::{Labels, Options, Query, Steps, Value, ValueType, parse_duration};
 use values::error::{Error, Result};
@@ -175,8 +175,13 @@ impl PromqlTable {
             let opened = self.scope.open_all(&self.query, &self.selected, &context).await?.into();
             let (scope, query, schema) =
                 (self.scope.clone(), Arc::clone(&self.query), self.schema());
-            let rows: Arc<dyn PartitionStream> =
-                Arc::new(PromqlRows { scope, query, opened, schema });
+            let rows: Arc<dyn PartitionStream> = Arc::new(PromqlRows {
+                scope,
+                query,
+                opened,
+                schema,
+                notices: context.notices.clone(),
+            });
             let plan = StreamingTableExec::try_new(
                 self.schema(),
                 vec![rows],
@@ -196,6 +201,7 @@ struct PromqlRows {
     query: Arc<Query>,
     opened: Arc<[Vec<Opened>]>,
     schema: SchemaRef,
+    notices: ScanNotices,
 }
 
 impl PartitionStream for PromqlRows {
@@ -204,10 +210,16 @@ impl PartitionStream for PromqlRows {
     }
 
     fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let Self { scope, query, opened, schema } = self.clone();
+        let Self { scope, query, opened, schema, notices } = self.clone();
         let batches = async move {
             let steps = query.steps();
             let evaluated = scope.read(query, opened).await?;
+            evaluated
+                .answer()
+                .warnings
+                .iter()
+                .cloned()
+                .for_each(|warning| notices.add_late(warning));
             let mut next = 0;
             let batches = std::iter::from_fn(move || {
                 let value = &evaluated.answer().value;
