@@ -215,7 +215,10 @@ def test_memory_counts_against_the_tenant():
 
 
 def test_a_query_that_reaches_into_downsampled_times_gets_a_warning():
-    sql("CREATE DATABASE thinned WITH TTL '7d' DOWNSAMPLE '1h:1y'")
+    sql("CREATE DATABASE thinned WITH DOWNSAMPLE '1h:1y'")
+    sql("CREATE TABLE thinned.up (value DOUBLE, TAGS(job))")
+    sql("INSERT INTO thinned.up (time, job, value) VALUES (now() - INTERVAL '180 hours', 'a', 1)")
+    sql("ALTER DATABASE thinned SET TTL '7d'")
     warnings = lambda query: send(200, "/db/thinned/api/v1/query", params=dict(query=query)).json().get("warnings", [])
     assert warnings("up[6d]") == [] and "downsampled" in warnings("up[8d]")[0]
 
