@@ -12,6 +12,7 @@ use query::{Database, Session};
 use crate::auth::{Doorkeeper, Parameters};
 use crate::body::{Bodies, Held, discard, unpacked};
 use crate::failure::Failure;
+use crate::lines::Backslashes;
 use crate::metrics::Metrics;
 use crate::prometheus::metadata::Described;
 use crate::route::Route;
@@ -23,6 +24,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
     pub(crate) bodies: Bodies,
     pub(crate) described: Described,
+    pub(crate) backslashes: Backslashes,
 }
 
 /// Who a connection is with.

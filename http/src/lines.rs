@@ -32,6 +32,16 @@ const GROUPS_MAX: usize = 10_000;
 const TAGS_MAX: usize = 256;
 const FIELDS_MAX: usize = 4_096;
 
+/// What two backslashes in a name or tag mean.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Backslashes {
+    /// One backslash, as InfluxDB's manual says and Vector writes.
+    #[default]
+    Escaped,
+    /// Two, as InfluxDB 1 stores them.
+    Kept,
+}
+
 /// A line that was not taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadLine {
@@ -55,8 +65,13 @@ pub struct Parsed {
 }
 
 /// Reads some of a body's lines.
-fn parse_piece(piece: Piece<'_>, precision: Precision, now_ns: i64) -> Parsed {
-    let mut reading = Reading::default();
+fn parse_piece(
+    piece: Piece<'_>,
+    precision: Precision,
+    now_ns: i64,
+    backslashes: Backslashes,
+) -> Parsed {
+    let mut reading = Reading { backslashes, ..Reading::default() };
     let mut parsed = Parsed::default();
     let Piece { bytes, number, texts_end } = piece;
     for (number, line) in (Lines { rest: bytes, number, texts_end }) {
@@ -65,9 +80,15 @@ fn parse_piece(piece: Piece<'_>, precision: Precision, now_ns: i64) -> Parsed {
             continue;
         }
         let mut read = |split| reading.line(line, split, (precision, now_ns), number);
-        let taken = read(split_unescaped).or_else(|reason| match memmem::find(line, br"\\") {
-            Some(_) => read(split_as_influx1).map_err(|_| reason),
-            None => Err(reason),
+        let split: Split = match backslashes {
+            Backslashes::Escaped => split_unescaped,
+            Backslashes::Kept => split_as_influx1,
+        };
+        let taken = read(split).or_else(|reason| match memmem::find(line, br"\\") {
+            Some(_) if backslashes == Backslashes::Escaped => {
+                read(split_as_influx1).map_err(|_| reason)
+            }
+            _ => Err(reason),
         });
         match taken {
             Ok(()) => parsed.good_count += 1,
@@ -161,6 +182,7 @@ struct Head {
 /// What the lines read so far say, and what is kept so that the next costs no allocation.
 #[derive(Default)]
 struct Reading<'a> {
+    backslashes: Backslashes,
     groups: Vec<Group>,
     heads: Vec<Head>,
     /// A head as it is written → its place.
@@ -218,7 +240,7 @@ impl<'a> Reading<'a> {
             Some(place) => *place,
             None => {
                 let place = u32::try_from(self.heads.len()).map_err(|_| "too many series")?;
-                self.heads.push(parse_head(written, split)?);
+                self.heads.push(parse_head(written, split, self.backslashes)?);
                 self.places.insert(written, place);
                 place
             }
@@ -271,7 +293,7 @@ impl<'a> Reading<'a> {
         if self.groups.len() == GROUPS_MAX {
             return Err(format!("more than {GROUPS_MAX} tables and sets of fields"));
         }
-        self.groups.push(Group::new(&head.table, &self.fields)?);
+        self.groups.push(Group::new(&head.table, &self.fields, self.backslashes)?);
         self.by_shape.insert(self.shape.clone(), self.groups.len() - 1);
         Ok(self.groups.len() - 1)
     }
@@ -283,10 +305,14 @@ impl<'a> Reading<'a> {
 }
 
 impl Group {
-    fn new(table: &str, fields: &[(&[u8], Value<'_>)]) -> Result<Self, String> {
+    fn new(
+        table: &str,
+        fields: &[(&[u8], Value<'_>)],
+        backslashes: Backslashes,
+    ) -> Result<Self, String> {
         let mut columns: Vec<(String, Column)> = Vec::with_capacity(fields.len());
         for (name, value) in fields {
-            let name = unescape(name)?;
+            let name = unescape(name, backslashes.in_names())?;
             check_name(&name, "field")?;
             columns.push((name, Column::of(*value)));
         }
@@ -405,13 +431,24 @@ fn split_unescaped(bytes: &[u8], wanted: u8) -> Option<(&[u8], &[u8])> {
     }
 }
 
-/// Takes the backslashes away that stand before a comma, an equals sign or a blank.
-fn unescape(bytes: &[u8]) -> Result<String, String> {
+impl Backslashes {
+    /// Returns what a backslash escapes in the name of a measurement or a field.
+    fn in_names(self) -> &'static [u8] {
+        if self == Self::Kept { b",= \"" } else { b",= \\" }
+    }
+
+    /// Returns what it escapes in the name and the value of a tag.
+    fn in_tags(self) -> &'static [u8] {
+        if self == Self::Kept { b",= " } else { b",= \\" }
+    }
+}
+
+/// Removes the backslashes that stand before one of the `escaped` bytes.
+fn unescape(bytes: &[u8], escaped: &[u8]) -> Result<String, String> {
     let mut text = Vec::with_capacity(bytes.len());
     let mut rest = bytes.iter().copied().peekable();
     while let Some(byte) = rest.next() {
-        let escaped = byte == b'\\' && matches!(rest.peek(), Some(b',' | b'=' | b' ' | b'\\'));
-        text.push(if escaped { rest.next().unwrap_or(byte) } else { byte });
+        text.push(rest.next_if(|next| byte == b'\\' && escaped.contains(next)).unwrap_or(byte));
     }
     String::from_utf8(text).map_err(|_| "a name or tag is not UTF-8".to_owned())
 }
@@ -426,12 +463,12 @@ fn check_name(name: &str, what: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn parse_head(head: &[u8], split: Split) -> Result<Head, String> {
+fn parse_head(head: &[u8], split: Split, backslashes: Backslashes) -> Result<Head, String> {
     let (table, mut rest) = match split(head, b',') {
         Some((table, rest)) => (table, Some(rest)),
         None => (head, None),
     };
-    let table = unescape(table)?;
+    let table = unescape(table, backslashes.in_names())?;
     check_name(&table, "measurement")?;
     let mut tags: Vec<(String, String)> = Vec::new();
     while let Some(all) = rest {
@@ -441,7 +478,8 @@ fn parse_head(head: &[u8], split: Split) -> Result<Head, String> {
         };
         rest = after;
         let (name, value) = split(pair, b'=').ok_or("a tag without a value")?;
-        let (name, value) = (unescape(name)?, unescape(value)?);
+        let (name, value) =
+            (unescape(name, backslashes.in_tags())?, unescape(value, backslashes.in_tags())?);
         check_name(&name, "tag")?;
         if value.is_empty() {
             return Err(format!("tag \"{name}\" is empty"));

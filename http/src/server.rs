@@ -24,6 +24,7 @@ use crate::auth::Doorkeeper;
 use crate::body::Bodies;
 use crate::call::{PeerAddr, Shared};
 use crate::failure::Dialect;
+use crate::lines::Backslashes;
 use crate::metrics::Metrics;
 use crate::origin::OwnNames;
 use crate::prometheus::api;
@@ -55,6 +56,8 @@ pub struct HttpConfig {
     pub own_names: Vec<String>,
     /// The origins of web pages that may read answers; `*` stands for all.
     pub cors_origins: Vec<String>,
+    /// Whether two backslashes in a name or tag of line protocol stay two.
+    pub keep_backslashes: bool,
     /// What `aud` of signed tokens must name; `None` if it is not read.
     pub token_audience: Option<String>,
 }
@@ -121,6 +124,8 @@ impl HttpServer {
         let counted = Routes { known, metrics: metrics.clone() };
         let bodies = Bodies::new(config.bodies_bytes_max);
         let described = Described::default();
+        let backslashes =
+            if config.keep_backslashes { Backslashes::Kept } else { Backslashes::Escaped };
         let routes = routes
             .into_iter()
             .fold(Router::new(), |all, (path, .., route)| all.route(path, route))
@@ -128,7 +133,14 @@ impl HttpServer {
             .layer(from_fn_with_state(counted, route::count))
             .layer(from_fn_with_state(config.cors_origins.as_slice().into(), cors::allow))
             .layer(from_fn(request_id::name))
-            .with_state(Arc::new(Shared { doorkeeper, database, metrics, bodies, described }));
+            .with_state(Arc::new(Shared {
+                doorkeeper,
+                database,
+                metrics,
+                bodies,
+                described,
+                backslashes,
+            }));
         Self(Port::open(|stop| serve(listener, routes, config, stop)))
     }
 

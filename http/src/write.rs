@@ -47,10 +47,11 @@ pub(crate) async fn own(call: Call) -> Result<Response, Failure> {
 async fn write(call: &Call, default: Precision) -> Result<Vec<RowBatch>, Failure> {
     let precision = call.parameters.precision()?.unwrap_or(default);
     let (body, now) = (call.body.clone(), call.session.now_ns());
+    let backslashes = call.shared.backslashes;
     let parsed = tokio::task::spawn_blocking(move || {
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
         let body = query::clean_text(&body)?;
-        Ok::<_, query::Error>(parse(&body, precision, now, threads.min(THREADS_MAX)))
+        Ok::<_, query::Error>(parse(&body, precision, now, threads.min(THREADS_MAX), backslashes))
     })
     .await;
     let Parsed { batches, mut bad, mut bad_count, .. } =

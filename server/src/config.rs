@@ -100,6 +100,7 @@ pub(crate) struct Http {
     pub(crate) connections_max: usize,
     pub(crate) hosts: Vec<String>,
     pub(crate) cors_origins: Vec<String>,
+    pub(crate) keep_backslashes: bool,
     pub(crate) token_audience: String,
 }
 

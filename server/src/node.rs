@@ -180,6 +180,7 @@ impl FrontEnds {
             tls: http_tls,
             own_names,
             cors_origins,
+            keep_backslashes: config.http.keep_backslashes,
             token_audience: Some(config.http.token_audience.clone()).filter(|one| !one.is_empty()),
         };
         let http = HttpServer::start(http_listener, Arc::clone(&database), http);

@@ -2,7 +2,9 @@
 
 use std::thread::ScopedJoinHandle;
 
-use super::{BadLine, GROUPS_MAX, Lines, Parsed, Precision, REPORTED_MAX, parse_piece};
+use super::{
+    Backslashes, BadLine, GROUPS_MAX, Lines, Parsed, Precision, REPORTED_MAX, parse_piece,
+};
 
 /// A piece has at least so many bytes: below, handing it over costs more than reading it.
 const PIECE_BYTES: usize = 512 << 10;
@@ -41,10 +43,16 @@ pub(super) fn cut(body: &[u8], wanted: usize) -> Vec<Piece<'_>> {
 }
 
 /// Reads a body with as many threads as help; a line without a time has `now_ns`.
-pub fn parse(body: &[u8], precision: Precision, now_ns: i64, threads: usize) -> Parsed {
+pub fn parse(
+    body: &[u8],
+    precision: Precision,
+    now_ns: i64,
+    threads: usize,
+    backslashes: Backslashes,
+) -> Parsed {
     let pieces = cut(body, threads);
     let [first, others @ ..] = pieces.as_slice() else { return Parsed::default() };
-    let read = |piece: &Piece<'_>| parse_piece(*piece, precision, now_ns);
+    let read = |piece: &Piece<'_>| parse_piece(*piece, precision, now_ns, backslashes);
     std::thread::scope(|scope| {
         let begin = |piece| std::thread::Builder::new().spawn_scoped(scope, move || read(piece));
         let others: Vec<_> = others.iter().map(|piece| (piece, begin(piece))).collect();
