@@ -1,8 +1,11 @@
 //! Decides which runs of schedules start, and when their progress is recorded in the catalog.
 //! It has no clock and does no IO: the node of the leading meta member drives one for each term.
 //!
-//! Invariant: the runs of one schedule never overlap and start in the order in which they are due.
+//! Invariant: the runs of one schedule never overlap and start in the order in which they are due. A run starts only
+//! after the schedules whose results it reads have done all runs that are due up to the same time.
 //! Progress is recorded late, so the next leader repeats up to a minute of runs.
+
+mod order;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +14,7 @@ use model::ScheduleId;
 
 use crate::catalog::{Catalog, Progress, Schedule, ScheduleKind};
 use crate::command::Command;
+use order::Place;
 
 const SECOND_NS: i64 = 1_000_000_000;
 /// The most runs at once.
@@ -60,6 +64,7 @@ struct Entry {
     /// As the catalog has it.
     schedule: Arc<Schedule>,
     progress: Progress,
+    place: Place,
     is_running: bool,
     /// After an interrupted run: when it is tried again, and the pause before that.
     retry: Option<(i64, i64)>,
@@ -73,6 +78,7 @@ impl Timetable {
             let mut entry = before.remove(&schedule.id).unwrap_or_else(|| Entry {
                 schedule: Arc::clone(schedule),
                 progress: schedule.progress.clone(),
+                place: Place::alone(&schedule.definition),
                 is_running: false,
                 retry: None,
             });
@@ -82,6 +88,15 @@ impl Timetable {
         before.into_iter().filter(|(_, entry)| entry.is_running).map(|(id, _)| id).collect()
     }
 
+    /// Takes over, for each schedule, the ascending list of those whose results it reads.
+    pub fn order(&mut self, inputs: &BTreeMap<ScheduleId, Vec<ScheduleId>>) {
+        let definitions = self.entries.iter().map(|(id, entry)| (*id, &entry.schedule.definition));
+        let places = order::places(&definitions.collect(), inputs);
+        for (id, place) in places {
+            self.entries.entry(id).and_modify(|entry| entry.place = place);
+        }
+    }
+
     /// Returns the runs to start now, those that have waited longest first.
     pub fn start(&mut self, now: i64) -> Vec<Run> {
         for entry in self.entries.values_mut() {
@@ -89,10 +104,14 @@ impl Timetable {
             if entry.progress.passed.saturating_sub(now) > AHEAD_NS_MAX {
                 (entry.progress.passed, entry.retry) = (now, None);
             }
+            // What a reader waits for depends on which of its runs is next.
+            if !entry.is_running && !entry.place.inputs.is_empty() && entry.starts_at() <= now {
+                entry.skip_old_runs(now);
+            }
         }
-        let waiting = self.entries.iter().filter(|(_, entry)| !entry.is_running);
+        let due = self.entries.iter().filter(|(_, entry)| entry.starts_at() <= now);
+        let waiting = due.filter(|(_, entry)| self.is_ready(entry));
         let mut waiting: Vec<_> = waiting.map(|(id, entry)| (entry.starts_at(), *id)).collect();
-        waiting.retain(|(starts_at, _)| *starts_at <= now);
         waiting.sort_unstable();
         let (mut load, mut runs) = (self.load(), Vec::new());
         for (_, id) in waiting {
@@ -152,8 +171,15 @@ impl Timetable {
     /// Returns when there is something to start or to record, unless a run ends or the catalog changes before.
     pub fn wakes_at(&self) -> Option<i64> {
         let load = self.load();
-        let waiting = self.entries.values().filter(|one| !one.is_running && load.has_room_for(one));
+        let waiting =
+            self.entries.values().filter(|one| load.has_room_for(one) && self.is_ready(one));
         waiting.map(Entry::starts_at).chain(self.records_at()).min()
+    }
+
+    /// Returns whether the next run of a schedule waits for no other run, of its own or of its inputs.
+    fn is_ready(&self, entry: &Entry) -> bool {
+        let mut inputs = entry.place.inputs.iter().filter_map(|id| self.entries.get(id));
+        !entry.is_running && inputs.all(|input| input.next_due() > entry.next_due())
     }
 
     fn records_at(&self) -> Option<i64> {
@@ -181,8 +207,8 @@ impl Entry {
     fn skip_old_runs(&mut self, now: i64) {
         let definition = &self.schedule.definition;
         let next = self.next_due();
-        let late = now.saturating_sub(definition.delay_ns).saturating_sub(next);
-        let excess = late / definition.every_ns + 1 - definition.kind.catch_up_max();
+        let late = now.saturating_sub(self.place.delay_ns).saturating_sub(next);
+        let excess = late / definition.every_ns + 1 - self.place.catch_up_max;
         if excess > 0 {
             self.progress.passed = next + (excess - 1) * definition.every_ns;
             self.progress.skipped += excess.unsigned_abs();

@@ -2,6 +2,7 @@
 //!
 //! Without schedules the task waits for a change of the catalog and does nothing else.
 
+mod inputs;
 mod rules;
 mod tasks;
 
@@ -10,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use instance::database::Database;
-use meta::{Command, Outcome, Run, Timetable};
-use model::ScheduleId;
+use meta::{Catalog, Command, Outcome, Run, Timetable};
+use model::{DatabaseId, ScheduleId};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -50,6 +51,7 @@ async fn watch(database: Arc<Database>, stop: CancellationToken) {
             timetable: Timetable::default(),
             runs: JoinSet::new(),
             handles: HashMap::new(),
+            ordered_for: (Vec::new(), Vec::new()),
         };
         let was_stopped = stop.run_until_cancelled(leader.lead(term)).await.is_none();
         leader.runs.shutdown().await;
@@ -83,6 +85,8 @@ struct Leader {
     timetable: Timetable,
     runs: JoinSet<(Run, Outcome)>,
     handles: HashMap<ScheduleId, AbortHandle>,
+    /// The schedules and databases that the timetable's order was found for.
+    ordered_for: (Vec<ScheduleId>, Vec<DatabaseId>),
 }
 
 impl Leader {
@@ -98,6 +102,7 @@ impl Leader {
             if followed.replace(catalog.version()) != Some(catalog.version()) {
                 let gone = self.timetable.follow(&catalog);
                 gone.iter().filter_map(|id| self.handles.remove(id)).for_each(|run| run.abort());
+                self.order(&catalog);
             }
             self.start_runs();
             if let Some(command) = self.timetable.record(database.now_ns()) {
@@ -111,6 +116,16 @@ impl Leader {
                 Ok(()) = catalogs.changed() => {}
                 () = tokio::time::sleep(pause) => {}
             }
+        }
+    }
+
+    /// Finds the order of the schedules again, unless the catalog has changed in nothing that it depends on.
+    fn order(&mut self, catalog: &Catalog) {
+        let schedules = catalog.active_schedules().map(|schedule| schedule.id).collect();
+        let present = (schedules, catalog.all_databases().map(|database| database.id).collect());
+        if present != self.ordered_for {
+            self.timetable.order(&inputs::of(catalog));
+            self.ordered_for = present;
         }
     }
 

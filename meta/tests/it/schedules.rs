@@ -1,5 +1,7 @@
 //! Schedules in the catalog, and the timetable that runs them. Time is a number that the tests pass in.
 
+use std::collections::BTreeMap;
+
 use meta::{
     Catalog, Command, Formats, MetaNode, NewNode, NewUser, NodeRoles, Outcome, Run,
     ScheduleDefinition, ScheduleKind, Timetable,
@@ -78,6 +80,29 @@ impl Leader {
         due
     }
 
+    /// Says who reads whom, as pairs of the reader's id and the writer's.
+    fn order(&mut self, pairs: &[(u32, u32)]) {
+        let mut inputs: BTreeMap<ScheduleId, Vec<ScheduleId>> = BTreeMap::new();
+        for (reader, writer) in pairs {
+            inputs.entry(ScheduleId(*reader)).or_default().push(ScheduleId(*writer));
+        }
+        self.timetable.order(&inputs);
+    }
+
+    /// Runs all that can start at this second, and returns what ran side by side: names, and when they were due.
+    fn rounds_at(&mut self, second: i64) -> Vec<Vec<(String, i64)>> {
+        let (now, mut rounds) = (second * SECOND, Vec::new());
+        loop {
+            let runs = self.timetable.start(now);
+            if runs.is_empty() {
+                return rounds;
+            }
+            runs.iter().for_each(|run| self.timetable.finish(run, Outcome::Done, now));
+            let named = |run: &Run| (run.schedule.definition.name.clone(), run.due / SECOND);
+            rounds.push(runs.iter().map(named).collect());
+        }
+    }
+
     fn progress(&self) -> &meta::Progress {
         &self.catalog.schedules().next().unwrap().progress
     }
@@ -91,6 +116,57 @@ fn runs_are_due_at_multiples_of_the_interval_plus_the_offset_and_start_after_the
     let runs = (0..30).map(|second| (second, leader.run_at(second, &Outcome::Done)));
     let runs: Vec<_> = runs.filter(|(_, due)| !due.is_empty()).collect();
     assert_eq!(runs, [(5, vec![3]), (15, vec![13]), (25, vec![23])]);
+}
+
+fn names_of(rounds: &[Vec<(String, i64)>]) -> Vec<String> {
+    rounds.iter().map(|round| round.iter().map(|(name, _)| name.as_str()).collect()).collect()
+}
+
+#[test]
+fn a_reader_starts_after_its_inputs_whatever_the_order_of_their_creation() {
+    let mut leader = Leader::of(["c", "b", "a", "x"].map(|name| rule(name, 10)));
+    leader.order(&[(1, 2), (2, 3)]);
+    assert_eq!(names_of(&leader.rounds_at(10)), ["ax", "b", "c"]);
+}
+
+#[test]
+fn schedules_that_read_each_other_or_themselves_run_in_the_order_of_their_creation() {
+    let mut leader = Leader::of(["a", "b"].map(|name| rule(name, 10)));
+    leader.order(&[(1, 1), (1, 2), (2, 1)]);
+    assert_eq!(names_of(&leader.rounds_at(10)), ["a", "b"]);
+}
+
+#[test]
+fn a_reader_sleeps_while_its_input_is_interrupted_and_loses_no_run_to_its_delay() {
+    let late = ScheduleDefinition { delay_ns: 1_000 * SECOND, ..rule("a", 10) };
+    let mut leader = Leader::of([late, rule("b", 10)]);
+    leader.order(&[(2, 1)]);
+    assert!(leader.rounds_at(1_009).is_empty());
+    assert_eq!(leader.timetable.wakes_at(), Some(1_010 * SECOND));
+    assert_eq!(leader.run_at(1_010, &Outcome::Interrupted("no leader".to_owned())), [10]);
+    assert_eq!(leader.rounds_at(1_011).concat(), [("a".to_owned(), 10), ("b".to_owned(), 10)]);
+}
+
+#[test]
+fn after_a_change_of_leader_an_input_catches_up_on_all_times_of_its_reader_first() {
+    let mut leader = Leader::of([rule("hours", 3_600), rule("minutes", 60)]);
+    leader.order(&[(1, 2)]);
+    (0..=4_000).step_by(20).for_each(|second| drop(leader.run_at(second, &Outcome::Done)));
+    leader.timetable = Timetable::default();
+    leader.timetable.follow(&leader.catalog);
+    leader.order(&[(1, 2)]);
+    let (mut minutes_done, mut hours) = (3_960, Vec::new());
+    for round in leader.rounds_at(4 * 3_600) {
+        for (_, due) in round.iter().filter(|(name, _)| name == "hours") {
+            assert!(*due <= minutes_done, "{due} before {minutes_done}");
+            hours.push(due / 3_600);
+        }
+        for (_, due) in round.iter().filter(|(name, _)| name == "minutes") {
+            assert!(*due <= minutes_done + 60, "{due} after {minutes_done}");
+            minutes_done = *due;
+        }
+    }
+    assert_eq!(hours, [2, 3, 4]);
 }
 
 #[test]

@@ -105,3 +105,40 @@ async fn no_run_is_lost_while_each_of_three_nodes_is_killed() {
         bool_and(value = extract(epoch FROM time)) FROM d.tick";
     assert_eq!(lines(&nodes.client(1).await, has_no_gap).await, [["t", "t"]]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cascade_of_continuous_queries_and_a_rule_has_whole_totals_after_a_pause() {
+    let folder = tempfile::tempdir().unwrap();
+    let (library, flag) = (tests::library(folder.path(), CLOCK), folder.path().join("flag"));
+    let start = async || {
+        let envs = [("LD_PRELOAD", library.to_str().unwrap()), ("FLAG", flag.to_str().unwrap())];
+        let server = tests::Server::start_with(&folder.path().join("data"), &envs);
+        let (client, connection) =
+            tokio_postgres::connect(&server.url(), tokio_postgres::NoTls).await.unwrap();
+        tokio::spawn(connection);
+        (server, client)
+    };
+    let (server, client) = start().await;
+    lines(&client, "CREATE TABLE s (v DOUBLE, TAGS(k))").await;
+    let rows = "INSERT INTO s (time, k, v) SELECT now() + make_interval(secs => 30 * n), 'a', 1 FROM generate_series(-60, 200) AS g(n)";
+    lines(&client, rows).await;
+    // Each is created before the one that it reads.
+    lines(&client, "CREATE RULE latest EVERY '10m' AS PROMQL 'count_over_time(coarse_sum[15m])'")
+        .await;
+    for query in [
+        "b ON public BEGIN SELECT sum(count) INTO coarse FROM fine GROUP BY time(10m) END",
+        "a ON public BEGIN SELECT count(v) INTO fine FROM s GROUP BY time(1m) END",
+    ] {
+        let body = format!("q=CREATE CONTINUOUS QUERY {query}");
+        let form = ["Content-Type: application/x-www-form-urlencoded"];
+        let answer = tests::http(server.http_port, "POST /query?db=public", &form, body.as_bytes());
+        assert!(!answer.unwrap().body.contains("error"));
+    }
+    server.kill();
+    std::fs::write(&flag, [0; 80]).unwrap();
+    let (_server, client) = start().await;
+    // The first window began before the queries were there.
+    let whole = "SELECT count(*) >= 7 FROM coarse WHERE sum = 20";
+    wait_for(&client, whole, "t").await;
+    wait_for(&client, "SELECT count(*) >= 8 FROM latest WHERE value = 1", "t").await;
+}

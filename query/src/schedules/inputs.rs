@@ -1,0 +1,115 @@
+//! Finds which schedules read the results of which, by the names of the tables that they read and write.
+//!
+//! Where a pattern leaves doubt, a schedule counts as a reader: it then only waits longer than it must.
+
+use std::collections::BTreeMap;
+
+use influxql::{Measurement, Parameters, Statement};
+use meta::{Catalog, ScheduleDefinition, ScheduleKind};
+use model::{DatabaseId, ScheduleId};
+use promql::{Matcher, NAME, Options, Query, Steps, Test};
+
+/// Some tables of a database.
+struct Tables {
+    database: DatabaseId,
+    names: Names,
+}
+
+enum Names {
+    /// The table of a rule.
+    Rule(String),
+    /// A name or a pattern of InfluxQL.
+    Measurement(Measurement),
+    /// The tables of the metrics whose names pass all matchers.
+    Metrics(Vec<Matcher>),
+}
+
+/// What a schedule reads and writes.
+#[derive(Default)]
+struct Footprint {
+    reads: Vec<Tables>,
+    writes: Vec<Tables>,
+}
+
+/// Returns, for each schedule that runs, those whose results it reads.
+pub(super) fn of(catalog: &Catalog) -> BTreeMap<ScheduleId, Vec<ScheduleId>> {
+    let all =
+        catalog.active_schedules().map(|one| (one.id, Footprint::of(catalog, &one.definition)));
+    let all: Vec<(ScheduleId, Footprint)> = all.collect();
+    let inputs = |reader: &Footprint| {
+        all.iter().filter(|(_, writer)| reader.reads_from(writer)).map(|(id, _)| *id).collect()
+    };
+    all.iter().map(|(id, reader)| (*id, inputs(reader))).collect()
+}
+
+impl Footprint {
+    /// A definition that cannot be parsed touches nothing: its runs fail.
+    fn of(catalog: &Catalog, definition: &ScheduleDefinition) -> Self {
+        let found = match definition.kind {
+            ScheduleKind::Rule => Self::of_rule(definition),
+            ScheduleKind::ContinuousQuery => Self::of_continuous_query(catalog, definition),
+            ScheduleKind::Backup => None,
+        };
+        found.unwrap_or_default()
+    }
+
+    fn of_rule(rule: &ScheduleDefinition) -> Option<Self> {
+        let database = rule.database?;
+        let query = Query::new(&rule.text, Steps::instant(0), Options::default()).ok()?;
+        let reads = query.selections().iter().map(|selection| {
+            let on_name = selection.matchers.iter().filter(|matcher| matcher.name == NAME);
+            Tables { database, names: Names::Metrics(on_name.cloned().collect()) }
+        });
+        let writes = vec![Tables { database, names: Names::Rule(rule.name.clone()) }];
+        Some(Self { reads: reads.collect(), writes })
+    }
+
+    fn of_continuous_query(catalog: &Catalog, definition: &ScheduleDefinition) -> Option<Self> {
+        let parsed = influxql::parse(&definition.text, &Parameters::default()).ok()?.pop()?;
+        let Statement::CreateContinuousQuery(query) = parsed else { return None };
+        let tables = |place: &Measurement, names: &Measurement| {
+            let database = catalog.database(definition.tenant, &place.database)?;
+            let database = catalog.retention_policy(database, Some(&place.policy))?.id;
+            Some(Tables { database, names: Names::Measurement(names.clone()) })
+        };
+        let (sources, target) = (query.select.measurements(), query.select.target.as_ref()?);
+        // `INTO :MEASUREMENT` writes tables with the names of those that it reads.
+        let written = if target.name.is_empty() { sources.clone() } else { vec![target] };
+        Some(Self {
+            reads: sources.iter().filter_map(|source| tables(source, source)).collect(),
+            writes: written.iter().filter_map(|names| tables(target, names)).collect(),
+        })
+    }
+
+    fn reads_from(&self, writer: &Self) -> bool {
+        self.reads.iter().any(|read| {
+            let mut beside =
+                writer.writes.iter().filter(|written| written.database == read.database);
+            beside.any(|written| read.names.may_include(&written.names))
+        })
+    }
+}
+
+impl Names {
+    fn may_include(&self, written: &Self) -> bool {
+        match (self, written) {
+            (Self::Measurement(read), Self::Rule(table)) => read.matches(table),
+            (Self::Metrics(read), Self::Rule(table)) => read.iter().all(|one| one.matches(table)),
+            (Self::Measurement(read), Self::Measurement(written)) => match written.pattern {
+                None => read.matches(&written.name),
+                Some(_) => read.pattern.is_some() || written.matches(&read.name),
+            },
+            (Self::Metrics(read), Self::Measurement(written)) => {
+                written.pattern.is_some() || read.iter().all(|one| may_name(one, &written.name))
+            }
+            (Self::Rule(_), _) | (_, Self::Metrics(_)) => false,
+        }
+    }
+}
+
+/// Returns whether a matcher may pass a metric of a table: that is called `table` or `table_field`.
+fn may_name(matcher: &Matcher, table: &str) -> bool {
+    let (Test::OneOf(metrics), false) = (&matcher.test, matcher.is_negated) else { return true };
+    let mut rests = metrics.iter().filter_map(|metric| metric.strip_prefix(table));
+    rests.any(|rest| rest.is_empty() || rest.starts_with('_'))
+}
