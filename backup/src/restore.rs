@@ -86,6 +86,14 @@ impl Restore {
         Self::of(staging, commands, notices).await
     }
 
+    /// Returns the rows that the catalog will get; `None` for the restore of a table.
+    pub fn excerpt_mut(&mut self) -> Option<&mut Excerpt> {
+        self.commands.iter_mut().find_map(|command| match command {
+            Command::Restore { excerpt, .. } => Some(&mut **excerpt),
+            _ => None,
+        })
+    }
+
     /// Makes everything visible at once.
     ///
     /// # Errors

@@ -47,6 +47,8 @@ pub(crate) async fn copy(
         let encoding = options.encoding.unwrap_or_else(|| session.client_encoding());
         session.check(Need::See)?;
         let rows = planning::answer(session, &query_of(source), params).await?;
+        // What an export leaves out is easily taken for saved.
+        session.warn_of_incomplete();
         let schema = rows.schema();
         let names: Vec<&str> = schema.fields().iter().map(|one| one.name().as_str()).collect();
         let quoted = options.force_quote.places(&names, "FORCE_QUOTE")?;

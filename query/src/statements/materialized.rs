@@ -7,9 +7,9 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast;
 use execution::window_states::window_set_of;
 use instance::access::{Need, Object};
-use meta::{Command, Materialized, View};
-use model::DatabaseId;
+use meta::{Command, Formats, Materialized, States, View};
 use model::time::{Span, exact_span};
+use model::{DatabaseId, TableSchema};
 use session::Session;
 use session::planning;
 use session::state::notice::Notice;
@@ -54,10 +54,12 @@ pub(super) async fn define(session: &Session, statement: &MaterializedView) -> R
                 names.iter().filter_map(|name| find(session, name, *if_exists, tag).transpose());
             let found = found.collect::<Result<Vec<_>>>()?;
             let drops = found.iter().map(|view| Command::DropView { view: view.id });
-            session.submit_all(drops.collect()).await?;
-            for view in found {
-                warn_of_loss(session, &view, None);
+            let mut warnings = Vec::new();
+            for view in &found {
+                warnings.extend(loss_of_windows(session, view, None, &found).await);
             }
+            session.submit_all(drops.collect()).await?;
+            warnings.into_iter().for_each(|warning| session.notice(warning));
         }
         MaterializedView::Refresh { name, .. } => refresh(session, name)?,
     }
@@ -75,7 +77,7 @@ pub(super) async fn check_nodes(session: &Session, what: &str) -> Result<()> {
     if session.database().cluster().has_transactions().await {
         return Ok(());
     }
-    session.check_all_read(|reads| reads.catalog >= meta::Formats::WINDOW_STATES).await?;
+    session.check_all_read(|reads| reads.catalog >= Formats::WINDOW_STATES).await?;
     let message = format!("{what} needs all nodes upgraded, and a catalog that takes changes");
     Err(Error::new("55000", message).hint("look at SHOW NODES, and try again"))
 }
@@ -112,8 +114,9 @@ async fn alter(session: &Session, view: &View, options: ViewOptions) -> Result<(
     }
     let Some(ttl) = options.ttl else { return Ok(()) };
     let materialized = Materialized { set: view.window_set().cloned(), ttl };
-    if !warn_of_loss(session, view, ttl) {
-        check_ttl(session, (view.database, &view.name), &materialized)?;
+    match loss_of_windows(session, view, ttl, &[]).await {
+        Some(warning) => session.notice(warning),
+        None => check_ttl(session, (view.database, &view.name), &materialized)?,
     }
     let command =
         Command::Materialize { database: view.database, name: view.name.clone(), materialized };
@@ -144,20 +147,89 @@ fn ttl_of_rows(session: &Session, database: DatabaseId) -> Span {
     session.catalog().database_by_id(database).map_or(Span::Infinite, |found| found.options.ttl)
 }
 
-/// Warns if a view keeps less with a new `ttl`. Returns whether it does.
-fn warn_of_loss(session: &Session, view: &View, ttl: Option<Span>) -> bool {
-    let of_rows = ttl_of_rows(session, view.database);
-    let left = ttl.map_or(of_rows, |ttl| ttl.max(of_rows));
-    let keeps_less =
-        view.materialized.as_ref().and_then(|old| old.ttl).is_some_and(|old| old > left);
-    if keeps_less {
-        let (name, left) = (&view.name, exact_span(left));
-        let message = format!(
-            "windows of {KIND} \"{name}\" that are older than {left} will be removed for good"
-        );
-        session.notice(Notice::warning("01000", message));
+/// Returns the warning for a view that keeps less with another `ttl`, or is among the views that are `gone`.
+///
+/// What other views and DOWNSAMPLE keep too is not lost. Neither is what a view with further fields can use, once all
+/// nodes know that.
+async fn loss_of_windows(
+    session: &Session,
+    view: &View,
+    ttl: Option<Span>,
+    gone: &[Arc<View>],
+) -> Option<Notice> {
+    let (catalog, of_rows) = (session.catalog(), ttl_of_rows(session, view.database));
+    let (old, (table, set)) = (view.materialized.as_ref()?.ttl?, view.window_set()?);
+    let mut left = ttl.map_or(of_rows, |ttl| ttl.max(of_rows));
+    if old <= left {
+        return None;
     }
-    keeps_less
+    let own = States::Set(*table, set.clone());
+    let tiers = catalog.database_by_id(view.database)?.options.downsample.tiers();
+    let tiers = tiers.filter(|tier| States::Step(tier.step_ns).cover(&own));
+    left = tiers.map(|tier| tier.keep).fold(left, Span::max);
+    let others = catalog.views_with_sets(*table);
+    let others: Vec<_> = others
+        .filter(|other| other.id != view.id && gone.iter().all(|one| one.id != other.id))
+        .collect();
+    for other in others {
+        let Some(Materialized { set: Some((_, other)), ttl: Some(keep) }) = &other.materialized
+        else {
+            continue;
+        };
+        let other = States::Set(*table, other.clone());
+        // The other view keeps these windows if it can use them. They remain useful only if it has all that they have.
+        let can_use = own.cover(&other)
+            || (own.part_of(&other).is_some()
+                && session.database().cluster().enable_formats(Formats::PARTIAL_SETS).await);
+        if other.cover(&own) && (can_use || !catalog.has_thin_buckets(view.database)) {
+            left = left.max(*keep);
+        }
+    }
+    let undo = match gone.is_empty() {
+        true => format!("SET (ttl = '{}')", exact_span(old)),
+        false => "a view with the same query and ttl".to_owned(),
+    };
+    (old > left).then(|| {
+        Notice::warning("01000", format!(
+            "windows of {KIND} \"{}\" that are older than {} will be removed for good, within a minute or two: until then, {undo} keeps them",
+            view.name,
+            exact_span(left)
+        ))
+    })
+}
+
+/// Returns the warning for dropping a column that materialized views read, or whose history is downsampled.
+pub(crate) fn loss_of_column(
+    session: &Session,
+    table: &TableSchema,
+    column: &str,
+) -> Option<Notice> {
+    let (catalog, id) = (session.catalog(), table.column(column)?.id);
+    let reads = |view: &&Arc<View>| {
+        view.window_set().is_some_and(|(_, set)| {
+            set.tags.contains(&id) || set.fields.iter().any(|field| field.0 == id)
+        })
+    };
+    let views = catalog.views_with_sets(table.id).filter(reads);
+    let views: Vec<String> = views.map(|view| format!("\"{}\"", view.name)).collect();
+    let is_downsampled =
+        catalog.database_by_id(table.database).is_some_and(|one| !one.options.downsample.is_off());
+    let what = match views.as_slice() {
+        [] if !is_downsampled => return None,
+        [] => "its downsampled history goes with it".to_owned(),
+        _ => format!(
+            "its history in {KIND} {} goes with it. Such a view fails until it is replaced: create the new one before you drop the old one, so that the other columns keep their history",
+            views.join(", ")
+        ),
+    };
+    let undo = if session.is_in_block() {
+        "ROLLBACK undoes this"
+    } else {
+        "Only RESTORE DATABASE from a backup brings the values back"
+    };
+    let message =
+        format!("column \"{column}\" of table \"{}\" is dropped, and {what}. {undo}", table.name);
+    Some(Notice::warning("01000", message))
 }
 
 fn note_up_to_date(session: &Session, name: &str) {

@@ -15,6 +15,7 @@ use sql::written::written;
 use values::error::{Error, Result};
 
 use super::{backup_error, begin, check_is_no_policy, may_use, missing, open};
+use crate::statements::ddl::databases::ttl;
 use crate::statements::output::Output;
 
 /// Where a restore reads from.
@@ -43,6 +44,13 @@ pub(super) async fn restore(
     }?;
     // Hours may have passed.
     session.check(Need::Administer)?;
+    let warnings = match (staged.excerpt_mut(), what) {
+        (Some(excerpt), _) => ttl::protect_restored(session, excerpt, backup.list.time_ns).await,
+        (None, Restored::Table(old, new)) => {
+            Vec::from_iter(source.rows_left_out(&backup, old, new))
+        }
+        (None, _) => Vec::new(),
+    };
     if let Some(running) = session.running_now().upgrade() {
         running.begin_to_apply()?;
     }
@@ -51,6 +59,7 @@ pub(super) async fn restore(
     let (name, time) = (&backup.list.name, time_text(backup.list.time_ns));
     session.notice(Notice::plain(format!("restored from backup \"{name}\", taken at {time}")));
     notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
+    warnings.into_iter().for_each(|text| session.notice(Notice::warning("01000", text)));
     Ok(Output::Done("RESTORE"))
 }
 
@@ -90,6 +99,15 @@ impl Source<'_> {
         let table = backup.database(&tenant, &from).and_then(|of| backup.table(of, old));
         let staged = Restore::stage_table(&self.job, &backup, table.ok_or_else(lost)?, &new).await;
         Ok((backup, staged.map_err(|error| with_remedy(backup_error(error)))?))
+    }
+
+    /// Returns the warning for a series table that is restored without its oldest rows.
+    fn rows_left_out(&self, backup: &Backup, old: &[String], new: &[String]) -> Option<String> {
+        let (from, table) = self.session.split_table(old).ok()?;
+        let from = backup.database(&self.session.tenant_name(), &from)?;
+        backup.table(from, table).filter(|table| table.is_series())?;
+        let into = self.session.user_database(&self.session.split_table(new).ok()?.0).ok()?;
+        ttl::left_out_of_restore(self.session, (backup.catalog(), backup.list.time_ns), from, &into)
     }
 
     /// Finds a backup of everything, or of `database`, that holds `what`.

@@ -1,5 +1,7 @@
 //! Databases: made, changed, dropped at once or after a while, brought back.
 
+pub(crate) mod ttl;
+
 use meta::{Catalog, Command, DatabaseChange, DatabaseOptions, Downsample, Precision, Retention};
 use model::PolicyId;
 use model::time::{Span, exact_span};
@@ -111,7 +113,13 @@ async fn alter_database(
         AlterDatabaseOption::Placement(ref policy) => {
             DatabaseChange::Placement(placement_of(&catalog, policy)?)
         }
-        AlterDatabaseOption::Ttl(ttl) => DatabaseChange::Ttl(ttl),
+        AlterDatabaseOption::Ttl(span) => {
+            let commands =
+                vec![Command::AlterDatabase { database, change: DatabaseChange::Ttl(span) }];
+            let undo = ttl::set_ttl_statement(&found, found.options.ttl);
+            Box::pin(ttl::submit_with_ttl(session, commands, (&found, span), &undo)).await?;
+            return Ok(Output::Done("ALTER DATABASE"));
+        }
         AlterDatabaseOption::Shard(shards) => DatabaseChange::Shards(shards),
         AlterDatabaseOption::VnodeDuration(ns) => DatabaseChange::VnodeDuration(ns),
         AlterDatabaseOption::Replica(replicas) => {
@@ -179,8 +187,10 @@ fn warn_of_loss(session: &Session, before: &DatabaseOptions, after: Downsample) 
         let left = covering.map(|new| new.keep).fold(before.ttl, Span::max);
         if left < old.keep {
             let [step, left] = [Span::Ns(old.step_ns), left].map(exact_span);
-            let message =
-                format!("windows of {step} that are older than {left} will be removed for good");
+            let message = format!(
+                "windows of {step} that are older than {left} will be removed for good, within a minute or two: until then, SET DOWNSAMPLE '{}' keeps them",
+                before.downsample
+            );
             session.notice(Notice::warning("01000", message));
         }
     }

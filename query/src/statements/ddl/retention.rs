@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use influxql::{PolicyOptions, Series, Value, format_go_duration};
+use influxql::{PolicyOptions, Series, Statement, Value, format_go_duration};
 use instance::access::{Need, Object};
 use meta::{Catalog, Command, Database, DatabaseChange, DatabaseOptions, FIRST_POLICY, Retention};
 use model::time::Span;
@@ -13,7 +13,7 @@ use values::error::{Error, Result};
 use values::interval::DAY_NS;
 
 use crate::statements::ddl;
-use crate::statements::ddl::databases::{bucket_duration_ns, options_of};
+use crate::statements::ddl::databases::{bucket_duration_ns, options_of, ttl};
 
 const HOUR_NS: i64 = DAY_NS / 24;
 
@@ -202,7 +202,11 @@ pub(crate) async fn alter_policy(
         own.default = Some(policy.name.clone());
     }
     commands.extend(redefinition(&database, own));
-    session.submit_all(commands).await
+    let (name, duration) = (policy.name.clone(), Some(before.duration_ns));
+    let policy = PolicyOptions { name, duration, ..PolicyOptions::default() };
+    let undo =
+        Statement::AlterRetentionPolicy { database: database.name.clone(), policy }.to_string();
+    Box::pin(ttl::submit_with_ttl(session, commands, (&holder, terms.ttl()), &undo)).await
 }
 
 /// Runs DROP RETENTION POLICY. Of the policy that a database holds itself, the series tables are dropped.
@@ -241,6 +245,10 @@ impl Terms {
         }
     }
 
+    fn ttl(self) -> Span {
+        if self.duration_ns == 0 { Span::Infinite } else { Span::Ns(self.duration_ns) }
+    }
+
     fn checked(self) -> Result<Self> {
         if self.duration_ns > 0 && self.duration_ns < self.shard_duration_ns {
             let message = "retention policy duration must be greater than the shard duration";
@@ -258,7 +266,7 @@ impl Terms {
 
     /// Returns how the catalog stores these terms. There are no more replicas than data nodes.
     fn stored(self, catalog: &Catalog, others: DatabaseOptions) -> (DatabaseOptions, Retention) {
-        let ttl = if self.duration_ns == 0 { Span::Infinite } else { Span::Ns(self.duration_ns) };
+        let ttl = self.ttl();
         let nodes = catalog.nodes().filter(|node| node.roles.data).count();
         let replicas = self.replication.min(u32::try_from(nodes).unwrap_or(u32::MAX)).max(1);
         let vnode_duration_ns =

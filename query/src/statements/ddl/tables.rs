@@ -24,6 +24,7 @@ use crate::statements::ddl::primary_key;
 use crate::statements::ddl::restore;
 use crate::statements::ddl::skip;
 use crate::statements::external;
+use crate::statements::materialized;
 use crate::statements::output::Output;
 use instance::access::{Need, Object};
 use session::Session;
@@ -296,9 +297,16 @@ async fn submit_changes(
     table: &TableSchema,
     changes: Vec<AlterTable>,
 ) -> Result<()> {
+    let loss = |change: &AlterTable| match change {
+        AlterTable::Drop(column) => materialized::loss_of_column(session, table, column),
+        _ => None,
+    };
+    let warnings: Vec<_> = changes.iter().filter_map(loss).collect();
     let commands = changes.into_iter();
     let commands = commands.map(|change| Command::AlterTable { table: table.id, change });
-    session.submit_all(commands.collect()).await
+    session.submit_all(commands.collect()).await?;
+    warnings.into_iter().for_each(|warning| session.notice(warning));
+    Ok(())
 }
 
 /// Returns the change that an action makes, where it makes one.

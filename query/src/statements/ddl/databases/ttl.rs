@@ -1,0 +1,210 @@
+//! Rows that expire because of a statement, by a shorter TTL or by a restore: the warning, and the day of grace.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use instance::catalog::descriptions::time_text;
+use meta::{Bucket, Catalog, Command, Database, DatabaseChange, Excerpt, Formats, States, View};
+use model::time::{Span, exact_span};
+use model::{DatabaseId, TimeRange};
+use session::Session;
+use session::planning::views::query_of;
+use session::state::notice::Notice;
+use sql::relations::each_source;
+use values::error::Result;
+use values::interval::DAY_NS;
+use values::quoting;
+
+const SECOND_NS: i64 = 1_000_000_000;
+/// The most views that one warning names.
+const VIEWS_NAMED_MAX: usize = 10;
+
+/// Returns the statement of SQL that gives a database a TTL.
+pub(crate) fn set_ttl_statement(database: &Database, ttl: Span) -> String {
+    format!("ALTER DATABASE {} SET TTL '{}'", quoting::name(&database.name), exact_span(ttl))
+}
+
+/// Submits commands that give a database another TTL. A shorter one starts a grace period, and the session is told
+/// what expires and that the statement `undo` brings it back.
+pub(crate) async fn submit_with_ttl(
+    session: &Session,
+    mut commands: Vec<Command>,
+    (database, ttl): (&Database, Span),
+    undo: &str,
+) -> Result<()> {
+    let (catalog, now) = (session.catalog(), session.database().old_by_ns());
+    if ttl >= database.options.ttl || catalog.buckets(database.id, TimeRange::ALL).is_empty() {
+        return session.submit_all(commands).await;
+    }
+    let has_grace = session.database().cluster().enable_formats(Formats::TTL_GRACE).await;
+    let change = DatabaseChange::TtlGrace(database.grace_for(database.options.ttl, now));
+    commands.extend(has_grace.then_some(Command::AlterDatabase { database: database.id, change }));
+    session.submit_all(commands).await?;
+    let expired = between(oldest(database.options.ttl, now), oldest(ttl, now));
+    if expired.is_empty() || catalog.buckets(database.id, expired).is_empty() {
+        return Ok(());
+    }
+    let rest = match catalog.retained(database.id).iter().any(|one| one.keep > ttl) {
+        true => "expire, and only their downsampled windows remain",
+        false => "expire",
+    };
+    let (name, rows) = (&database.name, rows_past(ttl, now));
+    warn(session, format!("in database \"{name}\", {rows} {rest}. {}", way_back(has_grace, undo)));
+    warn_of_views(session, &catalog, database, ttl);
+    Ok(())
+}
+
+/// Starts a grace period for each restored database whose backup has rows that have expired since it was taken.
+/// Returns the warnings for the time after the commit.
+pub(crate) async fn protect_restored(
+    session: &Session,
+    excerpt: &mut Excerpt,
+    taken_ns: i64,
+) -> Vec<String> {
+    let (now, mut warnings) = (session.database().old_by_ns(), Vec::new());
+    for database in &mut excerpt.databases {
+        let ttl = database.options.ttl;
+        let expired =
+            between(oldest(database.recoverable_ttl(taken_ns), taken_ns), oldest(ttl, now));
+        database.ttl_grace = None;
+        if !has_times(&excerpt.buckets, database.id, expired) {
+            continue;
+        }
+        let has_grace = session.database().cluster().enable_formats(Formats::TTL_GRACE).await;
+        database.ttl_grace = has_grace.then(|| database.grace_for(Span::Infinite, now));
+        let way_back = way_back(has_grace, &set_ttl_statement(database, Span::Infinite));
+        let (name, rows) = (&database.name, rows_past(ttl, now));
+        warnings.push(format!("in database \"{name}\", restored {rows} are past the TTL, and no query sees them. {way_back}"));
+    }
+    warnings
+}
+
+/// Returns a warning if a table of a backup may have rows that the TTL of its new database keeps out.
+pub(crate) fn left_out_of_restore(
+    session: &Session,
+    (backup, taken_ns): (&Excerpt, i64),
+    from: &Database,
+    into: &Database,
+) -> Option<String> {
+    let (ttl, now) = (into.options.ttl, session.database().old_by_ns());
+    let expired = between(oldest(from.recoverable_ttl(taken_ns), taken_ns), oldest(ttl, now));
+    has_times(&backup.buckets, from.id, expired).then(|| {
+        format!(
+            "{} are past the TTL of database \"{}\", and were not restored. To get them, restore the table into a database without a TTL",
+            rows_past(ttl, now),
+            into.name
+        )
+    })
+}
+
+fn has_times(buckets: &[Bucket], database: DatabaseId, times: TimeRange) -> bool {
+    buckets.iter().any(|one| one.database == database && !one.times.intersect(&times).is_empty())
+}
+
+fn oldest(ttl: Span, now: i64) -> i64 {
+    match ttl {
+        Span::Infinite => i64::MIN,
+        Span::Ns(ttl) => now.saturating_sub(ttl),
+    }
+}
+
+/// Returns the times from `min` up to, but without, `end`.
+fn between(min: i64, end: i64) -> TimeRange {
+    end.checked_sub(1).map_or(TimeRange::EMPTY, |max| TimeRange { min, max })
+}
+
+fn warn(session: &Session, message: String) {
+    session.notice(Notice::warning("01000", message));
+}
+
+fn rows_past(ttl: Span, now: i64) -> String {
+    let edge = oldest(ttl, now);
+    let edge = time_text(edge.saturating_sub(edge.rem_euclid(SECOND_NS)));
+    format!("rows older than {} (before {edge} UTC)", in_words(ttl))
+}
+
+fn way_back(has_grace: bool, undo: &str) -> String {
+    match has_grace {
+        true => format!(
+            "For one day, {undo} brings them back, unless COMPACT DATABASE or a filling disk removes them first"
+        ),
+        false => format!(
+            "They are removed for good within a minute or two, because not all nodes are upgraded: until then, {undo} brings them back"
+        ),
+    }
+}
+
+/// Spells a duration so that minutes cannot be taken for months.
+fn in_words(span: Span) -> String {
+    let Span::Ns(mut rest) = span else { return "for ever".to_owned() };
+    let units = [
+        ("day", DAY_NS),
+        ("hour", 3_600 * SECOND_NS),
+        ("minute", 60 * SECOND_NS),
+        ("second", SECOND_NS),
+        ("millisecond", 1_000_000),
+        ("nanosecond", 1),
+    ];
+    let mut words = Vec::new();
+    for (unit, length) in units {
+        let count = rest / length;
+        rest %= length;
+        words.extend(
+            (count > 0).then(|| format!("{count} {unit}{}", if count == 1 { "" } else { "s" })),
+        );
+    }
+    words.join(" ")
+}
+
+/// Names the materialized views that show fewer times with the new TTL of a database.
+fn warn_of_views(session: &Session, catalog: &Catalog, database: &Database, ttl: Span) {
+    let retained = catalog.retained(database.id);
+    let loses = |view: &&Arc<View>| match view.window_set() {
+        Some((table, set)) => {
+            let needed = States::Set(*table, set.clone());
+            !retained.iter().any(|one| one.keep > ttl && one.states.cover(&needed))
+        }
+        None => view.materialized.is_some() && reads_series(catalog, database, view),
+    };
+    let losing: Vec<_> = catalog.views(database.id).filter(loses).collect();
+    for view in losing.iter().take(VIEWS_NAMED_MAX) {
+        let remedy = match view.window_set() {
+            Some(_) => {
+                let name =
+                    format!("{}.{}", quoting::name(&database.name), quoting::name(&view.name));
+                format!(
+                    "To keep them, run ALTER MATERIALIZED VIEW {name} SET (ttl = 'INF') before the rows are removed"
+                )
+            }
+            None => "It stores nothing, so only a longer TTL keeps them".to_owned(),
+        };
+        let (name, age) = (&view.name, in_words(ttl));
+        warn(
+            session,
+            format!("materialized view \"{name}\" loses its times older than {age}. {remedy}"),
+        );
+    }
+    if let Some(more @ 1..) = losing.len().checked_sub(VIEWS_NAMED_MAX) {
+        warn(session, format!("{more} more materialized views lose those times"));
+    }
+}
+
+/// Returns whether a view reads a series table of its database, directly or through other views there.
+fn reads_series(catalog: &Catalog, database: &Database, view: &Arc<View>) -> bool {
+    let (mut unread, mut seen, mut found) = (vec![view], BTreeSet::new(), false);
+    while let Some(view) = unread.pop() {
+        // An external table has no query.
+        let Ok(mut query) = query_of(view) else { continue };
+        let walked = each_source(query.as_mut(), |name, _| {
+            if let [.., of, name] = name
+                && *of == database.name
+            {
+                found |= catalog.table(database.id, name).is_some();
+                unread.extend(catalog.view(database.id, name).filter(|view| seen.insert(view.id)));
+            }
+            Ok(())
+        });
+        debug_assert!(walked.is_ok(), "nothing in it fails");
+    }
+    found
+}
