@@ -20,6 +20,7 @@ use values::error::{Error, Result};
 
 use super::select::tables::key_of;
 use super::{Defaults, invalid, policies, select};
+use crate::statements::series::HISTORY_WINDOW;
 
 /// The variable that stands for the name of the measurement.
 pub(super) const NAME: &str = "_name";
@@ -29,6 +30,8 @@ pub(super) const LIST_VALUES_MAX: usize = 1_000;
 const COLLECTED_BYTES_MAX: usize = 256 << 20;
 /// What a set needs for each text, beside its bytes.
 const ENTRY_BYTES: usize = 64;
+/// The edge of the TTL moves on while a statement runs, so the query for downsampled times reaches this far beyond it.
+const TTL_MARGIN_NS: i64 = 60 * 1_000_000_000;
 
 /// The part of a measurement that one retention policy holds.
 pub(super) struct Table {
@@ -219,8 +222,11 @@ impl Table {
         let read: BTreeMap<_, _> = wanted.filter_map(|key| Some((key, self.tag(key)?))).collect();
         let place = |key: &str| read.keys().position(|other| *other == key);
         let places: Vec<_> = keys.iter().map(|key| place(key)).collect();
-        let query = self.newest_rows(read.values().copied(), condition)?;
-        let mut batches = planning::query(session, &query, &[]).await?;
+        let mut answers = Vec::new();
+        for query in self.newest_rows(session, read.values().copied(), condition)? {
+            answers.push(planning::query(session, &query, &[]).await?);
+        }
+        let mut batches = futures::stream::iter(answers).flatten();
         while let Some(batch) = batches.next().await {
             let batch = batch?;
             let (times, tags) = batch.columns().split_at(1);
@@ -247,20 +253,34 @@ impl Table {
         Ok(())
     }
 
-    /// Returns the query for the last time and the values of some tags, in series that may meet a condition.
+    /// Returns the queries for the last time and the values of some tags, in series that may meet a condition.
+    /// Downsampled times get one of their own: it must group by windows, and so reads more than the newest rows.
     fn newest_rows<'a>(
         &self,
+        session: &Session,
         tags: impl Iterator<Item = &'a Column>,
         condition: &Condition,
-    ) -> Result<Statement> {
+    ) -> Result<Vec<Statement>> {
         let tags = Fragment::names(tags.map(|tag| &tag.name));
-        let mut terms = time_terms(condition.times);
-        if let Some(rest) = &condition.rest {
-            self.add_index_terms(rest, &mut terms);
-        }
-        let (columns, groups) = (tags.clause(", {0}"), tags.clause("GROUP BY {0}"));
-        let parts = [&columns, &self.quoted(), &where_clause(terms), &groups];
-        Fragment::fill("SELECT max(time){0} FROM {1} {2} {3}", &parts).statement()
+        let columns = tags.clause(", {0}");
+        let query = |times: TimeRange, groups: Fragment| {
+            let mut terms = time_terms(times);
+            if let Some(rest) = &condition.rest {
+                self.add_index_terms(rest, &mut terms);
+            }
+            let parts = [&columns, &self.quoted(), &where_clause(terms), &groups];
+            Fragment::fill("SELECT max(time){0} FROM {1} {2} {3}", &parts).statement()
+        };
+        let (TimeRange { min, max }, of_rows) = (condition.times, tags.clause("GROUP BY {0}"));
+        let Some(last) = session.last_downsampled_time(&self.schema, model::TimeRange { min, max })
+        else {
+            return Ok(vec![query(condition.times, of_rows)?]);
+        };
+        let last = last.saturating_add(TTL_MARGIN_NS).min(max);
+        let of_states =
+            Fragment::fill("GROUP BY {0}{1}", &[&Fragment::sql(HISTORY_WINDOW), &columns]);
+        let newer = (last < max).then(|| query(TimeRange { min: last + 1, max }, of_rows));
+        newer.into_iter().chain([query(TimeRange { min, max: last }, of_states)]).collect()
     }
 
     /// Adds the parts of a condition that list the values of a tag: the index answers those.

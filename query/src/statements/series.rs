@@ -1,12 +1,13 @@
 //! What series, tags and fields there are: SHOW SERIES, TAG VALUES, TAG KEYS, FIELD KEYS.
 //!
-//! The first two become queries that read the newest row of each series and no other.
+//! The first two become queries that read the newest row of each series and no other, unless the table has
+//! downsampled times.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{self, VisitorMut};
-use model::{ColumnKind, TableSchema};
+use model::{ColumnKind, TableSchema, TimeRange};
 use sql::ast::of_query;
 use sql::fragment::Fragment;
 use sql::statement::{SeriesShown, Show, TagKeys};
@@ -17,6 +18,16 @@ use crate::statements::output::Output;
 use instance::access::Need;
 use session::Session;
 use session::planning;
+
+/// A query reads downsampled times if it also groups by this: every step of downsampling divides it.
+pub(crate) const HISTORY_WINDOW: &str = "date_bin(INTERVAL '365 days', time)";
+
+/// Returns `DISTINCT` and a further key of GROUP BY if a table has downsampled times, and else nothing.
+fn for_history(session: &Session, table: &TableSchema) -> [Fragment; 2] {
+    let has_history = session.last_downsampled_time(table, TimeRange::ALL).is_some();
+    ["DISTINCT", HISTORY_WINDOW]
+        .map(|sql| if has_history { Fragment::sql(sql) } else { Fragment::default() })
+}
 
 /// Returns the expression that writes a column as line protocol has it in a series' key.
 fn escaped(column: &Fragment) -> Fragment {
@@ -82,14 +93,20 @@ pub(crate) async fn show_series(session: &Arc<Session>, shown: &SeriesShown) -> 
         Fragment::fill("CASE WHEN {0} IS NULL THEN '' ELSE concat({1}, {2}) END", &parts)
     };
     let key = [Fragment::text(&table.name)].into_iter().chain(tags.iter().map(part));
+    let [distinct, window] = for_history(session, &table);
     let group = if tags.is_empty() {
-        Fragment::sql("HAVING count(*) > 0")
+        Fragment::fill("{0} HAVING count(*) > 0", &[&window.clause("GROUP BY {0}")])
     } else {
-        Fragment::names(&tags).clause("GROUP BY {0}")
+        Fragment::fill("GROUP BY {0}{1}", &[&Fragment::names(&tags), &window.clause(", {0}")])
     };
     let sql = Fragment::fill(
-        "SELECT key FROM (SELECT concat({0}) AS key, max(time) FROM {1} {2}) AS series",
-        &[&Fragment::join(", ", key), &Fragment::dotted([&database.name, &table.name]), &group],
+        "SELECT {3} key FROM (SELECT concat({0}) AS key, max(time) FROM {1} {2}) AS series",
+        &[
+            &Fragment::join(", ", key),
+            &Fragment::dotted([&database.name, &table.name]),
+            &group,
+            &distinct,
+        ],
     );
     rows_of(session, &sql, shown).await
 }
@@ -102,13 +119,21 @@ pub(crate) async fn show_tag_values(
     session.check(Need::See)?;
     let (database, table) = shown_table(session, shown.database.as_ref(), &shown.table)?;
     let from = Fragment::dotted([&database.name, &table.name]);
+    let [distinct, window] = for_history(session, &table);
+    let window = window.clause(", {0}");
     let wanted = table.tags().filter(|tag| keys.names.contains(&tag.name) != keys.others);
     let parts: Vec<_> = wanted
         .map(|tag| {
             Fragment::fill(
-                "SELECT {0} AS key, CAST({1} AS TEXT) AS value \
-                 FROM (SELECT {1}, max(time) FROM {2} GROUP BY {1}) AS t WHERE {1} IS NOT NULL",
-                &[&Fragment::text(&tag.name), &Fragment::name(&tag.name), &from],
+                "SELECT {3} {0} AS key, CAST({1} AS TEXT) AS value \
+                 FROM (SELECT {1}, max(time) FROM {2} GROUP BY {1}{4}) AS t WHERE {1} IS NOT NULL",
+                &[
+                    &Fragment::text(&tag.name),
+                    &Fragment::name(&tag.name),
+                    &from,
+                    &distinct,
+                    &window,
+                ],
             )
         })
         .collect();

@@ -13,6 +13,7 @@ use influxql::{
 };
 use session::Session;
 use values::error::{Error, Result};
+use values::interval::DAY_NS;
 
 use super::batch::ArrowBatch;
 use super::sql::{EndTimes, Query, Writer};
@@ -25,6 +26,8 @@ const PUSHDOWN: &str = "influxql.pushdown";
 const PROBED_ROWS_MAX: usize = 1_000_000;
 /// The most folds of one query. DataFusion's time to plan grows with the square of their number.
 const FOLDS_MAX: usize = 64;
+/// Windows that are multiples of every step of downsampling. The evaluator merges them to a total.
+const YEARS: Grid = Grid { step: 365 * DAY_NS, origin: 0 };
 
 pub(super) struct Reader<'a> {
     session: &'a Arc<Session>,
@@ -55,7 +58,11 @@ impl<'a> Reader<'a> {
         };
         let all_fit = read.folds.iter().all(|one| fits(one.fold, one.field));
         let grid = read.grid().filter(|grid| is_exact && all_fit && Writer::has_windows_for(*grid));
+        // SQL reads downsampled times only by windows. Shortcuts look at rows, and so would miss those times.
+        let has_history = grid.is_some() && table.has_history(session, read.times);
+        let grid = grid.map(|grid| if has_history && grid.step == 0 { YEARS } else { grid });
         let shortcut = read.shortcut().filter(|shortcut| match shortcut {
+            _ if has_history => false,
             Shortcut::Rows { count, .. } => is_exact && *count <= PROBED_ROWS_MAX,
             Shortcut::LastRows => is_exact && table.has_key(),
             Shortcut::Windows { .. } => pushes_down,
@@ -116,7 +123,6 @@ impl<'a> Reader<'a> {
             Some(Shortcut::Windows { ascending }) => {
                 match self.time(self.sql.edge(ascending)).await? {
                     Some(edge) => Some(self.within(self.read.leading_windows(edge), meter).await?),
-                    // Downsampled times have windows without rows.
                     None => None,
                 }
             }

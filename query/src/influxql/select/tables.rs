@@ -75,6 +75,16 @@ impl StoredTable {
         self.schema.tags().map(|tag| Fragment::name(&tag.name)).collect()
     }
 
+    /// Returns whether some of these times are downsampled.
+    pub(super) fn has_history(&self, session: &Session, times: influxql::TimeRange) -> bool {
+        session
+            .last_downsampled_time(
+                &self.schema,
+                model::TimeRange { min: times.min, max: times.max },
+            )
+            .is_some()
+    }
+
     /// Returns whether a series has at most one row for each time.
     pub(super) fn has_key(&self) -> bool {
         !self.schema.keyless
