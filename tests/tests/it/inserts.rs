@@ -93,3 +93,17 @@ async fn objects_of_json_fill_an_ordinary_table_with_defaults_digits_documents_a
     ];
     assert_eq!(crate::nodes::lines(&client, load).await, expected);
 }
+
+#[test]
+fn one_write_of_a_point_a_day_since_1775_is_stored() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    let send =
+        |request: &str, body: &str| http(server.http_port, request, &[], body.as_bytes()).unwrap();
+    let lines: String =
+        (0..88_054_i64).map(|day| format!("m v=1 {}\n", (day - 71_222) * 86_400)).collect();
+    let answer = send("POST /write?db=public&precision=s", &lines);
+    assert_eq!(answer.status, 204, "{}", answer.body);
+    let rows = send("POST /api/v1/sql?db=public", "SELECT count(*), min(time) FROM m");
+    assert!(rows.body.contains("88054,1775-01-01T00:00:00"), "{}", rows.body);
+}
