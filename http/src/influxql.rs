@@ -93,10 +93,12 @@ fn read(fields: &Fields, session: &Session) -> Result<(Vec<Statement>, Defaults)
     let statements =
         parse(text, &parameters).map_err(|error| format!("error parsing query: {error}"))?;
     let (database, policy) = (fields.get("db").to_owned(), fields.get("rp").to_owned());
-    let settings =
-        [("search_path", fields.get("db")), ("influxql.pushdown", fields.get("pushdown"))];
-    for (name, value) in settings.into_iter().filter(|(_, value)| !value.is_empty()) {
-        session.set(name, Some(value)).map_err(|error| error.message)?;
+    if !database.is_empty() {
+        crate::auth::use_database(session, &database).map_err(|error| error.message)?;
+    }
+    let pushdown = fields.get("pushdown");
+    if !pushdown.is_empty() {
+        session.set("influxql.pushdown", Some(pushdown)).map_err(|error| error.message)?;
     }
     Ok((statements, Defaults { database, policy }))
 }

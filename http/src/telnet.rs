@@ -93,7 +93,7 @@ async fn connection(
 ) -> std::io::Result<()> {
     let session = Session::connect(database, &config.user, &config.tenant, None);
     let session = session.and_then(|session| {
-        session.set("search_path", Some(&config.database))?;
+        crate::auth::use_database(&session, &config.database)?;
         Ok(session)
     });
     let session = match session {

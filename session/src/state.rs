@@ -103,7 +103,7 @@ impl Session {
         let Entry { identity, user, tenant, database: schema } = entry;
         let is_admin = database.catalog().user_by_id(identity.user).is_some_and(|user| user.admin);
         let mut settings = Settings::of(&user, is_admin);
-        settings.set("search_path", Some(&schema))?;
+        settings.set("search_path", Some(&values::quoting::name(&schema)))?;
         let settings = Arc::new(Mutex::new(settings));
         let (shared, shown) = (Arc::clone(&database), Arc::clone(&settings));
         let system = Arc::new(SystemCatalog::new(shared, identity, tenant.clone(), shown));
@@ -189,6 +189,13 @@ impl Session {
     /// channels that it listens on.
     pub fn take_notifications(&self) -> Vec<Notification> {
         self.actor.owner.unlock_all(Until::BlockEnds);
+        let dropped = self.actor.mailbox.take_dropped_count();
+        if dropped > 0 {
+            let message = format!(
+                "{dropped} notifications from other nodes were dropped because too many were unread"
+            );
+            self.notice(Notice::warning("54000", message));
+        }
         self.actor.mailbox.take_heard()
     }
 

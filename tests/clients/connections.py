@@ -135,6 +135,9 @@ def test_db_is_one_name_and_an_empty_one_is_the_default(node):
         node.post(204, "/api/v2/write?bucket=", "m v=3 3")
         for db, values in [('"a,b"', [(0,)]), ("a", [(1,)]), ("public", [(2,), (3,)])]:
             assert connection.execute(f"SELECT v FROM {db}.m ORDER BY v").fetchall() == values
+        assert node.influxql("SELECT v FROM m", "a,b")[0]["values"] == [[0, 0]]
+        with node.connect(dbname="a,b") as entered:
+            assert entered.execute("SELECT v FROM m").fetchall() == [(0,)]
         assert node.post(200, "/api/v1/sql?db=", "SELECT count(*) AS n FROM m").text == "n\n2\n"
 
 

@@ -61,7 +61,7 @@ class Round:
 
     def series_tables(self):
         run, value = self.run, self.names["val"]
-        run("CREATE DATABASE {db}; SET search_path = {db}")
+        run("CREATE DATABASE {db}; USE {db}")
         run("SELECT current_schema()", [(self.names["db"],)])
         run("RESET search_path; SET search_path = {db}, public")
         run("CREATE TABLE {t} ({f} DOUBLE, TAGS({g}))")

@@ -303,7 +303,7 @@ fn change_setting(session: &Session, statement: &Statement) -> Result<Output> {
             if !SYSTEM_SCHEMAS.contains(&name.as_str()) {
                 session.user_database(name)?;
             }
-            session.set("search_path", Some(name))?;
+            session.set("search_path", Some(&values::quoting::name(name)))?;
             return Ok(Output::Done("SET"));
         }
         Statement::SetLocal(name, value) => {
