@@ -164,18 +164,8 @@ fn select_item(item: &mut ast::SelectItem) {
     }
 }
 
+/// Our dialect has no other options than an alias.
 fn wildcard_options(options: &mut ast::WildcardAdditionalOptions) {
-    match &mut options.opt_exclude {
-        Some(ast::ExcludeSelectItem::Single(name)) => object_name(name),
-        Some(ast::ExcludeSelectItem::Multiple(names)) => names.iter_mut().for_each(object_name),
-        None => {}
-    }
-    if let Some(except) = &mut options.opt_except {
-        identifier(&mut except.first_element);
-        except.additional_elements.iter_mut().for_each(identifier);
-    }
-    let replaced = options.opt_replace.iter_mut().flat_map(|replace| &mut replace.items);
-    replaced.for_each(|item| identifier(&mut item.column_name));
     options.opt_alias.iter_mut().for_each(identifier);
 }
 
