@@ -530,6 +530,8 @@ impl Formats {
     pub const PARTIAL_SETS: u32 = 5;
     /// The first version in which long buckets do not count against the limit of a minute.
     pub const LONG_BUCKETS: u32 = 5;
+    /// The first version in which only the limit of columns bounds the tags of a table.
+    pub const MANY_TAGS: u32 = 5;
 }
 
 /// A change of a node.

@@ -30,6 +30,15 @@ def test_remote_read_takes_patterns_as_prometheus_does(node):
     node.post(422, "/api/v1/prom/read", remote.read({"city": "("}), headers=remote.HEADERS)
 
 
+def test_a_metric_has_more_than_256_label_names(node):
+    series = [{"__name__": "many", f"label_{number}": "x"} for number in range(300)]
+    write(node, series[:280])
+    write(node, series[280:])
+    assert sorted(read(node, {"__name__": "many"}), key=str) == sorted(series, key=str)
+    answer = node.post(200, "/api/v1/query", {"query": 'many{label_299="x"}', "time": 1}).json()
+    assert [one["metric"] for one in answer["data"]["result"]] == series[299:]
+
+
 def test_a_field_of_doubles_takes_integers_that_it_does_not_round(node):
     node.post(204, "/write?precision=s", "power v=1.5 1\npower v=0i 2")
     refused = node.post(400, "/write?precision=s", f"power v=7u 3\npower v={2**53 + 1}i 4\npower v=-2i 5")

@@ -6,7 +6,7 @@ use model::{
 };
 
 use crate::catalog::{Catalog, Entity, GrantObject, Key};
-use crate::command::{AlterTable, NewColumn};
+use crate::command::{AlterTable, Formats, NewColumn};
 use crate::error::{Error, Result};
 
 use super::databases::database_of;
@@ -71,7 +71,7 @@ pub(super) fn create_table(
             table.columns.push(time.clone());
         }
         if !is_time(column) || at != time_at {
-            add_column(&mut table, column)?;
+            add_column(catalog, &mut table, column)?;
         }
     }
     if table.fields().next().is_none() {
@@ -82,7 +82,7 @@ pub(super) fn create_table(
     Ok(())
 }
 
-fn add_column(table: &mut TableSchema, column: &NewColumn) -> Result<()> {
+fn add_column(catalog: &Catalog, table: &mut TableSchema, column: &NewColumn) -> Result<()> {
     check_name("column", &column.name)?;
     if table.column(&column.name).is_some() {
         let message = format!("column \"{}\" of \"{}\" already exists", column.name, table.name);
@@ -109,8 +109,13 @@ fn add_column(table: &mut TableSchema, column: &NewColumn) -> Result<()> {
     if table.columns.len() >= COLUMNS_MAX {
         return limit(format!("table \"{}\" has {COLUMNS_MAX} columns", table.name));
     }
-    if column.kind == ColumnKind::Tag && table.tags().count() >= TAGS_MAX {
-        return limit(format!("table \"{}\" has {TAGS_MAX} tags", table.name));
+    // Older nodes apply this command too, and must come to the same result.
+    if column.kind == ColumnKind::Tag
+        && !catalog.uses_formats(Formats::MANY_TAGS)
+        && table.tags().count() >= TAGS_MAX
+    {
+        let name = &table.name;
+        return limit(format!("table \"{name}\" has {TAGS_MAX} tags: upgrade all nodes for more"));
     }
     table.columns.push(Column {
         id: ColumnId(table.next_column),
@@ -164,7 +169,7 @@ pub(super) fn alter_table(
     follow_change(&mut table, &change);
     match change {
         AlterTable::Define(relation) => define(catalog, &mut table, relation)?,
-        AlterTable::Add(column) => add_column(&mut table, &column)?,
+        AlterTable::Add(column) => add_column(catalog, &mut table, &column)?,
         AlterTable::Drop(name) => drop_column(&mut table, &name)?,
         AlterTable::RenameColumn { from, to } => rename_column(&mut table, &from, to)?,
         AlterTable::Codec { column, codec } => {

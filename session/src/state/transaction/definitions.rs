@@ -3,6 +3,7 @@
 //! Databases, tenants and users are created at once even in a transaction, because buckets and later commands need
 //! their ids. A rollback drops them again.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use execution::storage_error::storage_error;
@@ -53,6 +54,10 @@ impl Session {
         Box::pin(async move {
             if commands.iter().any(gives_name_with_slash) {
                 self.check_all_read(|reads| reads.catalog >= meta::Formats::SLASHES).await?;
+            }
+            if may_exceed_tags(&self.catalog(), &commands) {
+                // If older nodes prevent it, the catalog refuses the tag that is one too many.
+                self.database.cluster().enable_formats(meta::Formats::MANY_TAGS).await;
             }
             if commands.iter().any(defines_retention_policy) {
                 let needed = meta::Formats::RETENTION_POLICIES;
@@ -206,6 +211,25 @@ fn gives_name_with_slash(command: &Command) -> bool {
         } => name.contains('/'),
         _ => false,
     }
+}
+
+/// Returns whether commands give a table more tags than older nodes allow.
+fn may_exceed_tags(catalog: &Catalog, commands: &[Command]) -> bool {
+    use model::ColumnKind::Tag;
+    use model::schema::TAGS_MAX;
+    let mut counts = HashMap::new();
+    commands.iter().any(|command| match command {
+        Command::CreateTable { columns, .. } => {
+            columns.iter().filter(|column| column.kind == Tag).count() > TAGS_MAX
+        }
+        Command::AlterTable { table, change: meta::AlterTable::Add(new) } if new.kind == Tag => {
+            let stored = || catalog.table_by_id(*table).map_or(0, |table| table.tags().count());
+            let count = counts.entry(*table).or_insert_with(stored);
+            *count += 1;
+            *count > TAGS_MAX
+        }
+        _ => false,
+    })
 }
 
 fn defines_retention_policy(command: &Command) -> bool {
