@@ -6,6 +6,7 @@
 //! | module              | holds                                                              |
 //! |---------------------|--------------------------------------------------------------------|
 //! | `folder`, `meta_db` | which files belong to which shard; databases and retention policies |
+//! | `backup`            | manifests and archives of portable backups                         |
 //! | `source`, `cursor`  | reading ranges of files; big-endian values and errors with offsets |
 //! | `shard`             | the TSM files of a shard, merged; then its WAL                     |
 //! | `tsm`, `blocks`     | the index of a TSM file; the encodings of its blocks               |
@@ -15,6 +16,7 @@
 //! | `field`, `join`     | values of one field; fields to batches of rows                     |
 //! | `lines`             | rows to line protocol                                              |
 
+mod backup;
 mod blocks;
 mod cursor;
 mod deletes;
@@ -30,6 +32,7 @@ mod text;
 mod tsm;
 mod wal;
 
+pub use backup::{Manifest, read_backup_meta, unpack_shard};
 pub use folder::{Shard, ShardFile, shard_file, shards};
 pub use join::{Joiner, Remarks, TableRows};
 pub use lines::{LeftOut, LineWriter, export_context, export_header};

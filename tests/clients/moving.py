@@ -1,12 +1,13 @@
 """COPY INTO DATABASE from the files of a real InfluxDB, and COPY INTO a file of line protocol that InfluxDB loads.
 
-Usage: moving.py URL HTTP_URL FOLDER, where FOLDER holds the files of the tenant.
+Usage: moving.py URL HTTP_URL FOLDER, where FOLDER holds the files of the tenant. The server keeps backslashes.
 """
 
 import gzip
 import itertools
 import pathlib
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
@@ -154,6 +155,63 @@ class Folders(Case):
         with db.transaction(force_rollback=True):
             self.refused("25001", "transaction block", load, "influxdb/data/other", "", "nothing")
         self.assertNotIn(("nothing",), db.execute("SHOW DATABASES").fetchall())
+
+
+class Backups(Case):
+    ODD = (influx_folder.ODD_LINES, r"a\=c v=1 1", r'a\"c v=1 1', r'a\\c,k\\l=\"\\\m f\\g=1 1')
+
+    @classmethod
+    def setUpClass(cls):
+        with socket.socket() as reserved:
+            reserved.bind(("127.0.0.1", 0))
+            port = reserved.getsockname()[1]
+
+        def backup(name):
+            command = ["influxd", "backup", "-portable", "-host", f"127.0.0.1:{port}", "-database", "home", folder / name]
+            subprocess.run(command, check=True, capture_output=True)
+
+        with servers.influxdb(backup_port=port) as url:
+            influx_folder.query(url, "CREATE DATABASE home; CREATE DATABASE unsaved")
+            influx_folder.query(url, 'CREATE RETENTION POLICY "für immer" ON home DURATION 9999w REPLICATION 1')
+            days = [f"m,k={day % 2} v={day},n={day}i {START + day * DAY}" for day in range(9)]
+            influx_folder.write(url, [*days, *cls.ODD], "home")
+            influx_folder.write(url, days[:2], "home", "für immer")
+            backup("first")
+            influx_folder.write(url, [f"m,k=0 v=-1 {START}"], "home")
+            influx_folder.query(url, f"DELETE FROM m WHERE time = {START + 3 * DAY}", "home")
+            backup("backup")
+            cls.expected = {policy: influx_folder.values(url, "home", policy) for policy in ("autogen", "für immer")}
+
+    def test_a_portable_backup_has_the_values_and_policies_that_influxdb_had(self):
+        name = load("backup")
+        self.told("two backslashes in a row.*keep_backslashes")
+        self.assertNotRegex(str(notices), "WAL|ignored")
+        self.same(stored(name), self.expected["autogen"])
+        self.same(stored(f"{name}/für immer"), self.expected["für immer"])
+        self.assertEqual([policy[1] for policy in policies(http_url, name)], ["0s", "1679832h0m0s"])
+
+    def test_lines_that_are_sent_again_go_to_the_imported_series(self):
+        name = load("backup")
+        influx_folder.write(http_url, self.ODD, name)
+        self.same(stored(name), self.expected["autogen"])
+
+    def test_the_newest_of_several_backups_in_a_folder_counts(self):
+        shutil.copytree(folder / "backup", folder / "both")
+        for path in (folder / "first").iterdir():
+            content = path.read_bytes()
+            older = content.replace(b'"fileName": "2', b'"fileName": "1') if path.suffix == ".manifest" else content
+            (folder / "both" / f"1{path.name[1:]}").write_bytes(older)
+        name = load("both")
+        self.told("archives are ignored")
+        self.same(stored(name), self.expected["autogen"])
+
+    def test_a_damaged_or_missing_archive_is_named(self):
+        shutil.copytree(folder / "backup", folder / "cut")
+        path = next((folder / "cut").glob("*.tar.gz"))
+        path.write_bytes(path.read_bytes()[:-4])
+        self.refused("58030", path.name, load, "cut")
+        path.unlink()
+        self.refused("58P01", path.name, load, "cut")
 
 
 EXPORT = """# INFLUXDB EXPORT: 1677-09-21T00:12:43Z - 2262-04-11T23:47:16Z

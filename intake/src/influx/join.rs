@@ -48,6 +48,8 @@ pub struct TableRows {
 pub struct Remarks {
     /// How many names, tags and strings were not UTF-8.
     pub invalid_texts: u64,
+    /// Whether a measurement or tag has two backslashes in a row, which HTTP routes may read as one.
+    pub has_double_backslash: bool,
     /// Segments of the WAL that end within an entry, and the offset of that entry.
     pub torn_tails: Vec<(String, u64)>,
 }
@@ -122,7 +124,7 @@ impl<'a> Joiner<'a> {
         if let Some(number) = self.numbers.get(key) {
             return Ok(*number);
         }
-        let series = Series::parse(key, &mut self.remarks.invalid_texts)?;
+        let series = Series::parse(key, &mut self.remarks)?;
         // Lines may give the same tags in another order.
         let sorted_key = format!(",{series:?}").into_bytes();
         self.unsorted_bytes += key.len() + sorted_key.len() + series.size_bytes() + OVERHEAD_BYTES;

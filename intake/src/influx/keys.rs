@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use memchr::{memchr, memchr_iter, memmem};
 
 use super::cursor::Decoded;
+use super::join::Remarks;
 
 /// What is escaped in the name of a measurement, in tags, in the name of a field, and in a string.
 pub(super) const IN_MEASUREMENT: &[u8] = b", ";
@@ -24,11 +25,14 @@ pub(super) struct Series {
 
 impl Series {
     /// Reads `measurement,tag=value,…`. Counts names and values that are not UTF-8.
-    pub(super) fn parse(key: &[u8], invalid_texts: &mut u64) -> Decoded<Self> {
+    pub(super) fn parse(key: &[u8], remarks: &mut Remarks) -> Decoded<Self> {
+        remarks.has_double_backslash |= memmem::find(key, br"\\").is_some();
+        let invalid_texts = &mut remarks.invalid_texts;
         let mut text =
             |bytes: &[u8], escaped| lossy(&unescape(bytes, escaped), invalid_texts).into_owned();
         let (measurement, mut rest) = split_at(key, b',');
-        let mut series = Self { measurement: text(measurement, IN_MEASUREMENT), tags: Vec::new() };
+        // InfluxDB takes more escapes out of a measurement than it needs there.
+        let mut series = Self { measurement: text(measurement, IN_FIELD), tags: Vec::new() };
         if measurement.is_empty() {
             return Err("a series has no measurement");
         }

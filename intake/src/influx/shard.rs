@@ -12,7 +12,7 @@ use model::{TimeRange, ValueType};
 use super::deletes::{DELETES_BYTES_MAX, Deletes};
 use super::field::FieldValues;
 use super::folder::Shard;
-use super::join::{Joiner, STEP_ROWS};
+use super::join::{Joiner, Remarks, STEP_ROWS};
 use super::keys::{Series, split_field};
 use super::source::{File, Source, Window};
 use super::tsm::{Block, Entry, Index};
@@ -34,7 +34,7 @@ const DECODED_BYTES_MAX: usize = 1 << 30;
 /// 22P04 with file and offset for damaged files; what the source and the joiner's receiver say.
 pub fn read_shard(source: Source<'_>, shard: &Shard, joiner: &mut Joiner<'_>) -> Result<()> {
     let mut merge = Merge::open(source, shard)?;
-    while let Some((series, fields)) = merge.next_series(&mut joiner.remarks.invalid_texts)? {
+    while let Some((series, fields)) = merge.next_series(&mut joiner.remarks)? {
         merge.read_series(&series, fields, joiner)?;
     }
     joiner.flush()?;
@@ -112,16 +112,13 @@ impl<'a> Merge<'a> {
         Ok(std::mem::replace(&mut file.entry, next))
     }
 
-    fn next_series(
-        &mut self,
-        invalid_texts: &mut u64,
-    ) -> Result<Option<(Series, Vec<FieldReader>)>> {
+    fn next_series(&mut self, remarks: &mut Remarks) -> Result<Option<(Series, Vec<FieldReader>)>> {
         let Some(Reverse((first, number))) = self.keys.peek().cloned() else { return Ok(None) };
         let (series_key, name) = split_field(&first).expect("the index has checked its keys");
         let prefix = &first[..first.len() - name.len()];
         let TsmFile { file, entry, .. } = &self.files[number];
         let offset = entry.as_ref().map_or(0, |entry| entry.offset);
-        let series = Series::parse(series_key, invalid_texts);
+        let series = Series::parse(series_key, remarks);
         let series = series.map_err(|what| file.damaged(offset, what))?;
         let mut fields: Vec<FieldReader> = Vec::new();
         while self.keys.peek().is_some_and(|next| next.0.0.starts_with(prefix))

@@ -1,8 +1,9 @@
-//! COPY INTO DATABASE: loads the folder of a stopped InfluxDB 1.x, or files of line protocol.
+//! COPY INTO DATABASE: loads the folder of a stopped InfluxDB 1.x, its portable backup, or files of line protocol.
 //!
 //! A blocking thread decodes the files while the statement's task stores what it hands over, in that order.
 //! Values replace those with the same series, field and time, so a statement that failed is simply run again.
 
+mod backup;
 mod folder;
 mod text;
 
@@ -22,6 +23,8 @@ use sql::statement::CopyInto;
 use tokio::sync::mpsc;
 use values::error::{Error, Result};
 
+use self::backup::Backup;
+use self::folder::{Folder, Found};
 use crate::statements::ddl::retention;
 use crate::statements::output::Output;
 
@@ -78,6 +81,13 @@ impl Outbox {
                 "file \"{path}\", offset {offset}: the last log entry is incomplete and is ignored, as InfluxDB would"
             ))?;
         }
+        if remarks.has_double_backslash {
+            self.warn(
+                "names or tags have two backslashes in a row; lines that are sent over HTTP continue \
+                 these series only with the setting http.keep_backslashes = true"
+                    .to_owned(),
+            )?;
+        }
         match remarks.invalid_texts {
             0 => Ok(()),
             count => self.warn(format!(
@@ -104,9 +114,12 @@ pub(super) async fn import(session: &Arc<Session>, copy: &CopyInto, name: &str) 
     let request = Request::of(copy, name)?;
     let location =
         locate(session.database(), session.identity(), &copy.url, &copy.connection).await?;
-    let (reader, progress) = match folder::Folder::find(session, copy, &location).await? {
-        Some(folder) => folder.reader(session, &request)?,
-        None => text::reader(session, (location, &copy.url), &request).await?,
+    let (reader, progress) = match Folder::find(session, copy, &location).await? {
+        Found::Folder(folder) => folder.reader(session, &request)?,
+        Found::Manifests(paths) => {
+            Backup::open(location, paths).await?.reader(session, &request).await?
+        }
+        Found::Other => text::reader(session, (location, &copy.url), &request).await?,
     };
     let (sender, mut messages) = mpsc::channel(GROUPS_AHEAD);
     let reading = tokio::task::spawn_blocking(move || reader(&Outbox(sender)));

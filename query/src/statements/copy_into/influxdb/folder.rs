@@ -29,35 +29,48 @@ const META_DB: &str = "meta.db";
 /// The only file of a shard whose rows are all still in the WAL.
 const FIELDS_IDX: &str = "fields.idx";
 
+/// What a location holds.
+pub(super) enum Found {
+    Folder(Folder),
+    /// The manifests of portable backups.
+    Manifests(Vec<Path>),
+    Other,
+}
+
 /// The files of an installation, of one of its databases, or of one policy.
 pub(super) struct Folder {
     store: Arc<dyn ObjectStore>,
     files: Vec<File>,
     meta: Option<File>,
+    manifests: Vec<Path>,
     /// The database and the policy, as far as the location is their folder.
     named: Vec<String>,
 }
 
 impl Folder {
-    /// Returns `None` if the location has no file of InfluxDB.
     pub(super) async fn find(
         session: &Session,
         copy: &CopyInto,
         location: &Location,
-    ) -> Result<Option<Self>> {
+    ) -> Result<Found> {
         let store = Arc::clone(&location.store);
-        let mut folder = Self { store, files: Vec::new(), meta: None, named: Vec::new() };
+        let mut folder =
+            Self { store, files: Vec::new(), meta: None, manifests: Vec::new(), named: Vec::new() };
         let Some(first) = folder.list(&location.path).await? else {
-            return Ok(folder.meta.is_some().then_some(folder));
+            return Ok(match (&folder.meta, folder.manifests.is_empty()) {
+                (Some(_), _) => Found::Folder(folder),
+                (None, false) => Found::Manifests(folder.manifests),
+                (None, true) => Found::Other,
+            });
         };
         // A path ends in `data/database/policy/shard/file`; the location may reach into that.
         let (parts, depth): (Vec<&str>, _) =
             (first.split('/').collect(), location.path.parts().count());
-        let Some(database) = parts.len().checked_sub(4) else { return Ok(Some(folder)) };
+        let Some(database) = parts.len().checked_sub(4) else { return Ok(Found::Folder(folder)) };
         let below = parts.get(database..depth).unwrap_or_default();
         folder.named = below.iter().take(2).map(|name| (*name).to_owned()).collect();
         if folder.meta.is_some() || depth < database || parts[..database].last() != Some(&"data") {
-            return Ok(Some(folder));
+            return Ok(Found::Folder(folder));
         }
         let mut root: Vec<&str> = copy.url.trim_end_matches('/').split('/').collect();
         root.truncate(root.len().saturating_sub(below.len() + 1));
@@ -69,7 +82,7 @@ impl Folder {
                 Err(error) => tracing::debug!(%error, url, "a folder of InfluxDB is not allowed"),
             }
         }
-        Ok(Some(folder))
+        Ok(Found::Folder(folder))
     }
 
     /// Adds the files below a place. Returns the path of any file of a shard.
@@ -89,8 +102,10 @@ impl Folder {
                 self.files.push(file);
             } else if location.filename() == Some(FIELDS_IDX) {
                 of_shard.get_or_insert(file.path);
+            } else if location.extension() == Some("manifest") {
+                self.manifests.push(location);
             }
-            if self.files.len() > FILES_MAX {
+            if self.files.len() + self.manifests.len() > FILES_MAX {
                 let error = Error::new("54000", format!("there are more than {FILES_MAX} files"));
                 return Err(error.hint("load the folders of the retention policies one by one"));
             }
@@ -103,7 +118,7 @@ impl Folder {
         session: &Session,
         request: &Request,
     ) -> Result<(Reader, Arc<CopyProgress>)> {
-        let Self { store, files, meta, named } = self;
+        let Self { store, files, meta, named, .. } = self;
         let mut request = request.clone();
         request.database = request.database.or(named.first().cloned());
         request.policy = request.policy.or(named.get(1).cloned());
@@ -121,7 +136,12 @@ impl Folder {
             };
             let databases = meta.map(|meta| read_meta(&source, &meta)).transpose()?;
             let shards = plan(&request, shards, databases.as_deref(), outbox)?;
-            Ok(read_shards(&source, &shards, &counted, outbox)?)
+            let mut remarks = influx::Remarks::default();
+            for shard in &shards {
+                remarks = read_rows(&source, shard, remarks, outbox)?;
+                counted.add_bytes(shard.size_bytes());
+            }
+            Ok(outbox.tell(&remarks)?)
         };
         Ok((Box::new(read), progress))
     }
@@ -142,7 +162,7 @@ async fn read_range(
 
 /// Announces the policies of the database that is asked for. Returns its shards, newest first: where the type of
 /// a field has changed, the column gets the type that senders write now.
-fn plan(
+pub(super) fn plan(
     request: &Request,
     mut shards: Vec<Shard>,
     databases: Option<&[influx::Database]>,
@@ -153,7 +173,9 @@ fn plan(
     shards.retain(|shard| {
         shard.database == name && request.policy.as_ref().is_none_or(|one| *one == shard.policy)
     });
-    if shards.iter().all(|shard| shard.wal.is_empty()) && !shards.is_empty() {
+    // The shards of a backup have no files yet, and never a WAL.
+    let has_files = shards.iter().any(|shard| !shard.tsm.is_empty());
+    if has_files && shards.iter().all(|shard| shard.wal.is_empty()) {
         outbox.warn(
             "no WAL was found: rows that InfluxDB had not yet flushed are missing".to_owned(),
         )?;
@@ -196,20 +218,16 @@ fn plan(
     Ok(shards)
 }
 
-fn read_shards(
+/// Hands over the rows of a shard. Returns the remarks with those about it.
+pub(super) fn read_rows(
     source: Source<'_>,
-    shards: &[Shard],
-    progress: &CopyProgress,
+    shard: &Shard,
+    remarks: influx::Remarks,
     outbox: &Outbox,
-) -> intake::Result<()> {
-    let mut remarks = influx::Remarks::default();
-    for shard in shards {
-        let mut hand_over = |batches| outbox.send(Message::Rows(shard.policy.clone(), batches));
-        let mut joiner = Joiner::new(&mut hand_over);
-        joiner.remarks = remarks;
-        read_shard(source, shard, &mut joiner)?;
-        remarks = joiner.remarks;
-        progress.add_bytes(shard.size_bytes());
-    }
-    outbox.tell(&remarks)
+) -> intake::Result<influx::Remarks> {
+    let mut hand_over = |batches| outbox.send(Message::Rows(shard.policy.clone(), batches));
+    let mut joiner = Joiner::new(&mut hand_over);
+    joiner.remarks = remarks;
+    read_shard(source, shard, &mut joiner)?;
+    Ok(joiner.remarks)
 }

@@ -31,12 +31,14 @@ pub(super) async fn reader(
     if files.is_empty() {
         return Err(Error::new("58P01", format!("there is no file at \"{url}\"")));
     }
-    let is_binary =
-        |file: &&ObjectMeta| matches!(file.location.extension(), Some("tsm" | "manifest"));
+    let is_binary = |file: &&ObjectMeta| {
+        matches!(file.location.extension(), Some("tsm" | "manifest"))
+            || file.location.as_ref().ends_with(".tar.gz")
+    };
     if let Some(file) = files.iter().find(is_binary) {
         let message = format!("file \"{}\" is part of a shard or of a backup", file.location);
         return Err(Error::new("22023", message).hint(
-            "name the folder that holds InfluxDB's data, wal and meta; restore a backup with influxd restore first",
+            "name the folder that holds InfluxDB's data, wal and meta, or all files of influxd backup -portable",
         ));
     }
     let progress =
