@@ -12,6 +12,7 @@ use crate::error::{Error, Result};
 use crate::examine::{Examined, examine};
 use crate::input::{self, Input};
 use crate::json::JsonRecords;
+use crate::margins::{Next, RowShape};
 use crate::names::{Places, listed, names_of, pair};
 use crate::numbers::{NumberStyle, invalid, without_zero_fraction};
 use crate::objects::PlacedObjects;
@@ -44,7 +45,7 @@ pub struct TextTable {
 
 enum Parser {
     /// With the names of the fields.
-    Csv(Records, Vec<String>),
+    Csv(Records, Vec<String>, Option<RowShape>),
     Json(PlacedObjects),
 }
 
@@ -91,14 +92,14 @@ impl TextTable {
             )
         } else {
             let parse = (self.calendar)(None).parse;
-            let Examined { records, sample, doubt } =
+            let Examined { records, sample, doubt, shape, .. } =
                 examine(input, &columns, &parse, SAMPLE_ROWS, &mut report)?;
             let names: Vec<String> = match self.options.has_header() && !sample.is_empty() {
                 true => sample.iter().enumerate().map(|(at, found)| found.name_at(at)).collect(),
                 false => columns.iter().map(|column| column.name().clone()).collect(),
             };
             let places = self.place(&names, &columns).map_err(|error| doubt.unwrap_or(error))?;
-            (Parser::Csv(records, names), sample, places)
+            (Parser::Csv(records, names, shape), sample, places)
         };
         let mut options = report.options;
         detect_numbers(&sample, &places, &columns, &mut options);
@@ -118,7 +119,7 @@ impl TextTable {
                 && let Some(at) = source.filter(|at| sample.get(*at).is_some_and(is_open))
             {
                 reader.times.order = match &mut parser {
-                    Parser::Csv(records, _) => records.find_date_order(at),
+                    Parser::Csv(records, ..) => records.find_date_order(at),
                     Parser::Json(_) => sample[at].date_order(),
                 };
             }
@@ -158,7 +159,7 @@ impl Batches {
     /// Returns where the bytes go.
     pub fn input(&mut self) -> &mut Input {
         match &mut self.parser {
-            Parser::Csv(records, _) => &mut records.input,
+            Parser::Csv(records, ..) => &mut records.input,
             Parser::Json(objects) => &mut objects.records.input,
         }
     }
@@ -171,7 +172,7 @@ impl Batches {
         while self.lines.len() < BATCH_ROWS && self.bytes < BATCH_BYTES {
             let pushed = self.push_row();
             let line = match &self.parser {
-                Parser::Csv(records, _) => records.line,
+                Parser::Csv(records, ..) => records.line,
                 Parser::Json(objects) => objects.records.line,
             };
             if pushed.map_err(|error| error.on_line(line))? {
@@ -201,9 +202,14 @@ impl Batches {
                     output.push(objects.cell(output.place, &self.options))?;
                 }
             }
-            Parser::Csv(records, names) => {
+            Parser::Csv(records, names, shape) => {
                 loop {
                     if !records.advance()? {
+                        return Ok(false);
+                    }
+                    if let Some(shape) = shape
+                        && !matches!(shape.check(records)?, Next::Row)
+                    {
                         return Ok(false);
                     }
                     let is_empty = records.raw().is_empty()

@@ -153,6 +153,11 @@ impl CellBuilder {
         matches!(self.values, Values::Str(..))
     }
 
+    pub(crate) fn times(&mut self) -> Option<&mut [i64]> {
+        let Values::Time(times, _) = &mut self.values else { return None };
+        Some(times)
+    }
+
     /// Adds a double that is a few plain digits. Returns whether it was one.
     #[inline]
     pub(crate) fn push_short(&mut self, text: &[u8], reader: &CellReader) -> bool {

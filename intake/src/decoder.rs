@@ -8,11 +8,13 @@ use model::{Column, ColumnKind};
 
 use crate::binary;
 use crate::cells::{Cell, CellReader};
+use crate::clock::LocalClock;
 use crate::encoding::Encoding;
 use crate::error::{Error, Result};
 use crate::examine::{Examined, examine};
 use crate::input::{self, Input, Origin};
-use crate::names::{Destination, folded, pair};
+use crate::margins::{Next, RowShape};
+use crate::names::{Destination, Places, folded, pair, skip};
 use crate::options::Options;
 use crate::records::{Dialect, Records, Syntax};
 use crate::report::Report;
@@ -63,8 +65,12 @@ pub struct Decoder {
     /// The names of the fields.
     names: Vec<String>,
     columns: Vec<Column>,
-    /// For each column its field, ascending.
+    /// For each column that the rows hold its field, ascending.
     sources: Vec<usize>,
+    /// The values of the further columns, from the names of folders.
+    constants: Vec<Option<String>>,
+    /// Tells a footer from rows.
+    shape: Option<RowShape>,
     /// The field of the date, if the time's own field has only the time of day.
     date: Option<usize>,
     /// The columns of the tags, if their fields stand together.
@@ -107,6 +113,8 @@ impl Decoder {
             tags: adjacent_tags(&columns, &sources),
             columns,
             sources,
+            constants: Vec::new(),
+            shape: None,
             date: None,
             misplaced: None,
             reader: CellReader::new(calendar, source, &options),
@@ -121,20 +129,27 @@ impl Decoder {
     /// A header that does not fit the table.
     pub fn of_file(input: Input, to: &Destination, report: &mut Report) -> Result<Self> {
         let fields = to.fields();
-        let Examined { records, mut sample, doubt } =
+        let Examined { records, mut sample, doubt, shape, .. } =
             examine(input, &fields, &to.calendar.parse, SAMPLE_ROWS, report)?;
-        let (mut places, mut date) = ((0..fields.len()).map(Some).collect(), None);
+        let (mut places, mut date): (Places, _) = ((0..fields.len()).map(Some).collect(), None);
         if !report.options.has_header() {
-            sample.resize_with(fields.len(), Default::default);
-            sample
-                .iter_mut()
-                .zip(&fields)
-                .for_each(|(found, field)| found.name.clone_from(field.name()));
+            if sample.len() + to.folders.len() == fields.len() {
+                places.retain(|place| to.folders.iter().all(|folder| Some(folder.place) != *place));
+            }
+            sample.resize_with(places.len(), Default::default);
+            for (found, place) in sample.iter_mut().zip(places.iter().flatten()) {
+                found.name.clone_from(fields[*place].name());
+            }
             to.describe(&sample, &places, report);
         } else if sample.is_empty() {
             return Err(Error::format("it is empty: it has no header"));
         } else {
             places = to.pair(&sample, &report.options)?;
+            // A logger numbers its rows.
+            let counter = sample.iter().position(|found| found.name == "RECORD");
+            if report.options.is_toa5 && counter.is_some_and(|at| places[at].is_none()) {
+                skip("RECORD", report);
+            }
             date = to.join_date(&sample, &mut places, report);
             if doubt.as_ref().is_none_or(|doubt| doubt.sqlstate != "42703") {
                 to.find_time(&sample, &mut places, report);
@@ -143,20 +158,26 @@ impl Decoder {
         }
         detect_numbers(&sample, &places, &fields, &mut report.options);
         let placed = places.iter().enumerate().filter(|(at, _)| Some(*at) != date);
-        let (sources, columns): (Vec<_>, Vec<_>) =
+        let (sources, mut columns): (Vec<_>, Vec<_>) =
             placed.filter_map(|(at, place)| Some((at, to.columns[(*place)?].clone()))).unzip();
+        let tags = adjacent_tags(&columns, &sources);
+        columns.extend(to.folder_values(&places).map(|folder| to.columns[folder.place].clone()));
+        let mut reader = CellReader::new(to.calendar.clone(), Source::File, &report.options);
+        reader.times.watch(to.clock.clone());
         Ok(Self {
             records,
             format: Format::Csv,
             stage: Stage::FirstRow,
             rules: CopyRules::default(),
             names: sample.into_iter().map(|found| found.name).collect(),
-            tags: adjacent_tags(&columns, &sources),
+            tags,
             columns,
             sources,
+            constants: to.folder_values(&places).map(|folder| folder.value.clone()).collect(),
+            shape,
             date,
             misplaced: None,
-            reader: CellReader::new(to.calendar.clone(), Source::File, &report.options),
+            reader,
             binary_readers: Vec::new(),
             report: report.clone(),
         })
@@ -170,6 +191,11 @@ impl Decoder {
     /// Has the binary values of text columns read by these functions, one or none for each column.
     pub fn read_binary_with(&mut self, readers: Vec<Option<BinaryReader>>) {
         self.binary_readers = readers;
+    }
+
+    /// Has the two hours that have the same local times told apart by the order of the rows.
+    pub fn watch_clock(&mut self, clock: Option<LocalClock>) {
+        self.reader.times.watch(clock);
     }
 
     /// Returns where the bytes go.
@@ -211,6 +237,16 @@ impl Decoder {
             return Ok(false);
         }
         while self.records.advance()? {
+            if let Some(shape) = &self.shape {
+                match shape.check(&mut self.records)? {
+                    Next::Row => {}
+                    Next::Unknown => break,
+                    Next::Footer(notice) => {
+                        self.report.notices.push(notice);
+                        break;
+                    }
+                }
+            }
             if self.records.fields.len() != self.names.len() {
                 if self.is_filler() {
                     continue;
@@ -221,7 +257,10 @@ impl Decoder {
                 continue;
             }
             self.force_nulls();
-            let Err(error) = self.push_fields(rows) else { return Ok(true) };
+            let Err(error) = self.push_fields(rows) else {
+                rows.note_repeat(&self.reader);
+                return Ok(true);
+            };
             rows.drop_partial_row();
             if !self.is_filler() {
                 let error = Error { hint: self.misplaced.clone().or(error.hint), ..error };
@@ -330,7 +369,7 @@ impl Decoder {
     fn push_fields(&mut self, rows: &mut Rows) -> Result<()> {
         let pushed = self.push_columns(rows);
         // Each field that is read is UTF-8, or fails. A wrong encoding is the likelier cause, and has a remedy.
-        if pushed.is_err() || self.columns.len() < self.names.len() {
+        if pushed.is_err() || self.sources.len() < self.names.len() {
             input::text(self.records.text())?;
         }
         pushed
@@ -346,7 +385,7 @@ impl Decoder {
         });
         let known = known.unwrap_or(0..0);
         let (reader, date) = (&mut self.reader, self.date.map(|date| fields[date]));
-        for range in [0..known.start, known.end..self.columns.len()] {
+        for range in [0..known.start, known.end..self.sources.len()] {
             for (at, source) in range.clone().zip(&self.sources[range]) {
                 let field = fields[*source];
                 if !field.is_null && rows.push_short(at, &bytes[field.start..field.end], reader) {
@@ -368,6 +407,10 @@ impl Decoder {
                 };
                 pushed.map_err(|error| refused(error, cell, column))?;
             }
+        }
+        for (at, value) in (self.sources.len()..).zip(&self.constants) {
+            let pushed = rows.push(at, value.as_deref().map_or(Cell::Null, Cell::Text), reader);
+            pushed.map_err(|error| error.in_column(&self.columns[at].name))?;
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use arrow::datatypes::Field;
 
 use crate::error::{Error, Result};
 use crate::input::{self, Input};
+use crate::margins::{FOOTER_LINES_MAX, RowShape, UNIT_LINES_MAX};
 use crate::names::pair;
 use crate::options::Options;
 use crate::records::{DELIMITERS, Dialect, FIELDS_MAX, Records, Syntax};
@@ -18,6 +19,8 @@ use crate::times::ParseTime;
 
 /// The most lines above a header that are detected.
 const TITLE_LINES_MAX: usize = 50;
+/// A TOA5 file has a line of units and one of aggregations below its header.
+const TOA5_UNIT_LINES: usize = 2;
 
 /// A CSV file, ready for its first row.
 pub(crate) struct Examined {
@@ -26,6 +29,10 @@ pub(crate) struct Examined {
     pub(crate) sample: Vec<Sampled>,
     /// Why the header may not be one, in case its names are refused.
     pub(crate) doubt: Option<Error>,
+    /// Known if the rows have a time.
+    pub(crate) shape: Option<RowShape>,
+    /// How many lines between the header and the rows were passed.
+    unit_lines: usize,
 }
 
 /// A record that is not empty.
@@ -53,7 +60,13 @@ pub(crate) fn examine(
 ) -> Result<Examined> {
     let options = &mut report.options;
     let mut records = Records::new(input, Dialect::new(Syntax::FileCsv, options));
-    if options.detects() {
+    let toa5 = find_toa5(records.input.rest()).filter(|(_, skip)| {
+        options.detects() && options.has_header() && options.skip.is_none_or(|given| given == *skip)
+    });
+    if let Some((delimiter, skip)) = toa5 {
+        (options.is_toa5, options.delimiter, options.skip) = (true, Some(delimiter), Some(skip));
+        options.null.get_or_insert_with(|| "NAN".to_owned());
+    } else if options.detects() {
         let (delimiter, skip) = find_start(&mut records, columns, parse, options);
         if options.skip.is_none() && skip > 0 {
             report.notices.push(format!(
@@ -63,8 +76,9 @@ pub(crate) fn examine(
         }
         (options.delimiter, options.skip) = (Some(delimiter), Some(skip));
     }
-    let mut file = Examined { records, sample: Vec::new(), doubt: None };
-    file.read_sample(options, parse, rows)?;
+    let mut file =
+        Examined { records, sample: Vec::new(), doubt: None, shape: None, unit_lines: 0 };
+    file.read_sample(columns, options, parse, rows)?;
     let is_padded = |text: &String| text.starts_with(' ') || text.ends_with(' ');
     let has_padding = |found: &Sampled| {
         let is_exact = || columns.iter().any(|column| *column.name() == found.name);
@@ -72,13 +86,25 @@ pub(crate) fn examine(
     };
     if options.detects() && options.trim.is_none() && file.sample.iter().any(has_padding) {
         options.trim = Some(true);
-        file.read_sample(options, parse, rows)?;
+        file.read_sample(columns, options, parse, rows)?;
+    }
+    if file.unit_lines > 0 {
+        let line = file.records.line;
+        report.notices.push(format!(
+            "the lines below the header hold no values, and are skipped up to line {line}"
+        ));
     }
     Ok(file)
 }
 
 impl Examined {
-    fn read_sample(&mut self, options: &Options, parse: &ParseTime, rows: usize) -> Result<()> {
+    fn read_sample(
+        &mut self,
+        columns: &[Field],
+        options: &Options,
+        parse: &ParseTime,
+        rows: usize,
+    ) -> Result<()> {
         let records = &mut self.records;
         records.dialect = Dialect::new(Syntax::FileCsv, options);
         records.restart();
@@ -104,7 +130,17 @@ impl Examined {
             let error = Error::new("42703", "the first line looks like a row, not like a header");
             self.doubt = Some(error.hint("the option header = false reads columns by position"));
         }
-        let lines = records.peek(|records| read_lines(records, rows));
+        let mut lines = records.peek(|records| read_lines(records, rows + UNIT_LINES_MAX));
+        let is_whole = records.input.has_ended && lines.len() < rows + UNIT_LINES_MAX;
+        let shape_of = |line: &Line| RowShape::of(&line.fields, &names, columns, options, parse);
+        self.shape = lines.iter().take(UNIT_LINES_MAX + 1).find_map(shape_of);
+        self.unit_lines = count_unit_lines(&lines, self.shape.as_ref(), options);
+        read_lines(records, self.unit_lines);
+        lines.drain(..self.unit_lines);
+        if let Some(shape) = self.shape.as_ref().filter(|_| is_whole) {
+            drop_footer(&mut lines, shape);
+        }
+        lines.truncate(rows);
         if !options.has_header() {
             let width = lines.first().map_or(0, |line| line.fields.len());
             names = (1..=width).map(|number| format!("column_{number}")).collect();
@@ -128,6 +164,37 @@ impl Examined {
             }
         }
         Ok(())
+    }
+}
+
+/// Finds the line with which a logger of Campbell Scientific describes itself. Returns the
+/// delimiter, and the number of lines above the header.
+fn find_toa5(start: &[u8]) -> Option<(u8, u64)> {
+    let line_end = if start.contains(&b'\n') { b'\n' } else { b'\r' };
+    let lines = start.split(|byte| *byte == line_end).take(TITLE_LINES_MAX);
+    let lines: Vec<&[u8]> = lines.map(|line| line.strip_prefix(b"\"").unwrap_or(line)).collect();
+    lines.windows(2).zip(1..).find_map(|(pair, skip)| {
+        let rest = pair[0].strip_prefix(b"TOA5").filter(|_| pair[1].starts_with(b"TIMESTAMP"))?;
+        let delimiter = *rest.strip_prefix(b"\"").unwrap_or(rest).first()?;
+        DELIMITERS.contains(&delimiter).then_some((delimiter, skip))
+    })
+}
+
+/// Returns how many of the lines below the header describe the columns.
+fn count_unit_lines(lines: &[Line], shape: Option<&RowShape>, options: &Options) -> usize {
+    if options.is_toa5 {
+        return lines.len().min(TOA5_UNIT_LINES);
+    }
+    let Some(shape) = shape.filter(|_| options.has_header()) else { return 0 };
+    let count = lines.iter().take_while(|line| shape.is_units(&line.fields)).count();
+    if lines[..count].iter().all(Line::is_comment) { 0 } else { count }
+}
+
+fn drop_footer(lines: &mut Vec<Line>, shape: &RowShape) {
+    let fields: Vec<&[String]> = lines.iter().map(|line| &line.fields[..]).collect();
+    let mut starts = lines.len().saturating_sub(FOOTER_LINES_MAX)..lines.len();
+    if let Some(start) = starts.find(|start| shape.is_footer(&fields[*start..])) {
+        lines.truncate(start);
     }
 }
 

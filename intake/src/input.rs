@@ -13,9 +13,10 @@ const START_BYTES: usize = 6;
 
 const UNPACK: &str = "unpack it, or name its file_compression_type in COPY INTO";
 const SAVE_AS_CSV: &str = "save it as \"CSV UTF-8\"";
+const LOAD_WORKBOOK: &str = "use COPY INTO with type = 'XLSX', or save it as \"CSV UTF-8\"";
 /// The first bytes of files that are not text, what they are, and the remedy.
 const SIGNATURES: [(&[u8], &str, &str); 7] = [
-    (b"PK\x03\x04", "an Excel workbook or another ZIP archive", SAVE_AS_CSV),
+    (b"PK\x03\x04", "an Excel workbook or another ZIP archive", LOAD_WORKBOOK),
     (b"\xd0\xcf\x11\xe0", "an Excel workbook", SAVE_AS_CSV),
     (b"\x1f\x8b", "compressed with gzip", UNPACK),
     (b"\x28\xb5\x2f\xfd", "compressed with zstd", UNPACK),

@@ -2,7 +2,7 @@
 //!
 //! `NaN` and `Infinity` are numbers, as Python writes them. Digits are kept as written, so none is lost.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
 use arrow::datatypes::{DataType, Fields};
@@ -11,11 +11,22 @@ use model::schema::COLUMNS_MAX;
 
 use crate::cells::Cell;
 use crate::error::{Error, Result};
-use crate::input::{self, Input};
+use crate::input::{self, Input, ROW_BYTES_MAX};
 use crate::sample::Sampled;
 
 /// The most keys of an object or a sample.
 pub(crate) const KEYS_MAX: usize = 4 * COLUMNS_MAX;
+/// An object that lies deeper, or under a longer path, stays one value.
+const DEPTH_MAX: usize = 16;
+const PATH_BYTES_MAX: usize = 512;
+
+/// Which objects within a row give their members to it, under keys such as `tags.meter`.
+pub(crate) struct Nesting {
+    /// The keys of the row that have such objects.
+    pub(crate) parents: HashSet<String>,
+    /// The paths below them that stay one value.
+    pub(crate) whole: HashSet<String>,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -37,6 +48,7 @@ pub(crate) struct Member {
 /// Reads one object after another.
 pub(crate) struct JsonRecords {
     pub(crate) input: Input,
+    pub(crate) nesting: Option<Nesting>,
     is_in_array: bool,
     /// How many line ends were read.
     lines: u64,
@@ -55,6 +67,7 @@ impl JsonRecords {
     pub(crate) fn new(input: Input) -> Self {
         Self {
             input,
+            nesting: None,
             is_in_array: false,
             lines: 0,
             line: 1,
@@ -78,7 +91,12 @@ impl JsonRecords {
         let object = input::text(&rest[..len])?;
         object.clone_into(&mut self.text);
         self.members.clear();
-        Parser { object, at: 1, text: &mut self.text }.members(&mut self.members)?;
+        let nesting = self.nesting.as_ref();
+        Parser { object, at: 1, text: &mut self.text, nesting }.members(
+            &mut self.members,
+            None,
+            0,
+        )?;
         self.lines += memchr_iter(b'\n', object.as_bytes()).count() as u64;
         self.input.at += len;
         Ok(true)
@@ -186,10 +204,17 @@ struct Parser<'a> {
     object: &'a str,
     at: usize,
     text: &'a mut String,
+    nesting: Option<&'a Nesting>,
 }
 
 impl Parser<'_> {
-    fn members(&mut self, members: &mut Vec<Member>) -> Result<()> {
+    /// Reads an object up to its closing brace. `parent` is its path, if it lies in another.
+    fn members(
+        &mut self,
+        members: &mut Vec<Member>,
+        parent: Option<&Range<usize>>,
+        depth: usize,
+    ) -> Result<()> {
         while self.peek() != Some(b'}') {
             if members.len() == KEYS_MAX {
                 return Err(Error::new(
@@ -197,10 +222,38 @@ impl Parser<'_> {
                     format!("an object has more than {KEYS_MAX} keys"),
                 ));
             }
-            let key = self.quoted()?;
+            let mut key = self.quoted()?;
+            if let Some(parent) = parent {
+                let start = self.text.len();
+                if start > 2 * ROW_BYTES_MAX {
+                    return Err(Error::new("54000", "the paths of an object exceed 16 MiB"));
+                }
+                self.text.extend_from_within(parent.clone());
+                self.text.push('.');
+                self.text.extend_from_within(key);
+                key = start..self.text.len();
+            }
             self.pass(b':', "a colon")?;
-            let (value, kind) = self.value()?;
-            members.push(Member { key, value, kind });
+            let is_parent = self.nesting.is_some_and(|nesting| {
+                let path = &self.text[key.clone()];
+                let has_room = depth < DEPTH_MAX && path.len() <= PATH_BYTES_MAX;
+                has_room
+                    && if depth == 0 {
+                        nesting.parents.contains(path)
+                    } else {
+                        !nesting.whole.contains(path)
+                    }
+            });
+            if is_parent && self.peek() == Some(b'{') {
+                self.at += 1;
+                self.members(members, Some(&key), depth + 1)?;
+                self.at += 1;
+            } else {
+                let (value, kind) = self.value()?;
+                if !(is_parent && depth == 0 && kind == Kind::Null) {
+                    members.push(Member { key, value, kind });
+                }
+            }
             if self.peek() != Some(b'}') {
                 self.pass(b',', "a comma")?;
             }

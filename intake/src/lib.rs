@@ -9,9 +9,12 @@
 //! | `encoding`, `bytes`, `input` | bytes to UTF-8, whole or in pieces                          |
 //! | `records`, `json`, `binary` | text to fields                                               |
 //! | `sample`, `examine`, `names` | the first rows; delimiter and header; fields to columns     |
+//! | `margins`, `folders`        | lines of units and totals; values in the names of folders    |
+//! | `workbook`                  | a sheet of Excel as CSV                                      |
 //! | `numbers`, `times`, `cells` | fields to values                                             |
 //! | `declared`                  | whole numbers, dates and UUIDs that are stored as texts      |
 //! | `rows`, `series`            | rows of a table, by column                                   |
+//! | `clock`, `replaced`         | the hour that clocks repeat; rows that replace each other    |
 //! | `decoder`, `objects`        | delimited text and JSON to such rows                         |
 //! | `types`, `batches`          | columns and rows of external tables                          |
 //! | `influx`                    | the files of InfluxDB 1.x; line protocol                     |
@@ -22,24 +25,29 @@ pub mod batches;
 mod binary;
 pub mod bytes;
 pub mod cells;
+pub mod clock;
 pub mod declared;
 pub mod decoder;
 pub mod encoding;
 mod error;
 mod examine;
+pub mod folders;
 pub mod influx;
 pub mod input;
 mod json;
+mod margins;
 pub mod names;
 mod numbers;
 pub mod objects;
 pub mod options;
 mod records;
+pub mod replaced;
 pub mod report;
 pub mod rows;
 mod sample;
 pub mod series;
 pub mod times;
 pub mod types;
+pub mod workbook;
 
 pub use error::{Error, Result};

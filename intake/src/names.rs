@@ -1,11 +1,13 @@
 //! Which column each name of a file means. A rule counts only if it gives exactly one pair.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use arrow::datatypes::{Field, Schema};
 use model::{Column, ColumnKind};
 
+use crate::clock::LocalClock;
 use crate::error::{Error, Result};
+use crate::folders::FolderValue;
 use crate::numbers::is_digits;
 use crate::options::Options;
 use crate::report::Report;
@@ -14,6 +16,11 @@ use crate::times::Calendar;
 
 /// How many names an error lists.
 const LISTED_MAX: usize = 20;
+/// The words that name the two ends of a period.
+const STARTS: [&str; 10] =
+    ["from", "start", "begin", "starttime", "von", "beginn", "début", "debut", "desde", "van"];
+const ENDS: [&str; 10] =
+    ["to", "end", "until", "stop", "endtime", "bis", "ende", "fin", "hasta", "tot"];
 
 /// The table that files are loaded into.
 #[derive(Clone)]
@@ -26,6 +33,10 @@ pub struct Destination {
     pub is_listed: bool,
     /// What its times mean.
     pub calendar: Calendar,
+    /// The zone of local times, if its clocks may go back.
+    pub clock: Option<LocalClock>,
+    /// What the folders of the file say; see [`Destination::of_file`].
+    pub folders: Vec<FolderValue>,
 }
 
 /// For each column of a file, the index of the column it goes to.
@@ -100,6 +111,12 @@ pub(crate) fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
     quoted.join(", ")
 }
 
+/// Leaves out a column of the file that says nothing of its own.
+pub(crate) fn skip(name: &str, report: &mut Report) {
+    report.options.names.push((name.trim().to_owned(), String::new()));
+    report.notices.push(format!("\"{name}\" is skipped"));
+}
+
 fn only(mut found: impl Iterator<Item = usize>) -> Option<usize> {
     found.next().filter(|_| found.next().is_none())
 }
@@ -159,16 +176,39 @@ impl Destination {
                 None => report.options.renamed(&sample[*at].name).is_none(),
             })
         };
-        let clock = only(open().filter(|at| sample[*at].has_times_of_day(parse)))?;
+        let clocks: Vec<usize> = open().filter(|at| sample[*at].has_times_of_day(parse)).collect();
         let is_date =
             |found: &Sampled| found.all(|value| !value.contains(':')) && found.has_times(parse);
-        let date = only(open().filter(|at| is_date(&sample[*at])))?;
+        let dates: Vec<usize> = open().filter(|at| is_date(&sample[*at])).collect();
+        let placed = |all: &[usize]| only(all.iter().copied().filter(|at| places[*at].is_some()));
+        let date = only(dates.iter().copied()).or_else(|| placed(&dates))?;
+        let named = |words: [&str; 10]| {
+            let is_named =
+                |at: &usize| folded(&sample[*at].name).split('_').any(|word| words.contains(&word));
+            only(clocks.iter().copied().filter(is_named))
+        };
+        // With one row a day, the date is the time, whatever else the row holds.
+        let values = &sample[date].values;
+        let repeats_dates = values.iter().collect::<HashSet<_>>().len() < values.len();
+        let clock = only(clocks.iter().copied()).or_else(|| placed(&clocks));
+        let clock = clock.or_else(|| named(STARTS).filter(|_| repeats_dates));
+        let first = &sample[date].name;
+        let Some(clock) = clock else {
+            let other = &sample[*clocks.first().filter(|_| repeats_dates)?].name;
+            report.notices.push(format!(
+                "several columns hold times of day; the option names = '{first}=time, {other}=time' adds one to the date"
+            ));
+            return None;
+        };
         if places[clock].is_none() && places.contains(&Some(time)) {
             return None;
         }
         (places[clock], places[date]) = (Some(time), Some(time));
-        let (first, second) = (&sample[date].name, &sample[clock].name);
+        let second = &sample[clock].name;
         report.notices.push(format!("\"{first}\" and \"{second}\" are read together as the time"));
+        if let Some(end) = named(ENDS).filter(|end| places[*end].is_none()) {
+            skip(&sample[end].name, report);
+        }
         Some(date)
     }
 
@@ -222,6 +262,9 @@ impl Destination {
     pub(crate) fn describe(&self, sample: &[Sampled], places: &Places, report: &mut Report) {
         let columns = places.iter().map(|place| place.map(|at| self.columns[at].name.clone()));
         report.columns = sample.iter().map(|found| found.name.clone()).zip(columns).collect();
+        report.columns.extend(self.folder_values(places).map(|folder| {
+            (format!("{}=", folder.name), Some(self.columns[folder.place].name.clone()))
+        }));
     }
 
     /// Returns the error of a name that has no place.
@@ -242,9 +285,11 @@ impl Destination {
         })
     }
 
-    fn missing<'a>(&'a self, places: &'a Places) -> impl Iterator<Item = &'a str> {
-        let missing =
-            self.columns.iter().enumerate().filter(|(at, _)| !places.contains(&Some(*at)));
+    pub(crate) fn missing<'a>(&'a self, places: &'a Places) -> impl Iterator<Item = &'a str> {
+        let is_given = |at: usize| {
+            places.contains(&Some(at)) || self.folders.iter().any(|folder| folder.place == at)
+        };
+        let missing = self.columns.iter().enumerate().filter(move |(at, _)| !is_given(*at));
         missing.map(|(_, column)| column.name.as_str())
     }
 }

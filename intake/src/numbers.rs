@@ -67,7 +67,10 @@ impl NumberStyle {
 /// Sets the separators in `options` if the values have exactly one reading. Values that are no number in any style
 /// are left for the reader to refuse.
 pub(crate) fn detect_style(mut values: Vec<&str>, options: &mut Options) {
-    if !options.detects() || values.iter().all(|value| value.trim().parse::<f64>().is_ok()) {
+    if !options.detects()
+        || options.is_workbook
+        || values.iter().all(|value| value.trim().parse::<f64>().is_ok())
+    {
         return;
     }
     values.retain(|value| STYLES.iter().any(|style| style.read(value).is_some_and(f64::is_finite)));

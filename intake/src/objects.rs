@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use arrow::datatypes::Field;
+use arrow::datatypes::{DataType, Field};
 use foldhash::fast::RandomState;
 use model::ColumnKind;
 
@@ -11,7 +11,7 @@ use crate::binary::is_text;
 use crate::cells::{Cell, CellReader, text};
 use crate::error::{Error, Result};
 use crate::input::Input;
-use crate::json::{JsonRecords, KEYS_MAX, Kind, Member};
+use crate::json::{JsonRecords, KEYS_MAX, Kind, Member, Nesting};
 use crate::names::{Destination, Places, pair};
 use crate::options::Options;
 use crate::report::Report;
@@ -32,6 +32,8 @@ pub(crate) struct PlacedObjects {
     members: Places,
     /// A member of the current object that has no column, and is not skipped by an option.
     unknown: Option<usize>,
+    /// For each column the value that the file's folders give it.
+    constants: Vec<Option<String>>,
 }
 
 impl PlacedObjects {
@@ -43,7 +45,8 @@ impl PlacedObjects {
     ) -> Self {
         let known = sample.iter().zip(places).filter(|(_, place)| place.is_some());
         let places = known.map(|(found, place)| (found.name.clone(), *place)).collect();
-        Self { records, members: vec![None; columns.len()], columns, places, unknown: None }
+        let (members, constants) = (vec![None; columns.len()], vec![None; columns.len()]);
+        Self { records, members, columns, places, unknown: None, constants }
     }
 
     pub(crate) fn advance(&mut self, options: &Options) -> Result<bool> {
@@ -57,15 +60,24 @@ impl PlacedObjects {
             let key = key_of(at);
             let place = self.places.get(key).copied().unwrap_or_else(|| {
                 // A column that has a key already takes only its name in another case, and not beside that key.
-                let place = pair(&[key], &self.columns, options)[0].filter(|place| {
-                    let name = self.columns[*place].name();
-                    let is_present =
-                        (0..self.records.members.len()).any(|other| key_of(other) == name);
-                    let is_free = !self.places.values().any(|other| *other == Some(*place));
-                    options.renamed(key).is_some()
-                        || key == name
-                        || (!is_present && (is_free || key.eq_ignore_ascii_case(name)))
-                });
+                let is_path = self.records.nesting.is_some() && options.renamed(key).is_none();
+                let by_end = || {
+                    pair(
+                        &[last_part(key).filter(|_| is_path && options.detects())?],
+                        &self.columns,
+                        options,
+                    )[0]
+                };
+                let place =
+                    pair(&[key], &self.columns, options)[0].or_else(by_end).filter(|place| {
+                        let name = self.columns[*place].name();
+                        let is_present =
+                            (0..self.records.members.len()).any(|other| key_of(other) == name);
+                        let is_free = !self.places.values().any(|other| *other == Some(*place));
+                        options.renamed(key).is_some()
+                            || key == name
+                            || (!is_present && (is_free || key.eq_ignore_ascii_case(name)))
+                    });
                 if self.places.len() < KEYS_MAX && key.len() <= KEY_BYTES_MAX {
                     self.places.insert(key.to_owned(), place);
                 }
@@ -93,7 +105,8 @@ impl PlacedObjects {
     pub(crate) fn cell(&self, column: usize, options: &Options) -> Cell<'_> {
         match self.member(column).map(|member| self.records.cell(member)) {
             Some(Cell::Text(text)) if options.null.as_deref() == Some(text) => Cell::Null,
-            cell => cell.unwrap_or(Cell::Null),
+            Some(cell) => cell,
+            None => self.constants[column].as_deref().map_or(Cell::Null, Cell::Text),
         }
     }
 }
@@ -117,9 +130,17 @@ impl Objects {
     /// Keys that do not fit the table, or a file that is not JSON.
     pub fn new(input: Input, to: &Destination, report: &mut Report) -> Result<Self> {
         let mut records = JsonRecords::new(input);
-        let sample = records.sample(SAMPLE_ROWS)?;
+        let mut sample = records.sample(SAMPLE_ROWS)?;
         let mut places = to.pair(&sample, &report.options)?;
         to.find_time(&sample, &mut places, report);
+        records.nesting = nesting(&sample, &places, to, &report.options);
+        if records.nesting.is_some() {
+            let time = places.iter().position(|place| place.is_some() && *place == to.time());
+            let time = time.map(|at| sample[at].name.clone());
+            sample = records.sample(SAMPLE_ROWS)?;
+            places = place_paths(&sample, time.as_deref(), to, &report.options)?;
+            to.find_time(&sample, &mut places, report);
+        }
         to.describe(&sample, &places, report);
         if to.is_listed && !sample.is_empty() {
             to.check(&sample, &places, report)?;
@@ -127,12 +148,16 @@ impl Objects {
         let fields = to.fields();
         detect_numbers(&sample, &places, &fields, &mut report.options);
         let mut reader = CellReader::new(to.calendar.clone(), Source::File, &report.options);
+        reader.times.watch(to.clock.clone());
         if reader.times.lacks_order() {
             let time = places.iter().position(|place| place.is_some() && *place == to.time());
             reader.times.order = time.and_then(|at| sample[at].date_order());
         }
         let written = vec![false; fields.len()];
-        let objects = PlacedObjects::new(records, fields, &sample, &places);
+        let mut objects = PlacedObjects::new(records, fields, &sample, &places);
+        for folder in to.folder_values(&places) {
+            objects.constants[folder.place].clone_from(&folder.value);
+        }
         Ok(Self { objects, to: to.clone(), written, arrays: None, reader, report: report.clone() })
     }
 
@@ -171,18 +196,17 @@ impl Objects {
         {
             return Ok(false);
         }
-        let PlacedObjects { records, members, unknown, .. } = &self.objects;
+        let PlacedObjects { records, members, unknown, constants, .. } = &self.objects;
         if let Some(at) = unknown.filter(|_| !self.to.is_listed) {
             let keys: Vec<_> =
                 records.members.iter().map(|one| &records.text[one.key.clone()]).collect();
             let places = members.iter().enumerate().map(|(place, member)| member.and(Some(place)));
             return Err(self.to.unknown(keys[at], &keys, &places.collect()).on_line(records.line));
         }
-        for ((written, column), member) in
-            self.written.iter_mut().zip(&self.to.columns).zip(members)
-        {
+        for (at, (written, column)) in self.written.iter_mut().zip(&self.to.columns).enumerate() {
+            let is_given = members[at].is_some() || constants[at].is_some();
             let is_always = self.arrays.is_some() || !matches!(column.kind, ColumnKind::Field(_));
-            *written = member.is_some() || (is_always && column.default.is_none());
+            *written = is_given || (is_always && column.default.is_none());
         }
         Ok(true)
     }
@@ -210,7 +234,12 @@ impl Objects {
     /// # Errors
     /// An invalid value, with its column and line.
     pub fn push(&mut self, rows: &mut Rows) -> Result<bool> {
-        let Err(error) = self.push_cells(rows) else { return Ok(true) };
+        let Err(error) = self.push_cells(rows) else {
+            if self.to.time().is_some_and(|time| self.written[time]) {
+                rows.note_repeat(&self.reader);
+            }
+            return Ok(true);
+        };
         rows.drop_partial_row();
         let line = self.line();
         self.report.reject(error, line).map(|()| false).map_err(|error| error.on_line(line))
@@ -246,6 +275,56 @@ impl Objects {
         }
         Ok(())
     }
+}
+
+/// Returns which objects within rows are taken apart: those without a column, if columns still need a key.
+fn nesting(
+    sample: &[Sampled],
+    places: &Places,
+    to: &Destination,
+    options: &Options,
+) -> Option<Nesting> {
+    let is_parent = |(found, place): &(&Sampled, &Option<usize>)| {
+        let has_objects = found.data_type.as_ref().is_some_and(DataType::is_nested);
+        has_objects && place.is_none() && options.renamed(&found.name).is_none()
+    };
+    let parents = sample.iter().zip(places).filter(is_parent).map(|(found, _)| found.name.clone());
+    let whole = options.names.iter().map(|(path, _)| path.clone());
+    let nesting = Nesting { parents: parents.collect(), whole: whole.collect() };
+    let is_needed =
+        to.missing(places).next().is_some() || nesting.whole.iter().any(|path| path.contains('.'));
+    (is_needed && !nesting.parents.is_empty()).then_some(nesting)
+}
+
+/// Places keys and paths by their names, then paths by their last parts. `time` is the key that
+/// was found for the time before objects were taken apart.
+fn place_paths(
+    sample: &[Sampled],
+    time: Option<&str>,
+    to: &Destination,
+    options: &Options,
+) -> Result<Places> {
+    let mut places = to.pair(sample, options)?;
+    if !places.contains(&to.time())
+        && let Some(at) = sample.iter().position(|found| Some(found.name.as_str()) == time)
+    {
+        places[at] = to.time();
+    }
+    let is_open =
+        |at: &usize| places[*at].is_none() && options.renamed(&sample[*at].name).is_none();
+    let open = (0..sample.len()).filter(is_open).filter(|_| options.detects());
+    let (paths, ends): (Vec<usize>, Vec<&str>) =
+        open.filter_map(|at| Some((at, last_part(&sample[at].name)?))).unzip();
+    for (at, place) in paths.into_iter().zip(pair(&ends, &to.fields(), options)) {
+        if !places.contains(&place) {
+            places[at] = place;
+        }
+    }
+    Ok(places)
+}
+
+fn last_part(path: &str) -> Option<&str> {
+    path.rsplit_once('.').map(|(_, last)| last)
 }
 
 /// Writes a list of JSON as SQL writes an array.

@@ -36,6 +36,10 @@ pub struct Options {
     pub(crate) reject_limit: Option<u64>,
     pub(crate) union_by_name: bool,
     pub(crate) normalize_names: bool,
+    /// Whether the file is of a logger of Campbell Scientific. This is only ever detected.
+    pub(crate) is_toa5: bool,
+    /// Whether the CSV was made of a workbook, so that the style of its numbers is known.
+    pub(crate) is_workbook: bool,
 }
 
 /// Reads the value of an option that is on or off.

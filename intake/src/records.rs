@@ -36,6 +36,7 @@ pub(crate) struct Dialect {
     quote: u8,
     escape: u8,
     pub(crate) null: Vec<u8>,
+    is_null_quoted: bool,
     pub(crate) skip: u64,
     comment: Option<u8>,
     trims: bool,
@@ -90,6 +91,7 @@ impl Dialect {
             quote,
             escape: options.escape.unwrap_or(quote),
             null: options.null.as_deref().unwrap_or(null).into(),
+            is_null_quoted: options.is_toa5,
             skip: options.skip.unwrap_or(0),
             comment: options.comment,
             trims: options.trim == Some(true),
@@ -338,7 +340,8 @@ fn split_csv(
             while text[quoted_end.unwrap_or(start)..].last().is_some_and(is_padding) {
                 text.pop();
             }
-            let is_null = quoted_end.is_none() && text[start..] == dialect.null;
+            let is_null =
+                (quoted_end.is_none() || dialect.is_null_quoted) && text[start..] == dialect.null;
             add_field(fields, Field { start, end: text.len(), is_null });
             if is_last {
                 return Some(at - 1);

@@ -4,6 +4,7 @@ use arrow::array::ArrayRef;
 use model::{Column, ColumnKind, DeclaredType, TableId};
 
 use crate::cells::{Cell, CellBuilder, CellReader, text};
+use crate::clock::{Repeat, separate};
 use crate::error::Result;
 use crate::numbers::integer;
 use crate::series::RowSeries;
@@ -17,6 +18,9 @@ pub struct Rows {
     has_all_tags: bool,
     count: usize,
     bytes: usize,
+    /// The rows whose local times clocks showed twice.
+    repeats: Vec<(usize, Repeat)>,
+    has_moved_rows: bool,
 }
 
 enum ColumnBuilder {
@@ -39,7 +43,15 @@ impl Rows {
             _ => ColumnBuilder::Values(CellBuilder::of_column(column)),
         });
         let has_all_tags = omitted.iter().all(|column| column.kind != ColumnKind::Tag);
-        Self { builders: builders.collect(), series, has_all_tags, count: 0, bytes: 0 }
+        Self {
+            builders: builders.collect(),
+            series,
+            has_all_tags,
+            count: 0,
+            bytes: 0,
+            repeats: Vec::new(),
+            has_moved_rows: false,
+        }
     }
 
     /// Returns the number of rows.
@@ -80,6 +92,26 @@ impl Rows {
         is_pushed
     }
 
+    /// Notes whether the time that was read for the current row lies in a repeated hour.
+    #[inline]
+    pub(crate) fn note_repeat(&mut self, reader: &CellReader) {
+        if let Some(repeat) = reader.times.repeat {
+            self.repeats.push((self.count, repeat));
+        }
+    }
+
+    /// Returns whether the last row lies in a repeated hour. Only later rows can tell in which.
+    pub fn ends_in_repeated_hour(&self) -> bool {
+        self.repeats.last().is_some_and(|(row, _)| row + 1 == self.count)
+    }
+
+    /// Returns the notice that rows were told apart by their order, if any were.
+    pub fn clock_notice(&self) -> Option<String> {
+        let notice =
+            "clocks go back within these times: the order of the rows tells the two hours apart";
+        self.has_moved_rows.then(|| notice.to_owned())
+    }
+
     /// Ends the current row.
     pub fn end_row(&mut self) {
         self.series.end_row();
@@ -88,6 +120,14 @@ impl Rows {
 
     /// Returns the values of all columns but the tags, and begins anew. The series are finished separately.
     pub fn finish(&mut self) -> Vec<ArrayRef> {
+        let repeats = std::mem::take(&mut self.repeats);
+        let times = self.builders.iter_mut().find_map(|builder| match builder {
+            ColumnBuilder::Values(builder) => builder.times(),
+            ColumnBuilder::Tag(_) | ColumnBuilder::IntegerTag(_) => None,
+        });
+        if let Some(times) = times.filter(|_| !repeats.is_empty()) {
+            self.has_moved_rows |= separate(times, self.series.numbers(), &repeats);
+        }
         (self.count, self.bytes) = (0, 0);
         self.values().map(CellBuilder::finish).collect()
     }

@@ -149,6 +149,11 @@ impl RowSeries {
         }
     }
 
+    /// Returns the number of each row's series.
+    pub(crate) fn numbers(&self) -> &[u32] {
+        &self.numbers
+    }
+
     /// Drops what came of a row that was not ended.
     pub(crate) fn drop_partial_row(&mut self) {
         self.text.clear();

@@ -14,6 +14,7 @@ use chrono::format::{Parsed, StrftimeItems, parse_and_remainder};
 use model::schema::TIME_ZONE;
 
 use crate::cells::{Cell, mismatch};
+use crate::clock::{ClockWatch, LocalClock, Repeat};
 use crate::error::{Error, Result};
 use crate::numbers::{is_digits, out_of_range};
 use crate::options::Options;
@@ -189,6 +190,9 @@ pub struct TimeReader {
     last: (String, i64),
     /// Whether a number in SQL was read as a time in 1970.
     pub(crate) landed_in_1970: bool,
+    watch: Option<ClockWatch>,
+    /// Set if the last text is a local time that clocks showed twice.
+    pub(crate) repeat: Option<Repeat>,
 }
 
 impl TimeReader {
@@ -215,7 +219,14 @@ impl TimeReader {
             patterns,
             last: Default::default(),
             landed_in_1970: false,
+            watch: None,
+            repeat: None,
         }
+    }
+
+    /// Has local times in a repeated hour noticed, unless nothing may be guessed.
+    pub(crate) fn watch(&mut self, clock: Option<LocalClock>) {
+        self.watch = clock.filter(|_| self.source != Source::Sql).map(ClockWatch::new);
     }
 
     /// Reads a column of numbers or texts; `None` for other types.
@@ -291,12 +302,23 @@ impl TimeReader {
                 if text != self.last.0 || text.is_empty() {
                     self.last.1 = self.text(text.trim())?;
                     text.clone_into(&mut self.last.0);
+                    self.repeat = self.repeat_of(text.trim(), self.last.1);
                 }
                 Ok(self.last.1)
             }
             Cell::Bool(_) => Err(mismatch(TYPE, "boolean")),
             Cell::F64(_) | Cell::Null => Err(mismatch(TYPE, "double precision")),
         }
+    }
+
+    fn repeat_of(&mut self, text: &str, ns: i64) -> Option<Repeat> {
+        let watch = self.watch.as_mut()?;
+        let repeat = watch.repeat(ns)?;
+        let elsewhere = Arc::clone(&watch.clock.parse_elsewhere);
+        let own = std::mem::replace(&mut self.calendar.parse, elsewhere);
+        let is_local = self.text(text).is_ok_and(|other| other != ns);
+        self.calendar.parse = own;
+        is_local.then_some(repeat)
     }
 
     fn text(&mut self, text: &str) -> Result<i64> {

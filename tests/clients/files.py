@@ -145,7 +145,7 @@ class Files(unittest.TestCase):
             ([copy, load, declared], CLEAN.encode("cp1252"), "0xfc.*line 3.*encoding 'WIN1252'", "encoding 'WIN1252'"),
             ([copy], GERMAN.replace(",", "."), "line 2.*delimiter ';'", "delimiter ';'"),
             ([copy], CLEAN.replace("1200", '"1,200"'), "column n.*line 2.*thousands ','", "thousands ','"),
-            ([copy, load, declared], CLEAN + "# a, b\n", "line 4.*comment '#'", "comment '#'"),
+            ([copy, load, declared], prefixed("", "", "# a, b\n"), "line 3.*comment '#'", "comment '#'"),
             ([load], CLEAN.replace("room", "Raum"), "names = 'Raum=room'", "names = 'Raum=room'"),
         ]:
             for way in ways:

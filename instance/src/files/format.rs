@@ -31,59 +31,49 @@ pub enum FileKind {
 pub struct FileForm {
     pub kind: FileKind,
     pub reading: Options,
+    /// Set if the file is an Excel workbook, which is read as the CSV of one sheet.
+    pub(crate) workbook: Option<Workbook>,
     /// How it is compressed; `None` where its name says it.
     compression: Option<FileCompressionType>,
+}
+
+/// What a statement says about a workbook.
+#[derive(Clone, Debug)]
+pub(crate) struct Workbook {
+    pub(crate) sheet: Option<String>,
 }
 
 impl FileForm {
     /// Reads FILE_FORMAT; what it leaves open is told by the end of the URL.
     pub fn of(options: &FileOptions, url: &str) -> Result<Self> {
         let (mut named, mut reading) = (None, Options::default());
-        let mut compression = None;
+        let (mut compression, mut sheet) = (None, None);
         for (name, value) in options {
             match name.as_str() {
                 "type" => named = Some(value.to_ascii_lowercase()),
                 "file_compression_type" => compression = Some(compression_of(Some(value), url)?),
+                "sheet" => sheet = Some(value.clone()),
                 _ if reading.set(name, value)? => {}
                 _ => {
                     let error =
                         Error::new("22023", format!("unknown option of FILE_FORMAT: {name}"));
-                    let hint = format!("options are type, file_compression_type, {NAMES}");
+                    let hint = format!("options are type, file_compression_type, sheet, {NAMES}");
                     return Err(error.hint(hint));
                 }
             }
         }
         reading.check()?;
         let (stem, packed) = by_name(url);
-        let kind = match named.as_deref().or(stem) {
-            Some("parquet") => FileKind::Parquet,
-            Some("avro") => FileKind::Avro,
-            Some("csv" | "txt") => FileKind::Text(TextKind::Csv),
-            Some("tsv") => {
-                reading.delimiter.get_or_insert(b'\t');
-                FileKind::Text(TextKind::Csv)
-            }
-            Some("xlsx" | "xls" | "ods") => {
-                return Err(
-                    Error::unsupported("a spreadsheet's workbook").hint("save it as \"CSV UTF-8\"")
-                );
-            }
-            Some("json" | "ndjson" | "jsonl") => FileKind::Text(TextKind::Json),
-            Some("influxdb" | "line_protocol") => {
-                let error = Error::new("22023", "line protocol names its own tables");
-                return Err(error.hint("load it with COPY INTO DATABASE name FROM '…'"));
-            }
-            Some(other) => {
-                let message = format!("files of type {other}");
-                return Err(Error::unsupported(message).hint("PARQUET, CSV, JSON, AVRO"));
-            }
-            None => {
-                let error = Error::new("22023", "it is not known what type the files are of");
-                return Err(
-                    error.hint("FILE_FORMAT = (type = 'PARQUET' | 'CSV' | 'JSON' | 'AVRO')")
-                );
-            }
-        };
+        let named = named.as_deref().or(stem);
+        let (kind, mut workbook) = (kind_of(named)?, None);
+        if named == Some("xlsx") {
+            intake::workbook::complete_options(&mut reading);
+            workbook = Some(Workbook { sheet });
+        } else if sheet.is_some() {
+            return Err(Error::new("22023", "option sheet is only for files of type XLSX"));
+        } else if named == Some("tsv") {
+            reading.delimiter.get_or_insert(b'\t');
+        }
         let compression = compression.or(packed.is_compressed().then_some(packed));
         if compression.is_some_and(|one| one.is_compressed())
             && matches!(kind, FileKind::Parquet | FileKind::Avro)
@@ -91,17 +81,20 @@ impl FileForm {
             let hint = "such files are compressed inside";
             return Err(Error::unsupported("file_compression_type of these files").hint(hint));
         }
-        Ok(Self { kind, reading, compression })
+        Ok(Self { kind, reading, workbook, compression })
     }
 
     /// Returns whether FILE_FORMAT has an option.
     pub fn has_option(name: &str) -> bool {
-        WRITING.into_iter().chain(NAMES.split(", ")).any(|known| known == name)
+        WRITING.into_iter().chain(["sheet"]).chain(NAMES.split(", ")).any(|known| known == name)
     }
 
     /// Reads FILE_FORMAT of an export.
     pub fn of_export(options: &FileOptions, url: &str) -> Result<Self> {
         let form = Self::of(options, url)?;
+        if form.workbook.is_some() {
+            return Err(Error::unsupported("writing a workbook").hint("export as CSV"));
+        }
         if let Some((name, _)) = options.iter().find(|(name, _)| !WRITING.contains(&name.as_str()))
         {
             return Err(Error::new("22023", format!("option {name} is only for reading files")));
@@ -154,6 +147,32 @@ impl FileForm {
             _ => ".zst",
         };
         format!("{kind}{packed}")
+    }
+}
+
+/// Returns the kind of files of a type, or with that ending.
+fn kind_of(name: Option<&str>) -> Result<FileKind> {
+    match name {
+        Some("parquet") => Ok(FileKind::Parquet),
+        Some("avro") => Ok(FileKind::Avro),
+        Some("csv" | "tsv" | "txt" | "xlsx") => Ok(FileKind::Text(TextKind::Csv)),
+        Some("json" | "ndjson" | "jsonl") => Ok(FileKind::Text(TextKind::Json)),
+        Some(other @ ("xls" | "ods")) => {
+            let error = Error::unsupported(format!("a workbook of type {other}"));
+            Err(error.hint("save it as .xlsx, or as \"CSV UTF-8\""))
+        }
+        Some("influxdb" | "line_protocol") => {
+            let error = Error::new("22023", "line protocol names its own tables");
+            Err(error.hint("load it with COPY INTO DATABASE name FROM '…'"))
+        }
+        Some(other) => {
+            let error = Error::unsupported(format!("files of type {other}"));
+            Err(error.hint("PARQUET, CSV, JSON, AVRO, XLSX"))
+        }
+        None => {
+            let error = Error::new("22023", "it is not known what type the files are of");
+            Err(error.hint("FILE_FORMAT = (type = 'PARQUET' | 'CSV' | 'JSON' | 'AVRO' | 'XLSX')"))
+        }
     }
 }
 

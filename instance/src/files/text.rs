@@ -28,6 +28,7 @@ use futures::{StreamExt, TryStreamExt};
 use intake::batches::{Batches, TextKind, TextTable};
 use intake::input::{Input, SAMPLE_BYTES};
 use intake::times::Calendar;
+use intake::workbook::{self, WORKBOOK_BYTES_MAX};
 use object_store::path::Path;
 use object_store::{
     GetOptions, GetResult, GetResultPayload, ObjectMeta, ObjectStore, ObjectStoreExt,
@@ -59,7 +60,27 @@ impl FileBytes {
         progress: Option<Arc<CopyProgress>>,
     ) -> Result<Self> {
         let compression = form.compression(file.location.as_ref());
-        Self::open_compressed(location, file, compression, progress).await
+        let bytes = Self::open_compressed(location, file, compression, progress).await?;
+        match &form.workbook {
+            Some(workbook) => bytes.sheet_as_csv(workbook.sheet.clone(), form).await,
+            None => Ok(bytes),
+        }
+    }
+
+    async fn sheet_as_csv(mut self, sheet: Option<String>, form: &FileForm) -> Result<Self> {
+        let (mut whole, options) = (Vec::new(), form.reading.clone());
+        while let Some(piece) = self.0.try_next().await? {
+            whole.extend_from_slice(&piece);
+            if whole.len() > WORKBOOK_BYTES_MAX {
+                return Err(workbook::too_large("has more than 64 MiB").into());
+            }
+        }
+        let convert = move || workbook::to_csv(&whole, sheet.as_deref(), &options);
+        let csv =
+            Bytes::from(tokio::task::spawn_blocking(convert).await.map_err(Error::internal)??);
+        let starts = (0..csv.len()).step_by(DISK_PIECE_BYTES);
+        let pieces = starts.map(move |at| Ok(csv.slice(at..csv.len().min(at + DISK_PIECE_BYTES))));
+        Ok(Self(futures::stream::iter(pieces).boxed()))
     }
 
     /// Opens a file whose compression is known.

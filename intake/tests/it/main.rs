@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests stop where they do not get what they want")]
 
 mod influx;
+mod replaced;
 
 use std::sync::Arc;
 
@@ -99,6 +100,8 @@ fn import(bytes: &[u8]) -> Result<String> {
         columns: columns(),
         is_listed: false,
         calendar: calendar(None),
+        clock: None,
+        folders: Vec::new(),
     };
     decode(Decoder::of_file(whole(bytes)?, &to, &mut Report::default())?, &[], 1)
 }

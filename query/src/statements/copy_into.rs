@@ -99,6 +99,7 @@ pub(crate) async fn import(
         columns,
         defaults,
         progress,
+        replaced: Arc::default(),
         preview: is_preview.then(Default::default),
     };
     if is_preview {

@@ -7,11 +7,15 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SendableRecordBatchStream;
 use futures::future::BoxFuture;
+use intake::clock::LocalClock;
 use intake::decoder::Decoder;
 use intake::encoding::Encoding;
+use intake::replaced::ReplacedRows;
 use intake::report::Report;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use values::error::{Error, Result};
+use values::time_zone::Zone;
 
 use crate::state::notice::Remarks;
 use crate::write::new_buckets::make_buckets;
@@ -21,7 +25,9 @@ use instance::database::Database;
 use instance::database::running::{CopyProgress, Running};
 
 /// Rows are stored each time they take so many bytes.
-pub(crate) const COMMIT_BYTES: usize = 4 << 20;
+const COMMIT_BYTES: usize = 4 << 20;
+/// The same within the hour that clocks repeat, whose rows are told apart only within one batch.
+const REPEATED_HOUR_BYTES: usize = 32 << 20;
 
 /// The format of a COPY.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,6 +73,8 @@ pub struct SeriesCopy {
     /// `None` for a file, whose statement reports on all its files.
     remarks: Option<Remarks>,
     builder: RowsBuilder,
+    /// Shared by the files of one statement.
+    pub(crate) replaced: Arc<Mutex<ReplacedRows>>,
     /// Parsing goes on while the rows before are stored.
     storing: Option<JoinHandle<Result<()>>>,
     stored_lines: u64,
@@ -139,12 +147,17 @@ impl CopyIn {
 
 impl SeriesCopy {
     /// Begins rows of a target.
-    pub fn new(database: Arc<Database>, target: Target, decoder: Decoder) -> Self {
+    pub fn new(database: Arc<Database>, target: Target, mut decoder: Decoder) -> Self {
+        // Without a key no row is lost, and local times mean what they do in PostgreSQL.
+        if !target.table.keyless {
+            decoder.watch_clock(local_clock(&target));
+        }
         Self {
             database,
             decoder,
             remarks: None,
             builder: RowsBuilder::new(target),
+            replaced: Arc::default(),
             storing: None,
             stored_lines: 0,
             lines_under_way: 0,
@@ -182,7 +195,8 @@ impl SeriesCopy {
 
     fn finish(mut self) -> BoxFuture<'static, Result<u64>> {
         Box::pin(async move {
-            let (rows, report) = self.end().await?;
+            let (rows, mut report) = self.end().await?;
+            report.warnings.extend(self.replaced.lock().warning());
             if let Some(remarks) = &self.remarks {
                 remarks.tell(report);
                 remarks.finish();
@@ -198,7 +212,9 @@ impl SeriesCopy {
         self.drain(fed).await?;
         self.commit().await?;
         self.settle().await?;
-        Ok((self.rows, self.decoder.report()))
+        let mut report = self.decoder.report();
+        report.notices.extend(self.builder.cells().clock_notice());
+        Ok((self.rows, report))
     }
 
     async fn drain(&mut self, fed: intake::Result<()>) -> Result<()> {
@@ -211,7 +227,7 @@ impl SeriesCopy {
                 Ok(false) => return Ok(()),
                 Err(error) => return Err(self.refused(error).await),
             }
-            if self.builder.bytes() >= COMMIT_BYTES {
+            if is_due(self.builder.bytes(), &mut self.builder) {
                 self.commit().await?;
             }
         }
@@ -228,6 +244,7 @@ impl SeriesCopy {
             Ok(points) => points,
             Err(error) => return Err(self.refused(error).await),
         };
+        points.iter().for_each(|points| self.replaced.lock().add(points));
         // Here and not in the task, which nobody could stop.
         if let Err(error) = make_buckets(&database, &target, &points).await {
             return Err(self.refused(error).await);
@@ -268,6 +285,23 @@ impl CopyOut {
     pub fn schema(&self) -> SchemaRef {
         self.rows.schema()
     }
+}
+
+/// Returns whether gathered rows of so many bytes are to be stored. `last` has the last of them.
+#[inline]
+pub(crate) fn is_due(bytes: usize, last: &mut RowsBuilder) -> bool {
+    bytes >= COMMIT_BYTES && (bytes >= REPEATED_HOUR_BYTES || !last.cells().ends_in_repeated_hour())
+}
+
+/// Returns the zone of a target's local times, unless it is UTC.
+pub(crate) fn local_clock(target: &Target) -> Option<LocalClock> {
+    let zone = Some(target.intake.zone.clone()).filter(|zone| !zone.is_utc())?;
+    let elsewhere = Zone::named("+13:37")?.with_date_order(Some(zone.date_order()));
+    Some(LocalClock {
+        offset_at: Arc::new(move |ns| zone.offset_at(ns)),
+        parse_elsewhere: elsewhere.calendar(target.intake.now_ns, 1).parse,
+        has_key: !target.table.keyless,
+    })
 }
 
 /// Reads the next row, if there is one. An error says where it is.

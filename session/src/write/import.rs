@@ -13,6 +13,7 @@ use futures::StreamExt;
 use intake::batches::TextKind;
 use intake::decoder::Decoder;
 use intake::names::Destination;
+use intake::replaced::ReplacedRows;
 use intake::report::Report;
 use model::{Column, Points};
 use object_store::ObjectMeta;
@@ -21,8 +22,8 @@ use parking_lot::Mutex;
 use values::error::{Error, Result};
 
 use crate::state::Session;
-use crate::state::notice::Remarks;
-use crate::write::copy::{SeriesCopy, with_kept};
+use crate::state::notice::{Notice, Remarks};
+use crate::write::copy::{SeriesCopy, local_clock, with_kept};
 use crate::write::defaults::Defaults;
 use crate::write::import::preview::FirstValues;
 use crate::write::new_buckets::make_buckets;
@@ -42,6 +43,7 @@ pub struct Import {
     pub columns: Vec<String>,
     pub defaults: Defaults,
     pub progress: Arc<CopyProgress>,
+    pub replaced: Arc<Mutex<ReplacedRows>>,
     /// Takes the rows in place of the table.
     pub preview: Option<Mutex<FirstValues>>,
 }
@@ -73,10 +75,15 @@ impl Import {
             })?;
         }
         remarks.finish();
+        let replaced = self.replaced.lock().warning();
+        if let Some(message) = replaced {
+            self.session.notice(Notice::warning("01000", message));
+        }
         Ok(rows)
     }
 
     async fn file(&self, file: &ObjectMeta, to: &Destination, report: &mut Report) -> Result<u64> {
+        let to = &to.of_file(file.location.as_ref(), &report.options);
         let FileKind::Text(kind) = self.form.kind else {
             return Box::pin(self.batches(file, to, report)).await;
         };
@@ -94,6 +101,8 @@ impl Import {
             table: self.table.name.clone(),
             is_listed: !self.columns.is_empty(),
             calendar: target.calendar(),
+            clock: local_clock(&target),
+            folders: Vec::new(),
             columns: target.columns,
         })
     }
@@ -128,6 +137,7 @@ impl Import {
         }
         let mut rows = SeriesCopy::new(Arc::clone(self.session.database()), target, decoder);
         rows.count_in(Arc::clone(&self.progress));
+        rows.replaced = Arc::clone(&self.replaced);
         rows.push(&[]).await?;
         while has_more && let Some(piece) = bytes.0.next().await {
             rows.push(&piece?).await?;
@@ -147,6 +157,7 @@ impl Import {
     }
 
     async fn store_points(&self, target: &Target, points: Vec<Points>) -> Result<()> {
+        points.iter().for_each(|points| self.replaced.lock().add(points));
         if let Some(first) = &self.preview {
             return first.lock().take(target, &points);
         }

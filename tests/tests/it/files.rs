@@ -15,6 +15,14 @@ fn ordinary_files_load_or_are_refused_with_a_remedy() {
 }
 
 #[test]
+fn loads_keep_all_rows_or_say_how_many_are_lost() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    let files = folder.path().join("files/cnosdb").display().to_string();
+    assert!(python("loads.py", &[server.url(), files]).ends_with("ok\n"));
+}
+
+#[test]
 fn a_settings_file_from_windows_has_its_effect() {
     let folder = tempfile::tempdir().unwrap();
     let settings = folder.path().join("cnosdb.toml");

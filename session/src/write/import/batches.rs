@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Float64Type};
+use datafusion::arrow::datatypes::{DataType, Field, Float64Type, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::datasource::provider_as_source;
 use datafusion::execution::cache::cache_manager::CacheManagerConfig;
@@ -15,6 +15,7 @@ use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStat
 use datafusion::logical_expr::LogicalPlanBuilder;
 use datafusion::physical_plan::execute_stream;
 use futures::StreamExt;
+use intake::folders::FolderValue;
 use intake::names::Destination;
 use intake::report::Report;
 use intake::times::TimeReader;
@@ -40,12 +41,14 @@ impl Import {
     ) -> Result<u64> {
         let mut batches = scan_file(&self.session, (&self.location, &self.form), file).await?;
         let places = to.place_schema(&batches.schema(), report)?;
-        let target = self.target(places.iter().flatten().map(|place| &to.columns[*place]))?;
+        let folders: Vec<&FolderValue> = to.folder_values(&places).collect();
+        let all = places.iter().flatten().chain(folders.iter().map(|folder| &folder.place));
+        let target = self.target(all.map(|place| &to.columns[*place]))?;
         let loaded: Vec<usize> = (0..places.len()).filter(|at| places[*at].is_some()).collect();
         let mut times = TimeReader::of_file(to.calendar.clone(), &report.options);
         let mut rows = 0;
         while let Some(batch) = batches.next().await {
-            let batch = batch?.project(&loaded)?;
+            let batch = with_folders(&batch?.project(&loaded)?, &folders, to)?;
             let points = converted(&target, &batch, &mut times)
                 .map_err(|error| with_row(error, &target, &batch, &mut times, rows))
                 .and_then(|arrays| target.new_points(&arrays, self.session.now_ns()))
@@ -61,6 +64,24 @@ impl Import {
         self.progress.add_bytes(file.size);
         Ok(rows)
     }
+}
+
+/// Adds a column of texts for each value in the names of the file's folders.
+pub(crate) fn with_folders(
+    batch: &RecordBatch,
+    folders: &[&FolderValue],
+    to: &Destination,
+) -> Result<RecordBatch> {
+    if folders.is_empty() {
+        return Ok(batch.clone());
+    }
+    let (mut fields, mut arrays) = (batch.schema().fields().to_vec(), batch.columns().to_vec());
+    for folder in folders {
+        let values = std::iter::repeat_n(folder.value.as_deref(), batch.num_rows());
+        arrays.push(Arc::new(values.collect::<StringArray>()));
+        fields.push(Arc::new(Field::new(&to.columns[folder.place].name, DataType::Utf8, true)));
+    }
+    Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), arrays)?)
 }
 
 /// Reads one file of columns.

@@ -10,7 +10,7 @@ use intake::objects::Objects;
 use intake::report::Report;
 use values::error::Result;
 
-use crate::write::copy::COMMIT_BYTES;
+use crate::write::copy::is_due;
 use crate::write::import::Import;
 use crate::write::points::RowsBuilder;
 use instance::files::text::FileBytes;
@@ -28,6 +28,7 @@ struct Gathered {
     bytes: usize,
     rows: u64,
     stored_rows: u64,
+    clock_notice: Option<String>,
 }
 
 impl Import {
@@ -51,6 +52,7 @@ impl Import {
         };
         let read = read.await;
         *report = objects.report();
+        report.notices.extend(gathered.clock_notice.take());
         let kept = |rows| format!("its first {rows} rows are kept");
         read.map_err(|error| self.with_kept(error, gathered.stored_rows, kept))?;
         Ok(gathered.rows)
@@ -92,7 +94,7 @@ impl Gathered {
             self.places.insert(row, at);
             import.progress.add_rows(1);
         }
-        if self.bytes >= COMMIT_BYTES {
+        if is_due(self.bytes, builder) {
             self.store(import).await?;
         }
         Ok(())
@@ -103,6 +105,7 @@ impl Gathered {
         self.bytes = 0;
         for (_, mut builder) in std::mem::take(&mut self.builders) {
             Box::pin(import.store(&mut builder)).await?;
+            self.clock_notice = self.clock_notice.take().or(builder.cells().clock_notice());
         }
         self.stored_rows = self.rows;
         Ok(())

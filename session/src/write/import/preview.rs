@@ -16,7 +16,7 @@ use values::quoting;
 use values::text::typed_column;
 use values::types::pg_name;
 
-use crate::write::copy::{COMMIT_BYTES, next_row};
+use crate::write::copy::{is_due, next_row};
 use crate::write::import::Import;
 use crate::write::points::{RowsBuilder, Target};
 use crate::write::returned::rows_of;
@@ -86,6 +86,8 @@ impl Import {
             }
             rows.push(remark(file, &outcome));
         }
+        let replaced = self.replaced.lock().warning();
+        rows.extend(replaced.map(|text| [None, None, None, None, None, Some(text)]));
         let column = |at: usize| {
             Arc::new(rows.iter().map(|row| row[at].as_deref()).collect::<StringArray>()) as ArrayRef
         };
@@ -133,13 +135,14 @@ impl Import {
                 Ok(false) if bytes.feed(decoder.input()).await? => {}
                 end => break end,
             }
-            if builder.bytes() >= COMMIT_BYTES {
+            if is_due(builder.bytes(), &mut builder) {
                 self.store(&mut builder).await?;
             }
         };
         *report = decoder.report();
         // The rows before an error are shown too.
         self.store(&mut builder).await?;
+        report.notices.extend(builder.cells().clock_notice());
         read.map(|_| rows)
     }
 }

@@ -18,7 +18,7 @@ use values::error::Result;
 
 use crate::state::Session;
 use crate::state::notice::Remarks;
-use crate::write::import::batches::scan_file;
+use crate::write::import::batches::{scan_file, with_folders};
 use crate::write::ordinary::{Writing, atomically};
 use instance::access::{Need, Object};
 use instance::database::running::{CopyProgress, Running};
@@ -81,17 +81,23 @@ pub async fn import(
         columns: CopiedRows::columns(&table, columns)?,
         is_listed: !columns.is_empty(),
         calendar: session.zone().calendar(session.now_ns(), 1),
+        clock: None,
+        folders: Vec::new(),
     };
     let (mut load, remarks) = (session.load(table)?, Remarks::new(session));
     let progress =
         session.begin_copy(("COPY FROM", "FILE"), files.iter().map(|file| file.size).sum());
     for file in files {
         let before = load.count();
+        let to = to.of_file(file.location.as_ref(), &form.reading);
         let read = async {
             let FileKind::Text(kind) = form.kind else {
                 let mut batches = scan_file(session, (location, form), file).await?;
+                let schema = batches.schema();
+                let lacks = |place: usize| schema.index_of(&to.columns[place].name).is_err();
+                let folders: Vec<_> = to.folders.iter().filter(|one| lacks(one.place)).collect();
                 while let Some(batch) = batches.try_next().await? {
-                    load.add_by_name(&batch, columns)?;
+                    load.add_by_name(&with_folders(&batch, &folders, &to)?, columns)?;
                 }
                 return Ok(load);
             };

@@ -1,0 +1,233 @@
+//! Turns a sheet of an Excel workbook (.xlsx) into CSV, which is then read as any other.
+//!
+//! Cells have their stored values, not their formats. Each row of the sheet gives one record.
+
+use std::io::{Cursor, Read};
+
+use calamine::{DataRef, ExcelDateTime, Reader, SheetType, SheetVisible, Xlsx, XlsxError};
+use flate2::bufread::DeflateDecoder;
+use memchr::memmem;
+
+use crate::encoding::Encoding;
+use crate::error::{Error, Result};
+use crate::names::listed;
+use crate::numbers::NumberStyle;
+use crate::options::Options;
+use crate::records::FIELDS_MAX;
+
+/// The largest workbook: it is held in memory.
+pub const WORKBOOK_BYTES_MAX: usize = 64 << 20;
+/// The most that its parts may unpack to, and the longest CSV of a sheet.
+const UNPACKED_BYTES_MAX: usize = 256 << 20;
+const PARTS_MAX: usize = 10_000;
+/// The rows of a sheet of Excel.
+const ROWS_MAX: usize = 1 << 20;
+const SAVE_AS_CSV: &str = "save the sheet as \"CSV UTF-8\"";
+
+type Workbook<'a> = Xlsx<Cursor<&'a [u8]>>;
+
+/// Sets the options by which the CSV of a sheet is read.
+pub fn complete_options(options: &mut Options) {
+    options.is_workbook = true;
+    (options.delimiter, options.quote, options.escape) = (Some(b','), None, None);
+    options.encoding = Encoding::Utf8;
+}
+
+/// Returns the error of a workbook that is beyond a limit.
+pub fn too_large(what: &str) -> Error {
+    Error::new("54000", format!("the workbook {what}")).hint(SAVE_AS_CSV)
+}
+
+/// Returns the named sheet as CSV, or else the only visible one that has a table.
+///
+/// # Errors
+/// 22P04 for a damaged file, 54000 beyond a limit, 22023 if it is not known which sheet is meant.
+pub fn to_csv(bytes: &[u8], sheet: Option<&str>, options: &Options) -> Result<Vec<u8>> {
+    if bytes.starts_with(b"\xd0\xcf\x11\xe0") {
+        let error = Error::format("the workbook has a password, or the old format of .xls");
+        return Err(error.hint("save it as .xlsx without a password"));
+    }
+    check_unpacked_size(bytes)?;
+    let mut workbook = Xlsx::new(Cursor::new(bytes)).map_err(damaged)?;
+    let name = choose(&mut workbook, sheet)?;
+    let mut cells = workbook.worksheet_cells_reader(&name).map_err(damaged)?;
+    let mut records = Records { decimal: NumberStyle::of(options).decimal, ..Records::default() };
+    while let Some(cell) = cells.next_cell().map_err(damaged)? {
+        if !matches!(cell.get_value(), DataRef::Empty) {
+            let (row, column) = cell.get_position();
+            records.push(row as usize, column as usize, cell.get_value())?;
+        }
+    }
+    records.padded()
+}
+
+fn damaged(error: XlsxError) -> Error {
+    Error::format(format!("it cannot be read as an Excel workbook: {error}")).hint(SAVE_AS_CSV)
+}
+
+/// Unpacks all that could be a part of the archive, because the sizes that it states may be wrong.
+fn check_unpacked_size(bytes: &[u8]) -> Result<()> {
+    const HEADER_BYTES: usize = 30;
+    let mut total = 0;
+    for (number, at) in memmem::find_iter(bytes, b"PK\x03\x04").enumerate() {
+        let Some(header) = bytes.get(at..at + HEADER_BYTES) else { break };
+        let length = |at: usize| usize::from(u16::from_le_bytes([header[at], header[at + 1]]));
+        let packed = bytes.get(at + HEADER_BYTES + length(26) + length(28)..).unwrap_or_default();
+        let mut part = DeflateDecoder::new(packed);
+        let room = (UNPACKED_BYTES_MAX + 1 - total) as u64;
+        // A part that is not deflated fails here, and is no larger than the file.
+        drop(std::io::copy(&mut part.by_ref().take(room), &mut std::io::sink()));
+        total += part.total_out().max(part.total_in()) as usize;
+        if total > UNPACKED_BYTES_MAX {
+            return Err(too_large("unpacks to more than 256 MiB"));
+        }
+        if number == PARTS_MAX {
+            return Err(too_large(&format!("has more than {PARTS_MAX} parts")));
+        }
+    }
+    Ok(())
+}
+
+fn choose(workbook: &mut Workbook<'_>, wanted: Option<&str>) -> Result<String> {
+    /// So many sheets are looked into, and named in an error.
+    const SHEETS_MAX: usize = 32;
+    let mut sheets = workbook.sheets_metadata().to_vec();
+    sheets.retain(|sheet| sheet.typ == SheetType::WorkSheet);
+    if wanted.is_none() && sheets.len() <= SHEETS_MAX {
+        let mut found = Vec::new();
+        for sheet in sheets.into_iter().filter(|sheet| sheet.visible == SheetVisible::Visible) {
+            found.push((content(workbook, &sheet.name)?, sheet));
+        }
+        let best = found.iter().map(|(content, _)| *content).fold(Content::Notes, Ord::max);
+        sheets = found.into_iter().filter(|one| one.0 == best).map(|(_, sheet)| sheet).collect();
+    }
+    let names = || sheets.iter().map(|sheet| sheet.name.as_str());
+    let message = match (wanted, &sheets[..]) {
+        (None, []) => return Err(Error::format("the workbook has no visible sheet with values")),
+        (None, [only]) => return Ok(only.name.clone()),
+        (None, _) => "the workbook has several sheets".to_owned(),
+        (Some(wanted), _) => {
+            match names().find(|name| name.to_lowercase() == wanted.to_lowercase()) {
+                Some(name) => return Ok(name.to_owned()),
+                None => format!("the workbook has no sheet \"{wanted}\""),
+            }
+        }
+    };
+    Err(Error::new("22023", message)
+        .hint(format!("the option sheet names one of {}", listed(names()))))
+}
+
+/// What a sheet holds.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Content {
+    Nothing,
+    /// No row has more than one value.
+    Notes,
+    Table,
+}
+
+fn content(workbook: &mut Workbook<'_>, sheet: &str) -> Result<Content> {
+    let (mut cells, mut last_row) =
+        (workbook.worksheet_cells_reader(sheet).map_err(damaged)?, None);
+    while let Some(cell) = cells.next_cell().map_err(damaged)? {
+        let (row, _) = cell.get_position();
+        if !matches!(cell.get_value(), DataRef::Empty) && last_row.replace(row) == Some(row) {
+            return Ok(Content::Table);
+        }
+    }
+    Ok(last_row.map_or(Content::Nothing, |_| Content::Notes))
+}
+
+/// The rows of a sheet, each up to its last value.
+#[derive(Default)]
+struct Records {
+    decimal: char,
+    text: String,
+    /// For each row, where it ends in the text, and its number of fields.
+    rows: Vec<(usize, usize)>,
+}
+
+impl Records {
+    fn push(&mut self, row: usize, column: usize, value: &DataRef<'_>) -> Result<()> {
+        if row >= ROWS_MAX || column >= FIELDS_MAX {
+            return Err(too_large(&format!(
+                "has more than {ROWS_MAX} rows or {FIELDS_MAX} columns"
+            )));
+        }
+        if row >= self.rows.len() {
+            self.rows.resize(row + 1, (self.text.len(), 0));
+        }
+        let fields = self.rows[row].1;
+        if row + 1 != self.rows.len() || column < fields {
+            return Err(Error::format(format!("the cells of row {} are out of order", row + 1)));
+        }
+        self.text.extend(std::iter::repeat_n(',', column + 1 - fields.max(1)));
+        let text = self.text_of(value);
+        if text.contains([',', '"', '\n', '\r']) {
+            self.text.extend(["\"", &text.replace('"', "\"\""), "\""]);
+        } else {
+            self.text.push_str(&text);
+        }
+        self.rows[row] = (self.text.len(), column + 1);
+        check_length(self.text.len())
+    }
+
+    fn text_of(&self, value: &DataRef<'_>) -> String {
+        match value {
+            DataRef::Empty => String::new(),
+            DataRef::Int(number) => number.to_string(),
+            DataRef::Float(number) if self.decimal == ',' => number.to_string().replace('.', ","),
+            DataRef::Float(number) => number.to_string(),
+            DataRef::Bool(truth) => truth.to_string(),
+            DataRef::DateTime(time) => time_text(time),
+            DataRef::Error(error) => error.to_string(),
+            DataRef::SharedString(text) => (*text).to_owned(),
+            DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => {
+                text.clone()
+            }
+        }
+    }
+
+    /// Returns the CSV, in which all rows that have a value have the same number of fields.
+    fn padded(self) -> Result<Vec<u8>> {
+        let width = self.rows.iter().map(|(_, fields)| *fields).max().unwrap_or(0);
+        let (mut csv, mut start) = (Vec::new(), 0);
+        for (end, fields) in self.rows {
+            csv.extend_from_slice(&self.text.as_bytes()[start..end]);
+            csv.extend(std::iter::repeat_n(b',', if fields == 0 { 0 } else { width - fields }));
+            csv.push(b'\n');
+            check_length(csv.len())?;
+            start = end;
+        }
+        Ok(csv)
+    }
+}
+
+fn check_length(bytes: usize) -> Result<()> {
+    if bytes > UNPACKED_BYTES_MAX {
+        return Err(too_large("has a sheet of more than 256 MiB as text"));
+    }
+    Ok(())
+}
+
+/// Writes a date, a time of day, a duration, or a date with a time.
+fn time_text(time: &ExcelDateTime) -> String {
+    let days = time.as_f64();
+    if time.is_duration() || days < 1.0 {
+        let (sign, ms) =
+            (if days < 0.0 { "-" } else { "" }, (days.abs() * 86_400_000.0).round() as u64);
+        let (hours, minutes, seconds) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
+        return format!("{sign}{hours:02}:{minutes:02}:{seconds:02}{}", fraction(ms % 1_000));
+    }
+    match time.to_ymd_hms_milli() {
+        (year, month, day, 0, 0, 0, 0) => format!("{year:04}-{month:02}-{day:02}"),
+        (year, month, day, hour, minute, second, ms) => format!(
+            "{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}{}",
+            fraction(ms.into())
+        ),
+    }
+}
+
+fn fraction(ms: u64) -> String {
+    if ms == 0 { String::new() } else { format!(".{ms:03}") }
+}

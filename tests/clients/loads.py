@@ -1,0 +1,313 @@
+"""Loads that could lose rows, and files with more in them than a table: loggers, reports, workbooks, nested JSON.
+
+Usage: loads.py URL FOLDER, where FOLDER holds the files of the tenant.
+"""
+
+import datetime
+import io
+import itertools
+import json
+import pathlib
+import sys
+import unittest
+import zipfile
+import zoneinfo
+from xml.sax.saxutils import escape
+
+import psycopg
+import pyarrow
+import pyarrow.parquet
+
+db = psycopg.connect(sys.argv[1], autocommit=True, prepare_threshold=None)
+folder = pathlib.Path(sys.argv[2])
+numbers = itertools.count()
+notices = []
+db.add_notice_handler(lambda notice: notices.append(f"{notice.severity}: {notice.message_primary}"))
+
+HEADER = "time,meter,kwh\n"
+BODY = "2024-01-31 06:00:00,a,1.5\n2024-01-31 07:00:00,a,2.5\n"
+ROWS = [("01-31 06:00", "a", 1.5), ("01-31 07:00", "a", 2.5)]
+BERLIN = zoneinfo.ZoneInfo("Europe/Berlin")
+
+
+def save(content, ending="csv"):
+    """Saves a file, or a dictionary of them as a folder. Returns its location."""
+    name = f"{next(numbers)}.{ending}"
+    files = {f"{name}/{path}": one for path, one in content.items()} if isinstance(content, dict) else {name: content}
+    for path, one in files.items():
+        (folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (folder / path).write_bytes(one.encode() if isinstance(one, str) else one)
+    return name
+
+
+def rows(table="t"):
+    time = "to_char(time AT TIME ZONE 'UTC', 'MM-DD HH24:MI')"
+    return db.execute(f"SELECT {time} AS at, meter, kwh FROM {table} ORDER BY 1, 2, 3").fetchall()
+
+
+def reset(table):
+    db.execute(f"TRUNCATE {table}")
+    notices.clear()
+
+
+def load(content, ending="csv", options="", columns="", table="t"):
+    reset(table)
+    db.execute(f"COPY INTO {table} {columns} FROM '{save(content, ending)}' WITH ({options})")
+    return rows(table)
+
+
+def copy(content, table="t"):
+    reset(table)
+    with db.cursor().copy(f"COPY {table} (time, meter, kwh) FROM STDIN (FORMAT csv, HEADER)") as sink:
+        sink.write(content)
+    return rows(table)
+
+
+def external(content):
+    name = f"e{next(numbers)}"
+    columns = "(time TIMESTAMPTZ, meter TEXT, kwh DOUBLE)"
+    db.execute(f"CREATE EXTERNAL TABLE {name} {columns} STORED AS CSV WITH HEADER ROW LOCATION '{save(content)}'")
+    return name
+
+
+def parquet(**columns):
+    sink = io.BytesIO()
+    pyarrow.parquet.write_table(pyarrow.table(columns), sink)
+    return sink.getvalue()
+
+
+def lines(*objects):
+    return "".join(json.dumps(one) + "\n" for one in objects)
+
+
+def workbook(padding=0, **sheets):
+    """Returns a workbook. A tuple is a number with a style: 1 for a date, 2 for a time of day."""
+
+    def cell(place, value):
+        if isinstance(value, str):
+            return f'<c r="{place}" t="inlineStr"><is><t>{escape(value)}</t></is></c>'
+        number, style = value if isinstance(value, tuple) else (value, 0)
+        return f'<c r="{place}" s="{style}"><v>{number}</v></c>'
+
+    def row(number, values):
+        cells = (cell(f"{letter}{number}", value) for letter, value in zip("ABCDEF", values) if value is not None)
+        return f'<row r="{number}">{"".join(cells)}</row>'
+
+    def relations(kind, targets):
+        kind = f"http://schemas.openxmlformats.org/officeDocument/2006/relationships/{kind}"
+        each = (f'<Relationship Id="{name}" Type="{kind}" Target="{path}"/>' for name, path in targets.items())
+        return f"<Relationships>{''.join(each)}</Relationships>"
+
+    listed = "".join(f'<sheet name="{name}" r:id="{name}"/>' for name in sheets)
+    parts = {
+        "_rels/.rels": relations("officeDocument", {"book": "xl/workbook.xml"}),
+        "xl/workbook.xml": f'<workbook xmlns:r="r"><sheets>{listed}</sheets></workbook>',
+        "xl/_rels/workbook.xml.rels": relations("worksheet", {name: f"worksheets/{name}.xml" for name in sheets}),
+        "xl/styles.xml": '<styleSheet><cellXfs><xf numFmtId="0"/><xf numFmtId="22"/><xf numFmtId="20"/></cellXfs></styleSheet>',
+    }
+    for name, table in sheets.items():
+        data = "".join(row(number, values) for number, values in enumerate(table, 1))
+        parts[f"xl/worksheets/{name}.xml"] = f"<worksheet><sheetData>{data}</sheetData></worksheet>"
+    sink = io.BytesIO()
+    with zipfile.ZipFile(sink, "w", zipfile.ZIP_DEFLATED) as archive:
+        for path, text in parts.items():
+            archive.writestr(path, text)
+        with archive.open("xl/sharedStrings.xml", "w") as strings:
+            strings.writelines([b"<sst>", *[b" " * 2**20] * padding, b"</sst>"])
+    return sink.getvalue()
+
+
+def night(minutes, meters="a"):
+    """Returns the readings of the night in which Berlin's clocks go back, each with its number as the value."""
+    start = datetime.datetime(2024, 10, 26, 23, tzinfo=datetime.UTC)
+    instants = [start + datetime.timedelta(minutes=at) for at in range(0, 240, minutes)]
+    return [(instant, meter, number) for number, instant in enumerate(instants) for meter in meters]
+
+
+def local_csv(readings, form="%Y-%m-%d %H:%M"):
+    return HEADER + "".join(f"{at.astimezone(BERLIN):{form}},{meter},{kwh}\n" for at, meter, kwh in readings)
+
+
+def shown(readings):
+    return sorted((f"{at:%m-%d %H:%M}", meter, kwh) for at, meter, kwh in readings)
+
+
+class Case(unittest.TestCase):
+    def told(self, pattern):
+        self.assertRegex("\n".join(notices), pattern)
+
+    def not_warned(self):
+        self.assertNotIn("WARNING", str(notices))
+
+    def refused(self, pattern, *arguments, **named):
+        with self.assertRaisesRegex(psycopg.Error, "(?s)" + pattern):
+            load(*arguments, **named)
+
+
+class Replaced(Case):
+    def test_rows_that_replace_each_other_are_counted_by_every_way_in(self):
+        twice = HEADER + BODY + BODY.replace(",a,", ",b,") + BODY
+        one = {"time": 1706680800, "kwh": 1}
+        for run in (
+            lambda: copy(twice),
+            lambda: load(twice),
+            lambda: load({"1": HEADER + BODY, "2": HEADER + BODY}),
+            lambda: load(lines(one, one, {**one, "note": "x"}), "json"),
+            lambda: load(parquet(time=[1706680800] * 3, kwh=[1.0] * 3), "parquet"),
+        ):
+            run()
+            self.told("WARNING: 2 rows of this load replaced .* first at 2024-01-31 06:00:00 UTC.* without a key")
+        preview = db.execute(f"COPY INTO t FROM '{save(twice)}' WITH (preview)").fetchall()
+        self.assertRegex(preview[-1][5], "^2 rows of this load replaced")
+
+    def test_rows_that_lose_nothing_get_no_warning(self):
+        load(HEADER + BODY * 2, table="keyless")
+        self.not_warned()
+        load({"1": "time,kwh\n2024-01-31,1", "2": "time,note\n2024-01-31,x"})
+        db.execute(f"COPY INTO t FROM '{save(HEADER + '2024-01-31,,2')}'")
+        self.not_warned()
+
+
+class Clocks(Case):
+    def setUp(self):
+        db.execute("SET TIME ZONE 'Europe/Berlin'")
+        self.addCleanup(db.execute, "RESET timezone")
+
+    def test_the_order_of_rows_tells_the_two_hours_apart(self):
+        for minutes in 15, 60:
+            readings = night(minutes, "ab")
+            for ordered in readings, readings[::-1], sorted(readings, key=lambda reading: reading[1]):
+                for way in load, copy:
+                    self.assertEqual(way(local_csv(ordered)), shown(readings))
+                    self.told("clocks go back")
+                    self.not_warned()
+        readings = night(30)
+        self.assertEqual(load(local_csv(readings, "%d.%m.%Y %H:%M"), table="keyless"), shown(readings))
+        objects = ({"time": f"{at.astimezone(BERLIN):%F %R}", "meter": meter, "kwh": kwh} for at, meter, kwh in readings)
+        self.assertEqual(load(lines(*objects), "json"), shown(readings))
+
+    def test_the_hours_are_told_apart_where_a_batch_would_end(self):
+        readings = night(15)
+        header, *body = local_csv(readings).splitlines()
+        content = f"{header},note\n" + "".join(f"{line},{'x' * 600_000}\n" for line in body)
+        self.assertEqual(load(content), shown(readings))
+
+    def test_times_that_show_no_repeat_keep_the_reading_of_postgresql(self):
+        readings = night(30)
+        once, late = readings[:2] + readings[4:], [readings[4], readings[5], readings[4]]
+        self.assertEqual(load(local_csv(once)), shown(once))
+        self.assertEqual(load(local_csv(late, "%Y-%m-%d %H:%M%z")), shown(late[:2]))
+        self.told("1 row of this load replaced")
+        self.assertEqual(len({row[0] for row in copy(local_csv(readings), "keyless")}), 6)
+
+
+class Columns(Case):
+    def test_a_date_is_joined_with_the_start_of_a_period(self):
+        content = "Date;To;From;meter;kWh\n31.01.2024;07:00;06:00;a;1,5\n31.01.2024;08:00;07:00;a;2,5\n"
+        for columns in "", "(time, meter, kwh)":
+            self.assertEqual(load(content, columns=columns), ROWS)
+        self.assertEqual(load(content, options="names = 'Date=time, To=time, From='")[0][0], "01-31 07:00")
+        load(content.replace("To;From", "A;B"), columns="(time, meter, kwh)")
+        self.told("names = 'Date=time, A=time'(?s:.*)1 row of this load replaced")
+
+    def test_the_date_of_daily_rows_stays_their_time(self):
+        content = "Date,Start,End,kwh\n2024-01-30,06:00,07:00,1\n2024-01-31,06:00,07:00,2\n"
+        self.assertEqual([row[0] for row in load(content, columns="(time, kwh)")], ["01-30 00:00", "01-31 00:00"])
+
+    def test_folders_give_the_columns_that_files_lack(self):
+        expected = [("01-31 06:00", meter, 1.5) for meter in ("a", "b/c", None)]
+        time = datetime.datetime(2024, 1, 31, 6, tzinfo=datetime.UTC)
+        for ending, content in [
+            ("parquet", parquet(time=[time], kwh=[1.5])),
+            ("csv", "time,kwh\n2024-01-31 06:00,1.5"),
+            ("json", lines({"time": "2024-01-31 06:00", "kwh": 1.5})),
+        ]:
+            files = {f"year=2024/meter={name}/0": content for name in ("a", "b%2Fc", "__HIVE_DEFAULT_PARTITION__")}
+            for table, columns in ("t", ""), ("t", "(time, meter, kwh)"), ("ordinary", ""):
+                with self.subTest(ending, table=table, columns=columns):
+                    self.assertEqual(load(files, ending, columns=columns, table=table), expected)
+        self.assertEqual(load({"meter=other/0": HEADER + BODY}), ROWS)
+        self.assertEqual(load({"Meter=a/0": BODY.replace(",a", "")}, options="header false", columns="(time, meter, kwh)"), ROWS)
+
+    def test_objects_within_json_give_their_members(self):
+        nested = lines(*({"timestamp": 1706680800 + 3600 * at, "tags": {"meter": "a"}, "m": {"f": {"kwh": 1.5 + at}}} for at in (0, 1)))
+        self.assertEqual(load(nested, "json"), ROWS)
+        renamed = nested.replace('"meter"', '"id"').replace('"f": {', '"other": [1], "f": {')
+        self.assertEqual(load(renamed, "json", "names = 'tags.id=meter'", "(time, meter, kwh)"), ROWS)
+        self.refused("names = 'tags.id=meter'", renamed, "json")
+        self.refused('"m.g.kwh"', nested.replace('"f": {', '"g": {"kwh": 0}, "f": {'), "json", "names = 'm.f.kwh=kwh'")
+        self.assertEqual(load(lines({"time": 1706680800, "kwh": 1, "old": {"kwh": 2}}), "json", columns="(time, kwh)")[0][2], 1)
+
+
+class Margins(Case):
+    def test_lines_of_units_are_skipped(self):
+        for content in HEADER + ",,kWh\n" + BODY, "When,meter,kwh\nUTC,,kWh\n,,Sum\n" + BODY:
+            self.assertEqual(load(content), ROWS)
+            self.told("skipped up to line")
+        self.assertEqual(rows(external(HEADER + "UTC,,kWh\n" + BODY)), ROWS)
+        self.refused('"n/a".*line 2', HEADER + "n/a,a,0.5\n" + BODY)
+
+    def test_a_file_of_a_campbell_logger_loads_without_options(self):
+        content = (
+            '"TOA5","Mast","CR300","7"\r\n"TIMESTAMP","RECORD","meter","kWh"\r\n"TS","RN","","1"\r\n"","","Smp","Tot"\r\n'
+            '"2024-01-31 06:00:00",0,"a",1.5\r\n"2024-01-31 07:00:00",1,"a","NAN"\r\n'
+        )
+        for saved in content, "Mast\r\n" + content.replace('"', "").replace(",", ";"):
+            self.assertEqual(load(saved, "dat", "type = 'CSV'"), [ROWS[0], ("01-31 07:00", "a", None)])
+        db.execute(f"CREATE EXTERNAL TABLE logger STORED AS CSV WITH HEADER ROW LOCATION '{save(content)}'")
+        self.assertEqual(db.execute('SELECT count(*), sum("kWh") FROM logger').fetchall(), [(2, 1.5)])
+
+    def test_totals_and_notes_at_the_end_are_skipped(self):
+        for footer in "Total,,4\n", ",Grand total,4\nAverage,,2", "\nExported 2024-02-01 by portal\n", "(2 rows)\n", "End,,\n":
+            with self.subTest(footer):
+                self.assertEqual(load(HEADER.replace("time", "When") + BODY + footer), ROWS)
+                self.told("the footer from line [45] on is skipped")
+        self.assertEqual(len(load("kwh,time\n1,2024-01-31\n1,Total")), 1)
+        self.assertEqual(db.execute(f"SELECT sum(kwh) FROM {external(HEADER + BODY + 'Total,,4')}").fetchall(), [(4,)])
+
+    def test_a_last_row_without_a_time_stays_where_the_time_may_be_null(self):
+        self.assertEqual(len(rows(external(HEADER + BODY + ",Max,4"))), 3)
+
+    def test_a_footer_is_found_beyond_the_sample(self):
+        body = "".join(f"{1706680800 + at},a,1,{'x' * 1_000}\n" for at in range(1_500))
+        self.assertEqual(len(load(f"time,meter,kwh,note\n{body}Total,,1500,\n")), 1_500)
+
+    def test_a_damaged_row_is_not_taken_for_a_footer(self):
+        for end in "2024-01-31 08:00:00,a", "2024-01-3", "n/a,a,3\n", ",a,3\n", "Total,,4\n" + BODY:
+            with self.subTest(end):
+                self.refused("line 4", HEADER + BODY + end)
+
+
+class Workbooks(Case):
+    TABLE = (["time", "meter", "kwh"], [(45322.25, 1), "a", 1.5], [(45322.29166666666, 1), "a", 2.5])
+
+    def test_a_sheet_is_read_as_csv_is(self):
+        self.assertEqual(load(workbook(Notes=[["hello"]], Data=self.TABLE, Empty=[]), "xlsx"), ROWS)
+        self.assertEqual(load(workbook(Data=self.TABLE), "xlsx", table="ordinary"), ROWS)
+        report = [
+            [None, "Readings, January"],
+            [],
+            [None, "Date", "Time", "Meter", "kWh", "note"],
+            [None, (45322, 1), (0.25, 2), "a", 1.5, 'a "b",\nc'],
+            [None, (45322, 1), (7 / 24, 2), "a", 2.5],
+            [None, "Total", None, None, 4],
+        ]
+        self.assertEqual(load(workbook(Data=report), "xlsx"), ROWS)
+        self.assertEqual(db.execute("SELECT max(note) FROM t").fetchall(), [('a "b",\nc',)])
+
+    def test_one_of_several_sheets_must_be_named(self):
+        content = workbook(Notes=[["made by", "me"]], Data=self.TABLE)
+        self.refused('several sheets.*"Notes", "Data"', content, "xlsx")
+        self.assertEqual(load(content, "xlsx", "sheet = 'data'"), ROWS)
+
+    def test_a_damaged_or_inflated_workbook_is_refused(self):
+        self.refused("cannot be read as an Excel workbook", workbook(Data=self.TABLE)[:-30], "xlsx")
+        self.refused("unpacks to more than 256 MiB", workbook(257, Data=self.TABLE), "xlsx")
+
+
+db.execute("CREATE TABLE t (kwh DOUBLE, note STRING, TAGS(meter))")
+db.execute("CREATE TABLE keyless (time TIMESTAMPTZ, meter TEXT, kwh DOUBLE)")
+db.execute("CREATE TABLE ordinary (id SERIAL PRIMARY KEY, time TIMESTAMPTZ, meter TEXT, kwh DOUBLE PRECISION)")
+if not unittest.main(argv=sys.argv[:1] + sys.argv[3:], exit=False).result.wasSuccessful():
+    sys.exit(1)
+print("ok")
