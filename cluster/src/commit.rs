@@ -89,7 +89,13 @@ impl Cluster {
     /// # Errors
     /// `LockLost`, `ConditionFailed`: read and commit again. `CommitUnknown`: it may have committed.
     pub fn commit(self: &Arc<Self>, transaction: Transaction) -> BoxFuture<'static, Result<()>> {
-        let task = tokio::spawn(Arc::clone(self).run_commit(transaction));
+        let cluster = Arc::clone(self);
+        let task = tokio::spawn(async move {
+            Arc::clone(&cluster).run_commit(transaction).await?;
+            // Other nodes must know the buckets and columns of rows that are acknowledged.
+            cluster.meta.publish().await;
+            Ok(())
+        });
         Box::pin(
             async move { task.await.map_err(|error| Error::CommitUnknown(error.to_string()))? },
         )

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::lines::Backslashes;
 use crate::metrics::Metrics;
 use crate::prometheus::metadata::Described;
-use crate::route::Route;
+use crate::route::{Purpose, Route};
 
 /// What all requests share.
 pub(crate) struct Shared {
@@ -79,7 +79,14 @@ async fn enter(
         .map_err(|error| Failure::bad_request(error.body_text()))?;
     // Chronograf sends `db=` with statements that need no database.
     parameters.db.take_if(|db| db.is_empty() && head.uri.path() == crate::influxql::PATH);
+    // Probes and scrapes are answered at once, also by a node that is cut off.
+    let is_watch =
+        head.extensions.get::<Route>().is_none_or(|route| route.purpose == Purpose::Watch);
+    let is_confirmed = is_watch || shared.database.meta().confirm().await;
     let session = shared.doorkeeper.enter(&head.headers, &parameters, peer.0).await?;
+    if !is_confirmed {
+        session.confirm_catalog().await?;
+    }
     Ok((peer, parameters, session))
 }
 

@@ -184,7 +184,11 @@ async fn take(session: &Session, lines: &[u8]) -> Answer {
             break;
         }
     }
-    let failed = match samples.store(session).await {
+    let stored = async {
+        session.confirm_catalog().await?;
+        samples.store(session).await
+    };
+    let failed = match stored.await {
         Ok(stored) => stored.written.refused.into_iter().next().map(|(_, error)| error),
         Err(error) => Some(error),
     };

@@ -37,6 +37,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long statements wait for a renewal. It outlasts an election.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(4);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// The pause between renewals that no statement waits for.
+const FAILING_PAUSE: Duration = Duration::from_millis(250);
 
 /// What a node knows about how current its own cache is, and those of the other nodes.
 #[derive(Debug, Default)]
@@ -140,7 +142,7 @@ impl MetaClient {
                 return;
             }
             self.ask_another_member_first();
-            sleep(RETRY_PAUSE).await;
+            sleep(if waited < RENEWAL_TIMEOUT { RETRY_PAUSE } else { FAILING_PAUSE }).await;
             // Time in which the process stood still says nothing about the leader.
             waited += sent.elapsed().min(REQUEST_TIMEOUT);
             if waited >= RENEWAL_TIMEOUT && self.lease.fail() {

@@ -213,6 +213,8 @@ impl Connection {
             (Login::Start, PgWireFrontendMessage::Startup(startup)) => {
                 let params = startup_params(client, &startup).await?;
                 let user = params.get("user").cloned().unwrap_or_default();
+                // If it cannot be confirmed, each statement says so.
+                self.shared.database.meta().confirm().await;
                 if self.is_trusted(&user) {
                     self.shared.database.note_login(&user, self.peer.ip(), true);
                     return self.enter(client, &params).await;

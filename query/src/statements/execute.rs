@@ -87,7 +87,12 @@ async fn execute_supervised(
         if needs_catalog(statement) {
             session.confirm_catalog().await?;
         }
-        run_refreshed(session, statement, params).await
+        let output = run_refreshed(session, statement, params).await?;
+        if matches!(statement, Statement::Definition(_)) {
+            // With IF EXISTS it may have relied on a change that is not acknowledged yet.
+            session.database.meta().publish().await;
+        }
+        Ok(output)
     };
     let work = work.boxed();
     let output = supervision.run(counted(statement), work).await;
