@@ -78,6 +78,10 @@ fn constant(name: &'static str, value: ScalarValue) -> ScalarUDF {
 
 /// Registers PostgreSQL's information functions for a session.
 pub fn register_functions(state: &mut SessionState, names: &SessionNames) -> Result<()> {
+    // For the function that casts intervals to text.
+    if let Some(style) = names.settings.lock().interval_style() {
+        state.config_mut().options_mut().extensions.insert(style);
+    }
     let version = format!("PostgreSQL {SERVER_VERSION}");
     let constants = [
         ("current_database", &names.tenant),

@@ -15,6 +15,7 @@ use intake::options::Options;
 use intake::times::DateOrder;
 use sql::statement::{Access, ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY, READ_ONLY_DEFAULT};
 use values::error::{Error, Result};
+use values::interval_style::IntervalStyle;
 use values::time_zone::Zone;
 
 use parking_lot::Mutex;
@@ -272,7 +273,13 @@ impl Settings {
     /// Returns the zone that instants are read and written in.
     pub fn zone(&self) -> Zone {
         let zone = self.changed.get(TIME_ZONE).and_then(|name| Zone::named(name));
-        zone.unwrap_or_default().with_date_order(self.date_order())
+        let zone = zone.unwrap_or_default().with_date_order(self.date_order());
+        zone.with_interval_style(self.interval_style().unwrap_or_default())
+    }
+
+    /// Returns the style of intervals, if the session has set one.
+    pub fn interval_style(&self) -> Option<IntervalStyle> {
+        IntervalStyle::named(self.changed.get("IntervalStyle")?)
     }
 
     /// Returns the order of day, month and year, if the session has set one.

@@ -177,7 +177,7 @@ fn put_binary(
         }
         TypedColumn::Date(array) => out.put_i32(array.value(row) - EPOCH_2000_DAYS),
         TypedColumn::Bytes(array) => out.put_slice(array.value(row)),
-        TypedColumn::Interval(array) => {
+        TypedColumn::Interval(array, _) => {
             let interval = array.value(row);
             out.put_i64(interval.nanoseconds.div_euclid(1_000));
             out.put_i32(interval.days);

@@ -7,7 +7,7 @@
 //! | `text`, `array`, `bytes`, `quoting`                | values as text                                   |
 //! | `floats`                                           | one NaN for all that is stored                   |
 //! | `date_time`, `interval`, `time_zone`, `zone_rules` | times                                            |
-//! | `date_style`, `infinity`                           | the order of dates; times beyond the range       |
+//! | `date_style`, `interval_style`, `infinity`         | a session's styles; times beyond the range       |
 //! | `json`, `json_path`, `regex`, `geometry`           | documents, patterns and shapes                   |
 //!
 //! Nothing here knows functions, plans, tables or sessions.
@@ -23,6 +23,7 @@ pub mod floats;
 pub mod geometry;
 pub mod infinity;
 pub mod interval;
+pub mod interval_style;
 pub mod json;
 pub mod json_path;
 pub mod named;

@@ -23,6 +23,7 @@ use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 
 use crate::error::Error;
 use crate::interval::DAY_NS;
+use crate::interval_style::IntervalStyle;
 use crate::named::{self, is_named};
 use crate::time_zone::Zone;
 
@@ -47,7 +48,7 @@ pub enum TypedColumn {
     Date(Date32Array),
     /// A time without a date.
     TimeOfDay(Time64NanosecondArray),
-    Interval(IntervalMonthDayNanoArray),
+    Interval(IntervalMonthDayNanoArray, IntervalStyle),
     Decimal(Decimal128Array),
     /// Instants in it are written in a zone.
     List(ListArray, Zone),
@@ -104,7 +105,7 @@ pub fn typed_column(array: &ArrayRef, shown: &Zone) -> Result<TypedColumn, Error
         }
         DataType::Interval(_) | DataType::Duration(_) => {
             let wanted = DataType::Interval(IntervalUnit::MonthDayNano);
-            TypedColumn::Interval(primitive(wanted)?.as_primitive().clone())
+            TypedColumn::Interval(primitive(wanted)?.as_primitive().clone(), shown.interval_style())
         }
         DataType::Decimal128(..) => TypedColumn::Decimal(array.as_primitive().clone()),
         DataType::Binary => TypedColumn::Bytes(array.as_binary().clone()),
@@ -136,7 +137,7 @@ impl TypedColumn {
             Self::Time(array, _) => array.is_null(row),
             Self::Date(array) => array.is_null(row),
             Self::TimeOfDay(array) => array.is_null(row),
-            Self::Interval(array) => array.is_null(row),
+            Self::Interval(array, _) => array.is_null(row),
             Self::Decimal(array) => array.is_null(row),
             Self::List(array, _) => array.is_null(row),
             Self::Named(_, texts) => texts.is_null(row),
@@ -192,10 +193,13 @@ impl TypedColumn {
         Ok(match self {
             Self::Time(array, zone) => Self::Time(array.unary(to_microseconds), zone),
             Self::TimeOfDay(array) => Self::TimeOfDay(array.unary(to_microseconds)),
-            Self::Interval(array) => Self::Interval(array.unary(|interval| {
-                let ns = interval.nanoseconds / 1_000 * 1_000;
-                IntervalMonthDayNano::new(interval.months, interval.days, ns)
-            })),
+            Self::Interval(array, style) => {
+                let cut = array.unary(|interval| {
+                    let ns = interval.nanoseconds / 1_000 * 1_000;
+                    IntervalMonthDayNano::new(interval.months, interval.days, ns)
+                });
+                Self::Interval(cut, style)
+            }
             Self::List(array, zone) => Self::List(list_in_microseconds(&array)?, zone),
             other => other,
         })
@@ -216,7 +220,7 @@ impl TypedColumn {
             Self::Time(array, Some(zone)) => put_instant(array.value(row), zone, out),
             Self::Date(array) => put_date(i64::from(array.value(row)), out),
             Self::TimeOfDay(array) => put_clock(time_of_day(array.value(row))?, out),
-            Self::Interval(array) => put_interval(array.value(row), out),
+            Self::Interval(array, style) => style.put(array.value(row), out),
             Self::Decimal(array) => out.put_slice(array.value_as_string(row).as_bytes()),
             Self::List(array, zone) => put_list(&array.value(row), zone, out)?,
             Self::Named(_, texts) => out.put_slice(texts.value(row).as_bytes()),
@@ -451,7 +455,7 @@ fn pair(value: i64) -> [u8; 2] {
 }
 
 /// Writes the digits of a fraction of a second that are needed, with their point.
-fn put_fraction(ns: u64, out: &mut BytesMut) {
+pub(crate) fn put_fraction(ns: u64, out: &mut BytesMut) {
     if ns == 0 {
         return;
     }
@@ -530,38 +534,6 @@ fn put_list(items: &ArrayRef, zone: &Zone, out: &mut BytesMut) -> Result<(), Err
     }
     out.put_u8(b'}');
     Ok(())
-}
-
-/// Writes a span of time as PostgreSQL's style `postgres` does: `1 year 2 mons -3 days +04:05:06`.
-fn put_interval(interval: IntervalMonthDayNano, out: &mut BytesMut) {
-    let start = out.len();
-    let mut before = false;
-    let parts =
-        [(interval.months / 12, "year"), (interval.months % 12, "mon"), (interval.days, "day")];
-    for (value, unit) in parts.into_iter().filter(|(value, _)| *value != 0) {
-        let blank = if out.len() == start { "" } else { " " };
-        let plus = if before && value > 0 { "+" } else { "" };
-        let plural = if value == 1 { "" } else { "s" };
-        out.put_slice(format!("{blank}{plus}{value} {unit}{plural}").as_bytes());
-        before = value < 0;
-    }
-    let ns = interval.nanoseconds;
-    if ns == 0 && out.len() > start {
-        return;
-    }
-    if out.len() > start {
-        out.put_u8(b' ');
-    }
-    if ns < 0 {
-        out.put_u8(b'-');
-    } else if before {
-        out.put_u8(b'+');
-    }
-    let (seconds, fraction) =
-        (ns.unsigned_abs() / 1_000_000_000, ns.unsigned_abs() % 1_000_000_000);
-    let (hours, minutes) = (seconds / 3_600, seconds / 60 % 60);
-    out.put_slice(format!("{hours:02}:{minutes:02}:{:02}", seconds % 60).as_bytes());
-    put_fraction(fraction, out);
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use model::schema::TIME_ZONE;
 use crate::date_style::DateStyle;
 use crate::date_time::{self, Fault, Wanted};
 use crate::interval::DAY_NS;
+use crate::interval_style::IntervalStyle;
 use crate::zone_rules::Rules;
 
 /// The furthest offset of PostgreSQL, in hours.
@@ -74,7 +75,7 @@ const ABBREVIATIONS: [(&str, &str); 47] = [
     ("WET", "+00:00"),
 ];
 
-/// A time zone, with the order in which dates are read in it.
+/// A time zone, with the order in which dates are read in it and the style in which intervals are written.
 #[derive(Clone, Debug)]
 pub struct Zone {
     /// As SHOW gives it.
@@ -84,6 +85,7 @@ pub struct Zone {
     /// `None`: UTC.
     rules: Option<Rules>,
     order: DateOrder,
+    interval_style: IntervalStyle,
 }
 
 impl Default for Zone {
@@ -93,6 +95,7 @@ impl Default for Zone {
             arrow: TIME_ZONE.into(),
             rules: None,
             order: DateOrder::MonthFirst,
+            interval_style: IntervalStyle::Postgres,
         }
     }
 }
@@ -125,11 +128,24 @@ impl Zone {
         Self::in_database(name).or_else(|| Self::posix(name))
     }
 
-    /// Returns the zone and the order of dates that a query is planned with.
+    /// Returns the zone and the styles that a query is planned with.
     pub fn of_query(options: &ConfigOptions) -> Self {
         let zone = options.execution.time_zone.as_deref().and_then(Self::named);
         let style = options.extensions.get::<DateStyle>();
-        zone.unwrap_or_default().with_date_order(style.map(|style| style.0))
+        let interval_style = options.extensions.get::<IntervalStyle>().copied().unwrap_or_default();
+        let zone = zone.unwrap_or_default().with_interval_style(interval_style);
+        zone.with_date_order(style.map(|style| style.0))
+    }
+
+    /// Returns the zone with another style of intervals.
+    #[must_use]
+    pub fn with_interval_style(self, interval_style: IntervalStyle) -> Self {
+        Self { interval_style, ..self }
+    }
+
+    /// Returns the style in which intervals are written.
+    pub fn interval_style(&self) -> IntervalStyle {
+        self.interval_style
     }
 
     /// Returns the zone with another order of dates; `None` keeps it.
@@ -165,7 +181,7 @@ impl Zone {
                 name: name.as_str().into(),
                 arrow: name.into(),
                 rules: Some(rules),
-                order: DateOrder::MonthFirst,
+                ..Self::default()
             })
         };
         spellings.into_iter().find_map(found)

@@ -20,6 +20,7 @@ use crate::functions::{scalar_if, text_input};
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use values::array::parse_nested;
 use values::error::Error;
+use values::interval_style::IntervalStyle;
 use values::text::typed_column;
 use values::time_zone::Zone;
 
@@ -51,7 +52,7 @@ impl AnalyzerRule for TextCasts {
                 if *field.data_type() != DataType::Utf8 || !differs(&from) {
                     return Ok(Transformed::no(Expr::Cast(Cast { expr: inner, field })));
                 }
-                let func = Arc::new(ScalarUDF::from(TextOf::new()));
+                let func = Arc::new(ScalarUDF::from(TextOf::new(zone.interval_style())));
                 let zone = Expr::Literal(ScalarValue::from(zone.name()), None);
                 let args = vec![zone, *inner];
                 Ok(Transformed::yes(Expr::ScalarFunction(ScalarFunction { func, args })))
@@ -84,12 +85,13 @@ fn differs(from: &DataType) -> bool {
 /// `text_of_value(zone, x)`: x as text, instants in it as the zone's clocks show them.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct TextOf {
+    interval_style: IntervalStyle,
     signature: Signature,
 }
 
 impl TextOf {
-    fn new() -> Self {
-        Self { signature: Signature::any(2, Volatility::Immutable) }
+    fn new(interval_style: IntervalStyle) -> Self {
+        Self { interval_style, signature: Signature::any(2, Volatility::Immutable) }
     }
 }
 
@@ -111,6 +113,7 @@ impl ScalarUDFImpl for TextOf {
             return Err(Error::internal("a zone and a value").into());
         };
         let zone = zone.try_as_str().flatten().and_then(Zone::named).unwrap_or_default();
+        let zone = zone.with_interval_style(self.interval_style);
         match value {
             ColumnarValue::Scalar(value) => {
                 let texts = texts(&value.to_array()?, &zone)?;

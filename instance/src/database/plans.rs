@@ -73,6 +73,8 @@ pub struct QueryKind {
     pub zone: String,
     /// `MDY` or the like: constants that stay in the plan were read in this order.
     pub date_order: &'static str,
+    /// Casts to text have it in the plan.
+    pub interval_style: values::interval_style::IntervalStyle,
     /// The query without its constants.
     pub text: String,
     /// How many of those it then has are its own parameters.

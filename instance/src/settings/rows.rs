@@ -132,7 +132,7 @@ pub(super) const ROWS: [&str; 357] = [
     "ignore_system_indexes|bool||backend||||off|Developer Options",
     "in_hot_standby|bool||internal||||off|Preset Options",
     "integer_datetimes|bool||internal||||on|Preset Options",
-    "IntervalStyle|enum||user|||postgres|postgres|Client Connection Defaults / Locale and Formatting",
+    "IntervalStyle|enum||user|||postgres,postgres_verbose,iso_8601|postgres|Client Connection Defaults / Locale and Formatting",
     "is_superuser|bool||internal||||off|Preset Options",
     "jit|bool||user||||off|Query Tuning / Other Planner Options",
     "jit_above_cost|real||user|-1|1.79769e+308||100000|Query Tuning / Planner Cost Constants",

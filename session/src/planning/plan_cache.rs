@@ -198,6 +198,7 @@ impl Session {
             database: self.database_name(),
             zone: zone.name().to_owned(),
             date_order: zone.date_order().name(),
+            interval_style: zone.interval_style(),
             text,
             parameters: taken.parameters,
         };
