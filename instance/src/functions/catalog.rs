@@ -17,6 +17,17 @@ use crate::functions::lookups::{Answer, Call, Lookup};
 /// The encoding of everything, and its number.
 const ENCODING: (&str, i32) = ("UTF8", 6);
 
+/// The constraints of the domains of `information_schema`: name, definition and pretty definition. The exported
+/// catalog has only their parse trees.
+const DOMAIN_CHECKS: [[&str; 3]; 2] = [
+    ["cardinal_number_domain_check", "CHECK ((VALUE >= 0))", "CHECK (VALUE >= 0)"],
+    [
+        "yes_or_no_check",
+        "CHECK (((VALUE)::text = ANY ((ARRAY['YES'::character varying, 'NO'::character varying])::text[])))",
+        "CHECK (VALUE::text = ANY (ARRAY['YES'::character varying, 'NO'::character varying]::text[]))",
+    ],
+];
+
 pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup { takes_null: true, ..Lookup::new("format_type", (2, 2), TEXT, format_type) },
     Lookup::new("pg_get_userbyid", (1, 1), NAME, user_by_id),
@@ -186,14 +197,21 @@ fn constraint_definition(call: &Call<'_>) -> Answer {
         return Ok(parent.map(|parent| format!("{own}{parent}{}", reference.rest)));
     }
     let (exported, wanted) = (exported()?, oid.to_string());
-    let mut constraints = exported.fields("pg_constraint", [0, 3, 7, 18]);
-    let Some([_, kind, table, key]) = constraints.find(|[found, ..]| *found == wanted) else {
+    let mut constraints = exported.fields("pg_constraint", [0, 1, 3, 7, 18]);
+    let Some([_, own_name, kind, table, key]) = constraints.find(|[found, ..]| *found == wanted)
+    else {
         return Ok(None);
     };
     let kind = match &*kind {
         "p" => "PRIMARY KEY",
         "u" => "UNIQUE",
-        _ => return Ok(None),
+        _ => {
+            let found = DOMAIN_CHECKS.iter().find(|[known, ..]| *known == own_name);
+            let is_pretty = call.text(1) == "t";
+            return Ok(
+                found.and_then(|[_, full, pretty]| text(if is_pretty { pretty } else { full }))
+            );
+        }
     };
     let columns = exported.fields("pg_attribute", [0, 5, 1]).filter(|[of, ..]| *of == table);
     let columns: Vec<_> = columns.collect();

@@ -3,11 +3,13 @@
 //! Readers hold no locks: a table that is dropped later fails the statement that reads it. Compaction frees space by
 //! itself, and the planner asks storage how many rows there are.
 
+use datafusion::common::TableReference;
 use values::error::{Error, Result};
 
 use crate::statements::ddl::tables;
 use crate::statements::output::Output;
 use instance::access::{Need, Object};
+use instance::catalog::SYSTEM_SCHEMAS;
 use session::Session;
 
 pub(super) fn lock(session: &Session, names: &[Vec<String>]) -> Result<Output> {
@@ -24,7 +26,21 @@ pub(super) fn maintain(
     names: &[Vec<String>],
 ) -> Result<Output> {
     session.check(Need::See)?;
-    check_readable(session, names).map(|()| Output::Done(tag))
+    let mut stored = Vec::new();
+    for name in names {
+        let (schema, table) = session.split_table(name)?;
+        if !SYSTEM_SCHEMAS.contains(&schema.as_str()) {
+            stored.push(name.clone());
+            continue;
+        }
+        // vacuumdb names each table of pg_class.
+        let found = session.state()?.schema_for_ref(TableReference::partial(&*schema, table))?;
+        if !found.table_exist(table) {
+            let message = format!("relation \"{schema}.{table}\" does not exist");
+            return Err(Error::new("42P01", message));
+        }
+    }
+    check_readable(session, &stored).map(|()| Output::Done(tag))
 }
 
 fn check_readable(session: &Session, names: &[Vec<String>]) -> Result<()> {
