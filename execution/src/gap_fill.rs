@@ -4,9 +4,10 @@
 //! the other groups gets a row of every window from the lower to the upper bound that WHERE sets
 //! to the time, and where it sets none, from the first to the last window there is. Aggregates of a new
 //! row are NULL; `locf(x)` carries the last value forward, `interpolate(x)` puts it on the line
-//! between its neighbours. The rule finds these calls, the node does it.
+//! between its neighbours. Without other groups a range has its windows even if it has no row. The rule finds these calls, the node does it.
 
 mod exec;
+mod windows;
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,20 +15,21 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, DFSchemaRef, Result, ScalarValue};
-use datafusion::logical_expr::expr::{Between, Cast, ScalarFunction};
+use datafusion::common::{Column, DFSchema, DFSchemaRef, Result};
+use datafusion::logical_expr::expr::{Between, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
-    Aggregate, BinaryExpr, ColumnarValue, Expr, Extension, LogicalPlan, LogicalPlanBuilder,
-    Operator, UserDefinedLogicalNodeCore,
+    Aggregate, BinaryExpr, Expr, Extension, LogicalPlan, LogicalPlanBuilder, Operator,
+    UserDefinedLogicalNodeCore,
 };
 use datafusion::optimizer::AnalyzerRule;
 use expressions::functions::time_window::{
-    DATE_BIN_GAPFILL, INTERPOLATE, LOCF, Stride, TIME_WINDOW_GAPFILL, stride_of, window_start,
+    DATE_BIN_GAPFILL, INTERPOLATE, LOCF, TIME_BUCKET_GAPFILL, TIME_WINDOW_GAPFILL,
 };
 use values::error::Error;
 
+use crate::gap_fill::windows::{Request, Windows};
 use crate::plan_nodes::only;
 
 pub use exec::plan;
@@ -59,16 +61,14 @@ struct Bound {
 pub struct GapFill {
     input: LogicalPlan,
     roles: Vec<Role>,
-    stride: Stride,
-    origin: i64,
+    windows: Windows,
     bounds: Vec<Bound>,
     schema: DFSchemaRef,
 }
 
 impl PartialOrd for GapFill {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        let key = |one: &Self| (one.stride, one.origin);
-        key(self).partial_cmp(&key(other)).filter(|order| order.is_ne() || self == other)
+        self.windows.partial_cmp(&other.windows).filter(|order| order.is_ne() || self == other)
     }
 }
 
@@ -76,16 +76,17 @@ impl GapFill {
     fn new(
         input: LogicalPlan,
         roles: Vec<Role>,
-        (stride, origin): (Stride, i64),
+        windows: Windows,
         bounds: Vec<Bound>,
     ) -> Result<Self> {
         let fields = input.schema().iter().zip(&roles).map(|((relation, field), role)| {
             let nullable = field.is_nullable() || !matches!(role, Role::Time | Role::Key);
-            let field = Field::new(field.name(), field.data_type().clone(), nullable);
+            let data_type = if *role == Role::Time { &windows.shown } else { field.data_type() };
+            let field = Field::new(field.name(), data_type.clone(), nullable);
             (relation.cloned(), Arc::new(field))
         });
         let schema = DFSchema::new_with_metadata(fields.collect(), Default::default())?;
-        Ok(Self { input, roles, stride, origin, bounds, schema: Arc::new(schema) })
+        Ok(Self { input, roles, windows, bounds, schema: Arc::new(schema) })
     }
 }
 
@@ -107,7 +108,7 @@ impl UserDefinedLogicalNodeCore for GapFill {
     }
 
     fn fmt_for_explain(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "GapFill: stride={:?}", self.stride)?;
+        write!(f, "GapFill: stride={:?}", self.windows.stride)?;
         for bound in &self.bounds {
             write!(f, ", time {} {}", bound.op, bound.value)?;
         }
@@ -117,7 +118,7 @@ impl UserDefinedLogicalNodeCore for GapFill {
     fn with_exprs_and_inputs(&self, exprs: Vec<Expr>, inputs: Vec<LogicalPlan>) -> Result<Self> {
         let bounds = self.bounds.iter().zip(exprs);
         let bounds = bounds.map(|(bound, value)| Bound { op: bound.op, value }).collect();
-        Self::new(only(inputs)?, self.roles.clone(), (self.stride, self.origin), bounds)
+        Self::new(only(inputs)?, self.roles.clone(), self.windows.clone(), bounds)
     }
 }
 
@@ -148,21 +149,8 @@ fn call_of<'a>(expr: &'a Expr, names: &[&str]) -> Option<&'a ScalarFunction> {
     }
 }
 
-/// Returns the value of a literal, also of one that is cast.
-fn constant(expr: &Expr) -> Result<ScalarValue> {
-    match expr {
-        Expr::Literal(value, _) => Ok(value.clone()),
-        Expr::Cast(Cast { expr, field }) => constant(expr)?.cast_to(field.data_type()),
-        other => {
-            let message =
-                format!("gap filling takes constants for its width and origin, not {other}");
-            Err(Error::new("42601", message).into())
-        }
-    }
-}
-
 fn fill_aggregate(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
-    const NAMES: [&str; 2] = [TIME_WINDOW_GAPFILL, DATE_BIN_GAPFILL];
+    const NAMES: [&str; 3] = [TIME_WINDOW_GAPFILL, DATE_BIN_GAPFILL, TIME_BUCKET_GAPFILL];
     let calls: Vec<usize> = (0..aggregate.group_expr.len())
         .filter(|at| call_of(&aggregate.group_expr[*at], &NAMES).is_some())
         .collect();
@@ -175,21 +163,8 @@ fn fill_aggregate(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
     let Some(call) = call_of(&aggregate.group_expr[*at], &NAMES) else {
         return Err(Error::internal("a call was just found").into());
     };
-    let mut args = call.args.clone();
-    if call.func.name() == DATE_BIN_GAPFILL {
-        args.swap(0, 1);
-        if args.len() == 3 {
-            // The origin stands after the slide.
-            args.insert(2, args[1].clone());
-        }
-    }
-    let time = args.remove(0);
-    let constants = args.iter().map(constant).collect::<Result<Vec<_>>>()?;
-    let constants: Vec<ColumnarValue> = constants.into_iter().map(ColumnarValue::Scalar).collect();
-    let (stride, slide, origin) = stride_of(&constants)?;
-    if stride != slide {
-        return Err(Error::unsupported("gap filling of windows that overlap").into());
-    }
+    let Request { windows, time, start } =
+        Request::of(call, aggregate.schema.field(*at).data_type().clone())?;
     // In another zone than UTC the time is cast to what windows take.
     let bare = match &time {
         Expr::Cast(cast) if is_time(cast.field.data_type()) => cast.expr.as_ref(),
@@ -200,11 +175,8 @@ fn fill_aggregate(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
         _ => Vec::new(),
     };
     let name = aggregate.group_expr[*at].schema_name().to_string();
-    let mut start_args = vec![time];
-    start_args.extend(args);
     let mut groups = aggregate.group_expr.clone();
-    let start = ScalarFunction { func: window_start(), args: start_args };
-    groups[*at] = Expr::ScalarFunction(start).alias(name);
+    groups[*at] = start.alias(name);
     let roles = (0..aggregate.schema.fields().len()).map(|column| {
         if column == *at {
             Role::Time
@@ -216,7 +188,7 @@ fn fill_aggregate(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
     });
     let roles = roles.collect();
     let input = Aggregate::try_new(aggregate.input, groups, aggregate.aggr_expr)?;
-    let node = GapFill::new(LogicalPlan::Aggregate(input), roles, (stride, origin), bounds)?;
+    let node = GapFill::new(LogicalPlan::Aggregate(input), roles, windows, bounds)?;
     Ok(Transformed::yes(LogicalPlan::Extension(Extension { node: Arc::new(node) })))
 }
 
@@ -319,8 +291,7 @@ fn fill_columns(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         columns.push(argument.alias(filled_name(at)));
     }
     let input = LogicalPlanBuilder::from(node.input.clone()).project(columns)?.build()?;
-    let window = (node.stride, node.origin);
-    let filled = GapFill::new(input, roles, window, node.bounds.clone())?;
+    let filled = GapFill::new(input, roles, node.windows.clone(), node.bounds.clone())?;
     let filled = LogicalPlan::Extension(Extension { node: Arc::new(filled) });
     let input = replaced(plan.inputs()[0], filled)?;
     let names = NamePreserver::new(&plan);

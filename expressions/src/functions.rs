@@ -92,7 +92,7 @@ mod statistics;
 mod sums;
 pub mod text_input;
 pub mod texts;
-mod time_bucket;
+pub mod time_bucket;
 pub mod time_ordered;
 pub mod time_window;
 pub(crate) mod uuids;
@@ -101,6 +101,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
+use datafusion::common::config::ConfigOptions;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::execution::SessionStateDefaults;
 use datafusion::logical_expr::{AggregateUDF, ColumnarValue, ScalarUDF, WindowUDF};
@@ -172,6 +173,7 @@ pub fn aggregate() -> Vec<Arc<AggregateUDF>> {
     all.push(Arc::new(statistics::aggregate()));
     all.push(Arc::new(selectors::mode()));
     all.push(Arc::new(selectors::sample()));
+    all.extend(crate::rules::first_last::aggregates());
     all
 }
 
@@ -187,6 +189,13 @@ pub fn window() -> Vec<Arc<WindowUDF>> {
 /// Returns the type of instants.
 pub fn time_type() -> DataType {
     DataType::Timestamp(TimeUnit::Nanosecond, Some(TIME_ZONE.into()))
+}
+
+/// Returns the type of instants in the session's zone. A function must declare it before the query is planned: the
+/// nodes above it do not follow a later change of its type.
+pub(crate) fn session_time_type(options: &ConfigOptions) -> DataType {
+    let zone = options.execution.time_zone.as_deref().unwrap_or(TIME_ZONE);
+    DataType::Timestamp(TimeUnit::Nanosecond, Some(zone.into()))
 }
 
 /// Makes the error of a call whose arguments do not fit.

@@ -159,13 +159,12 @@ fn syntax_error(message: &str) -> (String, Option<String>) {
 }
 
 /// What to do instead of calling a function of TimescaleDB.
-const FUNCTION_REMEDIES: [(&str, &str); 6] = [
+const FUNCTION_REMEDIES: [(&str, &str); 5] = [
     ("add_compression_policy", "leave it out: series tables are always compressed"),
     ("add_retention_policy", "use ALTER DATABASE ... SET TTL, or the ttl of a materialized view"),
     ("create_hypertable", "leave it out: a table with a column \"time\" is a series table"),
     ("drop_chunks", "use DELETE, or ALTER DATABASE ... SET TTL"),
     ("set_chunk_time_interval", "use ALTER DATABASE ... SET VNODE_DURATION"),
-    ("time_bucket_gapfill", "use date_bin_gapfill"),
 ];
 
 /// Returns the error of a call that no function fits, as PostgreSQL words it: the planner names function and types

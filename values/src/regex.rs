@@ -180,6 +180,14 @@ impl<'a> Reader<'a> {
             'Z' => self.made.push_str("\\z"),
             'e' => self.made.push_str("\\x1b"),
             '1'..='9' => return Err(Error::unsupported("back references in regular expressions")),
+            // Not PostgreSQL's, but the library's: `\p{L}` is a class of Unicode, `\x{61}` a code.
+            'p' | 'P' | 'x' if self.rest.peek() == Some(&'{') => {
+                self.made.extend(['\\', letter]);
+                while let Some(c) = self.rest.next_if(|c| *c != '}') {
+                    self.made.push(c);
+                }
+                self.made.extend(self.rest.next());
+            }
             // Behind a backslash these mean the ends of words to the library.
             '<' | '>' => self.made.push(letter),
             letter if letter.is_alphanumeric() || letter.is_ascii_punctuation() => {

@@ -34,6 +34,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use model::schema::TIME_ZONE;
 use values::error::Error;
 
+use crate::gap_fill::windows::Calendar;
 use crate::gap_fill::{GapFill, Role, is_time};
 use crate::plan_nodes::{only, recomputed};
 
@@ -46,8 +47,7 @@ const ROWS_MAX: i128 = 100_000_000;
 #[derive(Clone, Debug)]
 struct Filling {
     roles: Vec<Role>,
-    stride: Stride,
-    origin: i64,
+    calendar: Calendar,
     /// First and last instant that WHERE allows.
     from: Option<i64>,
     to: Option<i64>,
@@ -80,7 +80,7 @@ pub fn plan(
     }
     let schema = Arc::clone(node.schema.inner());
     let filling =
-        Filling { roles: node.roles.clone(), stride: node.stride, origin: node.origin, from, to };
+        Filling { roles: node.roles.clone(), calendar: node.windows.calendar()?, from, to };
     Ok(Arc::new(GapFillExec::new(input, schema, filling)))
 }
 
@@ -124,7 +124,7 @@ impl GapFillExec {
 
 impl DisplayAs for GapFillExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "GapFillExec: stride={:?}", self.filling.stride)
+        write!(f, "GapFillExec: stride={:?}", self.filling.calendar.stride)
     }
 }
 
@@ -249,13 +249,16 @@ impl Walk {
         };
         let times = columns[time].as_primitive::<TimestampNanosecondType>().clone();
         let found = || times.iter().flatten();
-        let window = |time: Option<i64>| time.and_then(|t| filling.stride.start(t, filling.origin));
+        let window = |time: Option<i64>| time.and_then(|t| filling.calendar.start(t));
         let first = window(filling.from).or_else(|| found().min()).unwrap_or(i64::MAX);
         let last = window(filling.to).or_else(|| found().max()).unwrap_or(i64::MIN);
         // Once more, behind the others: the walk reads it all the while, whatever its place.
         columns.push(Arc::new(times));
         filling.check_rows((first, last), groups.len())?;
-        let groups = groups.into_iter().filter(|rows| !rows.is_empty()).collect::<Vec<_>>();
+        // Without keys there is one group, also of no rows.
+        let has_range = filling.from.zip(filling.to).is_some_and(|(from, to)| from <= to);
+        let is_filled = |rows: &Range<usize>| !rows.is_empty() || (keys.is_empty() && has_range);
+        let groups = groups.into_iter().filter(is_filled).collect::<Vec<_>>();
         let groups = groups.into_iter();
         Ok(Self { filling, schema, columns, groups, group: None, span: (first, last) })
     }
@@ -290,7 +293,7 @@ impl Walk {
             rows.add((window, row), group, &self.filling, &self.columns);
             group.row += usize::from(row.is_some());
             if group.window == Some(window) {
-                group.window = self.filling.stride.after(window, self.filling.origin);
+                group.window = self.filling.calendar.after(window);
             }
         }
         if rows.windows.is_empty() {
@@ -304,7 +307,7 @@ impl Filling {
     /// Refuses what would make rows without end, before the first is made.
     fn check_rows(&self, (first, last): (i64, i64), groups: usize) -> Result<()> {
         let shortest_month_ns = 28 * 86_400_000_000_000;
-        let stride = match self.stride {
+        let stride = match self.calendar.stride {
             Stride::Ns(ns) => ns,
             Stride::Months(months) => months.saturating_mul(shortest_month_ns),
         };
@@ -385,7 +388,7 @@ impl Rows {
             made.push(match role {
                 Role::Time => {
                     let times = TimestampNanosecondArray::from(self.windows.clone());
-                    Arc::new(times.with_timezone(TIME_ZONE))
+                    Arc::new(times.with_data_type(schema.field(made.len()).data_type().clone()))
                 }
                 Role::Key => take(column, &keys, None)?,
                 Role::Null => take(column, &rows, None)?,

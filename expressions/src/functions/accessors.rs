@@ -7,12 +7,13 @@ use std::sync::Arc;
 use datafusion::arrow::array::{ArrayRef, AsArray, Float64Array, StructArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Fields, Float64Type};
-use datafusion::common::{Result, ScalarValue};
+use datafusion::common::Result;
+use datafusion::common::config::ConfigOptions;
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-use crate::functions::no_such_call;
+use crate::functions::{no_such_call, scalar_if, session_time_type};
 use values::error::Error;
 
 /// A function that reads a struct.
@@ -28,18 +29,19 @@ pub(super) struct Accessor {
 /// Makes the function of an accessor.
 pub(super) fn scalar(accessor: &'static Accessor) -> Arc<ScalarUDF> {
     let signature = Signature::user_defined(Volatility::Immutable);
-    Arc::new(ScalarUDF::from(Reading { accessor, signature }))
+    Arc::new(ScalarUDF::from(Reading { accessor, returns: (accessor.returns)(), signature }))
 }
 
 #[derive(Debug)]
 struct Reading {
     accessor: &'static Accessor,
+    returns: DataType,
     signature: Signature,
 }
 
 impl PartialEq for Reading {
     fn eq(&self, other: &Self) -> bool {
-        self.accessor.name == other.accessor.name
+        self.accessor.name == other.accessor.name && self.returns == other.returns
     }
 }
 
@@ -76,22 +78,26 @@ impl ScalarUDFImpl for Reading {
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok((self.accessor.returns)())
+        Ok(self.returns.clone())
+    }
+
+    fn with_updated_config(&self, options: &ConfigOptions) -> Option<ScalarUDF> {
+        matches!(self.returns, DataType::Timestamp(..)).then(|| {
+            let (returns, signature) = (session_time_type(options), self.signature.clone());
+            Self { accessor: self.accessor, returns, signature }.into()
+        })
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let Some(argument) = args.args.first() else {
             return Err(Error::internal("one argument").into());
         };
-        match argument {
-            ColumnarValue::Array(array) => {
-                Ok(ColumnarValue::Array((self.accessor.read)(array.as_struct())?))
-            }
-            ColumnarValue::Scalar(scalar) => {
-                let read = (self.accessor.read)(scalar.to_array()?.as_struct())?;
-                Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&read, 0)?))
-            }
+        let structs = ColumnarValue::values_to_arrays(std::slice::from_ref(argument))?;
+        let mut read = (self.accessor.read)(structs[0].as_struct())?;
+        if matches!(self.returns, DataType::Timestamp(..)) {
+            read = cast(&read, args.return_type())?;
         }
+        scalar_if(&args.args, read)
     }
 }
 

@@ -24,9 +24,9 @@ use values::error::Error;
 
 const USAGE: &str = "(width, time [, zone | origin | offset])";
 /// 2000-01-03, a Monday.
-const MONDAY_NS: i64 = 946_857_600_000_000_000;
+pub const MONDAY_NS: i64 = 946_857_600_000_000_000;
 /// 2000-01-01: where months are counted from.
-const FIRST_NS: i64 = 946_684_800_000_000_000;
+pub const FIRST_NS: i64 = 946_684_800_000_000_000;
 
 pub(super) fn function() -> ScalarUDF {
     ScalarUDF::from(TimeBucket { signature: Signature::user_defined(Volatility::Immutable) })

@@ -28,7 +28,7 @@ use datafusion::optimizer::AnalyzerRule;
 use model::schema::TIME_ZONE;
 
 use crate::functions::time_ordered::{interval_type, structure_type};
-use crate::functions::{as_time, no_such_call, scalar_if, time_type};
+use crate::functions::{as_time, no_such_call, scalar_if, session_time_type, time_type};
 use values::error::Error;
 use values::interval::DAY_NS;
 
@@ -118,14 +118,16 @@ fn windows_type() -> DataType {
 /// Returns the scalar functions of windows.
 pub(super) fn scalar() -> Vec<Arc<ScalarUDF>> {
     let mut all: Vec<Arc<ScalarUDF>> =
-        [Kind::Window, Kind::GapFill, Kind::DateBinGapFill].map(function).to_vec();
+        [Kind::Window, Kind::GapFill, Kind::DateBinGapFill, Kind::BucketGapFill]
+            .map(function)
+            .to_vec();
     all.extend([Kind::Locf, Kind::Interpolate].map(function));
     all
 }
 
 fn function(kind: Kind) -> Arc<ScalarUDF> {
     let signature = Signature::user_defined(Volatility::Immutable);
-    Arc::new(ScalarUDF::from(TimeWindow { kind, signature }))
+    Arc::new(ScalarUDF::from(TimeWindow { kind, filled: time_type(), signature }))
 }
 
 /// Makes the function that gives the start of the window of an instant.
@@ -145,6 +147,7 @@ enum Kind {
     /// These are put in other places by the rule of gap filling, and are never called.
     GapFill,
     DateBinGapFill,
+    BucketGapFill,
     Locf,
     Interpolate,
 }
@@ -154,6 +157,7 @@ pub const WINDOW_START: &str = "time_window_start";
 /// The names of the functions that the rule of gap filling replaces.
 pub const TIME_WINDOW_GAPFILL: &str = "time_window_gapfill";
 pub const DATE_BIN_GAPFILL: &str = "date_bin_gapfill";
+pub const TIME_BUCKET_GAPFILL: &str = "time_bucket_gapfill";
 pub const LOCF: &str = "locf";
 pub const INTERPOLATE: &str = "interpolate";
 
@@ -165,6 +169,7 @@ impl Kind {
             Self::Start => WINDOW_START,
             Self::GapFill => TIME_WINDOW_GAPFILL,
             Self::DateBinGapFill => DATE_BIN_GAPFILL,
+            Self::BucketGapFill => TIME_BUCKET_GAPFILL,
             Self::Locf => LOCF,
             Self::Interpolate => INTERPOLATE,
         }
@@ -174,6 +179,8 @@ impl Kind {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct TimeWindow {
     kind: Kind,
+    /// The type of the windows of gap filling.
+    filled: DataType,
     signature: Signature,
 }
 
@@ -188,13 +195,19 @@ impl TimeWindow {
             (Kind::Locf, [value]) => Some(vec![value.clone()]),
             (Kind::Interpolate, [value]) => Some(vec![crate::functions::as_number(value)?]),
             (Kind::Locf | Kind::Interpolate, _) => None,
-            (Kind::DateBinGapFill, [width, time]) => {
+            (Kind::DateBinGapFill | Kind::BucketGapFill, [width, time]) => {
                 Some(vec![as_interval(width)?, as_time(time)?])
             }
             (Kind::DateBinGapFill, [width, time, origin]) => {
                 Some(vec![as_interval(width)?, as_time(time)?, as_origin(origin)?])
             }
-            (Kind::DateBinGapFill, _) => None,
+            (Kind::DateBinGapFill, [width, time, origin, DataType::Utf8 | DataType::Null]) => {
+                Some(vec![as_interval(width)?, as_time(time)?, as_origin(origin)?, DataType::Utf8])
+            }
+            (Kind::BucketGapFill, [width, time, DataType::Utf8 | DataType::Null]) => {
+                Some(vec![as_interval(width)?, as_time(time)?, DataType::Utf8])
+            }
+            (Kind::DateBinGapFill | Kind::BucketGapFill, _) => None,
             (_, [time, width]) => Some(vec![as_time(time)?, as_interval(width)?]),
             (_, [time, width, slide]) => {
                 Some(vec![as_time(time)?, as_interval(width)?, as_interval(slide)?])
@@ -212,7 +225,8 @@ impl TimeWindow {
     fn usage(&self) -> &'static str {
         match self.kind {
             Kind::Locf | Kind::Interpolate => "(value)",
-            Kind::DateBinGapFill => "(width, time [, origin])",
+            Kind::DateBinGapFill => "(width, time [, origin] [, zone])",
+            Kind::BucketGapFill => "(width, time [, zone]), and the range in WHERE",
             _ => "(time, width [, slide [, origin]])",
         }
     }
@@ -242,10 +256,17 @@ impl ScalarUDFImpl for TimeWindow {
         Ok(match self.kind {
             Kind::Window => window_type(),
             Kind::Windows => windows_type(),
-            Kind::Start | Kind::GapFill | Kind::DateBinGapFill => time_type(),
+            Kind::Start => time_type(),
+            Kind::GapFill | Kind::DateBinGapFill | Kind::BucketGapFill => self.filled.clone(),
             Kind::Locf => found.first().cloned().unwrap_or(DataType::Null),
             Kind::Interpolate => DataType::Float64,
         })
+    }
+
+    fn with_updated_config(&self, options: &ConfigOptions) -> Option<ScalarUDF> {
+        let (filled, signature) = (session_time_type(options), self.signature.clone());
+        matches!(self.kind, Kind::GapFill | Kind::DateBinGapFill | Kind::BucketGapFill)
+            .then(|| Self { kind: self.kind, filled, signature }.into())
     }
 
     fn output_ordering(&self, inputs: &[ExprProperties]) -> Result<SortProperties> {
@@ -264,7 +285,7 @@ impl ScalarUDFImpl for TimeWindow {
             Kind::Window => windows(&args)?.single()?,
             Kind::Windows => windows(&args)?.lists(),
             Kind::Start => windows(&args)?.starts(),
-            Kind::GapFill | Kind::DateBinGapFill => {
+            Kind::GapFill | Kind::DateBinGapFill | Kind::BucketGapFill => {
                 let message = format!("{} stands in GROUP BY", self.name());
                 return Err(Error::new("42803", message).into());
             }

@@ -16,8 +16,8 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{BinaryExpr, Cast, ScalarFunction};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ScalarFunctionArgs, ScalarUDF,
-    ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, ExprSchemable, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
+    Signature, Volatility,
 };
 
 use crate::functions::scalar_if;
@@ -28,32 +28,12 @@ use values::time_zone::Zone;
 /// Functions that step from instant to instant within DataFusion.
 const SERIES: [&str; 2] = ["generate_series", "range"];
 
-/// Refuses series of instants in FROM.
-///
-/// # Errors
-/// 0A000 where Arrow would step by clocks that it gets wrong.
-pub(super) fn check_scan(plan: &LogicalPlan, zone: &Zone) -> Result<()> {
-    let LogicalPlan::TableScan(scan) = plan else { return Ok(()) };
-    let called = scan.table_name.table().trim_end_matches("()");
-    let gives_instants = || {
-        let fields = scan.projected_schema.fields();
-        fields.iter().any(|field| matches!(field.data_type(), DataType::Timestamp(_, Some(_))))
-    };
-    if zone.is_misread_by_arrow() && SERIES.contains(&called) && gives_instants() {
-        return Err(no_series(zone).into());
-    }
-    Ok(())
-}
-
-fn no_series(zone: &Zone) -> Error {
-    let error = Error::unsupported(format!("a series of instants in the zone {}", zone.name()));
-    error.hint("give generate_series timestamps without time zone")
-}
-
 /// Gives Arrow a wall time where it would go by the zone of an instant.
 pub(super) fn rewrite(expr: Expr, zone: &Zone, schema: &DFSchema) -> Result<Transformed<Expr>> {
-    // Arrow refuses sums that fall into an hour which clocks leave out, in all zones.
-    if !zone.is_misread_by_arrow() && !matches!(expr, Expr::BinaryExpr(_)) {
+    // Arrow refuses sums and steps that fall into an hour which clocks leave out, in all zones.
+    let is_series =
+        matches!(&expr, Expr::ScalarFunction(called) if SERIES.contains(&called.name()));
+    if !zone.is_misread_by_arrow() && !is_series && !matches!(expr, Expr::BinaryExpr(_)) {
         return Ok(Transformed::no(expr));
     }
     let is_instant = |expr: &Expr| -> Result<bool> {
@@ -148,7 +128,7 @@ impl Moved {
 }
 
 /// Returns the instant that is an interval later by the clocks of a zone.
-fn moved(zone: &Zone, ns: i64, span: IntervalMonthDayNano) -> Option<i64> {
+pub fn moved(zone: &Zone, ns: i64, span: IntervalMonthDayNano) -> Option<i64> {
     let (months, days, rest) = (span.months, span.days, span.nanoseconds);
     let mut moved = ns;
     if months != 0 || days != 0 {

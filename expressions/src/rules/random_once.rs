@@ -14,6 +14,8 @@ use datafusion::optimizer::AnalyzerRule;
 
 use crate::rules::effects;
 
+/// What the alias of a volatile WITH query begins with, which runs once for all its readers.
+pub const ONCE_PREFIX: &str = "?once?";
 /// The column of what a condition came to.
 const CHOSEN: &str = "__chosen";
 

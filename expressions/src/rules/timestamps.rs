@@ -25,7 +25,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use model::schema::TIME_ZONE;
 
-use crate::functions::{OVERLAPS, no_such_call, scalar_if, time_type};
+use crate::functions::{OVERLAPS, no_such_call, scalar_if, session_time_type, time_type};
 use crate::rules::newer_zones;
 use crate::rules::untyped_literals::CHOOSING;
 use crate::rules::walk::{columns_read, rewrite_expressions};
@@ -52,7 +52,6 @@ impl AnalyzerRule for TimestampLiterals {
         let zone = Zone::of_query(options);
         let now_ns = chrono::Utc::now().timestamp_nanos_opt().unwrap_or_default();
         let rewritten = plan.transform_up_with_subqueries(|plan| {
-            newer_zones::check_scan(&plan, &zone)?;
             let schema = columns_read(&plan)?;
             let is_filter = matches!(plan, LogicalPlan::Filter(_));
             // First of all: the rewrites below hide the casts.
@@ -81,16 +80,22 @@ impl AnalyzerRule for TimestampLiterals {
     }
 }
 
-/// Makes a cast of a double to an instant read seconds, as that of a whole number does. Arrow reads nanoseconds.
+/// Makes a cast of a double to a timestamp read seconds, as that of an integer does. A number that is too large for
+/// seconds counts in the unit of the timestamp, as it does in Arrow.
 fn of_seconds(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
     let Expr::Cast(Cast { expr: inner, field }) = expr else { return None };
-    if !matches!(field.data_type(), DataType::Timestamp(..))
-        || !inner.get_type(schema).ok()?.is_floating()
-    {
+    let DataType::Timestamp(unit, _) = field.data_type() else { return None };
+    if !inner.get_type(schema).ok()?.is_floating() {
         return None;
     }
+    let unit_ns = match unit {
+        TimeUnit::Second => 1_000_000_000,
+        TimeUnit::Millisecond => 1_000_000,
+        TimeUnit::Microsecond => 1_000,
+        TimeUnit::Nanosecond => 1,
+    };
     let seconds = Expr::Cast(Cast::new(inner.clone(), DataType::Float64));
-    let instant = instant_of().call(vec![seconds]);
+    let instant = ScalarUDF::from(InstantOf::new(Some(unit_ns), time_type())).call(vec![seconds]);
     Some(Expr::Cast(Cast { expr: Box::new(instant), field: Arc::clone(field) }))
 }
 
@@ -189,7 +194,7 @@ fn read(expr: Expr, zone: &Zone, now_ns: i64, is_filter: bool) -> Result<Transfo
 
 /// Goes by the clocks of the session's zone where instants become wall times, dates or the other way
 /// round: Arrow keeps the number in one direction, and refuses wall times that there were twice or never in
-/// the other. What gives instants in UTC gives them in the session's zone.
+/// the other.
 fn by_the_clock(expr: Expr, zone: &Zone, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let wall = || DataType::Timestamp(TimeUnit::Nanosecond, None);
     let zoned = || DataType::Timestamp(TimeUnit::Nanosecond, Some(zone.arrow().into()));
@@ -216,17 +221,6 @@ fn by_the_clock(expr: Expr, zone: &Zone, schema: &DFSchema) -> Result<Transforme
             };
             Ok(Transformed::yes(made))
         }
-        Expr::ScalarFunction(called)
-            if called.name() == TIMEZONE || called.name().ends_with("_time") =>
-        {
-            let expr = Expr::ScalarFunction(called);
-            let is_utc = matches!(expr.get_type(schema)?,
-                DataType::Timestamp(_, Some(zone)) if &*zone == TIME_ZONE);
-            if !is_utc {
-                return Ok(Transformed::no(expr));
-            }
-            Ok(Transformed::yes(Expr::Cast(Cast::new(Box::new(expr), zoned()))))
-        }
         other => newer_zones::rewrite(other, zone, schema),
     }
 }
@@ -240,8 +234,7 @@ pub(crate) fn between_clocks(time: Expr, zone: &Zone) -> Expr {
 
 /// Returns the function of [`INSTANT_OF`].
 pub(crate) fn instant_of() -> ScalarUDF {
-    let signature = Signature::user_defined(Volatility::Immutable);
-    ScalarUDF::from(InstantOf { signature })
+    ScalarUDF::from(InstantOf::new(None, time_type()))
 }
 
 /// Returns the zone that [`TIMEZONE`] takes a name for.
@@ -264,7 +257,16 @@ fn east(name: &str) -> Cow<'_, str> {
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct InstantOf {
+    /// What a double counts that is too large for seconds; `None` if that is an error.
+    large_unit_ns: Option<i64>,
+    returns: DataType,
     signature: Signature,
+}
+
+impl InstantOf {
+    fn new(large_unit_ns: Option<i64>, returns: DataType) -> Self {
+        Self { large_unit_ns, returns, signature: Signature::user_defined(Volatility::Immutable) }
+    }
 }
 
 impl ScalarUDFImpl for InstantOf {
@@ -287,7 +289,11 @@ impl ScalarUDFImpl for InstantOf {
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(time_type())
+        Ok(self.returns.clone())
+    }
+
+    fn with_updated_config(&self, options: &ConfigOptions) -> Option<ScalarUDF> {
+        Some(Self::new(self.large_unit_ns, session_time_type(options)).into())
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
@@ -298,8 +304,11 @@ impl ScalarUDFImpl for InstantOf {
         let part = |seconds: f64| {
             // Microseconds, as PostgreSQL's: a double has no more digits.
             let microseconds = (seconds * 1e6).round();
-            let is_known = microseconds.abs() < i64::MAX as f64 / 1e3;
-            is_known.then(|| microseconds as i64 * 1_000).ok_or_else(out_of_range)
+            if microseconds.abs() < i64::MAX as f64 / 1e3 {
+                return Ok(microseconds as i64 * 1_000);
+            }
+            let unit_ns = self.large_unit_ns.filter(|_| seconds.abs() < i64::MAX as f64);
+            unit_ns.and_then(|ns| (seconds as i64).checked_mul(ns)).ok_or_else(out_of_range)
         };
         let text = |text: &str| {
             parse_instant(text, &Zone::default(), 0).ok_or_else(|| {
@@ -321,7 +330,7 @@ impl ScalarUDFImpl for InstantOf {
             }
             _ => Ok(array.as_primitive::<TimestampNanosecondType>().clone()),
         };
-        let times = Arc::new(read?.with_timezone(TIME_ZONE)) as ArrayRef;
+        let times = Arc::new(read?.with_data_type(args.return_type().clone())) as ArrayRef;
         scalar_if(&args.args, times)
     }
 }
@@ -329,12 +338,14 @@ impl ScalarUDFImpl for InstantOf {
 /// `timezone(zone, x)`: the wall time of an instant in a zone, or the instant of a wall time there.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct TimeZoneFunction {
+    /// The type of the instants that it returns.
+    instant: DataType,
     signature: Signature,
 }
 
 pub fn function() -> ScalarUDF {
     let signature = Signature::user_defined(Volatility::Immutable);
-    ScalarUDF::from(TimeZoneFunction { signature })
+    ScalarUDF::from(TimeZoneFunction { instant: time_type(), signature })
 }
 
 impl ScalarUDFImpl for TimeZoneFunction {
@@ -364,9 +375,14 @@ impl ScalarUDFImpl for TimeZoneFunction {
 
     fn return_type(&self, args: &[DataType]) -> Result<DataType> {
         Ok(match args {
-            [_, DataType::Timestamp(_, None)] => time_type(),
+            [_, DataType::Timestamp(_, None)] => self.instant.clone(),
             _ => DataType::Timestamp(TimeUnit::Nanosecond, None),
         })
+    }
+
+    fn with_updated_config(&self, options: &ConfigOptions) -> Option<ScalarUDF> {
+        let (instant, signature) = (session_time_type(options), self.signature.clone());
+        Some(Self { instant, signature }.into())
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
@@ -398,7 +414,7 @@ impl ScalarUDFImpl for TimeZoneFunction {
             moved.map(Some).ok_or_else(|| Error::new("22008", "timestamp out of range"))
         });
         let moved = moved.collect::<values::error::Result<TimestampNanosecondArray>>()?;
-        let moved = if is_wall { moved.with_timezone(TIME_ZONE) } else { moved };
+        let moved = moved.with_data_type(args.return_type().clone());
         scalar_if(&args.args, Arc::new(moved) as ArrayRef)
     }
 }

@@ -12,7 +12,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{Between, Case, Cast, InList, ScalarFunction};
 use datafusion::logical_expr::type_coercion::binary::type_union_resolution;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator};
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::rules::walk::{columns_read, for_each_expression, rewrite_expressions};
@@ -61,6 +61,11 @@ fn typed(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
         Expr::Between(Between { expr, low, high, .. }) => {
             align([expr.as_mut(), low, high].into_iter(), Beside::Compared, schema)
         }
+        Expr::BinaryExpr(BinaryExpr {
+            left,
+            op: Operator::IsDistinctFrom | Operator::IsNotDistinctFrom,
+            right,
+        }) => align([left.as_mut(), right].into_iter(), Beside::Compared, schema),
         Expr::ScalarFunction(ScalarFunction { func, args }) if CHOOSING.contains(&func.name()) => {
             align(args.iter_mut(), Beside::Chosen, schema)
         }
