@@ -10,6 +10,7 @@
 //! | `joined` | which subqueries DataFusion plans rightly: those are left to it |
 //! | `newest` | the newest row for each outer row, by one scan |
 //! | `parameters` | outer columns of an inner query, replaced by parameters |
+//! | `shared` | volatile WITH queries, which run once for all their readers |
 //! | `inner` | the plan of an inner query, which is kept for all its runs |
 //! | `exec` | the operator |
 
@@ -20,6 +21,7 @@ mod lateral;
 pub mod lower;
 mod newest;
 pub mod parameters;
+mod shared;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -31,6 +33,7 @@ use datafusion::common::{DFSchema, DFSchemaRef, JoinType, Result};
 use datafusion::logical_expr::builder::build_join_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNodeCore};
 
+use crate::apply::shared::SharedRows;
 use crate::plan_nodes::{each_once, only, places_of};
 
 pub use exec::plan;
@@ -46,6 +49,8 @@ pub struct Apply {
     outer: Vec<Expr>,
     /// Whether the last of `outer` is a condition: where it is false, `inner` does not run and has no rows.
     is_guarded: bool,
+    /// Set if other nodes have the same `inner`, and only one of them runs it.
+    shared: Option<SharedRows>,
     output: Output,
     schema: DFSchemaRef,
 }
@@ -95,7 +100,15 @@ impl Apply {
                 build_join_schema(input.schema(), inner.schema(), &join_type)?
             }
         };
-        Ok(Self { input, inner, outer, is_guarded: false, output, schema: Arc::new(schema) })
+        Ok(Self {
+            input,
+            inner,
+            outer,
+            is_guarded: false,
+            shared: None,
+            output,
+            schema: Arc::new(schema),
+        })
     }
 
     fn width(&self) -> usize {
@@ -148,7 +161,7 @@ impl UserDefinedLogicalNodeCore for Apply {
     fn with_exprs_and_inputs(&self, exprs: Vec<Expr>, inputs: Vec<LogicalPlan>) -> Result<Self> {
         let made =
             Self::try_new(only(inputs)?, Arc::clone(&self.inner), exprs, self.output.clone())?;
-        Ok(Self { is_guarded: self.is_guarded, ..made })
+        Ok(Self { is_guarded: self.is_guarded, shared: self.shared.clone(), ..made })
     }
 }
 
@@ -173,7 +186,7 @@ fn is_volatile(plan: &LogicalPlan) -> bool {
                 .node
                 .as_any()
                 .downcast_ref::<Apply>()
-                .is_some_and(|apply| is_volatile(&apply.inner))
+                .is_some_and(|apply| apply.shared.is_none() && is_volatile(&apply.inner))
         {
             return Ok(TreeNodeRecursion::Stop);
         }

@@ -9,7 +9,7 @@ use datafusion::arrow::array::{
     Array, ArrayRef, ListArray, RecordBatchOptions, UInt32Array, new_null_array,
 };
 use datafusion::arrow::buffer::OffsetBuffer;
-use datafusion::arrow::compute::{concat, concat_batches, take, take_record_batch};
+use datafusion::arrow::compute::{concat, concat_batches, take, take_arrays};
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::arrow::row::{RowConverter, SortField};
@@ -34,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 use values::error::Error;
 
 use crate::apply::inner::InnerQuery;
+use crate::apply::shared::SharedRows;
 use crate::apply::{Apply, Output};
 use crate::plan_nodes::{only, recomputed};
 
@@ -62,7 +63,7 @@ pub fn plan(
         node.output.clone(),
         Arc::clone(node.schema.inner()),
     );
-    Ok(Arc::new(ApplyExec { is_guarded: node.is_guarded, ..made }))
+    Ok(Arc::new(ApplyExec { is_guarded: node.is_guarded, shared: node.shared.clone(), ..made }))
 }
 
 /// Adds what an inner query gives to each row.
@@ -72,6 +73,7 @@ pub(crate) struct ApplyExec {
     outer: Vec<Arc<dyn PhysicalExpr>>,
     inner: Arc<InnerQuery>,
     is_guarded: bool,
+    shared: Option<SharedRows>,
     output: Output,
     properties: Arc<PlanProperties>,
     interrupt: Option<CancellationToken>,
@@ -96,6 +98,7 @@ impl ApplyExec {
             outer,
             inner,
             is_guarded: false,
+            shared: None,
             output,
             properties: Arc::new(properties),
             interrupt: None,
@@ -271,6 +274,10 @@ impl Runs {
         if self.node.interrupt.as_ref().is_some_and(CancellationToken::is_cancelled) {
             return Err(Error::new("57014", "nobody waits for this query").into());
         }
+        if let Some(shared) = &self.node.shared {
+            let (rows, _) = shared.0.get_or_try_init(|| self.run_for_all()).await?;
+            return Ok(Answer { run: 0, rows: rows.clone() });
+        }
         let values = rows.outer.iter().map(|column| ScalarValue::try_from_array(column, at));
         let values = values.collect::<Result<Vec<_>>>()?;
         let rows_max = if matches!(self.node.output, Output::Value(_)) { 2 } else { usize::MAX };
@@ -295,6 +302,15 @@ impl Runs {
             self.known.insert(rows.keys[at].clone(), answer.clone());
         }
         Ok(answer)
+    }
+
+    /// Runs an inner query whose rows other nodes read too.
+    async fn run_for_all(&self) -> Result<(RecordBatch, MemoryReservation)> {
+        let (context, interrupt) = (Arc::clone(&self.context), self.node.interrupt.as_ref());
+        let given = self.node.inner.rows(Vec::new(), usize::MAX, context, interrupt).await?;
+        let (rows, memory) = (self.kept(&given)?, self.memory.new_empty());
+        memory.try_grow(rows.get_array_memory_size())?;
+        Ok((rows, memory))
     }
 
     /// Returns what of the rows of a run is added to outer rows.
@@ -386,7 +402,8 @@ impl Runs {
             rows.next += 1;
         }
         let count = outer.len();
-        let left = take_record_batch(&rows.batch, &UInt32Array::from(outer))?;
+        let outer = UInt32Array::from(outer);
+        let left = take_arrays(rows.batch.columns(), &outer, None)?;
         let columns = match inner.first() {
             Some(first) => concat_batches(&first.schema(), &inner)?.columns().to_vec(),
             None => return Err(Error::internal("there is an outer row").into()),
@@ -394,7 +411,7 @@ impl Runs {
         if rows.next < rows.keys.len() {
             self.current = Some(rows);
         }
-        let columns = left.columns().iter().cloned().chain(columns).collect();
+        let columns = left.into_iter().chain(columns).collect();
         let options = RecordBatchOptions::new().with_row_count(Some(count));
         Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?)
     }

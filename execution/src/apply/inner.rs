@@ -12,6 +12,7 @@ use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue, Statistics};
 use datafusion::datasource::{provider_as_source, source_as_provider};
+use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SessionState, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
@@ -19,6 +20,7 @@ use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::SessionConfig;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use model::points::array_bytes;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use values::error::Error;
@@ -108,11 +110,13 @@ impl InnerQuery {
             if let Some(scans) = self.state.config().get_extension::<ScanContext>() {
                 scans.notices.take().into_iter().for_each(|text| scans.notices.add_late(text));
             }
+            let memory = MemoryConsumer::new("inner query").register(context.memory_pool());
             let mut stream = execute_stream(plan, context)?;
             let (mut rows, mut count) = (Vec::new(), 0);
             while count < rows_max
                 && let Some(batch) = stream.try_next().await?
             {
+                memory.try_grow(batch.columns().iter().map(array_bytes).sum())?;
                 count += batch.num_rows();
                 rows.push(batch);
             }

@@ -2,10 +2,14 @@
 //!
 //! What it plans wrongly or refuses: its issues 16137, 24960, 25283, 25336, 25347 and 25474.
 
+use std::sync::Arc;
+
 use datafusion::common::JoinType;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, LogicalPlan, Operator};
+use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 
 use crate::apply::is_volatile;
 
@@ -40,7 +44,17 @@ pub(super) fn is_left(expr: &Expr, place: Place, input: &LogicalPlan) -> bool {
     let outer = subquery.subquery.all_out_ref_exprs();
     outer.iter().all(is_of_input)
         && is_planned(expr, place)
+        && !lacks_join_key(expr, input)
         && (outer.is_empty() || !is_volatile(&subquery.subquery))
+}
+
+/// Returns whether an expression is NOT IN of a value that reads no column, once it is simplified. The join of NOT IN
+/// looks for NULLs in its key alone, and such a value gives it none.
+fn lacks_join_key(expr: &Expr, input: &LogicalPlan) -> bool {
+    let Expr::InSubquery(InSubquery { expr, negated: true, .. }) = expr else { return false };
+    let context = SimplifyContext::builder().with_schema(Arc::clone(input.schema())).build();
+    let simplified = ExprSimplifier::new(context).simplify(expr.as_ref().clone());
+    !simplified.as_ref().unwrap_or(expr).any_column_refs()
 }
 
 fn is_planned(expr: &Expr, place: Place) -> bool {

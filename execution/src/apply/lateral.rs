@@ -185,18 +185,23 @@ fn lower_condition(join: Join) -> Result<Transformed<LogicalPlan>> {
     lower_expressions(LogicalPlan::Filter(filter)).map(|lowered| Transformed::yes(lowered.data))
 }
 
-/// Computes each correlated subquery in the condition of an outer join as a column of the side that it reads.
+/// Computes each correlated subquery in the condition of an outer join, and NOT IN of a constant, as a column of the side that it reads.
 fn lower_outer_condition(join: Join) -> Result<Transformed<LogicalPlan>> {
     let (mut sides, mut count) = ([Arc::clone(&join.left), Arc::clone(&join.right)], 0);
     let compute = |expr: Expr| {
         let outer = match &expr {
             Expr::ScalarSubquery(subquery) => outer_columns(subquery),
             Expr::Exists(exists) => outer_columns(&exists.subquery),
+            Expr::InSubquery(among) => outer_columns(&among.subquery),
             _ => Vec::new(),
+        };
+        let is_computed = match &expr {
+            Expr::InSubquery(among) => among.negated && !among.expr.any_column_refs(),
+            _ => !outer.is_empty(),
         };
         let has_all =
             |side: &Arc<LogicalPlan>| outer.iter().all(|column| side.schema().has_column(column));
-        let Some(at) = sides.iter().position(has_all).filter(|_| !outer.is_empty()) else {
+        let Some(at) = sides.iter().position(has_all).filter(|_| is_computed) else {
             return Ok(Transformed::no(expr));
         };
         count += 1;

@@ -23,6 +23,7 @@ use values::error::Error;
 use crate::apply::joined::{Place, is_left};
 use crate::apply::newest::{NewestRows, newest_rows};
 use crate::apply::parameters::Parameters;
+use crate::apply::shared::VolatileQueries;
 use crate::apply::{Apply, Output, lateral, newest};
 
 /// What the columns of values are called, with a number behind it.
@@ -35,7 +36,8 @@ pub struct LowerSubqueries;
 impl AnalyzerRule for LowerSubqueries {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let plan = plan.transform_down_with_subqueries(lateral::unwrapped).data()?;
-        plan.transform_up_with_subqueries(lower).data()
+        let volatile = VolatileQueries::of(&plan)?;
+        plan.transform_up_with_subqueries(|plan| volatile.share(plan)?.transform_data(lower)).data()
     }
 
     fn name(&self) -> &'static str {

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, Result, ScalarValue};
-use datafusion::logical_expr::expr::{Placeholder, ScalarFunction};
+use datafusion::logical_expr::expr::{Case, Placeholder, ScalarFunction};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, LogicalPlan, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, Volatility,
+    ColumnarValue, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, ScalarFunctionArgs,
+    ScalarUDF, ScalarUDFImpl, Signature, Volatility, cast, ident, lit,
 };
 use expressions::rules::walk::rewrite_expressions;
 use parking_lot::Mutex;
@@ -19,6 +19,8 @@ use values::error::Error;
 
 /// What a placeholder is called, with its number behind it. The numbers of a client's parameters follow the `$`.
 const PREFIX: &str = "$outer_";
+/// The column that numbers the rows of VALUES.
+const ROW_NUMBER: &str = "__values_row";
 
 /// Collects what the parameters of an inner query stand for.
 #[derive(Debug)]
@@ -49,7 +51,7 @@ impl<'a> Parameters<'a> {
                 other => Ok(Transformed::no(other)),
             })
         });
-        bound.data()
+        bound.data()?.transform_up(computed_in_each_run).data()
     }
 
     /// Returns the parameter for an expression over the outer row.
@@ -78,6 +80,27 @@ impl<'a> Parameters<'a> {
         }
         Ok(Expr::OuterReferenceColumn(Arc::clone(field), column))
     }
+}
+
+/// Moves the cells of VALUES into a projection if they may differ between runs. DataFusion computes VALUES while it
+/// makes the physical plan, which later runs share.
+fn computed_in_each_run(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let varies = |cell: &Expr| reads_parameters(cell) || cell.is_volatile();
+    let values = match &plan {
+        LogicalPlan::Values(values) if values.values.iter().flatten().any(varies) => values,
+        _ => return Ok(Transformed::no(plan)),
+    };
+    let numbers = || (0_u64..).take(values.values.len()).map(lit);
+    let rows = LogicalPlanBuilder::values(numbers().map(|number| vec![number]).collect())?;
+    let rows = rows.project([ident("column1").alias(ROW_NUMBER)])?;
+    let column = |(at, field): (usize, &FieldRef)| {
+        let cells =
+            values.values.iter().map(|row| cast(row[at].clone(), field.data_type().clone()));
+        let branches = numbers().map(Box::new).zip(cells.map(Box::new)).collect();
+        Expr::Case(Case::new(Some(Box::new(ident(ROW_NUMBER))), branches, None)).alias(field.name())
+    };
+    let columns = values.schema.fields().iter().enumerate().map(column);
+    rows.project(columns)?.build().map(Transformed::yes)
 }
 
 /// Returns whether the query around a subquery had a column, and does not give it: the name must not be taken for that of
