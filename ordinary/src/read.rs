@@ -3,6 +3,7 @@
 //! A scan takes its snapshot when the query is planned. Rows that an index finds, and small tables, are read at once,
 //! so that the planner knows how many they are. Larger tables are read page by page. Filters stay above the scan.
 
+mod claimed;
 mod first_rows;
 pub mod join_keys;
 mod lookup;
@@ -49,6 +50,7 @@ use crate::read::scan::{Request, Rows, with_outer, with_parameters};
 use crate::row::{STORED, StoredRow, decode_columns};
 use crate::write::LOCKED_KEYS_MAX;
 
+pub use claimed::Selection;
 pub use first_rows::FirstRowsByIndex;
 pub use scan::RowScanExec;
 
@@ -149,6 +151,7 @@ pub struct OrdinaryRows {
     bound: BoundValues,
     /// Set if the query wants only the first rows of an order.
     first: Option<FirstRows>,
+    selection: Selection,
 }
 
 impl OrdinaryRows {
@@ -159,12 +162,11 @@ impl OrdinaryRows {
         cluster: Arc<Cluster>,
         bound: BoundValues,
     ) -> Self {
-        Self { table, schema, cluster, bound, first: None }
+        Self { table, schema, cluster, bound, first: None, selection: Selection::All }
     }
 
     /// Adds the column [`STORED`].
-    #[must_use]
-    pub fn with_stored(self) -> Self {
+    fn with_stored(self) -> Self {
         let stored = Arc::new(Field::new(STORED, DataType::Binary, true));
         let fields: Vec<_> = self.schema.fields().iter().cloned().chain([stored]).collect();
         Self { schema: Arc::new(Schema::new(fields)), ..self }
@@ -227,7 +229,13 @@ impl OrdinaryRows {
                 locker.0(Box::pin(self.keys_to_lock(changes, &own, condition)).await?).await?;
             }
             let (access, checked) = scans.enter(self, config).await?;
-            if scans.protects == Protects::Rows {
+            let is_claimed =
+                matches!(self.selection, Selection::Claimed(_)) && scans.changes.is_some();
+            if is_claimed {
+                // A commit that depends on rows must depend on their definition too.
+                checked.enter(&self.table).await?;
+            }
+            if scans.protects == Protects::Rows || is_claimed {
                 request.locking = Some((checked, self.condition(&own)?));
             }
             let rows = match config.get_extension::<OuterValues>() {

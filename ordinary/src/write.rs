@@ -70,6 +70,8 @@ pub use redefine::{Rows, redefine};
 const PART_ROWS: usize = 8_192;
 /// The most keys that a statement locks. One that changes more rows relies on the conditions of its commit.
 pub(crate) const LOCKED_KEYS_MAX: usize = 64;
+/// For programs that take each table for a series table.
+const SERIES_HINT: &str = "this is an ordinary table, which has only the columns that were declared; for a series table, create it with PRIMARY KEY (time, …), TAGS(…) or USING series";
 /// The DETAIL of [`is_stale`].
 const STALE: &str = "A row was changed while the statement ran.";
 
@@ -269,6 +271,9 @@ impl<'a> Table<'a> {
             let message =
                 format!("column \"{name}\" of relation \"{}\" does not exist", self.name());
             let error = Error::new("42703", message);
+            if name == "time" {
+                return error.hint(SERIES_HINT);
+            }
             match nearest(name, self.definition.columns.iter().map(|column| column.name.as_str())) {
                 Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),
                 None => error,

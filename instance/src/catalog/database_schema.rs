@@ -8,10 +8,10 @@ use datafusion::catalog::{SchemaProvider, TableProvider};
 use datafusion::common::Result;
 use datafusion::logical_expr::TableType;
 use execution::table::TskvTable;
+use model::TableSchema;
 use model::schema::TIME_ZONE;
-use model::{TableId, TableSchema};
-use ordinary::read::OrdinaryRows;
 use ordinary::read::sequence::SequenceRow;
+use ordinary::read::{OrdinaryRows, Selection};
 use values::time_zone::Zone;
 
 use crate::access::{Need, Object, check};
@@ -92,16 +92,16 @@ impl SchemaProvider for DatabaseSchema {
     }
 }
 
-/// The ordinary tables of a tenant by their ids, with their rows as they are stored. UPDATE and DELETE read these.
+/// The ordinary tables of a tenant by their ids, with their rows as they are stored. UPDATE, DELETE and SKIP LOCKED read these.
 #[derive(Debug)]
 pub(crate) struct StoredSchema(pub(super) SessionCatalogs);
 
 impl StoredSchema {
-    fn find(&self, name: &str) -> Option<Arc<TableSchema>> {
-        let catalog = self.0.system.catalog();
-        let table = catalog.table_by_id(TableId(name.parse().ok()?))?;
+    fn find(&self, name: &str) -> Option<(Arc<TableSchema>, Selection)> {
+        let (catalog, (id, selection)) = (self.0.system.catalog(), Selection::parse(name)?);
+        let table = catalog.table_by_id(id)?;
         let is_own = catalog.database_by_id(table.database)?.tenant == self.0.identity.tenant;
-        is_own.then(|| Arc::clone(table))
+        is_own.then(|| (Arc::clone(table), selection))
     }
 }
 
@@ -112,9 +112,9 @@ impl SchemaProvider for StoredSchema {
     }
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        let Some(table) = self.find(name) else { return Ok(None) };
+        let Some((table, selection)) = self.find(name) else { return Ok(None) };
         Ok(ordinary_rows(&self.0, &table)?
-            .map(|rows| Arc::new(rows.with_stored()) as Arc<dyn TableProvider>))
+            .map(|rows| Arc::new(rows.selected(selection)) as Arc<dyn TableProvider>))
     }
 
     fn table_exist(&self, name: &str) -> bool {

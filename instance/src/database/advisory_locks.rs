@@ -137,8 +137,7 @@ impl Owner {
         let patience = if is_alone { KEEPER_PATIENCE } else { KEEPER_PATIENCE_IN_BLOCK };
         let patience = limit.map_or(patience, |limit| limit.clamp(KEEPER_PATIENCE, patience));
         let limit = limit.map(|limit| limit.max(ROW_WAIT_MIN));
-        let hasher = BuildHasherDefault::<DefaultHasher>::default();
-        let mut hashes: Vec<u64> = keys.iter().map(|key| hasher.hash_one(key.as_ref())).collect();
+        let mut hashes: Vec<u64> = keys.iter().map(|key| row_hash(key.as_ref())).collect();
         hashes.sort_unstable();
         hashes.truncate(ROW_LOCKS_MAX.saturating_sub(self.rows_count()));
         for hash in hashes {
@@ -162,6 +161,15 @@ impl Owner {
             }
         }
         Ok(())
+    }
+
+    /// Locks a key of an ordinary table until the transaction ends, unless another transaction is in the way. Returns
+    /// whether it did.
+    ///
+    /// # Errors
+    /// As [`Self::lock`]: whether the row is free is not known then.
+    pub async fn try_lock_row(&self, key: &[u8], mode: LockMode) -> Result<bool> {
+        self.lock(LockKey::Row(row_hash(key)), mode, Until::BlockEnds, IfBusy::GiveUp).await
     }
 
     /// Returns how many rows are locked.
@@ -234,6 +242,10 @@ impl Owner {
             self.locks.flush().await;
         }
     }
+}
+
+fn row_hash(key: &[u8]) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(key)
 }
 
 impl Drop for Owner {

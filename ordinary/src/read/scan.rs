@@ -84,6 +84,10 @@ impl Request {
     ) -> BoxFuture<'a, Result<Opened>> {
         Box::pin(async move {
             let table = &self.table;
+            if let Some(ids) = table.selection.ids() {
+                let first = vec![self.batch(&table.listed_rows(access, ids).await?)?];
+                return Ok(Opened { index: None, first, rest: None });
+            }
             let mut found = None;
             if filters.len() == self.filters.len()
                 && let Some(walk) = table.walk(filters)
@@ -222,6 +226,7 @@ impl RowScanExec {
         Arc::ptr_eq(&own.table.table, &other.table.table)
             && (&own.table.first, &own.positions, &own.schema)
                 == (&other.table.first, &other.positions, &other.schema)
+            && own.table.selection == other.table.selection
             && own.filters == other.filters
     }
 }

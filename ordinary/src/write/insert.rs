@@ -254,7 +254,10 @@ impl<'a> Insert<'a> {
 
     fn check_width(&self, width: usize) -> Result<()> {
         if width > self.targets.len() {
-            return Err(Error::syntax("INSERT has more expressions than target columns"));
+            let error = Error::syntax("INSERT has more expressions than target columns");
+            let may_have_time =
+                self.statement.columns.is_empty() && width == self.targets.len() + 1;
+            return Err(if may_have_time { error.hint(super::SERIES_HINT) } else { error });
         }
         if width < self.targets.len() && !self.statement.columns.is_empty() {
             return Err(Error::syntax("INSERT has more target columns than expressions"));
