@@ -10,6 +10,7 @@
 //! | `statistics_aggregate` | groups that statistics of files answer                        |
 //! | `window_states`        | groups by windows of time that stored states answer           |
 //! | `gap_fill`             | rows for windows in which there was none                      |
+//! | `time_series`          | `generate_series` of timestamps in FROM                       |
 //! | `apply`                | subqueries that run for each outer row                        |
 //! | `asof_join`            | joins by the nearest time                                     |
 //! | `first_rows`           | DISTINCT ON of the newest rows                                |
@@ -37,5 +38,6 @@ pub mod stages;
 pub mod statistics_aggregate;
 pub mod storage_error;
 pub mod table;
+pub mod time_series;
 pub mod widening;
 pub mod window_states;

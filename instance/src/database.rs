@@ -24,6 +24,7 @@ use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::{FairSpillPool, TrackConsumersPool};
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults};
+use datafusion::logical_expr::planner::ExprPlanner;
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
@@ -282,9 +283,21 @@ impl Database {
     }
 }
 
+/// Returns the planners of expressions, in their order.
+fn expr_planners() -> Vec<Arc<dyn ExprPlanner>> {
+    let own: [Arc<dyn ExprPlanner>; 4] = [
+        Arc::new(sql::desugar::integers::NarrowLiterals),
+        Arc::new(expressions::rules::object_values::VectorSubscripts),
+        Arc::new(sql::desugar::arrays::ArrayOperands),
+        Arc::new(expressions::functions::intervals::PgOperators),
+    ];
+    own.into_iter().chain(SessionStateDefaults::default_expr_planners()).collect()
+}
+
 /// Returns the analyzer rules up to that which makes types fit each other, in their order.
 fn until_coercion() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
     vec![
+        Arc::new(expressions::rules::first_last::OrderFirstAndLast),
         Arc::new(expressions::rules::whole_rows::WholeRows),
         Arc::new(expressions::rules::ordered_inputs::OrderedInputs),
         Arc::new(ResolveGroupingFunction::new()),
@@ -331,15 +344,12 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
     // `x IS NOT TRUE` is never NULL, though its physical expression says that it may be: no reason to refuse a query.
     options.execution.skip_physical_aggregate_schema_check = true;
     options.explain.show_statistics = false;
-    let mut planners = SessionStateDefaults::default_expr_planners();
-    planners.insert(0, Arc::new(expressions::functions::intervals::PgOperators));
-    planners.insert(0, Arc::new(expressions::rules::object_values::VectorSubscripts));
-    planners.insert(0, Arc::new(sql::desugar::integers::NarrowLiterals));
     // Only what computes: no file formats, no table factories, no way to files of the server.
     let state = SessionStateBuilder::new()
         .with_config(session)
         .with_runtime_env(runtime)
-        .with_expr_planners(planners)
+        .with_expr_planners(expr_planners())
+        .with_relation_planners(vec![Arc::new(execution::time_series::TimeSeriesPlanner)])
         .with_scalar_functions(expressions::functions::scalar())
         .with_aggregate_functions(expressions::functions::aggregate())
         .with_window_functions(expressions::functions::window())

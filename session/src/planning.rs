@@ -5,7 +5,8 @@
 //! | on         | by                                                                                             |
 //! |------------|------------------------------------------------------------------------------------------------|
 //! | its tokens | `sql::parser`: limits, LATEST ON         |
-//! | its tree   | `sql::parameters`: types that a client declared                                                |
+//! | its tree   | `skip_locked`: the rows that SKIP LOCKED has locked, in the place of their table               |
+//! |            | `sql::parameters`: types that a client declared                                                |
 //! |            | `sql::refused`, names of temporary tables, views, how many relations, how deep, `= ANY`        |
 //! |            | `sql::rewriting`: pg_catalog, names of columns, spellings, how deep once more                  |
 //! |            | names that are not there                                                                       |
@@ -22,6 +23,7 @@ mod oid_arrays;
 mod origins;
 mod parameters;
 pub mod plan_cache;
+mod skip_locked;
 pub mod views;
 
 use std::collections::BTreeSet;
@@ -33,7 +35,7 @@ use datafusion::common::{ParamValues, ScalarValue, TableReference};
 use datafusion::error::DataFusionError;
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::{SendableRecordBatchStream, SessionState};
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::{LogicalPlan, Volatility};
 use datafusion::physical_plan::stream::{
     RecordBatchReceiverStreamBuilder, RecordBatchStreamAdapter,
 };
@@ -50,7 +52,8 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use model::ordinary::EnumType;
 use sql::column_names::{names, renamed};
-use sql::desugar::any_all;
+use sql::desugar::{any_all, with_once};
+use sql::locking::skip::skips_locked;
 use sql::nesting;
 use sql::parameters::with_types;
 use sql::refused::refuse_misread;
@@ -106,6 +109,12 @@ fn columns_and_key(state: &SessionState, table: &ObjectName) -> Option<(SchemaRe
     Some((table.schema(), key.unwrap_or_default()))
 }
 
+fn is_volatile(state: &SessionState, function: &str) -> bool {
+    let scalar = state.scalar_functions().get(function).map(|found| found.signature());
+    let signature = scalar.or_else(|| Some(state.aggregate_functions().get(function)?.signature()));
+    signature.is_some_and(|signature| signature.volatility == Volatility::Volatile)
+}
+
 fn is_out_of_memory(error: &DataFusionError) -> bool {
     matches!(error.find_root(), DataFusionError::ResourcesExhausted(_))
 }
@@ -128,6 +137,9 @@ pub fn query<'a>(
     query: &'a Statement,
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
+    if let Some(skipping) = sql::locking::tree(query).filter(|query| skips_locked(query)) {
+        return skip_locked::query(session, skipping, params);
+    }
     if session.is_in_block() {
         return checked::query(session, query, params);
     }
@@ -421,7 +433,8 @@ impl Session {
             sql::enum_casts::rewrite(&mut query, &|name| self.enum_named(&catalog, name));
         }
         let arrays = any_all::expand(&mut query, params)?;
-        let query = rewrite_query(query, &|table| columns_and_key(state, table))?;
+        let mut query = rewrite_query(query, &|table| columns_and_key(state, table))?;
+        with_once::mark(&mut query, &|name| is_volatile(state, name));
         self.check_names(state, &query)?;
         Ok((query, arrays))
     }

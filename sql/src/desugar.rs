@@ -3,6 +3,10 @@
 //! | written                                                                          | planned                                                      |
 //! |----------------------------------------------------------------------------------|--------------------------------------------------------------|
 //! | `first(time, x)`, `last(time, x)`                                                | `first_value(x ORDER BY time)`, `last_value(…)`              |
+//! | `first(x, t)`, `last(t, x)` of other columns                                     | what `expressions::rules::first_last` says                   |
+//! | `OVER w`, `OVER (w ORDER BY time)`                                               | the window written out: `named_windows`                      |
+//! | `tags \|\| '{b,c}'`, `tags && $1`                                                | what `arrays` says                                           |
+//! | `WITH t AS (SELECT random())`                                                    | what `with_once` says                                        |
 //! | `exact_count(x)`                                                                 | `count(x)`, which is always exact                            |
 //! | `delta(time, x)`, `rate(time, x)`                                                | the aggregates, not the readers of `gauge_agg`               |
 //! | `topk(x, n)`, `bottom(x, n)`                                                     | `x … ORDER BY x DESC LIMIT n`, or ascending                  |
@@ -37,14 +41,17 @@
 //! | `a ASOF JOIN b MATCH_CONDITION (c) ON d`                                         | a left join that `execution::asof_join` recognizes           |
 
 pub mod any_all;
+pub mod arrays;
 mod calls;
 pub mod casts;
 mod decimals;
 mod distinct_arrays;
 mod distinct_from;
 pub(crate) mod documents;
+pub mod early_views;
 pub mod integers;
 mod lateral;
+pub(crate) mod named_windows;
 mod operators;
 mod ordered_subqueries;
 mod projected_subqueries;
@@ -55,6 +62,7 @@ mod set_operations;
 mod set_returning;
 mod table_functions;
 pub(crate) mod using;
+pub mod with_once;
 
 use std::ops::ControlFlow;
 
@@ -62,10 +70,12 @@ use datafusion::sql::sqlparser::ast::{self, VisitorMut};
 use expressions::functions::asof_match::MATCH_FUNCTION;
 use expressions::functions::postgres::{DATE_BY_PATTERN, NS_OF_MINUTE, WALL_BY_PATTERN};
 use expressions::functions::texts::REGEX_OF_SIMILAR;
+use expressions::functions::time_window::{DATE_BIN_GAPFILL, TIME_BUCKET_GAPFILL};
 use expressions::rules::timestamps::INSTANT_OF;
 use values::error::{Error, Result};
 use values::interval;
 use values::regex::of_similar;
+use values::time_zone::{Zone, parse_instant};
 
 use crate::ast::cast_to;
 use crate::column_names::each_select;
@@ -161,6 +171,7 @@ impl VisitorMut for Sugar {
             }
             ast::Expr::Function(function) => {
                 named_arguments(function);
+                zone_of_gap_fill(function);
                 documents::mark(function);
                 match documents::aggregate(function)
                     .or_else(|| distinct_arrays::sorted(function))
@@ -188,6 +199,7 @@ impl VisitorMut for Sugar {
             ast::Expr::Cast { expr: inner, data_type: ast::DataType::Interval { .. }, .. } => {
                 span(inner);
             }
+            ast::Expr::InSubquery { subquery, .. } => table_functions::select_values(subquery),
             ast::Expr::SimilarTo { .. } => {
                 if let Some(matched) = similar_to(expr) {
                     *expr = matched;
@@ -252,13 +264,30 @@ fn remainder(function: &ast::Function) -> Option<ast::Expr> {
     Some(ast::Expr::Nested(Box::new(modulo)))
 }
 
+/// Moves the zone of `date_bin_gapfill(width, time, zone)` behind the place of the origin: both are texts.
+fn zone_of_gap_fill(function: &mut ast::Function) {
+    let Some((name, args)) = call(function) else { return };
+    let (DATE_BIN_GAPFILL, [_, _, third]) = (name.as_str(), args.as_slice()) else { return };
+    let is_zone = |text: &str| {
+        let is_name = text.starts_with(char::is_alphabetic) && !text.contains(' ');
+        parse_instant(text, &Zone::default(), 0).is_none()
+            && (is_name || Zone::named(text).is_some())
+    };
+    if literal_text(third).is_some_and(is_zone)
+        && let ast::FunctionArguments::List(list) = &mut function.args
+    {
+        let no_origin = ast::FunctionArgExpr::Expr(ast::Expr::value(ast::Value::Null));
+        list.args.insert(2, ast::FunctionArg::Unnamed(no_origin));
+    }
+}
+
 /// The arguments of `make_interval`, in order.
 const PARTS_OF_INTERVAL: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
 
 /// The arguments of `time_bucket`, in order.
 const PARTS_OF_BUCKET: [&str; 5] = ["bucket_width", "ts", "timezone", "origin", "offset"];
 
-/// Puts the named arguments of `make_interval` and `time_bucket` into their places.
+/// Puts the named arguments of `make_interval`, `time_bucket` and `time_bucket_gapfill` into their places.
 fn named_arguments(function: &mut ast::Function) {
     let [name] = function.name.0.as_slice() else { return };
     let ast::FunctionArguments::List(list) = &mut function.args else { return };
@@ -276,6 +305,9 @@ fn named_arguments(function: &mut ast::Function) {
         Some("make_interval") => (&PARTS_OF_INTERVAL, number(0)),
         Some("time_bucket") if list.args.iter().any(is_named) => {
             (&PARTS_OF_BUCKET, ast::Expr::Value(ast::Value::Null.with_empty_span()))
+        }
+        Some(TIME_BUCKET_GAPFILL) if list.args.iter().any(is_named) => {
+            (&PARTS_OF_BUCKET[..3], ast::Expr::value(ast::Value::Null))
         }
         _ => return,
     };
@@ -385,8 +417,8 @@ fn rename(function: &mut ast::Function) {
         return;
     };
     let renamed = match (name.as_str(), args.len()) {
-        ("first", 2) => "first_value",
-        ("last", 2) => "last_value",
+        ("first", 2) if is_time(args[0]) => "first_value",
+        ("last", 2) if is_time(args[0]) => "last_value",
         ("exact_count", _) => "count",
         ("delta", 2) => "gauge_delta",
         ("rate", 2) => "counter_rate",
@@ -414,6 +446,15 @@ fn rename(function: &mut ast::Function) {
         }
     }
     function.name = ast::ObjectName::from(vec![ast::Ident::new(renamed)]);
+}
+
+fn is_time(expr: &ast::Expr) -> bool {
+    let name = match expr {
+        ast::Expr::Identifier(name) => Some(name),
+        ast::Expr::CompoundIdentifier(parts) => parts.last(),
+        _ => None,
+    };
+    name.is_some_and(|name| fold(name) == "time")
 }
 
 fn expression(item: &ast::SelectItem) -> Option<&ast::Expr> {
@@ -482,7 +523,7 @@ fn top(query: &mut ast::Query) -> Result<()> {
     Ok(())
 }
 
-fn number(count: u64) -> ast::Expr {
+pub(crate) fn number(count: u64) -> ast::Expr {
     ast::Expr::Value(ast::Value::Number(count.to_string(), false).with_empty_span())
 }
 

@@ -47,6 +47,26 @@ impl Dialect for Postgres {
         true
     }
 
+    /// `(VALUES …)` as a subquery, also after ANY and ALL, where the parenthesis has been read.
+    fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        let token = |at: usize| &parser.peek_nth_token_ref(at).token;
+        let opens = *token(0) == Token::LParen;
+        let at = usize::from(opens);
+        let is_values = matches!(token(at), Token::Word(word) if word.keyword == Keyword::VALUES)
+            && *token(at + 1) == Token::LParen;
+        if !is_values || !(opens || parser.get_current_token().token == Token::LParen) {
+            return None;
+        }
+        if !opens {
+            return Some(parser.parse_query().map(Expr::Subquery));
+        }
+        parser.advance_token();
+        Some(parser.parse_query().and_then(|query| {
+            parser.expect_token(&Token::RParen)?;
+            Ok(Expr::Subquery(query))
+        }))
+    }
+
     /// `x BETWEEN SYMMETRIC a AND b`, the bounds in either order.
     fn parse_infix(
         &self,

@@ -1,5 +1,8 @@
 //! FOR UPDATE and FOR SHARE: which rows a query wants protected. The planner ignores these clauses.
 
+pub mod skip;
+pub(crate) mod tokens;
+
 use std::ops::ControlFlow;
 
 use datafusion::sql::parser::Statement as DfStatement;
@@ -38,8 +41,14 @@ pub fn whole_rows(query: &Statement) -> Option<Statement> {
     if has_all || select.from.is_empty() {
         return None;
     }
-    let all = vec![ast::SelectItem::Wildcard(Default::default())];
-    let items = std::mem::replace(&mut select.projection, all);
+    replace_items(&mut query, vec![ast::SelectItem::Wildcard(Default::default())]);
+    Some(of_query(Box::new(query)))
+}
+
+/// Gives a query another select list, and keeps its order.
+fn replace_items(query: &mut ast::Query, new: Vec<ast::SelectItem>) {
+    let ast::SetExpr::Select(select) = query.body.as_mut() else { return };
+    let items = std::mem::replace(&mut select.projection, new);
     if let Some(ast::OrderByKind::Expressions(keys)) =
         query.order_by.as_mut().map(|by| &mut by.kind)
     {
@@ -49,7 +58,6 @@ pub fn whole_rows(query: &Statement) -> Option<Statement> {
             }
         }
     }
-    Some(of_query(Box::new(query)))
 }
 
 /// Returns the selected expression that a sort key names by its position or alias.
@@ -70,7 +78,8 @@ fn selected<'a>(key: &ast::Expr, items: &'a [ast::SelectItem]) -> Option<&'a ast
     }
 }
 
-fn tree(query: &Statement) -> Option<&ast::Query> {
+/// Returns the syntax tree of a query.
+pub fn tree(query: &Statement) -> Option<&ast::Query> {
     let Statement::Query(query) = query else { return None };
     let DfStatement::Statement(statement) = query.as_ref() else { return None };
     let ast::Statement::Query(query) = statement.as_ref() else { return None };

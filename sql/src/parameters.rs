@@ -372,19 +372,35 @@ struct Typed<'a> {
     declared: &'a [Option<DataType>],
 }
 
+impl Typed<'_> {
+    fn declared(&self, expression: &ast::Expr) -> Option<&DataType> {
+        let ast::Expr::Value(value) = expression else { return None };
+        let ast::Value::Placeholder(name) = &value.value else { return None };
+        self.declared.get(placeholder(name)? - 1)?.as_ref()
+    }
+}
+
 impl VisitorMut for Typed<'_> {
     type Break = ();
 
-    fn post_visit_expr(&mut self, expression: &mut ast::Expr) -> ControlFlow<()> {
-        let number = match expression {
-            ast::Expr::Value(value) => match &value.value {
-                ast::Value::Placeholder(name) => placeholder(name),
-                _ => None,
-            },
-            _ => None,
+    /// Other arrays stay as they are, but `unnest` must know the type of its column.
+    fn post_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<()> {
+        let ast::TableFactor::UNNEST { array_exprs, .. } = factor else {
+            return ControlFlow::Continue(());
         };
-        let declared = number.and_then(|number| self.declared.get(number - 1)?.as_ref());
-        if let Some(data_type) = declared.and_then(sql_type) {
+        for array in array_exprs {
+            if let Some(DataType::List(item)) = self.declared(array)
+                && let Some(item) = sql_type(item.data_type())
+            {
+                let of = ast::ArrayElemTypeDef::SquareBracket(Box::new(item), None);
+                *array = cast_to(array.clone(), ast::DataType::Array(of));
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expression: &mut ast::Expr) -> ControlFlow<()> {
+        if let Some(data_type) = self.declared(expression).and_then(sql_type) {
             let null = ast::Expr::Value(ast::Value::Null.with_empty_span());
             let inner = std::mem::replace(expression, null);
             *expression = cast_to(inner, data_type);

@@ -29,7 +29,6 @@ mod with_change;
 
 use datafusion::sql::parser::{DFParser, DFParserBuilder, Statement as DfStatement};
 use datafusion::sql::sqlparser::ast;
-use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Whitespace, Word};
 use values::error::{Error, Result};
@@ -105,7 +104,7 @@ fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan
     let tokens = qualified::without_only(signs_apart(tokens));
     let mut tokens = names_alone(qualified::without_schema(tokens));
     plan_format(&mut tokens);
-    stronger_locks(&mut tokens);
+    let tokens = crate::locking::tokens::rewrite(tokens);
     latest_on::rewrite(insert::rewrite(tokens))
 }
 
@@ -195,29 +194,6 @@ fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         apart.extend(all.map(|sign| TokenWithSpan { token: sign, span: token.span }));
     }
     apart
-}
-
-/// Writes FOR NO KEY UPDATE as FOR UPDATE and FOR KEY SHARE as FOR SHARE, which protect at least as much.
-fn stronger_locks(tokens: &mut [TokenWithSpan]) {
-    const WEAKER: [&[Keyword]; 2] =
-        [&[Keyword::NO, Keyword::KEY, Keyword::UPDATE], &[Keyword::KEY, Keyword::SHARE]];
-    let is = |token: &TokenWithSpan, keyword: Keyword| matches!(&token.token, Token::Word(word) if word.keyword == keyword);
-    for at in 0..tokens.len() {
-        if !is(&tokens[at], Keyword::FOR) {
-            continue;
-        }
-        let next = (at + 1..tokens.len())
-            .filter(|next| !matches!(tokens[*next].token, Token::Whitespace(_)));
-        let next: Vec<usize> = next.take(3).collect();
-        let follows = |words: &&[Keyword]| {
-            words.len() <= next.len()
-                && words.iter().zip(&next).all(|(word, next)| is(&tokens[*next], *word))
-        };
-        let Some(words) = WEAKER.into_iter().find(follows) else { continue };
-        for dropped in &next[..words.len() - 1] {
-            tokens[*dropped].token = Token::Whitespace(Whitespace::Space);
-        }
-    }
 }
 
 /// Gives the format of `EXPLAIN (FORMAT JSON)` the planner's name for it.

@@ -16,26 +16,24 @@ pub fn refuse_misread(query: &DfStatement) -> Result<()> {
         DfStatement::Explain(explain) => return refuse_misread(&explain.statement),
         _ => return Ok(()),
     };
-    if let ast::Statement::Query(query) = statement
-        && query.locks.iter().any(|lock| lock.nonblock == Some(ast::NonBlock::SkipLocked))
-    {
-        let hint = "rows are checked at COMMIT, not locked: leave it out and retry after 40001";
-        return Err(Error::unsupported("SKIP LOCKED").hint(hint));
-    }
     let checked = visit_expressions(statement, |expression| match expression {
         ast::Expr::Function(ast::Function {
             over: Some(ast::WindowType::WindowSpec(window)),
             ..
-        }) if window.window_frame.as_ref().is_some_and(has_negative_bound) => {
-            let message = "invalid preceding or following size in window function";
-            ControlFlow::Break(Error::new("22013", message))
-        }
+        }) => check_frame(window).map_or_else(ControlFlow::Break, ControlFlow::Continue),
         _ => ControlFlow::Continue(()),
     });
     match checked {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
+}
+
+pub(crate) fn check_frame(window: &ast::WindowSpec) -> Result<()> {
+    if window.window_frame.as_ref().is_some_and(has_negative_bound) {
+        return Err(Error::new("22013", "invalid preceding or following size in window function"));
+    }
+    Ok(())
 }
 
 /// Returns whether a frame begins after, or ends before, where its words say.

@@ -4,6 +4,7 @@
 //! |------------------------------------------|-----------------------------------------------|
 //! | `a NATURAL JOIN b`                       | `a JOIN b USING (k)`                          |
 //! | `SELECT * FROM a JOIN b USING (k)`       | `k`, then the other columns of `a` and of `b` |
+//! | `FROM t AS u (a)`, `WITH u (a) AS …`     | with the names of the other columns           |
 //! | `json_agg(j)`, `j` a JSON column         | `json_agg(j::json)`: it is nested, not quoted |
 //! | `row_to_json(t)`, `t` with JSON columns  | a row that nests these                        |
 //! | `count(t.*)`                             | the count of rows that an outer join found    |
@@ -19,13 +20,13 @@ use expressions::rules::whole_rows::ROW_OF;
 use values::error::{Error, Result};
 use values::pg_type::JSONB;
 
-use crate::ast::cast_to;
+use crate::ast::{cast_to, quoted};
 use crate::desugar::documents::{is_json, takes_values, values};
 use crate::desugar::using::{constraint, parts};
 use crate::desugar::{function, text};
 use crate::grouped_keys::{add_dependent_columns, has_groups};
 use crate::parser::fold;
-use crate::scope::{Scope, TableColumns, is_plain};
+use crate::scope::{Joined, Scope, TableColumns, is_plain};
 use crate::visit::{visit, visit_mut};
 
 /// Rewrites a statement whose columns are named.
@@ -51,6 +52,26 @@ impl Visitor for NeedsTables {
             // Columns of ordinary tables may hold JSON.
             Expr::Function(called) if takes_values(called) => ControlFlow::Break(()),
             Expr::BinaryOp { op: BinaryOperator::Minus | BinaryOperator::StringConcat, .. } => {
+                ControlFlow::Break(())
+            }
+            _ => ControlFlow::Continue(()),
+        }
+    }
+
+    fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
+        let mut named = query.with.iter().flat_map(|with| &with.cte_tables);
+        match named.any(|named| !named.alias.columns.is_empty()) {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        }
+    }
+
+    fn pre_visit_table_factor(&mut self, relation: &ast::TableFactor) -> ControlFlow<()> {
+        match relation {
+            ast::TableFactor::Table { alias: Some(alias), .. }
+            | ast::TableFactor::Derived { alias: Some(alias), .. }
+                if !alias.columns.is_empty() =>
+            {
                 ControlFlow::Break(())
             }
             _ => ControlFlow::Continue(()),
@@ -87,7 +108,7 @@ fn has_outer_join(from: &ast::TableWithJoins) -> bool {
         })
 }
 
-fn shares_columns(from: &ast::TableWithJoins) -> bool {
+pub(crate) fn shares_columns(from: &ast::TableWithJoins) -> bool {
     let within = |relation: &ast::TableFactor| matches!(relation, ast::TableFactor::NestedJoin { table_with_joins, .. } if shares_columns(table_with_joins));
     within(&from.relation)
         || from.joins.iter().any(|join| {
@@ -110,6 +131,12 @@ impl VisitorMut for Resolver<'_> {
 
     fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<Error> {
         self.scope.enter_query(query);
+        for named in query.with.iter_mut().flat_map(|with| &mut with.cte_tables) {
+            if !named.alias.columns.is_empty() {
+                let names = self.scope.names_of_query(&named.alias.name);
+                complete(&mut named.alias, names);
+            }
+        }
         add_dependent_columns(query, &mut self.scope);
         ControlFlow::Continue(())
     }
@@ -121,9 +148,12 @@ impl VisitorMut for Resolver<'_> {
 
     fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Error> {
         self.scope.enter_select(select);
+        select.from.iter_mut().for_each(|from| self.complete_aliases(from));
         self.has_outer_join.push(select.from.iter().any(has_outer_join));
         if select.from.iter().any(shares_columns) {
-            self.expand_wildcards(select);
+            if let Some(columns) = self.scope.wildcard(select) {
+                expand_wildcards(select, columns);
+            }
             select.from.iter_mut().for_each(|from| self.name_shared(from));
         }
         ControlFlow::Continue(())
@@ -176,20 +206,47 @@ impl VisitorMut for Resolver<'_> {
     }
 }
 
+/// Writes each `*` of a select list out.
+pub(crate) fn expand_wildcards(select: &mut ast::Select, columns: Vec<Joined>) {
+    let items = columns.into_iter().map(|(column, expr)| match expr {
+        Expr::CompoundIdentifier(_) => SelectItem::UnnamedExpr(expr),
+        expr => SelectItem::ExprWithAlias { expr, alias: Ident::with_quote('"', column.name) },
+    });
+    let items: Vec<SelectItem> = items.collect();
+    let expanded = |item| match item {
+        SelectItem::Wildcard(options) if is_plain(&options) => items.clone(),
+        item => vec![item],
+    };
+    select.projection =
+        std::mem::take(&mut select.projection).into_iter().flat_map(expanded).collect();
+}
+
+/// Adds the names that a list of column names leaves out: the planner wants all.
+fn complete(alias: &mut ast::TableAlias, names: Vec<String>) {
+    for name in names.into_iter().skip(alias.columns.len()) {
+        alias.columns.push(ast::TableAliasColumnDef { name: quoted(&name), data_type: None });
+    }
+}
+
 impl Resolver<'_> {
-    fn expand_wildcards(&self, select: &mut ast::Select) {
-        let Some(columns) = self.scope.wildcard(select) else { return };
-        let items = columns.into_iter().map(|(column, expr)| match expr {
-            Expr::CompoundIdentifier(_) => SelectItem::UnnamedExpr(expr),
-            expr => SelectItem::ExprWithAlias { expr, alias: Ident::with_quote('"', column.name) },
-        });
-        let items: Vec<SelectItem> = items.collect();
-        let expanded = |item| match item {
-            SelectItem::Wildcard(options) if is_plain(&options) => items.clone(),
-            item => vec![item],
-        };
-        select.projection =
-            std::mem::take(&mut select.projection).into_iter().flat_map(expanded).collect();
+    /// Completes the short lists of column names in FROM.
+    fn complete_aliases(&self, from: &mut ast::TableWithJoins) {
+        let joined = from.joins.iter_mut().map(|join| &mut join.relation);
+        for relation in std::iter::once(&mut from.relation).chain(joined) {
+            match relation {
+                ast::TableFactor::NestedJoin { table_with_joins, .. } => {
+                    self.complete_aliases(table_with_joins);
+                }
+                ast::TableFactor::Table { alias: Some(alias), args: None, .. }
+                | ast::TableFactor::Derived { alias: Some(alias), .. }
+                    if !alias.columns.is_empty() =>
+                {
+                    let names = self.scope.names_of_relation(&alias.name);
+                    complete(alias, names);
+                }
+                _ => {}
+            }
+        }
     }
 
     /// Rewrites `count(t.*)`, which the planner takes for `count(*)`. A row that an outer join did not find is NULL throughout.

@@ -15,6 +15,7 @@ use crate::{desugar, nesting, resolve};
 pub fn rewrite_query(query: DfStatement, tables: TableColumns<'_>) -> Result<DfStatement> {
     Ok(match query {
         DfStatement::Statement(mut statement) => {
+            desugar::named_windows::inline(&mut statement)?;
             catalog_queries::rewrite(&mut statement)?;
             name_columns(&mut statement);
             resolve::rewrite(&mut statement, tables)?;

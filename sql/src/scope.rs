@@ -258,6 +258,22 @@ impl<'a> Scope<'a> {
         Some(columns.known.iter().map(read).collect())
     }
 
+    /// Returns the names of the columns of a relation in FROM; none unless all are known.
+    pub(crate) fn names_of_relation(&self, name: &Ident) -> Vec<String> {
+        innermost(&self.selects, name).map(Columns::names).unwrap_or_default()
+    }
+
+    /// Returns the names of the columns of a WITH query; none unless all are known.
+    pub(crate) fn names_of_query(&self, name: &Ident) -> Vec<String> {
+        innermost(&self.queries, name).map(Columns::names).unwrap_or_default()
+    }
+
+    /// Returns how many columns a query has, if that is known.
+    pub(crate) fn width(&mut self, query: &ast::Query) -> Option<usize> {
+        let columns = self.of_query(query);
+        columns.is_complete.then_some(columns.known.len())
+    }
+
     /// Returns the name, the primary key and the columns of each table with a key in the SELECT that was entered last.
     pub(crate) fn keyed_tables(&self) -> impl Iterator<Item = (&str, &[String], &[Column])> {
         let relations = self.selects.last().into_iter().flatten();
@@ -332,6 +348,11 @@ impl<'a> Scope<'a> {
 impl Columns {
     fn complete(known: impl IntoIterator<Item = Column>) -> Self {
         Self { known: known.into_iter().collect(), is_complete: true, key: Vec::new() }
+    }
+
+    fn names(&self) -> Vec<String> {
+        let known = self.known.iter().filter(|_| self.is_complete);
+        known.map(|column| column.name.clone()).collect()
     }
 
     /// Applies the list of names in `t (a, b)`.

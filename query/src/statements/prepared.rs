@@ -11,12 +11,14 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
 use model::schema::TIME_ZONE;
-use sql::ast::select_values;
+use sql::ast::{cast_to, select_values};
+use sql::desugar::{element_type, literal_text};
 use sql::pg_types::PgTypes;
 use sql::statement::{FetchCount, Statement};
 use tokio::sync::Mutex;
 use values::error::{Error, Result};
 use values::time_zone::{parse_instant, parse_wall};
+use values::types::sql_type;
 
 use crate::statements::output::Output;
 use crate::statements::prepare;
@@ -61,7 +63,8 @@ pub(crate) async fn to_execute(
     if arguments.is_empty() {
         return Ok((statement, Vec::new()));
     }
-    let mut rows = planning::query(session, &select_values(arguments), &[]).await?;
+    let arguments: Vec<_> = arguments.iter().zip(&prepared.parameters).map(typed).collect();
+    let mut rows = planning::query(session, &select_values(&arguments), &[]).await?;
     let batch = rows.next().await.ok_or_else(|| Error::internal("a row was expected"))??;
     let options = datafusion::arrow::compute::CastOptions { safe: false, ..Default::default() };
     let intake = WriteContext::of(session);
@@ -74,6 +77,18 @@ pub(crate) async fn to_execute(
     };
     let params = batch.columns().iter().zip(&prepared.parameters).map(value);
     Ok((statement, params.collect::<Result<_>>()?))
+}
+
+/// Casts the text of an array: Arrow would make one element of it.
+fn typed((argument, wanted): (&ast::Expr, &DataType)) -> ast::Expr {
+    match wanted {
+        DataType::List(item) if literal_text(argument).is_some() => {
+            let item = sql_type(item.data_type()).unwrap_or(ast::DataType::Text);
+            let of = ast::ArrayElemTypeDef::SquareBracket(Box::new(item), None);
+            cast_to(argument.clone(), ast::DataType::Array(of))
+        }
+        _ => argument.clone(),
+    }
 }
 
 /// Opens a cursor, takes or passes over its rows, or closes it.
@@ -161,6 +176,11 @@ fn arrow_type(sql_type: &ast::DataType) -> Result<DataType> {
     use ast::DataType as Sql;
     if let Some(field) = PgTypes.plan_type_field(sql_type)? {
         return Ok(field.data_type().clone());
+    }
+    if let Sql::Array(of) = sql_type
+        && let Some(element) = element_type(of)
+    {
+        return Ok(DataType::new_list(arrow_type(element)?, true));
     }
     Ok(match sql_type {
         Sql::SmallInt(_) | Sql::Int2(_) => DataType::Int16,

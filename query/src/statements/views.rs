@@ -11,6 +11,7 @@ use meta::{Command, NewColumn};
 use model::DeclaredType;
 use model::{Codec, ColumnKind, ValueType};
 use sql::ast::{of_query, quoted};
+use sql::desugar::early_views;
 use sql::parser::parse_one;
 use sql::relations::each_source;
 use sql::statement::ordinary::{Ddl, NewTable, TableKind};
@@ -146,7 +147,8 @@ pub(super) async fn view_command(
     session.check(Need::Define(Object::database(database)))?;
     let mut query = query.clone();
     qualify(&mut query, &session.database_name(), &session.tenant_names(), &session.temporary)?;
-    let (mut definition, has_star) = (written(&query)?, names_all(&query.body));
+    early_views::protect_replacements(&mut query);
+    let (mut definition, has_star) = (written(&query)?, early_views::selects_all(&query.body));
     if let Some(old) = session.catalog().view(database, name) {
         let mut expansion = Expansion { forbidden: Some(old.id), views: 0 };
         views::expand(session, &mut query.clone(), 0, &mut expansion)?;
@@ -286,18 +288,6 @@ fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
     let mut columns = fields.map(column).collect::<Result<Vec<_>>>()?;
     columns.sort_by_key(|column| column.kind != ColumnKind::Tag);
     Ok(columns)
-}
-
-/// Returns whether a query gives all columns of a table, whatever they are.
-fn names_all(body: &ast::SetExpr) -> bool {
-    match body {
-        ast::SetExpr::Select(select) => select.projection.iter().any(|item| {
-            matches!(item, ast::SelectItem::Wildcard(_) | ast::SelectItem::QualifiedWildcard(..))
-        }),
-        ast::SetExpr::Query(query) => names_all(&query.body),
-        ast::SetExpr::SetOperation { left, right, .. } => names_all(left) || names_all(right),
-        _ => false,
-    }
 }
 
 /// Names the tables of a query with their database, and without their tenant: a dump may be restored into another.

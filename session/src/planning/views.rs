@@ -7,11 +7,14 @@ use datafusion::sql::sqlparser::ast::{self, VisitMut};
 use meta::View;
 use model::TableId;
 use sql::ast::quoted;
+use sql::desugar::early_views;
+use sql::locking::skip::skips_locked;
 use sql::parser::parse_one;
 use sql::relations::{RELATIONS_MAX, each_table, too_many_relations};
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
+use crate::planning::columns_and_key;
 use crate::state::Session;
 
 /// How deep views may read views.
@@ -47,7 +50,18 @@ pub fn expand<T: VisitMut>(
             return Err(Error::new("42P17", message));
         }
         let mut query = query_of(&view)?;
+        if skips_locked(&query) {
+            let what = format!("SKIP LOCKED in view \"{}\"", view.name);
+            return Err(Error::unsupported(what).hint("write it in the query itself"));
+        }
         expand(session, query.as_mut(), depth + 1, expansion)?;
+        if early_views::selects_all(&query.body) {
+            let state = session.state()?;
+            let names: Vec<&str> = view.columns.iter().map(|(name, _)| name.as_str()).collect();
+            early_views::restore_columns(&mut query, &names, &|table| {
+                columns_and_key(&state, table)
+            });
+        }
         let ast::TableFactor::Table { alias, .. } = &*factor else { return Ok(()) };
         *factor = in_place(&view, query, alias.as_ref());
         Ok(())
@@ -60,7 +74,7 @@ impl Session {
         expand(self, statement, 0, &mut Expansion { forbidden: None, views: 0 })
     }
 
-    fn view_named(&self, name: &[String]) -> Option<Arc<View>> {
+    pub(super) fn view_named(&self, name: &[String]) -> Option<Arc<View>> {
         let (database, view) = self.split_table(name).ok()?;
         let catalog = self.catalog();
         let database = catalog.database(self.identity().tenant, &database)?;
@@ -75,7 +89,10 @@ pub fn query_of(view: &View) -> Result<Box<ast::Query>> {
         return Err(broken());
     };
     let DfStatement::Statement(parsed) = *parsed else { return Err(broken()) };
-    let ast::Statement::Query(query) = *parsed else { return Err(broken()) };
+    let ast::Statement::Query(mut query) = *parsed else { return Err(broken()) };
+    if view.definition.contains('$') {
+        early_views::restore_replacements(&mut query);
+    }
     Ok(query)
 }
 
@@ -95,8 +112,6 @@ fn in_place(
         columns: Vec::new(),
         at: None,
     });
-    if alias.columns.is_empty() {
-        alias.columns = view.columns.iter().map(column).collect();
-    }
+    alias.columns.extend(view.columns.iter().skip(alias.columns.len()).map(column));
     ast::TableFactor::Derived { lateral: false, subquery: query, alias: Some(alias), sample: None }
 }

@@ -137,7 +137,6 @@ fn between(left: &Expr, op: &BinaryOperator, right: &Expr) -> Option<Expr> {
         BinaryOperator::AtQuestion => function(json::IS_AT_PATH, both()),
         BinaryOperator::AtAt => function(json::HOLDS_AT_PATH, both()),
         BinaryOperator::PGStartsWith => function("starts_with", both()),
-        BinaryOperator::PGOverlap => function("array_has_any", both()),
         BinaryOperator::Overlaps => {
             let (Expr::Tuple(first), Expr::Tuple(second)) = (left, right) else { return None };
             let [a, b] = first.as_slice() else { return None };

@@ -5,8 +5,9 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{self, Visitor, VisitorMut};
 use values::error::{Error, Result};
 
-use crate::ast::{cast_to, parts, template};
-use crate::desugar::{function, literal_text, plain, text};
+use crate::ast::{cast_to, parts, table_as, template};
+use crate::desugar::with_once::all_of;
+use crate::desugar::{derived, function, literal_text, plain, text};
 use crate::parser::catalog_queries::PG_CATALOG;
 use crate::parser::fold;
 use crate::visit::{visit, visit_mut};
@@ -17,13 +18,15 @@ const SERIES: [&str; 2] = ["generate_series", "range"];
 /// `generate_subscripts(array, dimension)`.
 const SUBSCRIPTS: &str = "generate_subscripts";
 
+const EXTENSIONS: &str = "pg_available_extensions";
+
 /// Functions in FROM that give rows.
 const GIVE_ROWS: [&str; 4] = ["generate_series", "promql", "range", "unnest"];
 
 /// Functions that give the rows of a table of pg_catalog, and that table.
 const TABLES: [(&str, &str); 9] = [
     ("pg_available_extension_versions", "pg_available_extension_versions"),
-    ("pg_available_extensions", "pg_available_extensions"),
+    (EXTENSIONS, EXTENSIONS),
     ("pg_config", "pg_config"),
     ("pg_get_keywords", "pg_get_keywords"),
     ("pg_lock_status", "pg_locks"),
@@ -63,6 +66,9 @@ pub(super) fn factor(factor: &mut ast::TableFactor) -> Result<()> {
         (*name, *args) = (table, None);
         // Columns may be named by the function.
         alias.get_or_insert_with(|| named_alias(&called));
+        if called == EXTENSIONS {
+            *factor = without_installed_version(name, alias.take());
+        }
         return Ok(());
     }
     if let Some(called_with) = args
@@ -92,6 +98,24 @@ pub(super) fn factor(factor: &mut ast::TableFactor) -> Result<()> {
         alias.columns.push(ast::TableAliasColumnDef { name, data_type: None });
     }
     Ok(())
+}
+
+/// Returns the columns of `pg_available_extensions()`: the view of that name has one more.
+fn without_installed_version(
+    view: &ast::ObjectName,
+    mut alias: Option<ast::TableAlias>,
+) -> ast::TableFactor {
+    let names = ["name", "default_version", "comment"].map(ast::Ident::new);
+    let mut query = all_of(table_as(view.clone(), EXTENSIONS.into()));
+    if let ast::SetExpr::Select(select) = query.body.as_mut() {
+        let item = |name| ast::SelectItem::UnnamedExpr(ast::Expr::Identifier(name));
+        select.projection = names.clone().map(item).into();
+    }
+    if let Some(alias) = &mut alias {
+        let rest = names.into_iter().skip(alias.columns.len());
+        alias.columns.extend(rest.map(|name| ast::TableAliasColumnDef { name, data_type: None }));
+    }
+    ast::TableFactor::Derived { lateral: false, subquery: Box::new(query), alias, sample: None }
 }
 
 /// Writes `database.promql(…)` as `promql(true, 'database', …)`: the planner knows functions in FROM by one name only.
@@ -139,7 +163,7 @@ fn one_row(
         let alias = named.clone();
         select.projection = vec![ast::SelectItem::ExprWithAlias { expr: call, alias }];
     }
-    let mut from = crate::desugar::derived(query, &named.value).relation;
+    let mut from = derived(query, &named.value).relation;
     if let (ast::TableFactor::Derived { alias: made, .. }, Some(alias)) = (&mut from, alias) {
         *made = Some(alias.clone());
     }
@@ -186,7 +210,6 @@ fn align(args: &mut [ast::FunctionArg]) {
     for bound in [first, second] {
         let is_of_date = matches!(typed(bound), Some(ast::DataType::Date)) && by_interval;
         let Some(expr) = plain_mut(bound) else { continue };
-        add_seconds(expr);
         if literal_text(expr).is_some() || is_of_date {
             *expr = cast_to(expr.clone(), data_type.clone());
         }
@@ -325,6 +348,13 @@ impl VisitorMut for SetFunctions {
         self.found = true;
         *expr = function("unnest", vec![expr.clone()]);
         ControlFlow::Continue(())
+    }
+}
+
+/// Puts a select list around VALUES, which the planner needs for IN.
+pub(super) fn select_values(query: &mut ast::Query) {
+    if matches!(*query.body, ast::SetExpr::Values(_)) {
+        *query = all_of(derived(query.clone(), "__values").relation);
     }
 }
 

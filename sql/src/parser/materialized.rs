@@ -1,16 +1,9 @@
 //! Reads the statements about materialized views, also as TimescaleDB spells them.
 
-use std::convert::Infallible;
-use std::ops::ControlFlow;
-
-use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArg, FunctionArguments, Query, visit_expressions_mut,
-};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use values::error::Error;
 
-use crate::desugar::{call, plain};
 use crate::dialect::DIALECT;
 use crate::parser::definition::{cascade, definition, if_exists, if_not_exists, names, span};
 use crate::parser::{Parsed, expect, object_name, tables, take, take_all, word};
@@ -78,33 +71,9 @@ fn create(p: &mut Parser<'_>) -> Parsed<MaterializedView> {
     let columns = if p.peek_token_ref().token == Token::LParen { names(p)? } else { Vec::new() };
     let mut options = if take(p, "WITH") { options(p, "WITH")? } else { ViewOptions::default() };
     expect(p, "AS")?;
-    let mut query = p.parse_query()?;
-    if options.names_refresh {
-        put_times_first(&mut query);
-    }
+    let query = p.parse_query()?;
     options.names_refresh |= with_data(p);
     Ok(MaterializedView::Create { name, columns, if_not_exists, options, query })
-}
-
-/// Writes TimescaleDB's `first(value, time)` and `last(value, time)` in our order.
-fn put_times_first(query: &mut Query) {
-    let is_time = |argument: &FunctionArg| match plain(argument) {
-        Some(Expr::Identifier(name)) => name.value.eq_ignore_ascii_case("time"),
-        Some(Expr::CompoundIdentifier(names)) => {
-            names.last().is_some_and(|name| name.value.eq_ignore_ascii_case("time"))
-        }
-        _ => false,
-    };
-    let ControlFlow::<Infallible>::Continue(()) = visit_expressions_mut(query, |expr| {
-        if let Expr::Function(function) = expr
-            && call(function).is_some_and(|(name, _)| ["first", "last"].contains(&name.as_str()))
-            && let FunctionArguments::List(list) = &mut function.args
-            && matches!(list.args.as_slice(), [_, second] if is_time(second))
-        {
-            list.args.reverse();
-        }
-        ControlFlow::Continue(())
-    });
 }
 
 /// Reads SET and RESET of options. All else is as for a table.

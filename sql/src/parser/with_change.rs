@@ -4,6 +4,7 @@ use datafusion::sql::sqlparser::ast;
 use values::error::{Error, Result};
 
 use crate::ast::{quoted, table_as, template};
+use crate::desugar::with_once::copy_of;
 use crate::parser::fold;
 use crate::relations::each_table;
 use crate::statement::Statement;
@@ -61,7 +62,7 @@ fn inlined<T: ast::VisitMut>(mut statement: T, with: &ast::With) -> Result<T> {
                 format!("the statement refers to WITH queries more than {REFERENCES_MAX} times");
             return Err(Error::new("54001", message));
         }
-        let mut subquery = Box::new(ast::Query { with: Some(with.clone()), ..template() });
+        let mut subquery = Box::new(ast::Query { with: Some(copy_of(with)), ..template() });
         if let ast::SetExpr::Select(select) = subquery.body.as_mut() {
             let relation = table_as(name.clone(), quoted(cte));
             select.from = vec![ast::TableWithJoins { relation, joins: Vec::new() }];

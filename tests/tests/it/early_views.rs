@@ -1,0 +1,64 @@
+//! Views that version 0.1.0 stored give the rows that they gave there.
+//!
+//! `data/early_views` has the catalog that 0.1.0 dumped, and the file that names its node. The expected rows are its answers.
+
+use std::process::Command;
+
+use tests::{Server, binary};
+use tokio_postgres::{Client, NoTls};
+
+use crate::clients::check;
+use crate::nodes::lines;
+
+const TIME: &str = "2024-01-01 00:00:00+00";
+
+async fn row_of(client: &Client, query: &str) -> String {
+    lines(client, query).await.concat().join("|").replace(TIME, "T")
+}
+
+#[tokio::test]
+async fn views_of_version_0_1_0_keep_their_columns_and_values() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::copy("data/early_views/node", folder.path().join("node")).unwrap();
+    let mut restore = Command::new(binary("cnosdb"));
+    restore.args(["catalog", "restore"]).arg(folder.path()).arg("data/early_views/catalog.jsonl");
+    check(&restore.output().unwrap());
+    let server = Server::start(folder.path());
+    let (client, connection) = tokio_postgres::connect(&server.url(), NoTls).await.unwrap();
+    tokio::spawn(connection);
+    for insert in [
+        "INSERT INTO a (time, site, host, x) VALUES ('2024-01-01', 'north', 'h', 1.7e18)",
+        "INSERT INTO b (time, host, y) VALUES ('2024-01-01', 'h', 2)",
+        "INSERT INTO c (time, host, z) VALUES ('2024-01-01', 'h', 3)",
+    ] {
+        lines(&client, insert).await;
+    }
+    let answers = [
+        ("joined", "T|north|h|1.7e+18|2"),
+        ("turned", "2|T|north|h|1.7e+18"),
+        ("aliased", "north|1.7e+18|T|h|2"),
+        ("shared", "T|north|h|1.7e+18|2"),
+        ("three", "T|north|h|1.7e+18|2|3"),
+        ("renamed", "T|north|h|1.7e+18|2"),
+        ("nested", "T|north|h|1.7e+18|2"),
+        ("stacked", "T|north|h|1.7e+18|2|3"),
+        ("kept", "2|T|north|h|1.7e+18"),
+        ("whole", "T|north|h|1.7e+18"),
+        ("replaced", "orth-nx$|[n]orth|<n>orth"),
+        ("stamped", "2023-11-14 22:13:20"),
+    ];
+    for (view, row) in answers {
+        assert_eq!(row_of(&client, &format!("SELECT * FROM {view}")).await, row, "{view}");
+    }
+    assert_eq!(row_of(&client, "SELECT site, host FROM joined").await, "north|h");
+
+    // A tag comes before the fields, so it moves them.
+    lines(&client, "ALTER TABLE a ADD TAG line").await;
+    for (view, row) in answers.iter().filter(|(view, _)| *view != "renamed") {
+        assert_eq!(row_of(&client, &format!("SELECT * FROM {view}")).await, *row, "{view}");
+    }
+
+    // In a new view `$1` is a text, as it is in a query.
+    lines(&client, "CREATE VIEW priced AS SELECT regexp_replace(site, '(n)', '$1') FROM a").await;
+    assert_eq!(row_of(&client, "SELECT * FROM priced").await, "$1orth");
+}
