@@ -360,6 +360,18 @@ def copy_stores_all_rows_or_none(one, other):
     assert value(other, "SELECT count(*) FROM counter") == 20_002
 
 
+@scenario
+def an_insert_with_a_time_is_told_how_to_get_a_series_table(one, _other):
+    hint = (
+        "this is an ordinary table, which has only the columns that were declared; for a series table, "
+        "create it with PRIMARY KEY (time, …), TAGS(…) or USING series"
+    )
+    with fails("42703", message_hint=hint):
+        one.execute("INSERT INTO counter (time, id, n) VALUES (now(), 3, 0)")
+    with fails("42601", message_hint=hint):
+        one.execute("INSERT INTO counter VALUES (now(), 3, 0)")
+
+
 for run in SCENARIOS:
     with connect(sys.argv[1]) as one, connect(sys.argv[-1]) as other:
         one.execute(
