@@ -68,6 +68,18 @@ pub struct DatabaseConfig {
     pub files: FilesConfig,
     /// The file of the audit log.
     pub audit: PathBuf,
+    /// What becomes of statements while the cached catalog cannot be confirmed.
+    pub stale_catalog: StaleCatalog,
+}
+
+/// What a node does with statements while no leader of the catalog answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StaleCatalog {
+    /// It runs them with the catalog that it has, and warns.
+    Warn,
+    /// It refuses them.
+    Refuse,
 }
 
 /// What every session starts from. Behind a trait, for a future that reaches a [`SessionState`] takes the compiler
@@ -95,6 +107,7 @@ pub struct Database {
     running: Arc<AllRunning>,
     usage: Usage,
     files: FilesConfig,
+    stale_catalog: StaleCatalog,
     logins: Logins,
     audit: Audit,
     quotas: Arc<Quotas>,
@@ -146,6 +159,7 @@ impl Database {
             running,
             usage,
             files: config.files.clone(),
+            stale_catalog: config.stale_catalog,
             logins: Logins::default(),
             audit: Audit::open(&config.audit)?,
             quotas,
@@ -219,6 +233,11 @@ impl Database {
 
     pub fn files(&self) -> &FilesConfig {
         &self.files
+    }
+
+    /// Returns what becomes of statements while the cached catalog cannot be confirmed.
+    pub fn stale_catalog(&self) -> StaleCatalog {
+        self.stale_catalog
     }
 
     pub fn query_threads(&self) -> &Handle {

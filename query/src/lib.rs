@@ -33,7 +33,7 @@ pub use instance::database::notifications::Notification;
 pub use instance::database::quotas::Admission;
 pub use instance::database::usage::RouteUsage;
 pub use instance::database::usage::kept::UsageKeeper;
-pub use instance::database::{Database, DatabaseConfig};
+pub use instance::database::{Database, DatabaseConfig, StaleCatalog};
 pub use instance::files::rows::text::{TextForm, TextStyle};
 pub use instance::files::rows::{RowFormat, RowWriter};
 pub use intake::bytes::clean_text;

@@ -169,6 +169,7 @@ pub(crate) struct Cluster {
     pub(crate) rebuild_seconds: u64,
     pub(crate) balance_seconds: u64,
     pub(crate) compare_hours: u64,
+    pub(crate) stale_catalog: query::StaleCatalog,
 }
 
 impl Cluster {

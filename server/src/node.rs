@@ -100,6 +100,7 @@ impl Node {
                 spill_dir: config.data_dir.join("spill"),
                 files: files_config(&config)?,
                 audit: config.data_dir.join("audit.log"),
+                stale_catalog: config.cluster.stale_catalog,
             },
             queries,
             membership.stage_network(),

@@ -102,19 +102,47 @@ async fn concurrent_commits_to_the_same_rows_are_never_seen_mixed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_between_two_scans_is_noticed_by_their_view_and_their_mark() {
+async fn a_commit_between_two_scans_is_hidden_by_their_view_and_noticed_by_their_mark() {
     let (_folder, node) = start().await;
     let cluster = node.cluster();
+    node.write(&[(1, 0, 0)]).await;
     for rows in [1, 20, 1] {
+        let before = node.rows().await;
         let (view, transaction) = (cluster.read_view(), writing(&node, 0..rows, rows));
         let options = ReadOptions { view: Some(&view), ..ReadOptions::default() };
         let own = node.scans(ReadOptions { held: &transaction.changes, ..options }).await.unwrap();
         assert!(!cluster.written_since(&own.mark).await.unwrap());
         cluster.commit(transaction).await.unwrap();
         assert!(cluster.written_since(&own.mark).await.unwrap());
-        assert_eq!(count_rows(node.scans(options).await.unwrap()), count_rows(own));
-        assert!(!view.confirm().await.unwrap());
+        assert_eq!(count_rows(node.scans(options).await.unwrap()), before);
+        assert_eq!(node.rows().await, count_rows(own));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_view_is_not_confirmed_if_it_saw_a_commit_only_in_a_new_bucket() {
+    let (_folder, node) = start().await;
+    node.write(&[(1, 0, 0)]).await;
+    let view = node.cluster().read_view();
+    let options = ReadOptions { view: Some(&view), ..ReadOptions::default() };
+    node.scans(options).await.unwrap();
+    let mut transaction = writing(&node, 1..2, 1);
+    transaction.changes.extend(writing(&node, i64::MAX / 2..i64::MAX / 2 + 1, 1).changes);
+    node.cluster().commit(transaction).await.unwrap();
+    assert_eq!(count_rows(node.scans(options).await.unwrap()).unwrap().len(), 2);
+    assert!(!view.confirm().await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scans_after_the_confirmation_of_a_view_see_neither_later_rows_nor_later_buckets() {
+    let (_folder, node) = start().await;
+    node.write(&[(1, 0, 0)]).await;
+    let (before, view) = (node.rows().await, node.cluster().read_view());
+    let options = ReadOptions { view: Some(&view), ..ReadOptions::default() };
+    node.scans(options).await.unwrap();
+    assert!(view.confirm().await.unwrap());
+    node.write(&[(1, 0, 1), (2, i64::MAX / 2, 1)]).await;
+    assert_eq!(count_rows(node.scans(options).await.unwrap()), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]

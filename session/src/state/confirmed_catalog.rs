@@ -1,6 +1,7 @@
 //! The check that a statement sees every acknowledged change of the catalog, on whichever node.
 
-use values::error::Result;
+use instance::database::StaleCatalog;
+use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::state::notice::Notice;
@@ -17,6 +18,11 @@ impl Session {
     pub async fn confirm_catalog(&self) -> Result<()> {
         if self.database.meta().confirm().await {
             return Ok(());
+        }
+        if self.database.stale_catalog() == StaleCatalog::Refuse {
+            return Err(
+                Error::new("57P03", STALE_CATALOG).hint("use another node, or look at SHOW NODES")
+            );
         }
         self.notice(Notice::warning("01000", STALE_CATALOG));
         Ok(())

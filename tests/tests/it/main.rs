@@ -26,6 +26,7 @@ mod early_views;
 mod files;
 mod flips;
 mod full_disk;
+mod guarantees;
 mod hostile;
 mod http;
 mod influxql;
