@@ -233,7 +233,7 @@ pub async fn plan_with_parameters(
 
 impl Session {
     async fn start_query(
-        &self,
+        self: &Arc<Self>,
         query: &DfStatement,
         params: Vec<ScalarValue>,
         interrupt: &CancellationToken,
@@ -258,7 +258,7 @@ impl Session {
     /// Plans a query and begins to run it. Where a stage on another node fails before it gave a row (the
     /// node may be lost), all rows are read from here instead: what is wrong then is told as it is.
     async fn rows(
-        &self,
+        self: &Arc<Self>,
         query: &DfStatement,
         params: Vec<ScalarValue>,
         interrupt: &CancellationToken,
@@ -277,13 +277,17 @@ impl Session {
             *modifiers = kept_modifiers;
             return Ok(execute_stream(interruptible(plan, interrupt)?, self.context_to_run())?);
         }
-        let mut state = self.state_to_run(&BoundValues::default())?;
+        let (mut state, notices) =
+            (self.state_to_run(&BoundValues::default())?, scans.notices.clone());
         let plan = self.consistent_plan(&mut state, (query, &params), scans, modifiers).await?;
         if !stages::has_stages(&plan)? {
-            return Ok(execute_stream(interruptible(plan, interrupt)?, state.task_ctx())?);
+            return Ok(self.telling(
+                notices,
+                execute_stream(interruptible(plan, interrupt)?, state.task_ctx())?,
+            ));
         }
         let plan = interruptible(stages::finished(plan, &mut state).await?, interrupt)?;
-        let mut rows = execute_stream(plan, state.task_ctx())?;
+        let mut rows = self.telling(notices, execute_stream(plan, state.task_ctx())?);
         let schema = rows.schema();
         match rows.next().await {
             // What found no memory would find none again.
@@ -296,8 +300,10 @@ impl Session {
             None => return Ok(Box::pin(EmptyRecordBatchStream::new(schema))),
         }
         let (mut state, scans) = (self.state()?, self.scan_context(transaction));
+        let notices = scans.notices.clone();
         let plan = self.consistent_plan(&mut state, (query, &params), scans, modifiers).await?;
-        Ok(execute_stream(interruptible(plan, interrupt)?, state.task_ctx())?)
+        Ok(self
+            .telling(notices, execute_stream(interruptible(plan, interrupt)?, state.task_ctx())?))
     }
 
     fn scan_context(&self, transaction: Option<TransactionScans>) -> Arc<ScanContext> {
@@ -333,7 +339,24 @@ impl Session {
     }
 
     fn tell_of_scans(&self, scans: &ScanContext) {
-        scans.notices.take().into_iter().for_each(|text| self.notice(Notice::plain(text)));
+        scans.notices.take().into_iter().for_each(|text| self.notice(Notice::incomplete(text)));
+    }
+
+    /// Passes on the notices of scans that are opened while rows are computed, as subqueries do for each outer row.
+    fn telling(
+        self: &Arc<Self>,
+        notices: ScanNotices,
+        mut rows: SendableRecordBatchStream,
+    ) -> SendableRecordBatchStream {
+        let (session, schema) = (Arc::downgrade(self), rows.schema());
+        let told = stream::poll_fn(move |context| {
+            let next = rows.poll_next_unpin(context);
+            for text in notices.take_late() {
+                session.upgrade().inspect(|session| session.notice(Notice::incomplete(text)));
+            }
+            next
+        });
+        Box::pin(RecordBatchStreamAdapter::new(schema, told))
     }
 
     /// Makes the state of a query that other nodes may do a part of.

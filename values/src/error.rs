@@ -161,7 +161,10 @@ fn syntax_error(message: &str) -> (String, Option<String>) {
 /// What to do instead of calling a function of TimescaleDB.
 const FUNCTION_REMEDIES: [(&str, &str); 5] = [
     ("add_compression_policy", "leave it out: series tables are always compressed"),
-    ("add_retention_policy", "use ALTER DATABASE ... SET TTL, or the ttl of a materialized view"),
+    (
+        "add_retention_policy",
+        "use ALTER DATABASE ... SET TTL; first give a ttl to materialized views that are to outlive the rows",
+    ),
     ("create_hypertable", "leave it out: a table with a column \"time\" is a series table"),
     ("drop_chunks", "use DELETE, or ALTER DATABASE ... SET TTL"),
     ("set_chunk_time_interval", "use ALTER DATABASE ... SET VNODE_DURATION"),
