@@ -10,7 +10,9 @@ pub use promql::{
 };
 use promql::{Query, ValueType};
 use session::Session;
+use session::promql::Scope;
 pub use session::promql::{Evaluated, Listed, VALUE, error, label_of, tag_of};
+use session::state::notice::Notice;
 use values::error::{Error, Result};
 
 use crate::supervision::Supervision;
@@ -51,8 +53,10 @@ pub async fn evaluate(
 /// Those of any statement.
 pub async fn series(session: &Session, listed: &Listed) -> Result<BTreeSet<Labels>> {
     let size = |all: &BTreeSet<Labels>| (all.len(), all.iter().map(Labels::size_bytes).sum());
-    supervised(session, described("series", listed), session.promql_scope().series(listed), size)
-        .await
+    let scope = session.promql_scope();
+    let found = supervised(session, described("series", listed), scope.series(listed), size).await;
+    tell_of_left_out(session, &scope);
+    found
 }
 
 /// Lists the values of a label, or the names of all labels if none is given.
@@ -70,7 +74,13 @@ pub async fn labels(
         None => ("labels".to_owned(), scope.label_names(listed)),
     };
     let size = |all: &BTreeSet<String>| (all.len(), all.iter().map(String::len).sum());
-    supervised(session, described(&what, listed), work, size).await
+    let found = supervised(session, described(&what, listed), work, size).await;
+    tell_of_left_out(session, &scope);
+    found
+}
+
+fn tell_of_left_out(session: &Session, scope: &Scope) {
+    scope.notices.take_late().into_iter().for_each(|text| session.notice(Notice::incomplete(text)));
 }
 
 /// Checks that a text is a query whose result can be recorded: an instant vector or a scalar.

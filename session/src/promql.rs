@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use cluster::ReadFrom;
 use datafusion::execution::memory_pool::MemoryPool;
+use execution::table::context::ScanNotices;
 use instance::access::Identity;
 use instance::database::Database;
 use meta::Catalog;
@@ -42,6 +43,8 @@ pub struct Scope {
     pub(crate) from: ReadFrom,
     /// The tenant's memory.
     pub(crate) pool: Arc<dyn MemoryPool>,
+    /// What lists leave out.
+    pub notices: ScanNotices,
 }
 
 /// Gives an error of the language its SQLSTATE.

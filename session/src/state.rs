@@ -19,6 +19,7 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::prelude::SessionConfig;
 use execution::table::BoundValues;
+use execution::table::context::ScanNotices;
 use intake::encoding::Encoding;
 use meta::Catalog;
 use model::TableSchema;
@@ -416,6 +417,7 @@ impl Session {
             database_name: self.database_name(),
             from,
             pool: Arc::clone(&self.runtime().memory_pool),
+            notices: ScanNotices::default(),
         }
     }
 

@@ -120,6 +120,10 @@ impl Scope {
             }
             let opened: Vec<Opened> =
                 stream::iter(opening).buffered(OPENED_AT_ONCE).try_collect().await?;
+            if opened.iter().flat_map(|table| &table.history).any(|one| one.step_ns.is_none()) {
+                let warning = "series older than the TTL are downsampled, and are left out: what is kept of them lacks labels";
+                self.notices.add_late(warning.to_owned());
+            }
             let read = move |budget: &Budget| {
                 opened.into_iter().try_for_each(|table| found.read(table, budget))?;
                 Ok(found)
