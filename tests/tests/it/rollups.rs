@@ -1,5 +1,8 @@
 //! Window states from outside: what EXPLAIN shows, what users are told, and downsampling through crashes.
 
+mod history;
+mod losses;
+
 use std::sync::mpsc;
 
 use tests::Server;
