@@ -641,15 +641,14 @@ fn by_place(query: &mut ast::Query) {
     };
     // What a wildcard stands for is not known here.
     let items = select.projection.iter().map_while(expression);
-    let items: Vec<String> = items.map(ToString::to_string).collect();
+    let items: Vec<&ast::Expr> = items.collect();
     for one in all {
         let is_name =
             matches!(one.expr, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_));
         if is_name || matches!(one.expr, ast::Expr::Value(_)) {
             continue;
         }
-        let written = one.expr.to_string();
-        if let Some(at) = items.iter().position(|item| *item == written) {
+        if let Some(at) = items.iter().position(|item| **item == one.expr) {
             one.expr = number(at as u64 + 1);
         }
     }

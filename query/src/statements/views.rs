@@ -12,7 +12,7 @@ use model::DeclaredType;
 use model::{Codec, ColumnKind, ValueType};
 use sql::ast::{of_query, quoted};
 use sql::desugar::early_views;
-use sql::parser::parse_one;
+use sql::fragment::Fragment;
 use sql::relations::each_source;
 use sql::statement::ordinary::{Ddl, NewTable, TableKind};
 use sql::statement::{Statement, TableAs};
@@ -61,7 +61,6 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     if keyless {
         session.check_all_read(|reads| reads.catalog >= meta::Formats::KEYLESS).await?;
     }
-    let names: Vec<String> = schema.fields().iter().map(|f| quoting::name(f.name())).collect();
     let (database_id, own_name) = (database.id, name.to_owned());
     let created = Command::CreateTable {
         database: database_id,
@@ -74,16 +73,10 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     if !table.with_data {
         return Ok(Output::Done("CREATE TABLE AS"));
     }
-    let (into, names) = (quoting::name(&database.name), names.join(", "));
-    let insert = format!("INSERT INTO {into}.{} ({names}) SELECT 1", quoting::name(name));
-    let inserted = match parse_one(&insert)? {
-        Some(Statement::Insert(mut insert)) => {
-            insert.source = Some(table.query.clone());
-            insert::insert(session, &insert, &[]).await
-        }
-        _ => Err(Error::internal("an INSERT was made")),
-    };
-    match inserted {
+    let names = Fragment::names(schema.fields().iter().map(|field| field.name()));
+    let into =
+        Fragment::fill("{0} ({1})", &[&Fragment::dotted([database.name.as_str(), name]), &names]);
+    match async { insert::insert(session, &*insert_of(&into, table)?, &[]).await }.await {
         Ok(inserted) => Ok(Output::Affected("SELECT", inserted.count)),
         Err(error) => {
             // What could not be filled was never there.
@@ -108,15 +101,19 @@ async fn fill(session: &Arc<Session>, table: &TableAs, schema: &Schema) -> Resul
         return Ok(Output::Done("CREATE TABLE AS"));
     }
     let (database, name) = session.split_table(&table.name)?;
-    let into = quoting::dotted(&[database, name.to_owned()]);
-    let Some(Statement::Insert(mut insert)) = parse_one(&format!("INSERT INTO {into} SELECT 1"))?
-    else {
-        return Err(Error::internal("an INSERT was made"));
-    };
-    insert.source = Some(table.query.clone());
+    let insert = insert_of(&Fragment::dotted([database.as_str(), name]), table)?;
     let inserted =
         session::write::ordinary::change(session, &Statement::Insert(insert), &[]).await?;
     Ok(Output::Affected("SELECT", inserted.count))
+}
+
+/// Returns the INSERT that fills a new table.
+fn insert_of(into: &Fragment, table: &TableAs) -> Result<Box<ast::Insert>> {
+    let Statement::Insert(mut insert) = into.clause("INSERT INTO {0} SELECT 1").statement()? else {
+        return Err(Error::internal("an INSERT was made"));
+    };
+    insert.source = Some(table.query.clone());
+    Ok(insert)
 }
 
 fn has_time(schema: &Schema) -> bool {
