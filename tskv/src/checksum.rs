@@ -7,7 +7,7 @@
 
 mod states;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{Decimal128Type, Float64Type, Int64Type, UInt64Type};
@@ -22,7 +22,7 @@ use crate::error::Result;
 use crate::index::{SeriesFilter, SeriesIndex};
 use crate::reader::{RowReader, RowRequest};
 use crate::schemas::TableFate;
-use crate::version::SuperVersion;
+use crate::snapshot::Sources;
 use crate::vnode::{State, Vnode};
 
 /// The checksum of a vnode's rows.
@@ -37,30 +37,20 @@ pub struct VnodeChecksum {
 }
 
 /// What was visible when a checksum was asked for.
+#[derive(Debug)]
 pub(crate) struct PinnedRows {
     pub(crate) since: Instant,
     index: u64,
-    tables: Vec<(TableId, SuperVersion)>,
+    sources: Sources,
     ordinary: Snapshot,
-}
-
-impl std::fmt::Debug for PinnedRows {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PinnedRows").field("index", &self.index).finish_non_exhaustive()
-    }
 }
 
 impl Vnode {
     /// Keeps what is visible at an index; what was kept before is forgotten.
     pub(crate) fn pin_for_checksum(&self, state: &State, index: u64) {
-        let in_memory = [state.frozen.as_deref(), Some(&state.mutable)];
-        let in_memory = in_memory.into_iter().flatten().flat_map(|one| one.tables());
-        let in_files = state.version.files.iter().flat_map(|one| one.file.tables());
-        let tables: BTreeSet<TableId> =
-            in_memory.map(|(table, _)| table).chain(in_files.map(|(table, _)| table)).collect();
-        let tables = tables.into_iter().map(|table| (table, state.pin(table))).collect();
-        let (since, ordinary) = (Instant::now(), state.pin_rows());
-        *self.pinned_rows.lock() = Some(PinnedRows { since, index, tables, ordinary });
+        let (sources, ordinary) = (Sources::of(state), state.pin_rows());
+        let since = Instant::now();
+        *self.pinned_rows.lock() = Some(PinnedRows { since, index, sources, ordinary });
     }
 
     /// Returns the checksum of the rows kept last; `None` where none are kept. Blocks on the disk.
@@ -68,12 +58,13 @@ impl Vnode {
     /// # Errors
     /// A damaged file.
     pub fn checksum(&self) -> Result<Option<VnodeChecksum>> {
-        let Some(PinnedRows { index, tables, ordinary, .. }) = self.pinned_rows.lock().take()
+        let Some(PinnedRows { index, sources, ordinary, .. }) = self.pinned_rows.lock().take()
         else {
             return Ok(None);
         };
         let mut sum = VnodeChecksum { index, rows: 0, hash: 0 };
-        for (table, pinned) in tables {
+        for table in sources.tables() {
+            let pinned = sources.pin(table);
             let TableFate::Live(schema) = self.schemas.table(table) else { continue };
             let fields = schema.fields().map(|(column, value_type)| (column.id, value_type));
             let fields: Vec<(ColumnId, ValueType)> = fields.collect();

@@ -6,7 +6,7 @@
 //! |--------------|---------------------------------------------------------------------------|
 //! | `wal`        | the logs of all vnodes in one append stream; the Raft log                 |
 //! | `command`    | the bytes of a write or delete                                            |
-//! | `vnode`      | one replica: open, apply, pin                                             |
+//! | `vnode`      | one replica: open, apply                                                  |
 //! | `memcache`   | rows not yet in a file                                                    |
 //! | `tombstone`  | recorded deletes                                                          |
 //! | `index`      | series key to id and back, tag values to ids: its own segments            |

@@ -19,6 +19,7 @@ use crate::version::{SuperVersion, Version};
 use crate::vnode::{State, Vnode};
 
 /// Files and rows in memory. Taking it copies nothing.
+#[derive(Debug)]
 pub(crate) struct Sources {
     version: Arc<Version>,
     /// Oldest first.
@@ -27,6 +28,7 @@ pub(crate) struct Sources {
 }
 
 /// What a vnode held when a scan was opened.
+#[derive(Debug)]
 pub struct Snapshot {
     sources: Sources,
     applied: u64,
@@ -43,6 +45,12 @@ impl Sources {
         let memcaches = [state.frozen.as_deref(), Some(&state.mutable)];
         let memcaches = memcaches.map(|memcache| memcache.map(|one| Arc::clone(&one.tables)));
         Self { version: Arc::clone(&state.version), memcaches, closed: state.closed.clone() }
+    }
+
+    pub(crate) fn tables(&self) -> BTreeSet<TableId> {
+        let in_memory = self.memcaches.iter().flatten().flat_map(|tables| tables.keys().copied());
+        let in_files = self.version.files.iter().flat_map(|one| one.file.tables());
+        in_memory.chain(in_files.map(|(table, _)| table)).collect()
     }
 
     pub(crate) fn pin(&self, table: TableId) -> SuperVersion {
@@ -76,12 +84,6 @@ impl Vnode {
         };
         drop(state);
         Arc::new(snapshot).open(request, held, commits)
-    }
-}
-
-impl std::fmt::Debug for Snapshot {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Snapshot").field("applied", &self.applied).finish_non_exhaustive()
     }
 }
 

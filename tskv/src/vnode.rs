@@ -1,8 +1,7 @@
-//! One replica's storage: opens, applies commands in log order, pins what a reader sees.
+//! One replica's storage: opens, and applies commands in log order.
 //!
 //! Write path: `apply` → series ids → sorted run or tombstone → memcache. Flush (`flush`) turns the
-//! memcache into a file, compaction (`compaction`) files into fewer. Read path: `scan` pins memcaches
-//! and version.
+//! memcache into a file, compaction (`compaction`) files into fewer. Read path: `snapshot`, `scan`.
 //! Invariant: replay and live apply are the same function, and a flush records the applied index
 //! with the rows, so that nothing is applied twice and nothing is skipped.
 
@@ -40,7 +39,7 @@ use crate::snapshot::Sources;
 use crate::summary::{self, Summary, VersionEdit};
 use crate::tombstone::{Deleted, Masks, Tombstone};
 use crate::tsm::{Layer, RowGroup, TsmFile};
-use crate::version::{SuperVersion, Version, remove_orphans};
+use crate::version::{Version, remove_orphans};
 
 /// A change of rows without a key looks through so many times as many rows in memory for those that it replaces.
 const REWRITTEN_SHARE: usize = 8;
@@ -520,7 +519,7 @@ impl Vnode {
 
     /// Returns the bytes that a table's rows take, in files and in memory.
     pub fn table_bytes(&self, table: TableId) -> u64 {
-        let pinned = self.pin(table);
+        let pinned = Sources::of(&self.state.lock()).pin(table);
         let in_file = |file: &TsmFile| -> u64 {
             let groups = file.groups().get(file.groups_of(table)).unwrap_or_default();
             let states = file.layers(table).iter().map(Layer::bytes);
@@ -540,10 +539,6 @@ impl Vnode {
         self.scan_with(request, &[])
     }
 
-    pub(crate) fn pin(&self, table: TableId) -> SuperVersion {
-        self.state.lock().pin(table)
-    }
-
     /// Reads and checks every byte of every file.
     ///
     /// # Errors
@@ -557,10 +552,6 @@ impl Vnode {
 }
 
 impl State {
-    pub(crate) fn pin(&self, table: TableId) -> SuperVersion {
-        Sources::of(self).pin(table)
-    }
-
     fn arrive(&mut self, table: TableId, index: u64, times: TimeRange) -> u64 {
         self.commits.note_change(table, index, times);
         self.arrivals += 1;
