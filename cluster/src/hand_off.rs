@@ -218,10 +218,17 @@ impl Cluster {
         &self,
         (bucket, set): (&Bucket, &ReplicaSet),
         command: Bytes,
+        checked: Option<u64>,
     ) -> Result<()> {
         fits_an_entry(&command)?;
         if !self.hand_off.is_away(set.id) {
-            let proposed = Box::pin(self.propose((bucket, set), command.clone()));
+            let proposed = Box::pin(async {
+                match self.propose_until((bucket, set), command.clone(), (false, checked)).await? {
+                    Some(index) => Ok(index),
+                    // Like rows that are delivered later, these are not checked against newer constraints.
+                    None => self.propose((bucket, set), command.clone()).await,
+                }
+            });
             match tokio::time::timeout(PATIENCE, proposed).await {
                 Ok(Ok(_)) => return Ok(()),
                 Ok(Err(error @ Error::Ended { .. })) => return Err(error),

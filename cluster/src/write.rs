@@ -294,7 +294,8 @@ impl Cluster {
         let command = encode_write(id, self.clock.now_ns(), &part.batches);
         let set = (&*part.bucket, &part.replica_set);
         if consistency == Consistency::Any {
-            return self.write_or_hand_off(set, command).await;
+            let checked = part.made_for.first().map(|_| self.checked_version(&self.meta.catalog()));
+            return self.write_or_hand_off(set, command, checked).await;
         }
         let only_durable = consistency == Consistency::One;
         // Each turn has a newer catalog.

@@ -21,6 +21,8 @@ use crate::types::{Entry, LogId, Vote};
 pub(crate) const LARGE_BYTES: usize = 2 << 20;
 /// How long an append may take, apart from the time for its bytes.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
+/// So many transfers may share the slowest link. One that is given up starts from its first byte again.
+const SHARING_MAX: u32 = 16;
 /// The pause between heartbeats during a transfer, and between announcements of the leader.
 const HEARTBEAT_PAUSE: Duration = Duration::from_millis(80);
 
@@ -41,7 +43,12 @@ impl Transfer {
         let last = request.entries.last().map(|entry| entry.log_id);
         let (network, bytes) = (network.clone(), bytes_of(&request.entries));
         let answer = async move {
-            let sent = append(&network, target, request, APPEND_TIMEOUT + transfer_time(bytes));
+            let sent = append(
+                &network,
+                target,
+                request,
+                APPEND_TIMEOUT + SHARING_MAX * transfer_time(bytes),
+            );
             if bytes < LARGE_BYTES {
                 return sent.await;
             }

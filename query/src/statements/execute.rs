@@ -84,7 +84,7 @@ async fn execute_supervised(
     let supervision = Supervision::begin(session, kind, text)?;
     // On the heap and without its type, which is deeper than the compiler follows.
     let work = async {
-        if needs_catalog(statement) {
+        if needs_catalog(session, statement) {
             session.confirm_catalog().await?;
         }
         let output = run_refreshed(session, statement, params).await?;
@@ -115,7 +115,10 @@ async fn execute_supervised(
 
 /// Returns whether a statement depends on the catalog. The others work on a node that is cut off, so
 /// that a client can end its transaction, and an administrator can see what is wrong.
-fn needs_catalog(statement: &Statement) -> bool {
+fn needs_catalog(session: &Session, statement: &Statement) -> bool {
+    if matches!(statement, Statement::Commit) {
+        return session.held().is_some() || session.deferred().is_some();
+    }
     !matches!(
         statement,
         Statement::Set(..)
