@@ -5,6 +5,7 @@ pub(crate) mod states;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use arrow::array::ArrayRef;
@@ -310,10 +311,13 @@ impl Cluster {
                 held => Box::pin(self.place_for_scan(held, request)).await?,
             };
             let mut wanted = Wanted { database, request, from: options.from, catalog, held };
-            if let Some(view) = options.view
-                && let Some(buckets) = wanted.buckets_in(view)
-            {
-                return self.open_scans(&wanted, buckets, view).await;
+            if let Some(view) = options.view {
+                if !view.is_confirmed() {
+                    return self.open_scans(&wanted, wanted.buckets(), view).await;
+                }
+                if let Some(scans) = Box::pin(self.open_while_running(&wanted, view)).await? {
+                    return Ok(scans);
+                }
             }
             let view = self.read_view();
             loop {
@@ -324,6 +328,33 @@ impl Cluster {
                 }
             }
         })
+    }
+
+    /// Opens scans at the moments of a view that is confirmed; a replica set without one gets it now.
+    /// Returns `None` if those moments may disagree about a transaction.
+    async fn open_while_running(
+        &self,
+        wanted: &Wanted<'_>,
+        view: &ReadView,
+    ) -> Result<Option<Scans>> {
+        let (shared, mut buckets) = (view.shared(), wanted.buckets());
+        let has_several_sets = buckets.iter().flat_map(|bucket| &bucket.replica_sets).count() > 1;
+        let is_read = |set: &ReplicaSet| shared.moments.has(set.id, wanted.request.table);
+        let is_needed = |set: &ReplicaSet| is_read(set) || wanted.held.contains_key(&set.id);
+        buckets.retain(|bucket| {
+            shared.catalog.bucket(bucket.id).is_some() || bucket.replica_sets.iter().any(is_needed)
+        });
+        if !buckets.iter().flat_map(|bucket| &bucket.replica_sets).all(is_read) {
+            shared.has_late_moments.store(true, Ordering::Release);
+        }
+        let scans = self.open_scans(wanted, buckets, view).await?;
+        let may_be_torn = |part: &ScanPart| {
+            let seen = part.scan.seen_commits();
+            let is_new = seen.two_phase.is_some_and(|age| age <= shared.began.elapsed());
+            is_new && (has_several_sets || seen.catalog_version > shared.catalog.version())
+        };
+        let is_late = shared.has_late_moments.load(Ordering::Acquire);
+        Ok(Some(scans).filter(|scans| !is_late || !scans.parts.iter().any(may_be_torn)))
     }
 
     async fn open_scans(
@@ -429,21 +460,6 @@ struct Wanted<'a> {
 impl Wanted<'_> {
     fn buckets(&self) -> Vec<Arc<Bucket>> {
         self.catalog.buckets(self.database, self.request.times)
-    }
-
-    /// Returns the buckets to read as a part of a view; `None` if it is too late for that.
-    fn buckets_in(&self, view: &ReadView) -> Option<Vec<Arc<Bucket>>> {
-        let mut buckets = self.buckets();
-        if !view.is_confirmed() {
-            return Some(buckets);
-        }
-        let shared = view.shared();
-        let is_read = |set: &ReplicaSet| shared.moments.has(set.id, self.request.table);
-        let is_needed = |set: &ReplicaSet| is_read(set) || self.held.contains_key(&set.id);
-        buckets.retain(|bucket| {
-            shared.catalog.bucket(bucket.id).is_some() || bucket.replica_sets.iter().any(is_needed)
-        });
-        buckets.iter().flat_map(|bucket| &bucket.replica_sets).all(is_read).then_some(buckets)
     }
 }
 

@@ -6,6 +6,7 @@
 //!
 //! Within one attempt, and after the last, each replica set is read at one moment (`read::moments`).
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use model::{DatabaseId, ErrorKind, NodeId, TableId, TimeRange};
 use parking_lot::Mutex;
 use rowstore::CONTROL_TABLE;
 use tokio::runtime::Handle;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tskv::SeenCommits;
 
@@ -24,6 +26,7 @@ use crate::error::{Error, Result};
 use crate::peers::{LockId, Request};
 use crate::read::moments::Moments;
 use crate::read::{ReadFrom, ReadOptions, without_series};
+use crate::service::SCAN_LEASE;
 use crate::table_snapshot::TableSnapshot;
 
 const ATTEMPTS_MAX: u32 = 32;
@@ -46,11 +49,35 @@ pub(crate) struct Shared {
     /// Buckets that it lacks hold nothing that was acknowledged before the attempt began.
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) moments: Moments,
+    pub(crate) began: Instant,
+    /// Whether a table was first read in some replica set after the confirmation.
+    pub(crate) has_late_moments: AtomicBool,
+    /// Keeps the moments of other nodes while the statement runs. It ends with the view.
+    renewal: Mutex<JoinSet<()>>,
 }
 
 impl Shared {
     fn begin(cluster: &Cluster) -> Arc<Self> {
-        Arc::new(Self { catalog: cluster.meta.catalog(), moments: Moments::default() })
+        Arc::new(Self {
+            catalog: cluster.meta.catalog(),
+            moments: Moments::default(),
+            began: Instant::now(),
+            has_late_moments: AtomicBool::new(false),
+            renewal: Mutex::default(),
+        })
+    }
+
+    fn start_renewal(self: &Arc<Self>) {
+        let (mut renewal, shared) = (self.renewal.lock(), Arc::downgrade(self));
+        if renewal.is_empty() {
+            renewal.spawn(async move {
+                loop {
+                    tokio::time::sleep(SCAN_LEASE / 3).await;
+                    let Some(shared) = shared.upgrade() else { return };
+                    shared.moments.renew().await;
+                }
+            });
+        }
     }
 }
 
@@ -80,7 +107,7 @@ pub struct ExpectedScan {
     pub database: DatabaseId,
     /// The table.
     pub table: TableId,
-    /// Includes all times that it may read.
+    /// The times to pin before the statement runs. Other replica sets are pinned when first read.
     pub times: TimeRange,
     /// Which replicas it reads.
     pub from: ReadFrom,
@@ -120,8 +147,7 @@ impl Cluster {
 
 impl ReadView {
     /// Returns whether the scans opened so far see the same transactions. If not, all must be opened again.
-    /// A later scan is part of the view if it was expected, or its table was read in the same
-    /// replica sets before. Otherwise it is checked by itself.
+    /// A later scan reads at the same moments, unless it might then see a part of a transaction.
     ///
     /// # Errors
     /// Too many attempts.
@@ -143,7 +169,11 @@ impl ReadView {
 
     /// Makes a later scan part of the view: its replica sets are pinned before the confirmation.
     pub fn expect(&self, scan: ExpectedScan) {
+        if self.cluster.upgrade().is_some_and(|cluster| cluster.peers.is_some()) {
+            self.shared().start_renewal();
+        }
         if let Some(attempt) = &mut *self.attempt.lock()
+            && !scan.times.is_empty()
             && !attempt.expected.contains(&scan)
         {
             attempt.expected.push(scan);

@@ -39,7 +39,7 @@ pub(crate) const LOCK_PATIENCE: Duration = Duration::from_secs(10);
 /// How long a `prepare` waits for a lock. Not long: the holder may be waiting for it in another replica set.
 const PREPARE_PATIENCE: Duration = Duration::from_millis(20);
 /// A scan nobody reads is let go of after so long.
-const SCAN_LEASE: Duration = Duration::from_secs(120);
+pub(crate) const SCAN_LEASE: Duration = Duration::from_secs(120);
 /// The most scans pinned for others.
 const SCANS_MAX: usize = 10_000;
 /// How long a group may take to answer a proposal, apart from the time for its bytes.

@@ -16,7 +16,7 @@ use cluster::{
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Result, ScalarValue, project_schema};
+use datafusion::common::{Column, Result, ScalarValue, project_schema};
 use datafusion::logical_expr::expr::{Cast, InList, Placeholder};
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{
@@ -235,8 +235,13 @@ impl TskvTable {
         let ReadOptions { context: Some(context), from, .. } = ReadOptions::of(session) else {
             return;
         };
-        let fixed = filters.iter().filter(|filter| !reads_parameters(filter));
-        let ranges = fixed.filter_map(|filter| self.table.push(filter)?.times);
+        let is_time = |column: &&Column| self.kind_of(column.name()) == Some(ColumnKind::Time);
+        let times_of = |filter: &Expr| match reads_parameters(filter) {
+            // Which buckets it needs is known only when it runs; the others may be asleep, or lost.
+            true => filter.column_refs().iter().any(is_time).then_some(TimeRange::EMPTY),
+            false => self.table.push(filter)?.times,
+        };
+        let ranges = filters.iter().filter_map(times_of);
         let times = ranges.fold(TimeRange::ALL, |times, range| times.intersect(&range));
         let (database, table) = (self.table.database.id, self.table.table.id);
         context.view.expect(ExpectedScan { database, table, times, from });

@@ -7,13 +7,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{ReplicaSetId, TableId};
+use futures::future::join_all;
+use model::{ReplicaSetId, TableId, TimeRange};
 use parking_lot::Mutex;
 use tskv::{Snapshot, VnodeScan};
 
 use crate::error::{Error, Result};
 use crate::peers::{Request, Response, not_answered};
-use crate::read::{Scan, SetScan, wire};
+use crate::read::{Scan, SetScan, wire, without_series};
 use crate::remote_scan::RemoteScan;
 
 /// How long another node may take to open a scan from a snapshot.
@@ -48,6 +49,21 @@ impl Moments {
         let sets = self.0.lock();
         let (_, source) = sets.get(&set)?.first.iter().find(|(table, _)| is_wanted(*table))?;
         Some(source.clone())
+    }
+
+    /// Renews the leases of the snapshots on other nodes, by opening a scan that reads nothing.
+    pub(crate) async fn renew(&self) {
+        let sources: Vec<_> =
+            self.0.lock().values().flat_map(|moment| moment.first.clone()).collect();
+        let renewed = sources.into_iter().map(|(table, source)| async move {
+            let request = &without_series(table, TimeRange::ALL);
+            if let Source::There(scan) = source
+                && let Err(error) = ask_for_same_moment(&scan, SetScan { request, held: &[] }).await
+            {
+                tracing::debug!(%error, "a snapshot on another node was not renewed");
+            }
+        });
+        join_all(renewed.collect::<Vec<_>>()).await;
     }
 
     /// Opens a scan at the moment of its replica set. `open_now` is awaited if there is none yet.

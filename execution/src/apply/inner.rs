@@ -25,8 +25,8 @@ use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use values::error::Error;
 
+use crate::apply::is_volatile;
 use crate::apply::parameters::{OuterValues, reads_parameters};
-use crate::apply::{Apply, is_volatile};
 use crate::cancellation::interruptible;
 use crate::plan_nodes::PlannedPlan;
 use crate::plan_template::{filled, scans};
@@ -201,23 +201,14 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>) -> bool {
         && plan.children().into_iter().all(can_run_again)
 }
 
-/// Makes the scans of an inner query, and of those within it, part of the statement's view.
+/// Makes the scans of an inner query part of the statement's view.
 fn expect_scans(plan: &LogicalPlan, config: &SessionConfig) -> Result<()> {
     plan.apply_with_subqueries(|node| {
-        match node {
-            LogicalPlan::TableScan(scan) => {
-                if let Ok(provider) = source_as_provider(&scan.source)
-                    && let Some(table) = provider.downcast_ref::<TskvTable>()
-                {
-                    table.expect_scan(&scan.filters, config);
-                }
-            }
-            LogicalPlan::Extension(extension) => {
-                if let Some(apply) = extension.node.as_any().downcast_ref::<Apply>() {
-                    expect_scans(&apply.inner, config)?;
-                }
-            }
-            _ => {}
+        if let LogicalPlan::TableScan(scan) = node
+            && let Ok(provider) = source_as_provider(&scan.source)
+            && let Some(table) = provider.downcast_ref::<TskvTable>()
+        {
+            table.expect_scan(&scan.filters, config);
         }
         Ok(TreeNodeRecursion::Continue)
     })
