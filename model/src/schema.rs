@@ -11,7 +11,7 @@ use crate::shape::Shape;
 
 /// The most columns a table may have, dropped ones not counted.
 pub const COLUMNS_MAX: usize = 4_096;
-/// The most tags a table may have.
+/// The most tags a table may have before version 5 of the catalog.
 pub const TAGS_MAX: usize = 256;
 /// The zone that times are held in, as Arrow spells it.
 pub const TIME_ZONE: &str = "+00:00";
