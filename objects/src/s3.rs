@@ -12,7 +12,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, PutOptions, PutPayload, PutResult, StaticCredentialProvider};
 
 use crate::cloud_store::CloudStore;
-use crate::connection::{Connection, client_options, is_host_label, variables};
+use crate::connection::{Connection, Source, client_options, is_host_label, variables};
 use crate::error::{Error, Result};
 
 const KEYS: [&str; 3] = ["access_key_id", "secret_key", "token"];
@@ -52,7 +52,11 @@ pub(crate) fn s3(bucket: &str, connection: &Connection<'_>) -> Result<CloudStore
     let is_virtual = connection.flag("virtual_hosted_style")?;
     let endpoint =
         connection.endpoint("endpoint_url", is_virtual.filter(|on| *on).and(Some(bucket)))?;
-    let url = bucket_url(bucket, &region, endpoint, is_virtual)?;
+    let url = match (connection.source, endpoint, is_virtual) {
+        // An administrator may give a bucket any address, such as a host name of its own.
+        (Source::Settings, Some(endpoint), Some(true)) => endpoint.to_owned(),
+        _ => bucket_url(bucket, &region, endpoint, is_virtual)?,
+    };
     let (options, connector) = (client_options(endpoint), connection.connector()?);
     // In this style object_store takes the endpoint as the address of the bucket.
     let mut builder = AmazonS3Builder::new()

@@ -223,6 +223,10 @@ class Clouds(unittest.TestCase):
         for options in "", virtual:
             refused(db, export("z.csv", options, ENDPOINT + "/other"), "42501")
 
+    def test_a_named_store_keeps_the_host_of_its_endpoint(self):
+        db.execute("SHOW BACKUPS FROM 'own_host'")
+        self.assertEqual(sent("host"), {NAMED_ENDPOINT.removeprefix("http://")})
+
     def test_a_line_break_in_a_token_is_refused(self):
         place = s3("x", ", token = 'a\nb'")
         self.assertIn("control character", refused(db, f"SHOW BACKUPS FROM {place}", "22023"))
@@ -247,6 +251,7 @@ with tempfile.TemporaryDirectory() as home:
         endpoints = ["{ENDPOINT}", "{NAMED_ENDPOINT}"]
         [stores]
         rotated = {{ url = "s3://bucket/rotated", connection = {{ endpoint_url = "{ENDPOINT}" }}, keys_file = "{keys_file}" }}
+        own_host = {{ url = "s3://bucket/own", connection = {{ endpoint_url = "{NAMED_ENDPOINT}", virtual_hosted_style = "true" }} }}
         machine_s3 = {{ url = "s3://bucket/s3", connection = {{ endpoint_url = "{ENDPOINT}", credentials = "machine" }} }}
         machine_gcs = {{ url = "gcs://bucket/gcs", connection = {{ gcs_base_url = "{ENDPOINT}", credentials = "machine" }} }}
         [stores.machine_azure]
