@@ -1,6 +1,7 @@
 //! Finds which schedules read the results of which, by the names of the tables that they read and write.
 //!
 //! Where a pattern leaves doubt, a schedule counts as a reader: it then only waits longer than it must.
+//! A selector that says nothing about names makes no dependency: it would wait for every schedule of its database.
 
 use std::collections::BTreeMap;
 
@@ -56,9 +57,10 @@ impl Footprint {
     fn of_rule(rule: &ScheduleDefinition) -> Option<Self> {
         let database = rule.database?;
         let query = Query::new(&rule.text, Steps::instant(0), Options::default()).ok()?;
-        let reads = query.selections().iter().map(|selection| {
+        let reads = query.selections().iter().filter_map(|selection| {
             let on_name = selection.matchers.iter().filter(|matcher| matcher.name == NAME);
-            Tables { database, names: Names::Metrics(on_name.cloned().collect()) }
+            let on_name: Vec<Matcher> = on_name.cloned().collect();
+            (!on_name.is_empty()).then_some(Tables { database, names: Names::Metrics(on_name) })
         });
         let writes = vec![Tables { database, names: Names::Rule(rule.name.clone()) }];
         Some(Self { reads: reads.collect(), writes })

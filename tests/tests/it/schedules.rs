@@ -142,3 +142,19 @@ async fn a_cascade_of_continuous_queries_and_a_rule_has_whole_totals_after_a_pau
     wait_for(&client, whole, "t").await;
     wait_for(&client, "SELECT count(*) >= 8 FROM latest WHERE value = 1", "t").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_selector_without_a_name_does_not_wait_for_the_delay_of_another_rule() {
+    let nodes = Nodes::start_preloaded(1, CLOCK);
+    let client = nodes.client(0).await;
+    for sql in [
+        "CREATE TABLE up (value DOUBLE, TAGS(job))",
+        "INSERT INTO up (time, job, value) VALUES (now(), 'x', 1)",
+        "CREATE RULE late EVERY '1m' DELAY '10m' AS PROMQL 'vector(1)'",
+        "CREATE RULE jobs EVERY '1m' AS PROMQL 'count({job=\"x\"})'",
+    ] {
+        lines(&client, sql).await;
+    }
+    set_ahead(&nodes, 1, 3);
+    wait_for(&client, "SELECT count(*) >= 2 FROM jobs WHERE value = 1", "t").await;
+}
