@@ -9,10 +9,9 @@ use chrono::DateTime;
 
 use crate::cells::{Cell, CellBuilder, CellReader};
 use crate::error::{Error, Result};
-use crate::examine::{Examined, examine};
+use crate::examine::{Examined, Margins, examine};
 use crate::input::{self, Input};
 use crate::json::JsonRecords;
-use crate::margins::{Next, RowShape};
 use crate::names::{Places, listed, names_of, pair};
 use crate::numbers::{NumberStyle, invalid, without_zero_fraction};
 use crate::objects::PlacedObjects;
@@ -45,7 +44,7 @@ pub struct TextTable {
 
 enum Parser {
     /// With the names of the fields.
-    Csv(Records, Vec<String>, Option<RowShape>),
+    Csv(Records, Vec<String>),
     Json(PlacedObjects),
 }
 
@@ -92,14 +91,14 @@ impl TextTable {
             )
         } else {
             let parse = (self.calendar)(None).parse;
-            let Examined { records, sample, doubt, shape, .. } =
-                examine(input, &columns, &parse, SAMPLE_ROWS, &mut report)?;
+            let Examined { records, sample, doubt, .. } =
+                examine(input, &columns, &parse, (SAMPLE_ROWS, Margins::Kept), &mut report)?;
             let names: Vec<String> = match self.options.has_header() && !sample.is_empty() {
                 true => sample.iter().enumerate().map(|(at, found)| found.name_at(at)).collect(),
                 false => columns.iter().map(|column| column.name().clone()).collect(),
             };
             let places = self.place(&names, &columns).map_err(|error| doubt.unwrap_or(error))?;
-            (Parser::Csv(records, names, shape), sample, places)
+            (Parser::Csv(records, names), sample, places)
         };
         let mut options = report.options;
         detect_numbers(&sample, &places, &columns, &mut options);
@@ -202,14 +201,9 @@ impl Batches {
                     output.push(objects.cell(output.place, &self.options))?;
                 }
             }
-            Parser::Csv(records, names, shape) => {
+            Parser::Csv(records, names) => {
                 loop {
                     if !records.advance()? {
-                        return Ok(false);
-                    }
-                    if let Some(shape) = shape
-                        && !matches!(shape.check(records)?, Next::Row)
-                    {
                         return Ok(false);
                     }
                     let is_empty = records.raw().is_empty()

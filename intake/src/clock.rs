@@ -106,7 +106,7 @@ impl Passage {
         if is_newest_first {
             rows.reverse();
         }
-        let earlier = self.earlier(&rows, times);
+        let earlier = self.earlier(&rows, times, after);
         for row in &earlier {
             times[*row] = times[*row].saturating_sub(self.repeat.shift_ns);
         }
@@ -114,18 +114,23 @@ impl Passage {
     }
 
     /// Returns the rows of the earlier hour among `rows`, which come oldest first.
-    fn earlier(&self, rows: &[usize], times: &[i64]) -> Vec<usize> {
+    fn earlier(&self, rows: &[usize], times: &[i64], after: Option<i64>) -> Vec<usize> {
         let Repeat { shift_ns, has_key } = self.repeat;
         let step_back = |at: usize| times[rows[at - 1]].saturating_sub(times[rows[at]]);
         let mut backs = (1..rows.len()).filter(|at| step_back(*at) > 0);
         let equal = || rows.chunk_by(|one, other| times[*one] == times[*other]);
+        let is_near = |neighbour: i64| {
+            (-2 * shift_ns..=shift_ns).contains(&neighbour.saturating_sub(times[rows[0]]))
+        };
+        // In a series with longer steps, a single pair is a row and its correction.
+        let is_dense = rows.len() > 2 || self.before.into_iter().chain(after).any(is_near);
         match (backs.next(), backs.next()) {
             // A small step back is a row that came late.
             (Some(at), None) if (shift_ns / 2..shift_ns).contains(&step_back(at)) => {
                 rows[..at].to_vec()
             }
             // A row an hour, or rows that were sorted by their local time.
-            (None, _) if has_key && equal().all(|same| same.len() == 2) => {
+            (None, _) if has_key && is_dense && equal().all(|same| same.len() == 2) => {
                 equal().map(|same| same[0]).collect()
             }
             _ => Vec::new(),

@@ -11,7 +11,7 @@ use crate::cells::{Cell, CellReader};
 use crate::clock::LocalClock;
 use crate::encoding::Encoding;
 use crate::error::{Error, Result};
-use crate::examine::{Examined, examine};
+use crate::examine::{Examined, Margins, examine};
 use crate::input::{self, Input, Origin};
 use crate::margins::{Next, RowShape};
 use crate::names::{Destination, Places, folded, pair, skip};
@@ -129,8 +129,8 @@ impl Decoder {
     /// A header that does not fit the table.
     pub fn of_file(input: Input, to: &Destination, report: &mut Report) -> Result<Self> {
         let fields = to.fields();
-        let Examined { records, mut sample, doubt, shape, .. } =
-            examine(input, &fields, &to.calendar.parse, SAMPLE_ROWS, report)?;
+        let Examined { records, mut sample, rows, doubt, shape, .. } =
+            examine(input, &fields, &to.calendar.parse, (SAMPLE_ROWS, Margins::Skipped), report)?;
         let (mut places, mut date): (Places, _) = ((0..fields.len()).map(Some).collect(), None);
         if !report.options.has_header() {
             if sample.len() + to.folders.len() == fields.len() {
@@ -150,7 +150,7 @@ impl Decoder {
             if report.options.is_toa5 && counter.is_some_and(|at| places[at].is_none()) {
                 skip("RECORD", report);
             }
-            date = to.join_date(&sample, &mut places, report);
+            date = to.join_date(&sample, &rows, &mut places, report);
             if doubt.as_ref().is_none_or(|doubt| doubt.sqlstate != "42703") {
                 to.find_time(&sample, &mut places, report);
             }

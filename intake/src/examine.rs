@@ -22,15 +22,27 @@ const TITLE_LINES_MAX: usize = 50;
 /// A TOA5 file has a line of units and one of aggregations below its header.
 const TOA5_UNIT_LINES: usize = 2;
 
+/// What becomes of lines of units and of a footer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Margins {
+    /// They are skipped, and the report says so.
+    Skipped,
+    /// They are left to the reader of rows: a scan of an external table gives no notices.
+    Kept,
+}
+
 /// A CSV file, ready for its first row.
 pub(crate) struct Examined {
     pub(crate) records: Records,
     /// Empty if the file is.
     pub(crate) sample: Vec<Sampled>,
+    /// The rows of the sample, with all their fields.
+    pub(crate) rows: Vec<Vec<String>>,
     /// Why the header may not be one, in case its names are refused.
     pub(crate) doubt: Option<Error>,
     /// Known if the rows have a time.
     pub(crate) shape: Option<RowShape>,
+    margins: Margins,
     /// How many lines between the header and the rows were passed.
     unit_lines: usize,
 }
@@ -55,13 +67,16 @@ pub(crate) fn examine(
     input: Input,
     columns: &[Field],
     parse: &ParseTime,
-    rows: usize,
+    (rows, margins): (usize, Margins),
     report: &mut Report,
 ) -> Result<Examined> {
     let options = &mut report.options;
     let mut records = Records::new(input, Dialect::new(Syntax::FileCsv, options));
     let toa5 = find_toa5(records.input.rest()).filter(|(_, skip)| {
-        options.detects() && options.has_header() && options.skip.is_none_or(|given| given == *skip)
+        margins == Margins::Skipped
+            && options.detects()
+            && options.has_header()
+            && options.skip.is_none_or(|given| given == *skip)
     });
     if let Some((delimiter, skip)) = toa5 {
         (options.is_toa5, options.delimiter, options.skip) = (true, Some(delimiter), Some(skip));
@@ -76,8 +91,15 @@ pub(crate) fn examine(
         }
         (options.delimiter, options.skip) = (Some(delimiter), Some(skip));
     }
-    let mut file =
-        Examined { records, sample: Vec::new(), doubt: None, shape: None, unit_lines: 0 };
+    let mut file = Examined {
+        records,
+        sample: Vec::new(),
+        rows: Vec::new(),
+        doubt: None,
+        shape: None,
+        margins,
+        unit_lines: 0,
+    };
     file.read_sample(columns, options, parse, rows)?;
     let is_padded = |text: &String| text.starts_with(' ') || text.ends_with(' ');
     let has_padding = |found: &Sampled| {
@@ -133,7 +155,9 @@ impl Examined {
         let mut lines = records.peek(|records| read_lines(records, rows + UNIT_LINES_MAX));
         let is_whole = records.input.has_ended && lines.len() < rows + UNIT_LINES_MAX;
         let shape_of = |line: &Line| RowShape::of(&line.fields, &names, columns, options, parse);
-        self.shape = lines.iter().take(UNIT_LINES_MAX + 1).find_map(shape_of);
+        if self.margins == Margins::Skipped {
+            self.shape = lines.iter().take(UNIT_LINES_MAX + 1).find_map(shape_of);
+        }
         self.unit_lines = count_unit_lines(&lines, self.shape.as_ref(), options);
         read_lines(records, self.unit_lines);
         lines.drain(..self.unit_lines);
@@ -156,10 +180,12 @@ impl Examined {
         }
         self.sample = names.into_iter().map(Sampled::named).collect();
         let width = self.sample.len();
-        for line in lines.into_iter().filter(|line| line.fields.len() == width) {
-            for (found, value) in self.sample.iter_mut().zip(line.fields) {
+        self.rows =
+            lines.into_iter().map(|line| line.fields).filter(|row| row.len() == width).collect();
+        for row in &self.rows {
+            for (found, value) in self.sample.iter_mut().zip(row) {
                 if !value.trim().is_empty() && value.as_bytes() != records.dialect.null {
-                    found.values.push(value);
+                    found.values.push(value.clone());
                 }
             }
         }

@@ -1,7 +1,10 @@
 //! Values in the names of a file's folders, such as `meter=a`, as Hive, Spark and DuckDB write them.
 
+use model::ColumnKind;
+
 use crate::names::{Destination, Places, pair};
 use crate::options::Options;
+use crate::report::Report;
 
 /// The value that stands for NULL.
 const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
@@ -18,9 +21,12 @@ pub struct FolderValue {
 }
 
 impl Destination {
-    /// Returns the destination of one file. Folders that name no tag or field are ignored.
+    /// Returns the destination of the file at `path`. Only folders below `location`, which the statement names, count.
+    ///
+    /// They fill listed columns, and tags without a default, for want of which rows would replace each other.
     #[must_use]
-    pub fn of_file(&self, path: &str, options: &Options) -> Self {
+    pub fn of_file(&self, location: &str, path: &str, options: &Options) -> Self {
+        let path = path.strip_prefix(location).unwrap_or_default();
         let mut found: Vec<(String, &str)> = Vec::new();
         let folders = path.rsplit('/').skip(1).filter(|_| options.detects());
         for (name, value) in folders.filter_map(|folder| folder.split_once('=')) {
@@ -35,7 +41,27 @@ impl Destination {
             let place = place.filter(|place| Some(*place) != self.time())?;
             Some(FolderValue { name, place, value: (value != NULL).then(|| decoded(value)) })
         });
-        Self { folders: folders.collect(), ..self.clone() }
+        let (folders, unused_folders) = folders.partition(|folder| {
+            let column = &self.columns[folder.place];
+            self.is_listed || (column.kind == ColumnKind::Tag && column.default.is_none())
+        });
+        Self { folders, unused_folders, ..self.clone() }
+    }
+
+    /// Gives a notice for each folder that names a column which the file lacks.
+    pub fn report_folders(&self, lacks: impl Fn(usize) -> bool, report: &mut Report) {
+        let used = self.folders.iter().map(|folder| (folder, "fill"));
+        let unused = self
+            .unused_folders
+            .iter()
+            .map(|folder| (folder, "are ignored, unless the statement lists"));
+        for (folder, effect) in used.chain(unused).filter(|(folder, _)| lacks(folder.place)) {
+            let column = &self.columns[folder.place].name;
+            let notice = format!("the folders \"{}=\" {effect} column \"{column}\"", folder.name);
+            if !report.notices.contains(&notice) {
+                report.notices.push(notice);
+            }
+        }
     }
 
     /// Returns the values of those columns that the file itself lacks.

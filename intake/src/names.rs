@@ -31,12 +31,16 @@ pub struct Destination {
     pub columns: Vec<Column>,
     /// Whether the statement lists them. Other columns of a file are then skipped.
     pub is_listed: bool,
+    /// Whether a row replaces another with the same time and tags.
+    pub has_key: bool,
     /// What its times mean.
     pub calendar: Calendar,
     /// The zone of local times, if its clocks may go back.
     pub clock: Option<LocalClock>,
     /// What the folders of the file say; see [`Destination::of_file`].
     pub folders: Vec<FolderValue>,
+    /// The folders that name a column, but do not fill it unless the statement lists it.
+    pub unused_folders: Vec<FolderValue>,
 }
 
 /// For each column of a file, the index of the column it goes to.
@@ -165,6 +169,7 @@ impl Destination {
     pub(crate) fn join_date(
         &self,
         sample: &[Sampled],
+        rows: &[Vec<String>],
         places: &mut Places,
         report: &mut Report,
     ) -> Option<usize> {
@@ -187,11 +192,23 @@ impl Destination {
                 |at: &usize| folded(&sample[*at].name).split('_').any(|word| words.contains(&word));
             only(clocks.iter().copied().filter(is_named))
         };
-        // With one row a day, the date is the time, whatever else the row holds.
-        let values = &sample[date].values;
-        let repeats_dates = values.iter().collect::<HashSet<_>>().len() < values.len();
+        let is_tag = |at: &usize| {
+            places[*at].is_some_and(|place| self.columns[place].kind == ColumnKind::Tag)
+        };
+        let key: Vec<usize> = (0..sample.len()).filter(is_tag).chain([date]).collect();
+        let count_keys = |clock: Option<usize>| {
+            let keys =
+                rows.iter().map(|row| key.iter().chain(&clock).map(|at| &row[*at]).collect());
+            keys.collect::<HashSet<Vec<&String>>>().len()
+        };
+        let days = count_keys(None);
+        let repeats_dates = days < rows.len();
+        // With one row a day for each series, apart from corrections, the date is the time.
+        let saves_rows = |start: &usize| {
+            self.has_key && repeats_dates && count_keys(Some(*start)) * 2 >= days * 3
+        };
         let clock = only(clocks.iter().copied()).or_else(|| placed(&clocks));
-        let clock = clock.or_else(|| named(STARTS).filter(|_| repeats_dates));
+        let clock = clock.or_else(|| named(STARTS).filter(saves_rows));
         let first = &sample[date].name;
         let Some(clock) = clock else {
             let other = &sample[*clocks.first().filter(|_| repeats_dates)?].name;
@@ -265,6 +282,7 @@ impl Destination {
         report.columns.extend(self.folder_values(places).map(|folder| {
             (format!("{}=", folder.name), Some(self.columns[folder.place].name.clone()))
         }));
+        self.report_folders(|place| !places.contains(&Some(place)), report);
     }
 
     /// Returns the error of a name that has no place.

@@ -10,7 +10,7 @@ use arrow::datatypes::{DataType, Date32Type, Field, TimeUnit};
 use crate::batches::TextKind;
 use crate::cells::Cell;
 use crate::error::{Error, Result};
-use crate::examine::examine;
+use crate::examine::{Margins, examine};
 use crate::input::Input;
 use crate::json::{JsonRecords, KEYS_MAX};
 use crate::names::folded;
@@ -112,7 +112,13 @@ impl Inference {
             return Ok(sample);
         }
         let mut report = Report::new(self.report.options.clone());
-        let file = examine(input, &[], &self.calendar.parse, self.rows_per_file, &mut report)?;
+        let file = examine(
+            input,
+            &[],
+            &self.calendar.parse,
+            (self.rows_per_file, Margins::Kept),
+            &mut report,
+        )?;
         self.report.notices.append(&mut report.notices);
         match file.doubt {
             Some(doubt) if doubt.sqlstate == "22021" => return Err(doubt),

@@ -63,11 +63,14 @@ def copy(content, table="t"):
     return rows(table)
 
 
-def external(content):
+def external(content, columns="(time TIMESTAMPTZ, meter TEXT, kwh DOUBLE)", options=""):
     name = f"e{next(numbers)}"
-    columns = "(time TIMESTAMPTZ, meter TEXT, kwh DOUBLE)"
-    db.execute(f"CREATE EXTERNAL TABLE {name} {columns} STORED AS CSV WITH HEADER ROW LOCATION '{save(content)}'")
+    db.execute(f"CREATE EXTERNAL TABLE {name} {columns} STORED AS CSV WITH HEADER ROW LOCATION '{save(content)}' {options}")
     return name
+
+
+def count(table):
+    return db.execute(f"SELECT count(*) FROM {table}").fetchone()[0]
 
 
 def parquet(**columns):
@@ -200,6 +203,12 @@ class Clocks(Case):
         self.told("1 row of this load replaced")
         self.assertEqual(len({row[0] for row in copy(local_csv(readings), "keyless")}), 6)
 
+    def test_a_corrected_row_of_a_daily_series_replaces_the_first(self):
+        content = HEADER + "2024-10-27 02:30,a,1\n2024-10-27 02:30,a,2\n"
+        self.assertEqual(load(content), [("10-27 01:30", "a", 2)])
+        for way in load, copy:
+            self.assertEqual(way(content + "2024-10-28 02:30,a,3\n"), [("10-27 01:30", "a", 2), ("10-28 01:30", "a", 3)])
+
 
 class Columns(Case):
     def test_a_date_is_joined_with_the_start_of_a_period(self):
@@ -214,6 +223,27 @@ class Columns(Case):
         content = "Date,Start,End,kwh\n2024-01-30,06:00,07:00,1\n2024-01-31,06:00,07:00,2\n"
         self.assertEqual([row[0] for row in load(content, columns="(time, kwh)")], ["01-30 00:00", "01-31 00:00"])
 
+    def test_the_date_stays_the_time_where_the_start_would_save_no_rows(self):
+        days = [f"2024-01-{day},{meter},08:01,17:00,1\n" for day in (30, 31) for meter in ("a", "b", "")]
+        for table, body in ("t", days), ("t", [*days, days[0].replace("08:01", "08:02")]), ("keyless", days):
+            loaded = load("Date,meter,day_start,day_end,kwh\n" + "".join(body), columns="(time, meter, kwh)", table=table)
+            self.assertEqual([row[0] for row in loaded], ["01-30 00:00"] * 3 + ["01-31 00:00"] * 3)
+
+    def test_folders_in_the_location_give_no_values(self):
+        name = save({"kwh=v2/meter=x/in/a.csv": "time,note\n2024-01-31 06:00,n\n"})
+        for location in "kwh=v2/meter=x/in/a.csv", "kwh=v2/meter=x":
+            reset("t")
+            db.execute(f"COPY INTO t FROM '{name}/{location}' WITH (type = 'CSV')")
+            self.assertEqual(rows(), [("01-31 06:00", None, None)])
+
+    def test_folders_fill_a_field_or_a_column_with_a_default_only_if_it_is_listed(self):
+        db.execute("CREATE TABLE sited (time TIMESTAMPTZ, meter TEXT DEFAULT 'main', kwh DOUBLE, PRIMARY KEY (time, meter))")
+        content = "time\n2024-01-31 06:00\n"
+        self.assertEqual(load({"meter=x/kwh=v2/0": content}, table="sited"), [("01-31 06:00", "main", None)])
+        self.told('"meter=" are ignored, unless')
+        listed = load({"meter=x/kwh=2/0": content}, columns="(time, meter, kwh)", table="sited")
+        self.assertEqual(listed, [("01-31 06:00", "x", 2)])
+
     def test_folders_give_the_columns_that_files_lack(self):
         expected = [("01-31 06:00", meter, 1.5) for meter in ("a", "b/c", None)]
         time = datetime.datetime(2024, 1, 31, 6, tzinfo=datetime.UTC)
@@ -223,9 +253,10 @@ class Columns(Case):
             ("json", lines({"time": "2024-01-31 06:00", "kwh": 1.5})),
         ]:
             files = {f"year=2024/meter={name}/0": content for name in ("a", "b%2Fc", "__HIVE_DEFAULT_PARTITION__")}
-            for table, columns in ("t", ""), ("t", "(time, meter, kwh)"), ("ordinary", ""):
+            for table, columns in ("t", ""), ("t", "(time, meter, kwh)"), ("ordinary", "(time, meter, kwh)"):
                 with self.subTest(ending, table=table, columns=columns):
                     self.assertEqual(load(files, ending, columns=columns, table=table), expected)
+                    self.told('"meter=" fill column "meter"')
         self.assertEqual(load({"meter=other/0": HEADER + BODY}), ROWS)
         self.assertEqual(load({"Meter=a/0": BODY.replace(",a", "")}, options="header false", columns="(time, meter, kwh)"), ROWS)
 
@@ -244,7 +275,6 @@ class Margins(Case):
         for content in HEADER + ",,kWh\n" + BODY, "When,meter,kwh\nUTC,,kWh\n,,Sum\n" + BODY:
             self.assertEqual(load(content), ROWS)
             self.told("skipped up to line")
-        self.assertEqual(rows(external(HEADER + "UTC,,kWh\n" + BODY)), ROWS)
         self.refused('"n/a".*line 2', HEADER + "n/a,a,0.5\n" + BODY)
 
     def test_a_file_of_a_campbell_logger_loads_without_options(self):
@@ -254,8 +284,6 @@ class Margins(Case):
         )
         for saved in content, "Mast\r\n" + content.replace('"', "").replace(",", ";"):
             self.assertEqual(load(saved, "dat", "type = 'CSV'"), [ROWS[0], ("01-31 07:00", "a", None)])
-        db.execute(f"CREATE EXTERNAL TABLE logger STORED AS CSV WITH HEADER ROW LOCATION '{save(content)}'")
-        self.assertEqual(db.execute('SELECT count(*), sum("kWh") FROM logger').fetchall(), [(2, 1.5)])
 
     def test_totals_and_notes_at_the_end_are_skipped(self):
         for footer in "Total,,4\n", ",Grand total,4\nAverage,,2", "\nExported 2024-02-01 by portal\n", "(2 rows)\n", "End,,\n":
@@ -263,10 +291,31 @@ class Margins(Case):
                 self.assertEqual(load(HEADER.replace("time", "When") + BODY + footer), ROWS)
                 self.told("the footer from line [45] on is skipped")
         self.assertEqual(len(load("kwh,time\n1,2024-01-31\n1,Total")), 1)
-        self.assertEqual(db.execute(f"SELECT sum(kwh) FROM {external(HEADER + BODY + 'Total,,4')}").fetchall(), [(4,)])
 
-    def test_a_last_row_without_a_time_stays_where_the_time_may_be_null(self):
+    def test_an_external_table_skips_no_line(self):
         self.assertEqual(len(rows(external(HEADER + BODY + ",Max,4"))), 3)
+        for content, columns, expected in [
+            ("name,born\nalice,NA\ncarl,NA\nbob,2020-01-01\n", "(name text, born date)", 3),
+            ("closed,note\n2024-01-01,a\nNA,\nNA,b\n,c\n", "(closed date, note text)", 4),
+        ]:
+            self.assertEqual(count(external(content, columns, "OPTIONS (null 'NA')")), expected)
+        for content in HEADER + "UTC,,kWh\n" + BODY, HEADER + BODY + "Total,,4\n", HEADER + BODY + "c":
+            with self.assertRaisesRegex(psycopg.Error, "line [24]"):
+                rows(external(content))
+
+    def test_a_line_with_the_mark_of_null_for_its_time_is_a_row(self):
+        self.refused("line 2", HEADER + "NA,a,NA\n" + BODY, options="null 'NA'")
+        self.refused("line 4", HEADER + BODY + "NA,,\n", options="null 'NA'")
+
+    def test_a_file_that_is_cut_off_is_refused(self):
+        content = "meter,time,kwh\na,2024-01-01 00:00,1\nb,2024-01-01 00:00,2\n"
+        for end in "c", "c,", "c,,", "max", "c,x\n":
+            with self.subTest(end):
+                self.refused("line 4", content + end)
+
+    def test_a_label_in_a_file_without_a_header_is_a_value(self):
+        content = "2024-01-01,2024-01-31 06:00\nTotal,2024-01-31 07:00\n"
+        self.assertEqual(len(load(content, options="header false", columns="(note, time)")), 2)
 
     def test_a_footer_is_found_beyond_the_sample(self):
         body = "".join(f"{1706680800 + at},a,1,{'x' * 1_000}\n" for at in range(1_500))

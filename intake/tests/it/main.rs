@@ -101,7 +101,9 @@ fn import(bytes: &[u8]) -> Result<String> {
         is_listed: false,
         calendar: calendar(None),
         clock: None,
+        has_key: true,
         folders: Vec::new(),
+        unused_folders: Vec::new(),
     };
     decode(Decoder::of_file(whole(bytes)?, &to, &mut Report::default())?, &[], 1)
 }

@@ -83,7 +83,7 @@ impl Import {
     }
 
     async fn file(&self, file: &ObjectMeta, to: &Destination, report: &mut Report) -> Result<u64> {
-        let to = &to.of_file(file.location.as_ref(), &report.options);
+        let to = &to.of_file(self.location.path.as_ref(), file.location.as_ref(), &report.options);
         let FileKind::Text(kind) = self.form.kind else {
             return Box::pin(self.batches(file, to, report)).await;
         };
@@ -102,7 +102,9 @@ impl Import {
             is_listed: !self.columns.is_empty(),
             calendar: target.calendar(),
             clock: local_clock(&target),
+            has_key: !self.table.keyless,
             folders: Vec::new(),
+            unused_folders: Vec::new(),
             columns: target.columns,
         })
     }

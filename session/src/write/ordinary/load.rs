@@ -82,20 +82,25 @@ pub async fn import(
         is_listed: !columns.is_empty(),
         calendar: session.zone().calendar(session.now_ns(), 1),
         clock: None,
+        has_key: false,
         folders: Vec::new(),
+        unused_folders: Vec::new(),
     };
     let (mut load, remarks) = (session.load(table)?, Remarks::new(session));
     let progress =
         session.begin_copy(("COPY FROM", "FILE"), files.iter().map(|file| file.size).sum());
     for file in files {
         let before = load.count();
-        let to = to.of_file(file.location.as_ref(), &form.reading);
+        let to = to.of_file(location.path.as_ref(), file.location.as_ref(), &form.reading);
         let read = async {
             let FileKind::Text(kind) = form.kind else {
                 let mut batches = scan_file(session, (location, form), file).await?;
                 let schema = batches.schema();
                 let lacks = |place: usize| schema.index_of(&to.columns[place].name).is_err();
                 let folders: Vec<_> = to.folders.iter().filter(|one| lacks(one.place)).collect();
+                let mut report = Report::default();
+                to.report_folders(lacks, &mut report);
+                remarks.tell(report);
                 while let Some(batch) = batches.try_next().await? {
                     load.add_by_name(&with_folders(&batch, &folders, &to)?, columns)?;
                 }
