@@ -8,6 +8,7 @@ docs/long-runs.md lists the variables that make it longer and stricter.
 import base64
 import concurrent.futures
 import contextlib
+import functools
 import itertools
 import os
 import random
@@ -21,7 +22,7 @@ import urllib.request
 
 import psycopg
 import servers
-from nodes import Cluster, rows, until
+from clusters import Cluster, rows, until
 
 BINARY = os.path.abspath(sys.argv[1])
 DDL_ROUNDS = int(os.environ.get("CNOSDB_DDL_ROUNDS", "0"))
@@ -348,7 +349,7 @@ class Stalls(ThreeNodes):
             with contextlib.suppress(psycopg.OperationalError, psycopg.errors.TransactionRollback):
                 db.execute("UPDATE d.t SET v = v + 1 WHERE k = 'a'")
 
-        with repeated(*(lambda db=paused.connect(): update(db) for _ in range(6))):
+        with repeated(*(functools.partial(update, paused.connect()) for _ in range(6))):
             until(lambda: one(writer, "SELECT v FROM d.t") > 20)
             with paused.paused():
                 self.assert_within(6, "a write beside a paused node", lambda: writer.execute("INSERT INTO d.t VALUES ('2024-01-02', 'b', 0)"))
