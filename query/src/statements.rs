@@ -16,6 +16,7 @@ pub(crate) mod lock;
 mod materialized;
 pub(crate) mod nodes;
 pub(crate) mod output;
+pub(crate) mod parsing;
 pub(crate) mod policies;
 pub(crate) mod prepare;
 pub(crate) mod prepared;

@@ -165,7 +165,7 @@ class WithoutCatalog(unittest.TestCase):
 class RandomDefinitions(ThreeNodes):
     def setUp(self):
         self.random = random.Random(int(os.environ.get("CNOSDB_RANDOM_SEED", "1")))
-        self.connections = {node: node.connect() for node in self.nodes}
+        self.connections = {node: node.connect(prepare_threshold=None) for node in self.nodes}
         self.up = list(self.nodes)
         self.names = itertools.count()
         #: The rows of d.t, its added column, and the number in d.v.
@@ -230,7 +230,7 @@ class RandomDefinitions(ThreeNodes):
             node.stop()
             yield
             node.start()
-            self.connections[node] = node.connect()
+            self.connections[node] = node.connect(prepare_threshold=None)
         self.up.append(node)
         self.check(node)
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::statements::parsing::parse_one;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
@@ -9,7 +10,6 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use sql::column_names::{names, renamed};
 use sql::parameters::{Place, cast_selected, declared_by_place, places, with_types};
-use sql::parser::parse_one;
 use sql::statement::Statement;
 use values::error::Result;
 use values::types::NUMERIC;
