@@ -95,18 +95,17 @@ impl StateQuery {
         self.takes_step(step_ns) && set.is_none_or(has_tags) && self.layout.iter().all(has_field)
     }
 
-    /// Returns it without the fields that a closed vnode lacks, if the vnode has no states with all of them: a view
-    /// that got a further field has no values of it for older times. The set with the most fields counts.
-    fn without_missing_fields(&self, kept: &WindowWishes) -> Option<Self> {
-        if kept.steps_ns.iter().any(|step| self.takes(*step, None)) {
-            return None;
-        }
-        let part = |set: &WindowSet| {
+    /// Returns the set with most of the fields, and the query without the others, if no states of a closed vnode have
+    /// all of them: a view that got a further field has no values of it for older times.
+    fn partial_set<'a>(&self, kept: &'a WindowWishes) -> Option<(Self, &'a WindowSet)> {
+        let part = |set: &'a WindowSet| {
             let mut part = self.clone();
             part.layout.retain(|field| set.fields.contains(&(field.id, field.value_type)));
-            (!part.layout.is_empty() && part.takes(set.step_ns, Some(set))).then_some(part)
+            (!part.layout.is_empty() && part.takes(set.step_ns, Some(set))).then_some((part, set))
         };
-        kept.sets.iter().filter_map(part).max_by_key(|part| part.layout.len())
+        let has_all = kept.steps_ns.iter().any(|step| self.takes(*step, None));
+        let best = kept.sets.iter().filter_map(part).max_by_key(|(part, _)| part.layout.len());
+        best.filter(|(part, _)| !has_all && part.layout.len() < self.layout.len())
     }
 
     /// Returns how many windows some times touch.
@@ -135,8 +134,7 @@ impl StateReader {
         series: Arc<Vec<u32>>,
         query: StateQuery,
     ) -> Self {
-        let (times, stored) = cover::stored(pinned, table, times, &query);
-        let fields = query.layout.iter().map(|field| (field.id, field.value_type)).collect();
+        let (times, stored, fields) = cover::stored(pinned, table, times, &query);
         let request = RowRequest { times, ..RowRequest::all(table, fields, Vec::new()) };
         let mut rows = RowReader::new(pinned, request);
         let mean = Estimate::mean(&rows.runs, series.len().max(1));
@@ -405,7 +403,7 @@ pub(crate) fn rows_in_states(
     (table, times): (TableId, TimeRange),
     query: &StateQuery,
 ) -> (usize, usize) {
-    let (times, stored) = cover::stored(pinned, table, times, query);
+    let (times, stored, _) = cover::stored(pinned, table, times, query);
     let rows = |is_thin: bool| {
         let files = stored.iter().filter(|one| one.file.is_thin() == is_thin);
         files.map(|one| one.rows_covered(times)).sum()

@@ -42,7 +42,31 @@ fn sketches_by_region() -> Query {
     query
 }
 
-/// Returns what a closed vnode answers: whole windows of the finest kept step that fits, or nothing.
+/// Returns the set with most of the fields of a query, if it has all that is asked of those.
+fn best_set<'a>(kept: &'a KeptStates, query: &Query) -> Option<&'a WindowSet> {
+    let asked = |set: &WindowSet| -> Vec<_> {
+        let parts = query.request.parts.iter().copied();
+        parts.filter(|(id, of, _)| set.fields.contains(&(*id, *of))).collect()
+    };
+    let fits = |set: &&WindowSet| {
+        let mut tags = query.tags.iter().chain(query.filter.iter().map(|(tag, _)| tag));
+        let has = |(id, _, part): &(_, _, StatePart)| match part {
+            StatePart::Sketch(kind) => set.sketches.contains(&(*id, *kind)),
+            _ => true,
+        };
+        query.request.step_ns.is_none_or(|wanted| wanted % set.step_ns == 0)
+            && tags.all(|tag| set.tags.contains(tag))
+            && !asked(set).is_empty()
+            && asked(set).iter().all(has)
+    };
+    let fields = |set: &&WindowSet| {
+        asked(set).iter().map(|(id, ..)| *id).collect::<std::collections::BTreeSet<_>>().len()
+    };
+    kept.sets.iter().map(|(_, set)| set).filter(fits).max_by_key(fields)
+}
+
+/// Returns what a closed vnode answers: whole windows of the finest kept step that fits. If none has all fields, those
+/// of the best set, with NULL for the other fields; or nothing.
 fn expected(model: &Model, kept: &KeptStates, query: &Query) -> Answer {
     let parts = || query.request.parts.iter();
     let is_sketch = |part: &StatePart| matches!(part, StatePart::Sketch(_));
@@ -57,8 +81,17 @@ fn expected(model: &Model, kept: &KeptStates, query: &Query) -> Answer {
     let steps = kept.steps_ns.iter().filter(|_| !parts().any(|(.., part)| is_sketch(part)));
     let steps = steps.copied().chain(sets.map(|set| set.step_ns));
     let fits = |step: &i64| query.request.step_ns.is_none_or(|wanted| wanted % step == 0);
-    let Some(step) = steps.filter(fits).min() else { return Answer::new() };
     let mut model = model.clone();
+    let step = steps.filter(fits).min().or_else(|| {
+        let set = best_set(kept, query)?;
+        for row in model.rows.values_mut().flatten() {
+            for (value, field) in row.values.iter_mut().zip(FIELDS) {
+                value.take_if(|_| !set.fields.contains(&field));
+            }
+        }
+        Some(set.step_ns)
+    });
+    let Some(step) = step else { return Answer::new() };
     model.rows.retain(|(_, time), _| query.times.contains(window_of(*time, step).min));
     model.answer(&Query { times: TimeRange::ALL, ..query.clone() })
 }

@@ -8,7 +8,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use model::windows::window_of;
-use model::{TableId, TimeRange};
+use model::{ColumnId, TableId, TimeRange, ValueType};
 use runs::Run;
 
 use super::{StateQuery, StateReader};
@@ -42,28 +42,30 @@ pub(super) struct Stored {
 /// Returns the times to read and the files with usable layers.
 ///
 /// A closed vnode answers the same before and after it becomes thin: in whole windows of the finest kept step that
-/// fits, and nothing if none does.
+/// fits, and nothing if none does. The fields are those to fold from rows.
 pub(super) fn stored(
     pinned: &SuperVersion,
     table: TableId,
     mut times: TimeRange,
     query: &StateQuery,
-) -> (TimeRange, Vec<Stored>) {
+) -> (TimeRange, Vec<Stored>, Vec<(ColumnId, ValueType)>) {
     let kept = pinned.closed.as_ref().map(|kept| kept.of(table));
-    let part = kept.as_ref().and_then(|kept| query.without_missing_fields(kept));
+    let (part, only) = kept.as_ref().and_then(|kept| query.partial_set(kept)).unzip();
     let query = part.as_ref().unwrap_or(query);
+    let fields = query.layout.iter().map(|field| (field.id, field.value_type)).collect();
+    let takes = |step, set: Option<&_>| query.takes(step, set) && (only.is_none() || set == only);
     let mut finest = 1;
     if let Some(kept) = &kept {
         let of_series = kept.steps_ns.iter().map(|step| (*step, None));
         let all = of_series.chain(kept.sets.iter().map(|set| (set.step_ns, Some(set))));
-        let fitting = all.filter(|(step, set)| query.takes(*step, *set)).map(|(step, _)| step);
-        let Some(step) = fitting.min() else { return (TimeRange::EMPTY, Vec::new()) };
+        let fitting = all.filter(|(step, set)| takes(*step, *set)).map(|(step, _)| step);
+        let Some(step) = fitting.min() else { return (TimeRange::EMPTY, Vec::new(), fields) };
         (finest, times) = (step, windows_beginning_in(times, step));
     }
     let is_usable = |layer: &Layer| {
         let is_kept = |set| kept.as_ref().is_none_or(|kept| kept.sets.contains(set));
         let nests = layer.step_ns % finest == 0 || finest % layer.step_ns == 0;
-        nests && query.takes(layer.step_ns, layer.set()) && layer.set().is_none_or(is_kept)
+        nests && takes(layer.step_ns, layer.set()) && layer.set().is_none_or(is_kept)
     };
     let stored = pinned.version.files.iter().filter_map(|one| {
         let all = one.file.layers(table);
@@ -84,7 +86,7 @@ pub(super) fn stored(
             masks: pinned.file_masks(&one.entry, table),
         })
     });
-    (times, stored.collect())
+    (times, stored.collect(), fields)
 }
 
 impl Stored {
