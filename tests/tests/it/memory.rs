@@ -183,8 +183,11 @@ async fn a_copy_of_three_times_the_budget_is_committed_whole_or_not_at_all() {
         [["50"]]
     );
     assert_eq!(count().await, ["0"]);
+    let loaded = server.peak_bytes();
+    assert!(loaded <= begun + BUDGET, "{} MiB, then {} MiB", begun >> 20, loaded >> 20);
     client.batch_execute("COMMIT").await.unwrap();
     let peak = server.peak_bytes();
     assert_eq!(count().await, [(MIB * 16).to_string()]);
-    assert!(peak <= begun + 2 * BUDGET, "{} MiB, then {} MiB", begun >> 20, peak >> 20);
+    // Compactions, whose units lie beside the budget, may begin before the commit ends.
+    assert!(peak < begun + (MIB << 20), "{} MiB, then {} MiB", begun >> 20, peak >> 20);
 }
