@@ -58,6 +58,11 @@ impl Elections {
         state.due = after(SILENCE_MS);
     }
 
+    /// Notes a granted vote: the candidate gets a whole election timeout to win and say so.
+    pub(crate) fn note_vote(&self) {
+        self.wait_on(SILENCE_MS);
+    }
+
     /// Keeps the member from standing, or lets it again.
     pub(crate) fn keep_still(&self, still: bool) {
         self.0.lock().is_still = still;
@@ -101,7 +106,14 @@ impl Elections {
             let votes = metrics.membership_config.voter_ids().any(|voter| voter == member);
             if is_held || !votes || metrics.state.is_leader() {
                 self.wait_on(SILENCE_MS);
-            } else if nobody_hears(&metrics, member, &network).await {
+                continue;
+            }
+            let may_stand = nobody_hears(&metrics, member, &network).await;
+            // A leader or a candidate has spoken while the others were asked.
+            if self.0.lock().due != due {
+                continue;
+            }
+            if may_stand {
                 self.wait_on(SILENCE_MS);
                 if let Err(error) = raft.trigger().elect().await {
                     tracing::debug!(%error, "a member stands for no election any more");

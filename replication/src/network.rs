@@ -19,7 +19,7 @@ use crate::error::{Error, Result};
 use crate::group::Group;
 use crate::machine::Image;
 use crate::messages::{self, AppendRequest, Message, Reply};
-use crate::transfer::{self, Transfer};
+use crate::transfer::{self, APPEND_TIMEOUT, Transfer};
 use crate::transport::{Answer, CallError, Service, Transport};
 use crate::types::{TypeConfig, Vote};
 
@@ -169,11 +169,12 @@ impl Link {
     async fn append(
         &mut self,
         request: AppendRequest,
-        patience: Duration,
     ) -> std::result::Result<AppendEntriesResponse<u64>, CallError> {
         let (network, target) = self.links.network.as_ref().zip(self.target).ok_or_else(alone)?;
         if request.entries.is_empty() {
-            return transfer::append(network, target, request, patience).await;
+            // openraft gives up a late heartbeat first. An error from here would also stop the next
+            // ones for half a second, which is as long as followers wait for them.
+            return transfer::append(network, target, request, APPEND_TIMEOUT).await;
         }
         let (slot, leader_commit) = (self.transfer.get_mut(), request.leader_commit);
         slot.take_if(|transfer| !transfer.serves(&request));
@@ -195,14 +196,14 @@ impl RaftNetwork<TypeConfig> for Link {
     async fn append_entries(
         &mut self,
         request: AppendRequest,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> std::result::Result<AppendEntriesResponse<u64>, Failed> {
         if has_gap(&request) {
             // openraft then looks again at what is there, and sends an image.
             let error = io::Error::other("what was to be sent was purged meanwhile");
             return Err(RPCError::Network(NetworkError::new(&error)));
         }
-        let answer = self.append(request, option.hard_ttl()).await;
+        let answer = self.append(request).await;
         answer.map_err(|error| RPCError::Unreachable(unreachable(&error)))
     }
 
@@ -322,6 +323,10 @@ impl<M: Members> RaftService<M> {
                     // It hears from its leader all the same, and so does not stand for election.
                     request.entries.clear();
                 }
+                // openraft may be busy with its log, and answer after the election timeout.
+                if request.vote >= group.raft.metrics().borrow().vote {
+                    group.elections.note_leader();
+                }
                 let response = group.raft.append_entries(request).await;
                 let response = response.map_err(|error| stopped(&error))?;
                 if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
@@ -334,7 +339,11 @@ impl<M: Members> RaftService<M> {
             }
             Message::Vote(request) => {
                 let response = group.raft.vote(request).await;
-                Reply::Vote(response.map_err(|error| stopped(&error))?)
+                let response = response.map_err(|error| stopped(&error))?;
+                if response.vote_granted {
+                    group.elections.note_vote();
+                }
+                Reply::Vote(response)
             }
             Message::Image { vote, meta, data, node, source } => {
                 let raft_state =

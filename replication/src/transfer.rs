@@ -20,7 +20,7 @@ use crate::types::{Entry, LogId, Vote};
 /// From this size on, writing an entry to a log may take longer than followers wait for a heartbeat.
 pub(crate) const LARGE_BYTES: usize = 2 << 20;
 /// How long an append may take, apart from the time for its bytes.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// So many transfers may share the slowest link. One that is given up starts from its first byte again.
 const SHARING_MAX: u32 = 16;
 /// The pause between heartbeats during a transfer, and between announcements of the leader.
