@@ -2,13 +2,9 @@
 //!
 //! `sql_standard` is left out, because it also changes how the sign of an interval is read.
 
-use std::any::Any;
-
 use bytes::{BufMut, BytesMut};
 use datafusion::arrow::datatypes::IntervalMonthDayNano;
-use datafusion::common::config::{ConfigEntry, ConfigExtension, ExtensionOptions};
 
-use crate::error::Error;
 use crate::text::put_fraction;
 
 const SECOND_NS: i64 = 1_000_000_000;
@@ -47,31 +43,7 @@ impl IntervalStyle {
     }
 }
 
-impl ConfigExtension for IntervalStyle {
-    const PREFIX: &'static str = "interval_style";
-}
-
-impl ExtensionOptions for IntervalStyle {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
-    fn as_any_mut(&mut self) -> &mut dyn Any {
-        self
-    }
-
-    fn cloned(&self) -> Box<dyn ExtensionOptions> {
-        Box::new(*self)
-    }
-
-    fn set(&mut self, key: &str, _: &str) -> datafusion::common::Result<()> {
-        Err(Error::new("42704", format!("unrecognized configuration parameter \"{key}\"")).into())
-    }
-
-    fn entries(&self) -> Vec<ConfigEntry> {
-        Vec::new()
-    }
-}
+crate::session_option!(IntervalStyle, "interval_style");
 
 fn put_postgres(interval: IntervalMonthDayNano, out: &mut BytesMut) {
     let start = out.len();

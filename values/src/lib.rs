@@ -8,6 +8,7 @@
 //! | `floats`                                           | one NaN for all that is stored                   |
 //! | `date_time`, `interval`, `time_zone`, `zone_rules` | times                                            |
 //! | `date_style`, `interval_style`, `infinity`         | a session's styles; times beyond the range       |
+//! | `session_option`                                   | how such values reach a query's functions        |
 //! | `json`, `json_path`, `regex`, `geometry`           | documents, patterns and shapes                   |
 //!
 //! Nothing here knows functions, plans, tables or sessions.
@@ -31,6 +32,7 @@ pub mod parameter;
 pub mod pg_type;
 pub mod quoting;
 pub mod regex;
+mod session_option;
 pub mod text;
 pub mod time_zone;
 pub mod types;

@@ -4,7 +4,6 @@
 //! Within a query such a value is its number or array. A column of the answer holds both ([`NamedColumns`]), for clients ask
 //! for the text or for the binary form.
 
-use std::any::Any;
 use std::fmt::{Debug, Write};
 use std::sync::Arc;
 
@@ -12,7 +11,6 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray, StringBuil
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Int32Type, Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::common::config::{ConfigEntry, ConfigExtension, ExtensionOptions};
 
 use crate::error::Error;
 use crate::pg_type as pg;
@@ -37,31 +35,7 @@ pub trait ObjectNames: Debug + Send + Sync {
 #[derive(Clone, Debug)]
 pub struct SessionObjects(pub Arc<dyn ObjectNames>);
 
-impl ConfigExtension for SessionObjects {
-    const PREFIX: &'static str = "session_objects";
-}
-
-impl ExtensionOptions for SessionObjects {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
-    fn as_any_mut(&mut self) -> &mut dyn Any {
-        self
-    }
-
-    fn cloned(&self) -> Box<dyn ExtensionOptions> {
-        Box::new(self.clone())
-    }
-
-    fn set(&mut self, key: &str, _: &str) -> datafusion::common::Result<()> {
-        Err(Error::new("42704", format!("unrecognized configuration parameter \"{key}\"")).into())
-    }
-
-    fn entries(&self) -> Vec<ConfigEntry> {
-        Vec::new()
-    }
-}
+crate::session_option!(SessionObjects, "session_objects");
 
 /// Returns whether values of a type are OIDs that read as names.
 pub fn is_reg(type_oid: i32) -> bool {

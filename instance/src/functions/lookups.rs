@@ -1,14 +1,12 @@
 //! The skeleton of functions that look something up for each row: what they take and return, and how a row is answered.
 //! The session is among the options of the query.
 
-use std::any::Any;
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringBuilder};
 use datafusion::arrow::datatypes::{DataType, FieldRef, Int64Type};
 use datafusion::common::Result;
-use datafusion::common::config::{ConfigEntry, ConfigExtension, ExtensionOptions};
 use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
@@ -29,31 +27,7 @@ pub struct SessionContext {
     pub pid: i32,
 }
 
-impl ConfigExtension for SessionContext {
-    const PREFIX: &'static str = "session_context";
-}
-
-impl ExtensionOptions for SessionContext {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
-    fn as_any_mut(&mut self) -> &mut dyn Any {
-        self
-    }
-
-    fn cloned(&self) -> Box<dyn ExtensionOptions> {
-        Box::new(self.clone())
-    }
-
-    fn set(&mut self, key: &str, _: &str) -> Result<()> {
-        Err(Error::new("42704", format!("unrecognized configuration parameter \"{key}\"")).into())
-    }
-
-    fn entries(&self) -> Vec<ConfigEntry> {
-        Vec::new()
-    }
-}
+values::session_option!(SessionContext, "session_context");
 
 /// What a function answers for a row, as PostgreSQL writes it; `None` is NULL.
 pub(super) type Answer = std::result::Result<Option<String>, Error>;
