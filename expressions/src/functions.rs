@@ -25,6 +25,7 @@
 //! | `interval_sums`   | `sum` and `avg` of intervals                                             |
 //! | `percentiles`     | `percentile_cont` and `percentile_disc` of values in order               |
 //! | `arrays`          | `array_remove`                                                           |
+//! | `array_search`    | `&&`, `@>` and `= ANY` of arrays                                         |
 //! | `moving`          | `avg`, `stddev` and the like over frames that move                       |
 //! | `shifts`          | `lead` and `lag` that ignore NULLs                                       |
 //! | `histogram`       | `histogram_quantile`                                                     |
@@ -50,6 +51,7 @@
 
 mod accessors;
 pub mod array_of;
+pub mod array_search;
 pub mod arrays;
 pub mod asof_match;
 mod by_row;
@@ -138,6 +140,7 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(made_times::scalar());
     all.extend(percentiles::scalar());
     all.push(Arc::new(arrays::without()));
+    all.extend(array_search::scalar());
     all.push(Arc::new(date_trunc::function()));
     all.push(Arc::new(epoch::function()));
     all.push(Arc::new(time_bucket::function()));

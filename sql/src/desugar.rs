@@ -6,6 +6,7 @@
 //! | `first(x, t)`, `last(t, x)` of other columns                                     | what `expressions::rules::first_last` says                   |
 //! | `OVER w`, `OVER (w ORDER BY time)`                                               | the window written out: `named_windows`                      |
 //! | `tags \|\| '{b,c}'`, `tags && $1`                                                | what `arrays` says                                           |
+//! | `x = ANY (a)`, `x < ANY (a)`                                                     | what `any_all` says                                          |
 //! | `WITH t AS (SELECT random())`                                                    | what `with_once` says                                        |
 //! | `exact_count(x)`                                                                 | `count(x)`, which is always exact                            |
 //! | `delta(time, x)`, `rate(time, x)`                                                | the aggregates, not the readers of `gauge_agg`               |
@@ -154,6 +155,7 @@ impl VisitorMut for Sugar {
         decimals::fold(expr);
         operators::operator(expr);
         lateral::array(expr);
+        any_all::any_of_array(expr);
         calls::like_any(expr);
         calls::escaped(expr);
         if let Some(found) = calls::substring(expr) {

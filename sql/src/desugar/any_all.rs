@@ -9,13 +9,14 @@ use std::ops::ControlFlow;
 use datafusion::common::ScalarValue;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, VisitorMut};
+use expressions::functions::array_search::HAS_ELEMENT;
 use values::array::{ELEMENTS_MAX, parse_nested};
 use values::error::{Error, Result};
 use values::parameter::placeholder;
 
 use crate::ast::{cast_to, template};
 use crate::desugar::casts::element_type;
-use crate::desugar::derived;
+use crate::desugar::{derived, function};
 use crate::visit::visit_mut;
 
 /// Writes comparisons with arrays as IN. Returns the parameters that are such arrays; their values stand
@@ -35,6 +36,30 @@ pub fn expand(query: &mut DfStatement, params: Option<&[ScalarValue]>) -> Result
         DfStatement::Explain(explain) => expand(&mut explain.statement, params),
         _ => Ok(BTreeSet::new()),
     }
+}
+
+/// Rewrites ANY of an array that [`expand`] has left. The planner's ANY overlooks NULL elements, and its ALL does not:
+/// `x < ANY (a)` becomes `NOT (x >= ALL (a))`.
+pub(super) fn any_of_array(expr: &mut ast::Expr) {
+    use ast::BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    let ast::Expr::AnyOp { left, compare_op, right, .. } = expr else { return };
+    if matches!(**right, ast::Expr::Subquery(_)) {
+        return;
+    }
+    let compare_op = match compare_op {
+        Eq => {
+            *expr = function(HAS_ELEMENT, vec![right.as_ref().clone(), left.as_ref().clone()]);
+            return;
+        }
+        NotEq => Eq,
+        Lt => GtEq,
+        LtEq => Gt,
+        Gt => LtEq,
+        GtEq => Lt,
+        _ => return,
+    };
+    let all = ast::Expr::AllOp { left: left.clone(), compare_op, right: right.clone() };
+    *expr = ast::Expr::UnaryOp { op: ast::UnaryOperator::Not, expr: Box::new(all) };
 }
 
 struct Expanding<'a> {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{AsArray, ListBuilder, StringBuilder};
 use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::common::utils::list_ndims;
 use datafusion::common::{DFSchema, Result, ScalarValue};
-use datafusion::functions_nested::expr_fn::array_has_any;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
 use datafusion::logical_expr::{
@@ -16,11 +16,12 @@ use datafusion::logical_expr::{
     Volatility, cast,
 };
 use datafusion::sql::sqlparser::ast::BinaryOperator::{ArrowAt, AtArrow, PGOverlap, StringConcat};
+use expressions::functions::array_search::{contains, overlaps};
 use expressions::functions::scalar_if;
 use values::array::parse_nested;
 use values::error::Error;
 
-/// Gives the untyped operands of the operators of arrays their type, and plans `&&`.
+/// Gives the untyped operands of the operators of arrays their type, and plans `&&`, `@>` and `<@`.
 #[derive(Debug)]
 pub struct ArrayOperands;
 
@@ -52,8 +53,12 @@ impl ExprPlanner for ArrayOperands {
         };
         expr.left = typed(expr.left, &expr.right);
         expr.right = typed(expr.right, &expr.left);
+        let is_list = |side: &Expr| side.get_type(schema).is_ok_and(|of| list_ndims(&of) > 0);
+        let of_arrays = !is_concatenation && is_list(&expr.left) && is_list(&expr.right);
         Ok(match expr.op {
-            PGOverlap => PlannerResult::Planned(array_has_any(expr.left, expr.right)),
+            PGOverlap => PlannerResult::Planned(overlaps(expr.left, expr.right)),
+            AtArrow if of_arrays => PlannerResult::Planned(contains(expr.left, expr.right)),
+            ArrowAt if of_arrays => PlannerResult::Planned(contains(expr.right, expr.left)),
             _ => PlannerResult::Original(expr),
         })
     }

@@ -234,12 +234,12 @@ fn is_one(expr: &Expr) -> bool {
     expr.to_string() == "1"
 }
 
-/// Returns NULL where an array has no elements.
+/// Returns NULL where an array is NULL or has no elements.
 fn of_elements(array: &Expr, value: Expr) -> Expr {
     let count = function("cardinality", vec![array.clone()]);
-    let is_empty = binary(count, BinaryOperator::Eq, number(0));
+    let has_elements = binary(count, BinaryOperator::Gt, number(0));
     let null = Expr::Value(ast::Value::Null.with_empty_span());
-    case(vec![(is_empty, null)], value)
+    case(vec![(has_elements, value)], null)
 }
 
 /// The first group of the first match, or the match.
