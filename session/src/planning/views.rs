@@ -90,7 +90,8 @@ pub fn query_of(view: &View) -> Result<Box<ast::Query>> {
     };
     let DfStatement::Statement(parsed) = *parsed else { return Err(broken()) };
     let ast::Statement::Query(mut query) = *parsed else { return Err(broken()) };
-    if view.definition.contains('$') {
+    // Version 0.1.0 had no materialized views.
+    if view.materialized.is_none() && view.definition.contains('$') {
         early_views::restore_replacements(&mut query);
     }
     Ok(query)

@@ -1,6 +1,6 @@
 //! Keeps the meaning of the views that version 0.1.0 stored.
 //!
-//! The catalog does not say which version stored a view, so its text decides:
+//! Versions 0.1.0 and 0.2.0 store the same record for a plain view, so its text decides:
 //!
 //! | the text has | because | it is read with |
 //! |---|---|---|

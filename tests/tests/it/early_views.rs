@@ -1,6 +1,7 @@
 //! Views that version 0.1.0 stored give the rows that they gave there.
 //!
 //! `data/early_views` has the catalog that 0.1.0 dumped, and the file that names its node. The expected rows are its answers.
+//! Its last view, `kept_text`, is a materialized view as 0.2.0 dumped it, and has that version's answer.
 
 use std::process::Command;
 
@@ -46,6 +47,7 @@ async fn views_of_version_0_1_0_keep_their_columns_and_values() {
         ("whole", "T|north|h|1.7e+18"),
         ("replaced", "orth-nx$|[n]orth|<n>orth"),
         ("stamped", "2023-11-14 22:13:20"),
+        ("kept_text", "$1orth|1"),
     ];
     for (view, row) in answers {
         assert_eq!(row_of(&client, &format!("SELECT * FROM {view}")).await, row, "{view}");
