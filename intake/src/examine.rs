@@ -4,6 +4,7 @@
 //! no table yet, the number of fields in the first lines decides. A line that could be a row is never skipped.
 
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 
 use arrow::datatypes::Field;
 
@@ -72,13 +73,14 @@ pub(crate) fn examine(
 ) -> Result<Examined> {
     let options = &mut report.options;
     let mut records = Records::new(input, Dialect::new(Syntax::FileCsv, options));
-    let toa5 = find_toa5(records.input.rest()).filter(|(_, skip)| {
+    let toa5 = find_toa5(records.input.rest()).filter(|(_, skips)| {
         margins == Margins::Skipped
             && options.detects()
             && options.has_header()
-            && options.skip.is_none_or(|given| given == *skip)
+            && options.skip.is_none_or(|given| skips.contains(&given))
     });
-    if let Some((delimiter, skip)) = toa5 {
+    if let Some((delimiter, skips)) = toa5 {
+        let skip = *skips.end();
         (options.is_toa5, options.delimiter, options.skip) = (true, Some(delimiter), Some(skip));
         options.null.get_or_insert_with(|| "NAN".to_owned());
     } else if options.detects() {
@@ -194,22 +196,30 @@ impl Examined {
 }
 
 /// Finds the line with which a logger of Campbell Scientific describes itself. Returns the
-/// delimiter, and the number of lines above the header.
-fn find_toa5(start: &[u8]) -> Option<(u8, u64)> {
+/// delimiter, and the numbers of lines that lead from the start to the header.
+fn find_toa5(start: &[u8]) -> Option<(u8, RangeInclusive<u64>)> {
     let line_end = if start.contains(&b'\n') { b'\n' } else { b'\r' };
     let lines = start.split(|byte| *byte == line_end).take(TITLE_LINES_MAX);
-    let lines: Vec<&[u8]> = lines.map(|line| line.strip_prefix(b"\"").unwrap_or(line)).collect();
-    lines.windows(2).zip(1..).find_map(|(pair, skip)| {
-        let rest = pair[0].strip_prefix(b"TOA5").filter(|_| pair[1].starts_with(b"TIMESTAMP"))?;
+    let is_text = |byte: &u8| !(DELIMITERS.contains(byte) || b" \r\"".contains(byte));
+    let lines: Vec<(&[u8], u64)> = lines
+        .map(|line| line.strip_prefix(b"\"").unwrap_or(line))
+        .zip(0..)
+        .filter(|(line, _)| line.iter().any(is_text))
+        .collect();
+    lines.windows(2).find_map(|pair| {
+        let ((first, above_first), (header, above_header)) = (pair[0], pair[1]);
+        let rest = first.strip_prefix(b"TOA5").filter(|_| header.starts_with(b"TIMESTAMP"))?;
         let delimiter = *rest.strip_prefix(b"\"").unwrap_or(rest).first()?;
-        DELIMITERS.contains(&delimiter).then_some((delimiter, skip))
+        DELIMITERS.contains(&delimiter).then_some((delimiter, above_first + 1..=above_header))
     })
 }
 
 /// Returns how many of the lines below the header describe the columns.
 fn count_unit_lines(lines: &[Line], shape: Option<&RowShape>, options: &Options) -> usize {
     if options.is_toa5 {
-        return lines.len().min(TOA5_UNIT_LINES);
+        // They may be blank, or have been removed. A row begins with its time.
+        let has_no_time = |line: &&Line| !line.fields[0].contains(|c: char| c.is_ascii_digit());
+        return lines.iter().take(TOA5_UNIT_LINES).take_while(has_no_time).count();
     }
     let Some(shape) = shape.filter(|_| options.has_header()) else { return 0 };
     let count = lines.iter().take_while(|line| shape.is_units(&line.fields)).count();

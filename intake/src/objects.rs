@@ -132,6 +132,7 @@ impl Objects {
         let mut records = JsonRecords::new(input);
         let mut sample = records.sample(SAMPLE_ROWS)?;
         let mut places = to.pair(&sample, &report.options)?;
+        let notice_count = report.notices.len();
         to.find_time(&sample, &mut places, report);
         records.nesting = nesting(&sample, &places, to, &report.options);
         if records.nesting.is_some() {
@@ -139,6 +140,12 @@ impl Objects {
             let time = time.map(|at| sample[at].name.clone());
             sample = records.sample(SAMPLE_ROWS)?;
             places = place_paths(&sample, time.as_deref(), to, &report.options)?;
+            let is_kept = |(found, place): (&Sampled, &Option<usize>)| {
+                time.as_ref() == Some(&found.name) && *place == to.time()
+            };
+            if !sample.iter().zip(&places).any(is_kept) {
+                report.notices.truncate(notice_count);
+            }
             to.find_time(&sample, &mut places, report);
         }
         to.describe(&sample, &places, report);
@@ -305,9 +312,9 @@ fn place_paths(
     options: &Options,
 ) -> Result<Places> {
     let mut places = to.pair(sample, options)?;
-    if !places.contains(&to.time())
-        && let Some(at) = sample.iter().position(|found| Some(found.name.as_str()) == time)
-    {
+    let guess = sample.iter().position(|found| Some(found.name.as_str()) == time);
+    let guess = guess.filter(|_| !places.contains(&to.time()));
+    if let Some(at) = guess {
         places[at] = to.time();
     }
     let is_open =
@@ -316,6 +323,18 @@ fn place_paths(
     let (paths, ends): (Vec<usize>, Vec<&str>) =
         open.filter_map(|at| Some((at, last_part(&sample[at].name)?))).unzip();
     for (at, place) in paths.into_iter().zip(pair(&ends, &to.fields(), options)) {
+        // Under this name, numbers count as times too.
+        let as_times = || Sampled { name: "timestamp".to_owned(), ..sample[at].clone() };
+        if let (Some(guess), Some(column)) = (guess, place.filter(|_| place == to.time()))
+            && as_times().has_times(&to.calendar.parse)
+        {
+            let (key, path, column) =
+                (&sample[guess].name, &sample[at].name, &to.columns[column].name);
+            let message = format!("both \"{key}\" and \"{path}\" may be the time");
+            return Err(Error::new("42701", message).hint(format!(
+                "the option names = '{path}={column}' or names = '{key}={column}' chooses one"
+            )));
+        }
         if !places.contains(&place) {
             places[at] = place;
         }

@@ -1,10 +1,15 @@
 //! Turns a sheet of an Excel workbook (.xlsx) into CSV, which is then read as any other.
 //!
 //! Cells have their stored values, not their formats. Each row of the sheet gives one record.
+//! A cell that is merged with those below it gives its value to each of these rows.
 
+use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
 
-use calamine::{DataRef, ExcelDateTime, Reader, SheetType, SheetVisible, Xlsx, XlsxError};
+use calamine::{
+    DataRef, Dimensions, ExcelDateTime, Reader, SheetType, SheetVisible, Xlsx, XlsxError,
+    XlsxFormulaMetadata,
+};
 use flate2::bufread::DeflateDecoder;
 use memchr::memmem;
 
@@ -50,15 +55,31 @@ pub fn to_csv(bytes: &[u8], sheet: Option<&str>, options: &Options) -> Result<Ve
     check_unpacked_size(bytes)?;
     let mut workbook = Xlsx::new(Cursor::new(bytes)).map_err(damaged)?;
     let name = choose(&mut workbook, sheet)?;
+    let mut merges = workbook.merge_cells_by_sheet_name(&name).map_err(damaged)?;
+    merges.retain(|merge| merge.end.0 > merge.start.0);
+    merges.sort_unstable_by_key(|merge| merge.start);
     let mut cells = workbook.worksheet_cells_reader(&name).map_err(damaged)?;
-    let mut records = Records { decimal: NumberStyle::of(options).decimal, ..Records::default() };
-    while let Some(cell) = cells.next_cell().map_err(damaged)? {
-        if !matches!(cell.get_value(), DataRef::Empty) {
-            let (row, column) = cell.get_position();
-            records.push(row as usize, column as usize, cell.get_value())?;
+    let decimal = NumberStyle::of(options).decimal;
+    let mut records = Records { decimal, merges, ..Records::default() };
+    while let Some(cell) = cells.next_cell_with_formula_metadata().map_err(damaged)? {
+        match (cell.value, cell.formula) {
+            (DataRef::Empty, None) => {}
+            (DataRef::Empty, Some(formula)) => records.push(cell.pos, &uncomputed(formula))?,
+            (value, _) => records.push(cell.pos, &value)?,
         }
     }
+    records.fill_merged(FIELDS_MAX)?;
     records.padded()
+}
+
+/// Returns the text of a formula that a program wrote without its result, so that it is not NULL.
+fn uncomputed(formula: XlsxFormulaMetadata) -> DataRef<'static> {
+    DataRef::String(match formula {
+        XlsxFormulaMetadata::Normal { formula } | XlsxFormulaMetadata::Shared { formula, .. } => {
+            format!("={formula}")
+        }
+        _ => "=".to_owned(),
+    })
 }
 
 fn damaged(error: XlsxError) -> Error {
@@ -145,28 +166,66 @@ struct Records {
     text: String,
     /// For each row, where it ends in the text, and its number of fields.
     rows: Vec<(usize, usize)>,
+    /// The merged cells that span rows, in the order of their starts.
+    merges: Vec<Dimensions>,
+    /// Those that reach the current row, by their column.
+    merged: BTreeMap<usize, Merged>,
+}
+
+/// A value that spans rows.
+struct Merged {
+    last_row: usize,
+    /// `None` for a number, which may hold for each of the rows or be their total.
+    text: Option<String>,
 }
 
 impl Records {
-    fn push(&mut self, row: usize, column: usize, value: &DataRef<'_>) -> Result<()> {
+    fn push(&mut self, position: (u32, u32), value: &DataRef<'_>) -> Result<()> {
+        let (row, column) = (position.0 as usize, position.1 as usize);
         if row >= ROWS_MAX || column >= FIELDS_MAX {
             return Err(too_large(&format!(
                 "has more than {ROWS_MAX} rows or {FIELDS_MAX} columns"
             )));
         }
         if row >= self.rows.len() {
+            self.fill_merged(FIELDS_MAX)?;
             self.rows.resize(row + 1, (self.text.len(), 0));
+            self.merged.retain(|_, merged| merged.last_row >= row);
         }
-        let fields = self.rows[row].1;
-        if row + 1 != self.rows.len() || column < fields {
+        if row + 1 != self.rows.len() || column < self.rows[row].1 {
             return Err(Error::format(format!("the cells of row {} are out of order", row + 1)));
         }
-        self.text.extend(std::iter::repeat_n(',', column + 1 - fields.max(1)));
+        self.fill_merged(column)?;
         let text = self.text_of(value);
+        self.append(row, column, &text)?;
+        if let Ok(at) = self.merges.binary_search_by_key(&position, |merge| merge.start) {
+            let is_number = matches!(value, DataRef::Int(_) | DataRef::Float(_));
+            let (last_row, text) = (self.merges[at].end.0 as usize, (!is_number).then_some(text));
+            self.merged.insert(column, Merged { last_row, text });
+        }
+        Ok(())
+    }
+
+    /// Adds the merged values that the current row has between its last field and the column `end`.
+    fn fill_merged(&mut self, end: usize) -> Result<()> {
+        let Some(row) = self.rows.len().checked_sub(1) else { return Ok(()) };
+        while let Some((&column, merged)) = self.merged.range(self.rows[row].1..end).next() {
+            let text = merged.text.clone().ok_or_else(|| {
+                let (row, column) = (row + 1, column + 1);
+                Error::format(format!("a number in column {column} is merged into row {row}"))
+                    .hint("unmerge the cells, and write the number into each row that it holds for")
+            })?;
+            self.append(row, column, &text)?;
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, row: usize, column: usize, text: &str) -> Result<()> {
+        self.text.extend(std::iter::repeat_n(',', column + 1 - self.rows[row].1.max(1)));
         if text.contains([',', '"', '\n', '\r']) {
             self.text.extend(["\"", &text.replace('"', "\"\""), "\""]);
         } else {
-            self.text.push_str(&text);
+            self.text.push_str(text);
         }
         self.rows[row] = (self.text.len(), column + 1);
         check_length(self.text.len())

@@ -83,10 +83,15 @@ def lines(*objects):
     return "".join(json.dumps(one) + "\n" for one in objects)
 
 
-def workbook(padding=0, **sheets):
-    """Returns a workbook. A tuple is a number with a style: 1 for a date, 2 for a time of day."""
+def workbook(padding=0, merged=(), **sheets):
+    """Returns a workbook. A tuple is a number with a style: 1 for a date, 2 for a time of day.
+
+    A text that begins with `=` is a formula without a result.
+    """
 
     def cell(place, value):
+        if isinstance(value, str) and value.startswith("="):
+            return f'<c r="{place}"><f>{value[1:]}</f><v/></c>'
         if isinstance(value, str):
             return f'<c r="{place}" t="inlineStr"><is><t>{escape(value)}</t></is></c>'
         number, style = value if isinstance(value, tuple) else (value, 0)
@@ -108,9 +113,10 @@ def workbook(padding=0, **sheets):
         "xl/_rels/workbook.xml.rels": relations("worksheet", {name: f"worksheets/{name}.xml" for name in sheets}),
         "xl/styles.xml": '<styleSheet><cellXfs><xf numFmtId="0"/><xf numFmtId="22"/><xf numFmtId="20"/></cellXfs></styleSheet>',
     }
+    merges = "".join(f'<mergeCell ref="{cells}"/>' for cells in merged)
     for name, table in sheets.items():
         data = "".join(row(number, values) for number, values in enumerate(table, 1))
-        parts[f"xl/worksheets/{name}.xml"] = f"<worksheet><sheetData>{data}</sheetData></worksheet>"
+        parts[f"xl/worksheets/{name}.xml"] = f"<worksheet><sheetData>{data}</sheetData><mergeCells>{merges}</mergeCells></worksheet>"
     sink = io.BytesIO()
     with zipfile.ZipFile(sink, "w", zipfile.ZIP_DEFLATED) as archive:
         for path, text in parts.items():
@@ -269,6 +275,17 @@ class Columns(Case):
         self.refused('"m.g.kwh"', nested.replace('"f": {', '"g": {"kwh": 0}, "f": {'), "json", "names = 'm.f.kwh=kwh'")
         self.assertEqual(load(lines({"time": 1706680800, "kwh": 1, "old": {"kwh": 2}}), "json", columns="(time, kwh)")[0][2], 1)
 
+    def test_a_guessed_time_does_not_hide_one_within_an_object(self):
+        content = lines({"installed": "2020-01-01", "data": {"time": 1706680800, "meter": "a", "kwh": 1.5}})
+        listed = "(time, meter, kwh)"
+        self.refused("names = 'data.time=time'", content, "json", columns=listed)
+        self.assertEqual(load(content, "json", "names = 'data.time=time'", listed), ROWS[:1])
+        self.assertNotIn("installed", str(notices))
+        guessed = [("01-01 00:00", "a", 1.5)]
+        self.assertEqual(load(content, "json", "names = 'installed=time'", listed), guessed)
+        self.assertEqual(load(content.replace("1706680800", "12"), "json", columns=listed), guessed)
+        self.told('"installed" is read as the time')
+
 
 class Margins(Case):
     def test_lines_of_units_are_skipped(self):
@@ -284,6 +301,14 @@ class Margins(Case):
         )
         for saved in content, "Mast\r\n" + content.replace('"', "").replace(",", ";"):
             self.assertEqual(load(saved, "dat", "type = 'CSV'"), [ROWS[0], ("01-31 07:00", "a", None)])
+
+    def test_an_edited_file_of_a_campbell_logger_keeps_its_rows(self):
+        body = "2024-01-31 06:00:00,a,1.5\n2024-01-31 07:00:00,a,NAN\n"
+        for gap, units in itertools.product(("", "\r\n", ",,\n\n"), ("", "TS,,1\n", "TS,,1\n,,\n", "TS,,1\n,,Tot\n")):
+            for options in "", "skip = 1":
+                with self.subTest(gap=gap, units=units, options=options):
+                    loaded = load(f"TOA5,Mast,7\n{gap}TIMESTAMP,meter,kWh\n{units}{body}", options=options)
+                    self.assertEqual(loaded, [ROWS[0], ("01-31 07:00", "a", None)])
 
     def test_totals_and_notes_at_the_end_are_skipped(self):
         for footer in "Total,,4\n", ",Grand total,4\nAverage,,2", "\nExported 2024-02-01 by portal\n", "(2 rows)\n", "End,,\n":
@@ -343,6 +368,23 @@ class Workbooks(Case):
         ]
         self.assertEqual(load(workbook(Data=report), "xlsx"), ROWS)
         self.assertEqual(db.execute("SELECT max(note) FROM t").fetchall(), [('a "b",\nc',)])
+
+    def test_a_merged_cell_holds_for_each_of_its_rows(self):
+        table = [
+            ["Date", "Time", "kwh", "meter"],
+            [(45322, 1), (0.25, 2), 1.5, "a"],
+            [None, (7 / 24, 2), 2.5],
+            [],
+            [(45323, 1), (0.25, 2), 3],
+        ]
+        self.assertEqual(load(workbook(merged=["D2:D4", "A2:A3"], Data=table), "xlsx"), [*ROWS, ("02-01 06:00", None, 3)])
+        self.assertEqual(load(workbook(merged=["D2:D3", "A2:A3"], Data=table[:3]), "xlsx"), ROWS)
+        total = workbook(merged=["C2:C3"], Data=[*self.TABLE[:2], self.TABLE[2][:2]])
+        self.refused("a number in column 3 is merged into row 3", total, "xlsx")
+
+    def test_a_formula_without_a_result_is_not_null(self):
+        self.refused('"=C2/2".*line 4', workbook(Data=[*self.TABLE, [(45323, 1), "a", "=C2/2"]]), "xlsx")
+        self.assertEqual(load(workbook(Data=[*self.TABLE, ["Total", None, "=SUM(C2:C3)"]]), "xlsx"), ROWS)
 
     def test_one_of_several_sheets_must_be_named(self):
         content = workbook(Notes=[["made by", "me"]], Data=self.TABLE)
