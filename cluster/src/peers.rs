@@ -12,7 +12,7 @@ use model::{
     BucketId, DatabaseId, ErrorKind, NodeId, ReplicaSetId, TableId, TimeRange, TransactionId,
     VnodeId,
 };
-use replication::transport::{Answers, CallError, Transport};
+use replication::transport::{Answers, CallError, Transport, copy_in_place};
 use serde::{Deserialize, Serialize};
 use tskv::{
     ExactCounts, ScanColumn, ScanCounts, SeenCommits, SeriesFilter, ValueTest, VnodeChecksum,
@@ -307,7 +307,7 @@ pub(crate) fn encode<T: Serialize>(head: &T, payload: &[u8]) -> Bytes {
     let head = serde_json::to_vec(head).expect("heads have string keys");
     let mut out = Vec::with_capacity(head.len() + payload.len() + 8);
     out.put_bytes(&head);
-    out.extend_from_slice(payload);
+    copy_in_place(payload.len(), || out.extend_from_slice(payload));
     out.into()
 }
 

@@ -7,7 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use meta::{Bucket, Catalog, Command, ReplicaSet, VnodePlace};
+use model::points::array_bytes;
 use model::{BucketId, DatabaseId, ErrorKind, Points, TableSchema};
+use replication::transport::copy_in_place;
 use tskv::wal::WAL_ENTRY_BYTES_MAX;
 use tskv::{Outcome, encode_write};
 
@@ -291,7 +293,9 @@ impl Cluster {
 
     async fn write_part(&self, part: &SetWrite, consistency: Consistency) -> Result<()> {
         let id = self.vnodes.next_write(part.replica_set.id);
-        let command = encode_write(id, self.clock.now_ns(), &part.batches);
+        let fields = part.batches.iter().flat_map(|points| &points.fields);
+        let bytes = fields.map(|field| array_bytes(&field.values)).sum();
+        let command = copy_in_place(bytes, || encode_write(id, self.clock.now_ns(), &part.batches));
         let set = (&*part.bucket, &part.replica_set);
         if consistency == Consistency::Any {
             let checked = part.made_for.first().map(|_| self.checked_version(&self.meta.catalog()));

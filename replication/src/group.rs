@@ -178,8 +178,13 @@ impl Group {
         let machine = RaftMachine::new(machine, in_use);
         let durable = Durable::default();
         let covered = Some(machine.covered());
-        let log =
-            RaftLog { store: log, covered, durable: durable.clone(), large_read: Weak::new() };
+        let log = RaftLog {
+            store: log,
+            covered,
+            durable: durable.clone(),
+            large_read: Weak::new(),
+            large_until: Arc::default(),
+        };
         let links = Links { network: config.network.clone(), member };
         let raft = Raft::new(member, Arc::clone(&config.raft), links, log, machine).await;
         let raft = raft.map_err(|error| Error::Stopped(error.to_string()))?;

@@ -14,6 +14,7 @@ use bytes::{Buf, BufMut, Bytes};
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
+use crate::transport::copy_in_place;
 pub use client::GrpcTransport;
 pub use handshake::{SECRET_BYTES_MIN, Secret};
 pub use server::{Mounts, RpcServer};
@@ -46,7 +47,7 @@ impl Encoder for BytesCodec {
     type Error = Status;
 
     fn encode(&mut self, item: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put(item);
+        copy_in_place(item.len(), || buffer.put(item));
         Ok(())
     }
 }

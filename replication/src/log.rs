@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::codec;
 use crate::transfer::{LARGE_BYTES, bytes_of};
+use crate::transport::copy_in_place;
 use crate::types::{Commands, Entry, LogId, StorageError, TypeConfig, Vote};
 
 /// Called with the outcome once entries are durable.
@@ -127,6 +129,8 @@ pub(crate) struct RaftLog<L> {
     /// What this reader has read last, for a while, if it was large. openraft asks for the entries of
     /// a slow transfer again with each heartbeat. A reader serves one leader, whose entries stay.
     pub(crate) large_read: Weak<Vec<Entry>>,
+    /// The index after the last large append. A read from below it may take long.
+    pub(crate) large_until: Arc<AtomicU64>,
 }
 
 fn read_error(error: &io::Error) -> StorageError {
@@ -157,8 +161,16 @@ impl<L: LogStore> RaftLog<L> {
         }
     }
 
+    fn purged(&self) -> Result<Option<LogId>, StorageError> {
+        let purged = self.store.purged().map_err(|error| read_error(&error))?;
+        let purged = purged.map(|bytes| codec::decode_log_id(&bytes)).transpose();
+        purged.map_err(|error| malformed(&error))
+    }
+
     fn entries(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
-        let entries = self.store.read(start, end, bytes_max).map_err(|error| read_error(&error))?;
+        let bytes = if start < self.large_until.load(Ordering::Relaxed) { LARGE_BYTES } else { 0 };
+        let entries = copy_in_place(bytes, || self.store.read(start, end, bytes_max));
+        let entries = entries.map_err(|error| read_error(&error))?;
         let decoded = entries.iter().map(codec::decode_entry);
         decoded.collect::<Result<_, _>>().map_err(|error| malformed(&error))
     }
@@ -202,8 +214,7 @@ impl<L: LogStore> RaftLogReader<TypeConfig> for RaftLog<L> {
                 drop(kept);
             });
         }
-        let purged = self.get_log_state().await?.last_purged_log_id;
-        match purged {
+        match self.purged()? {
             // Purged meanwhile: openraft would ask for them for ever. An entry that does not follow is
             // refused by the link, and openraft looks again at what is there.
             Some(purged) if entries.is_empty() && start <= purged.index => {
@@ -219,9 +230,7 @@ impl<L: LogStore> RaftLogStorage<TypeConfig> for RaftLog<L> {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
-        let purged = self.store.purged().map_err(|error| read_error(&error))?;
-        let purged = purged.map(|bytes| codec::decode_log_id(&bytes)).transpose();
-        let purged = purged.map_err(|error| malformed(&error))?;
+        let purged = self.purged()?;
         let last = self.store.last().map_err(|error| read_error(&error))?;
         let last = last.map(|entry| codec::entry_log_id(&entry)).transpose();
         let last = last.map_err(|error| malformed(&error))?;
@@ -271,7 +280,12 @@ impl<L: LogStore> RaftLogStorage<TypeConfig> for RaftLog<L> {
             }
             (entry.get_log_id().index, codec::encode_entry(&entry))
         };
-        let entries: Vec<_> = entries.into_iter().map(encode).collect();
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        let bytes = bytes_of(&entries);
+        if let Some(last) = entries.last().filter(|_| bytes >= LARGE_BYTES) {
+            self.large_until.store(last.log_id.index + 1, Ordering::Relaxed);
+        }
+        let entries = copy_in_place(bytes, || entries.into_iter().map(encode).collect());
         let done: Completion = Box::new(move |outcome| {
             if outcome.is_ok() {
                 for one in waiting {

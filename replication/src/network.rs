@@ -20,7 +20,7 @@ use crate::group::Group;
 use crate::machine::Image;
 use crate::messages::{self, AppendRequest, Message, Reply};
 use crate::transfer::{self, APPEND_TIMEOUT, Transfer};
-use crate::transport::{Answer, CallError, Service, Transport};
+use crate::transport::{Answer, CallError, Service, Transport, copy_in_place};
 use crate::types::{TypeConfig, Vote};
 
 /// How long a short message between members may take.
@@ -48,7 +48,11 @@ impl Network {
         message: &Message,
         patience: Duration,
     ) -> std::result::Result<Reply, CallError> {
-        let request = messages::encode(member, message);
+        let bytes = match message {
+            Message::Append(request) => transfer::bytes_of(&request.entries),
+            _ => 0,
+        };
+        let request = copy_in_place(bytes, || messages::encode(member, message));
         let answer = match message {
             Message::Piece { .. } => {
                 self.transport.call_for_bulk(node, self.service, request, patience)

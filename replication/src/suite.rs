@@ -36,6 +36,7 @@ impl<F: Fresh> StoreBuilder<TypeConfig, RaftLog<F::Log>, RaftMachine<F::Machine>
             covered: None,
             durable: Durable::default(),
             large_read: std::sync::Weak::new(),
+            large_until: Arc::default(),
         };
         Ok((guard, log, RaftMachine::new(Arc::new(machine), in_use)))
     }

@@ -12,6 +12,10 @@ use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
 use model::{ErrorKind, NodeId};
 use parking_lot::RwLock;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::block_in_place;
+
+use crate::transfer::LARGE_BYTES;
 
 /// The most bytes of one message between nodes.
 pub const MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -22,6 +26,15 @@ const BYTES_PER_SECOND_MIN: u64 = 512 << 10;
 /// Returns how long so many bytes may take to reach another node, and its log.
 pub fn transfer_time(bytes: usize) -> Duration {
     Duration::from_millis(bytes as u64 * 1_000 / BYTES_PER_SECOND_MIN)
+}
+
+/// Copies or encodes so many bytes. If they are many, the thread's other tasks move elsewhere
+/// meanwhile: heartbeats are among them, and a copy of 60 MiB can outlast an election timeout.
+pub fn copy_in_place<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
+    let has_other_threads = || {
+        Handle::try_current().is_ok_and(|own| own.runtime_flavor() == RuntimeFlavor::MultiThread)
+    };
+    if bytes >= LARGE_BYTES && has_other_threads() { block_in_place(work) } else { work() }
 }
 
 /// Why a call gave no answer.
