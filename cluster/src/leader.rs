@@ -255,8 +255,12 @@ impl Cluster {
         F: Future<Output = Result<(Response, Bytes)>>,
     {
         let mut search = Search::new(self, bucket, set);
+        // A large command whose leader changes under way is sent again: its travel does not count.
+        let mut allowance = 2 * transfer_time(payload.len());
         loop {
-            match Box::pin(search.next()).await.map_err(|error| search.refusal(error, payload))? {
+            let leader = Box::pin(search.next()).await;
+            let begun = Instant::now();
+            match leader.map_err(|error| search.refusal(error, payload))? {
                 Leader::Here(hosted) => match Box::pin(here(hosted)).await {
                     Ok((response, bytes)) => {
                         return Ok((self.config.node, search.answer(response, payload)?, bytes));
@@ -283,6 +287,9 @@ impl Cluster {
                     }
                 }
             }
+            let travelled = begun.elapsed().min(allowance);
+            allowance -= travelled;
+            search.deadline += travelled;
         }
     }
 }
