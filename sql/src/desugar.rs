@@ -172,18 +172,8 @@ impl VisitorMut for Sugar {
                 *expr = cast_to(expr.clone(), ast::DataType::BigInt(None));
             }
             ast::Expr::Function(function) => {
-                named_arguments(function);
-                zone_of_gap_fill(function);
-                documents::mark(function);
-                match documents::aggregate(function)
-                    .or_else(|| distinct_arrays::sorted(function))
-                    .or_else(|| set_returning::rows(function))
-                    .or_else(|| respelt(function))
-                    .or_else(|| calls::respelt(function))
-                    .or_else(|| remainder(function))
-                {
-                    Some(rewritten) => *expr = rewritten,
-                    None => rename(function),
+                if let Some(rewritten) = rewrite_call(function) {
+                    *expr = rewritten;
                 }
             }
             ast::Expr::Identifier(name) if without_parentheses(name).is_some() => {
@@ -224,6 +214,23 @@ impl VisitorMut for Sugar {
         }
         ControlFlow::Continue(())
     }
+}
+
+/// Rewrites a call in place, or returns the expression that replaces it.
+fn rewrite_call(function: &mut ast::Function) -> Option<ast::Expr> {
+    named_arguments(function);
+    zone_of_gap_fill(function);
+    documents::mark(function);
+    let rewritten = documents::aggregate(function)
+        .or_else(|| distinct_arrays::sorted(function))
+        .or_else(|| set_returning::rows(function))
+        .or_else(|| respelt(function))
+        .or_else(|| calls::respelt(function))
+        .or_else(|| remainder(function));
+    if rewritten.is_none() {
+        rename(function);
+    }
+    rewritten
 }
 
 /// Returns whether a window function numbers rows: PostgreSQL's numbers have a sign.
