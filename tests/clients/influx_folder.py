@@ -1,6 +1,6 @@
 """Has InfluxDB 1.x write a folder with all that its files can hold, and asks it for all values.
 
-Usage: influx_folder.py FOLDER writes the fixture of intake/tests/data/influxdb.
+Usage: influx_folder.py FOLDER writes the fixture of common/intake/tests/data/influxdb.
 """
 
 import gzip

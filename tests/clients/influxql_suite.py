@@ -11,7 +11,7 @@ import sys
 import requests
 
 URL = f"http://127.0.0.1:{sys.argv[1]}"
-CASES = pathlib.Path(__file__).parents[2] / "influxql/tests/data/cases.jsonl"
+CASES = pathlib.Path(__file__).parents[2] / "languages/influxql/tests/data/cases.jsonl"
 http = requests.Session()
 # Looking for proxies takes longer than a request.
 http.trust_env = False

@@ -71,7 +71,7 @@ def use(url, port):
             sums = "SELECT count(*), count(s), sum(n), max(v), min(s), count(DISTINCT k) FROM "
             assert db.execute(sums + "m").fetchall() == db.execute(sums + "back").fetchall(), form
         # The folder of an InfluxDB; its WAL and its policies lie beside the location.
-        fixture = pathlib.Path(__file__).resolve().parents[2] / "intake/tests/data/influxdb"
+        fixture = pathlib.Path(__file__).resolve().parents[2] / "common/intake/tests/data/influxdb"
         for path in filter(pathlib.Path.is_file, fixture.rglob("*")):
             s3.put_object(Bucket="bucket", Key=f"influxdb/{path.relative_to(fixture)}", Body=path.read_bytes())
         db.execute(f"COPY INTO DATABASE moved FROM 's3://bucket/influxdb/data/telegraf/autogen' {connection}")

@@ -175,14 +175,14 @@ fn crates_name_only_those_below_them() {
 #[test]
 fn folders_of_instance_name_lower_folders_only() {
     check_layers(
-        "instance/src",
+        "query/instance/src",
         &["access", "database", "files", "catalog", "settings", "functions"],
     );
 }
 
 #[test]
 fn folders_of_session_name_lower_folders_only() {
-    check_layers("session/src", &["promql", "state", "planning", "write"]);
+    check_layers("query/session/src", &["promql", "state", "planning", "write"]);
 }
 
 #[test]
@@ -295,7 +295,7 @@ fn every_sqlstate_is_on_the_page_of_errors() {
 
 #[test]
 fn storage_and_cluster_build_without_datafusion() {
-    for (name, text) in ["tskv", "replication", "meta", "cluster", "objects"]
+    for (name, text) in ["tskv", "replication", "meta", "cluster", "common/objects"]
         .map(|name| (name, std::fs::read_to_string(root().join(name).join("Cargo.toml")).unwrap()))
     {
         assert!(!text.contains("datafusion"), "{name} names datafusion");
@@ -317,9 +317,11 @@ fn every_file_says_what_it_is_and_is_one_idea_long() {
 fn no_crate_is_longer_than_16_000_lines() {
     let mut lines: BTreeMap<PathBuf, usize> = BTreeMap::new();
     for (path, text) in sources() {
-        *lines.entry(path.iter().take(2).collect()).or_default() += text.lines().count();
+        if let Some(src) = path.ancestors().filter(|folder| folder.ends_with("src")).last() {
+            *lines.entry(src.to_path_buf()).or_default() += text.lines().count();
+        }
     }
-    lines.retain(|folder, count| folder.ends_with("src") && *count > 16_000);
+    lines.retain(|_, count| *count > 16_000);
     assert!(lines.is_empty(), "split these: {lines:?}");
 }
 

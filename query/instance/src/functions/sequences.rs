@@ -1,6 +1,6 @@
 //! `nextval`, `setval`, `currval` and `lastval`, and the numbers that a session was given.
 //!
-//! Those that wait must do nothing with NULL: see `expressions/src/rules/effects.rs`.
+//! Those that wait must do nothing with NULL: see `query/expressions/src/rules/effects.rs`.
 
 use std::collections::HashMap;
 use std::sync::Arc;

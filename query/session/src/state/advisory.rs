@@ -1,5 +1,5 @@
 //! Functions that act on other sessions: `pg_advisory_lock` and its kin, `pg_notify`, `pg_cancel_backend` and
-//! `pg_terminate_backend`. Those that wait must do nothing with NULL: see `expressions/src/rules/effects.rs`.
+//! `pg_terminate_backend`. Those that wait must do nothing with NULL: see `query/expressions/src/rules/effects.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {
-        let table = include_str!("../../tests/data/access.txt");
+        let table = include_str!("../../../tests/data/access.txt");
         let mut found = BTreeSet::new();
         for row in table.lines().filter(|line| !line.starts_with('#')) {
             let (outcomes, sql) = row.split_once('\t').unwrap();
