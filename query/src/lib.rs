@@ -23,6 +23,7 @@ mod schedules;
 mod statements;
 mod supervision;
 
+pub use blob_store::{FilesConfig, NamedStore};
 pub use datafusion::common::ScalarValue;
 pub use execution::stages::worker::StageService;
 pub use execution::stages::{ChannelTo, STAGE_SERVICE, StageNetwork};
@@ -38,7 +39,6 @@ pub use instance::files::rows::text::{TextForm, TextStyle};
 pub use instance::files::rows::{RowFormat, RowWriter};
 pub use intake::bytes::clean_text;
 pub use intake::encoding::{Encoding, utf8};
-pub use objects::{FilesConfig, NamedStore};
 pub use schedules::Scheduler;
 pub use session::state::notice::Notice;
 pub use session::state::prepared::Prepared;

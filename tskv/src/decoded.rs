@@ -9,7 +9,7 @@ use model::generations::Generations;
 use model::{ColumnId, TableId};
 use parking_lot::Mutex;
 use runs::{PackedColumn, PackedKeys, Run};
-use states::{FieldLayout, States};
+use window_states::{FieldLayout, States};
 
 use crate::ordered::{OrderedSeries, SeriesAsked};
 

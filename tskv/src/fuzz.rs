@@ -18,7 +18,7 @@ use model::{Codec, ColumnId, ColumnKind, Points, SeriesKey, TableId, TimeRange, 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use runs::{Run, RunColumn};
-use states::{Distinct, FieldLayout, Percentiles, States};
+use window_states::{Distinct, FieldLayout, Percentiles, States};
 
 use crate::command::{Command, encode_write};
 use crate::sessions::{Sessions, WriteId};

@@ -97,5 +97,5 @@ pub use scan::{ScanColumn, ScanRequest, VnodeScan};
 pub use schemas::{Schemas, TableFate};
 pub use sessions::{SESSION_WINDOW, WriteId};
 pub use snapshot::Snapshot;
-pub use states::{StatePart, StateRequest};
 pub use vnode::{MemcacheGauge, Progress, Vnode, VnodeConfig, VnodeSize};
+pub use window_states::{StatePart, StateRequest};

@@ -11,7 +11,7 @@ use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use model::{ColumnId, TableId, TimeRange, ValueType};
 use runs::{Run, RunColumn, ValueTest};
 use serde::{Deserialize, Serialize};
-use states::StateRequest;
+use window_states::StateRequest;
 
 use crate::commit_times::{LastCommits, SeenCommits};
 use crate::decoded::DecodedCache;

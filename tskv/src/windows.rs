@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use model::windows::{WindowSet, WindowWishes};
 use model::wire::Write;
 use model::{ColumnId, TableId, TimeRange, ValueType, series_key};
-use states::States;
+use window_states::States;
 
 use self::layer_writer::LayerWriter;
 pub(crate) use self::layer_writer::RowFolder;

@@ -7,7 +7,7 @@ use model::ErrorKind;
 pub enum Error {
     /// The store failed or refused.
     #[error(transparent)]
-    Store(#[from] objects::Error),
+    Store(#[from] blob_store::Error),
     /// The store has no space left.
     #[error("{0}")]
     StoreFull(String),

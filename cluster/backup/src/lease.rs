@@ -143,7 +143,7 @@ mod tests {
 
     fn store() -> Store {
         let store = Arc::new(object_store::memory::InMemory::new());
-        Store::new(objects::Location { store, path: "b".into(), folder: None }, "test")
+        Store::new(blob_store::Location { store, path: "b".into(), folder: None }, "test")
     }
 
     async fn take(store: &Store) -> Result<Lease> {

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path as FilePath;
 
+use blob_store::{Cause, Location};
 use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::path::Path;
 use object_store::{ObjectStoreExt, PutMode};
-use objects::{Cause, Location};
 use ring::rand::{SecureRandom, SystemRandom};
 use tskv::disk::{Disk, OsDisk, parent};
 
@@ -178,7 +178,7 @@ impl Store {
 
     fn error(&self, cause: Cause, reason: impl std::fmt::Display) -> Error {
         let message = format!("store \"{}\": {reason}", self.name);
-        objects::Error { cause, message, hint: None }.into()
+        blob_store::Error { cause, message, hint: None }.into()
     }
 
     fn full(&self, reason: impl std::fmt::Display) -> Error {
@@ -186,7 +186,7 @@ impl Store {
     }
 
     fn failed(&self, error: object_store::Error) -> Error {
-        let objects::Error { cause, message, .. } = error.into();
+        let blob_store::Error { cause, message, .. } = error.into();
         // object_store tells the status of most failed requests only in words.
         let says = |words: &[&str]| words.iter().any(|word| message.contains(word));
         if says(&["507 Insufficient Storage", "QuotaExceeded"]) {

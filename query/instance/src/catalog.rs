@@ -88,7 +88,7 @@ impl CatalogProvider for TenantCatalog {
             USAGE_SCHEMA => Some(Arc::new(system_schemas::UsageSchema(self.0.clone()))),
             CLUSTER_SCHEMA => Some(Arc::new(system_schemas::ClusterSchema(self.0.clone()))),
             TEMPORARY_SCHEMA => Some(Arc::new(TemporarySchema(Arc::clone(&self.0.temporary)))),
-            ordinary::STORED_SCHEMA => {
+            ordinary_tables::STORED_SCHEMA => {
                 Some(Arc::new(database_schema::StoredSchema(self.0.clone())))
             }
             PG_CATALOG => Some(Arc::clone(&self.0.system) as Arc<dyn SchemaProvider>),

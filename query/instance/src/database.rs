@@ -16,6 +16,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use blob_store::FilesConfig;
 use cluster::Cluster;
 use datafusion::error::DataFusionError;
 use datafusion::execution::cache::cache_manager::CacheManagerConfig;
@@ -34,9 +35,8 @@ use execution::stages::{StageNetwork, Stages};
 use meta::{Catalog, MetaClient};
 use model::Clock;
 use model::schema::TIME_ZONE;
-use objects::FilesConfig;
-use ordinary::read::{FirstRowsByIndex, OrdinaryRows};
-use ordinary::sequences::Sequences;
+use ordinary_tables::read::{FirstRowsByIndex, OrdinaryRows};
+use ordinary_tables::sequences::Sequences;
 use tokio::runtime::Handle;
 use values::error::{Error, Result};
 

@@ -105,7 +105,8 @@ fn columns_and_key(state: &SessionState, table: &ObjectName) -> Option<(SchemaRe
     let reference = object_name_to_table_reference(table.clone(), true).ok()?;
     let database = state.schema_for_ref(reference.clone()).ok()?;
     let table = database.table(reference.table()).now_or_never()?.ok()??;
-    let key = table.downcast_ref::<ordinary::read::OrdinaryRows>().map(|rows| rows.primary_key());
+    let key =
+        table.downcast_ref::<ordinary_tables::read::OrdinaryRows>().map(|rows| rows.primary_key());
     Some((table.schema(), key.unwrap_or_default()))
 }
 
@@ -412,7 +413,7 @@ impl Session {
             plan = plan.replace_params_with_values(&ParamValues::from(params))?;
         }
         *modifiers = origins::modifiers(self, &plan);
-        Ok(ordinary::read::join_keys::physical_plan(state, &plan).await?)
+        Ok(ordinary_tables::read::join_keys::physical_plan(state, &plan).await?)
     }
 
     /// Plans a query. Returns the numbers of parameters that are arrays, too.

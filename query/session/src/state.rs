@@ -24,7 +24,7 @@ use intake::encoding::Encoding;
 use meta::Catalog;
 use model::TableSchema;
 use model::schema::TIME_ZONE;
-use ordinary::write::Compiled;
+use ordinary_tables::write::Compiled;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use values::date_style::DateStyle;

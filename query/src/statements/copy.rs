@@ -9,7 +9,7 @@ use intake::encoding::Encoding;
 use intake::options::Options as Reading;
 use intake::times::Calendar;
 use model::Column;
-use ordinary::write::CopiedRows;
+use ordinary_tables::write::CopiedRows;
 use sql::statement::{Copy, CopyOption, Statement};
 use values::error::{Error, Result};
 

@@ -1,10 +1,10 @@
-//! Prepares an INSERT, UPDATE or DELETE of an ordinary table: plans the queries that `ordinary::write::describe` asks for.
+//! Prepares an INSERT, UPDATE or DELETE of an ordinary table: plans the queries that `ordinary_tables::write::describe` asks for.
 
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use model::TableSchema;
-use ordinary::write::describe;
+use ordinary_tables::write::describe;
 use sql::statement::Statement;
 use values::error::Result;
 

@@ -10,7 +10,7 @@ use datafusion::arrow::datatypes::DataType;
 use meta::{Catalog, Database, GrantObject, PlacementPolicy, Tenant, User, View};
 use model::time::{Span, exact_span};
 use model::{Codec, Column, ColumnKind, TableSchema};
-use ordinary::written::dump::{Numbers, statements};
+use ordinary_tables::written::dump::{Numbers, statements};
 use values::error::{Error, Result};
 use values::quoting;
 

@@ -152,7 +152,7 @@ pub(crate) async fn run_refreshed(
     let mut outcome = run(session, statement, params).await;
     for _ in 0..OUTDATED_ATTEMPTS {
         let only_reads = matches!(statement, Statement::Query(_) | Statement::Copy(_));
-        if !only_reads || !outcome.as_ref().is_err_and(ordinary::is_outdated) {
+        if !only_reads || !outcome.as_ref().is_err_and(ordinary_tables::is_outdated) {
             break;
         }
         session.database.meta().refresh().await;

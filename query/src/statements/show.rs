@@ -5,7 +5,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use execution::storage_error::storage_error;
 use model::ColumnKind;
-use ordinary::written::dump::described;
+use ordinary_tables::written::dump::described;
 use sql::statement::{Compacted, Show};
 use values::error::{Error, Result};
 

@@ -94,7 +94,7 @@ async fn fill(session: &Arc<Session>, table: &TableAs, schema: &Schema) -> Resul
     if !table.tags.is_empty() {
         return Err(Error::unsupported("TAGS of an ordinary table").hint("leave USING heap out"));
     }
-    let (name, columns) = (table.name.clone(), ordinary::define::columns_of_query(schema)?);
+    let (name, columns) = (table.name.clone(), ordinary_tables::define::columns_of_query(schema)?);
     let new = NewTable { name, if_not_exists: false, columns, constraints: Vec::new() };
     apply_ddl(session, &Ddl::CreateTable(new)).await?;
     if !table.with_data {

@@ -11,7 +11,7 @@ use model::series_key::hash_bytes;
 use model::windows::{WindowWishes, window_of};
 use model::wire::Write;
 use model::{ColumnId, TableId, TimeRange, ValueType};
-use states::{StatePart, StateRequest, States};
+use window_states::{StatePart, StateRequest, States};
 
 use super::{VnodeChecksum, put_value};
 use crate::error::Result;

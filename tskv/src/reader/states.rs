@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use model::windows::{WindowSet, WindowWishes, window_of};
 use model::{ColumnId, TableId, TimeRange};
-use states::{FieldLayout, States, Stretch, states_within};
+use window_states::{FieldLayout, States, Stretch, states_within};
 
 use self::cover::{Stored, gaps};
 use super::expected::Estimate;

@@ -6,7 +6,7 @@ use encodings::PAGE_ROWS_MAX;
 use model::windows::{WindowSet, WindowWishes, put_fields, take_fields, take_step};
 use model::wire::{Decoded, Reader, Write, malformed};
 use model::{ColumnId, TableId, TimeRange, ValueType};
-use states::FieldLayout;
+use window_states::FieldLayout;
 
 use super::footer::{Page, put_page, take_page};
 

@@ -10,7 +10,7 @@ use model::points::decode_array;
 use model::wire::{Malformed, Reader};
 use model::{ColumnId, TableId, ValueType};
 use runs::{PackedKeys, Run, RunColumn};
-use states::{FieldLayout, States};
+use window_states::{FieldLayout, States};
 
 use super::footer::{
     self, HEADER_BYTES, MAGIC, Page, RowGroup, TRAILER_BYTES, VERSION, VERSION_READ_MIN,

@@ -12,7 +12,7 @@ use model::points::encode_array;
 use model::wire::Write;
 use model::{ColumnId, TableId, ValueType};
 use runs::{Columns, Run, RunColumn, merge};
-use states::States;
+use window_states::States;
 
 use super::footer::{self, ColumnPages, HEADER_BYTES, MAGIC, PAGES_VERSION, Page, RowGroup};
 use super::last_rows;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use runs::Run;
-use states::{States, states_within};
+use window_states::{States, states_within};
 
 use super::{TableInput, steps};
 use crate::error::Result;

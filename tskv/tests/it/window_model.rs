@@ -18,11 +18,11 @@ use model::{ColumnId, Points, SeriesKey, TimeRange, ValueType};
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use states::{Distinct, Percentiles};
 use tskv::{
     Error, ScanColumn, ScanRequest, SeriesFilter, StatePart, StateRequest, Vnode, VnodeScan,
     WriteId, encode_delete_matching, encode_delete_rows, encode_write,
 };
+use window_states::{Distinct, Percentiles};
 
 use crate::store::TABLE;
 

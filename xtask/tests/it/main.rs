@@ -14,23 +14,23 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("disk", &[]),
     ("rowstore", &["model", "disk"]),
     ("encodings", &["model"]),
-    ("states", &["model", "encodings"]),
+    ("window_states", &["model", "encodings"]),
     ("runs", &["model"]),
-    ("tskv", &["model", "disk", "encodings", "runs", "states", "rowstore"]),
+    ("tskv", &["model", "disk", "encodings", "runs", "window_states", "rowstore"]),
     ("replication", &["model"]),
     ("meta", &["model", "replication"]),
     ("cluster", &["model", "rowstore", "tskv", "replication", "meta"]),
-    ("objects", &["model"]),
-    ("backup", &["model", "rowstore", "tskv", "meta", "cluster", "objects"]),
+    ("blob_store", &["model"]),
+    ("backup", &["model", "rowstore", "tskv", "meta", "cluster", "blob_store"]),
     ("intake", &["model"]),
     ("influxql", &[]),
     ("promql", &[]),
     ("values", &["model", "intake"]),
-    ("expressions", &["model", "states", "intake", "values"]),
+    ("expressions", &["model", "window_states", "intake", "values"]),
     ("sql", &["model", "meta", "values", "expressions"]),
-    ("execution", &["model", "states", "meta", "cluster", "values", "expressions"]),
+    ("execution", &["model", "window_states", "meta", "cluster", "values", "expressions"]),
     (
-        "ordinary",
+        "ordinary_tables",
         &["model", "meta", "cluster", "values", "expressions", "sql", "execution", "intake"],
     ),
     (
@@ -43,9 +43,9 @@ const ARROWS: &[(&str, &[&str])] = &[
             "expressions",
             "sql",
             "execution",
-            "objects",
+            "blob_store",
             "intake",
-            "ordinary",
+            "ordinary_tables",
         ],
     ),
     (
@@ -58,9 +58,9 @@ const ARROWS: &[(&str, &[&str])] = &[
             "expressions",
             "sql",
             "execution",
-            "objects",
+            "blob_store",
             "intake",
-            "ordinary",
+            "ordinary_tables",
             "instance",
             "promql",
         ],
@@ -75,9 +75,9 @@ const ARROWS: &[(&str, &[&str])] = &[
             "expressions",
             "sql",
             "execution",
-            "objects",
+            "blob_store",
             "intake",
-            "ordinary",
+            "ordinary_tables",
             "instance",
             "session",
             "backup",
@@ -295,7 +295,7 @@ fn every_sqlstate_is_on_the_page_of_errors() {
 
 #[test]
 fn storage_and_cluster_build_without_datafusion() {
-    for (name, text) in ["tskv", "replication", "meta", "cluster", "common/objects"]
+    for (name, text) in ["tskv", "replication", "meta", "cluster", "common/blob_store"]
         .map(|name| (name, std::fs::read_to_string(root().join(name).join("Cargo.toml")).unwrap()))
     {
         assert!(!text.contains("datafusion"), "{name} names datafusion");

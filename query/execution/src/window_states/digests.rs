@@ -10,8 +10,8 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::lit;
-use states::Percentiles;
 use values::error::Error;
+use window_states::Percentiles;
 
 use crate::window_states::Expression;
 

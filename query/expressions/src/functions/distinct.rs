@@ -12,8 +12,8 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, Signature, Volatility,
 };
-use states::Distinct;
 use values::error::Error;
+use window_states::Distinct;
 
 /// The name of the function in plans.
 pub const APPROX_COUNT_DISTINCT: &str = "approx_count_distinct";

@@ -10,8 +10,8 @@ use datafusion::logical_expr::TableType;
 use execution::table::TskvTable;
 use model::TableSchema;
 use model::schema::TIME_ZONE;
-use ordinary::read::sequence::SequenceRow;
-use ordinary::read::{OrdinaryRows, Selection};
+use ordinary_tables::read::sequence::SequenceRow;
+use ordinary_tables::read::{OrdinaryRows, Selection};
 use values::time_zone::Zone;
 
 use crate::access::{Need, Object, check};
@@ -131,7 +131,7 @@ fn ordinary_rows(
     let object = Object::table(relation.database, owner.map_or(relation.id, |(table, _)| table));
     check(&catalogs.system.catalog(), catalogs.identity, Need::Read(object))?;
     Ok(relation.ordinary().map(|table| {
-        let schema = in_zone(&ordinary::types::schema(table), &catalogs.zone);
+        let schema = in_zone(&ordinary_tables::types::schema(table), &catalogs.zone);
         let cluster = Arc::clone(catalogs.database.cluster());
         OrdinaryRows::new(Arc::clone(relation), schema, cluster, catalogs.bound.clone())
     }))

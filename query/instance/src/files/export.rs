@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use blob_store::{Location, SendError, Sent};
 use bytes::Bytes;
 use datafusion::execution::SendableRecordBatchStream;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use object_store::ObjectStore;
 use object_store::path::Path;
-use objects::{Location, SendError, Sent};
 use tokio::sync::mpsc;
 use values::error::{Error, Result};
 
@@ -127,7 +127,7 @@ pub async fn sync(location: &Location, made: &[Path]) -> Result<()> {
 
 /// Sends the bytes of a file, which nobody sees until it is completed.
 pub async fn send(store: Arc<dyn ObjectStore>, path: Path, bytes: Bytestream) -> Result<Sent> {
-    objects::send(store, path, bytes).await.map_err(|error| match error {
+    blob_store::send(store, path, bytes).await.map_err(|error| match error {
         SendError::Source(error) => error.into(),
         SendError::Store(error) => files_error(error),
     })

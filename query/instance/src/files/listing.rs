@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use blob_store::{FilteredStore, Location};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::Session as Planning;
 use datafusion::datasource::file_format::FileFormat;
@@ -16,7 +17,6 @@ use intake::report::Report;
 use intake::types::Inference;
 use object_store::ObjectMeta;
 use object_store::path::Path;
-use objects::{FilteredStore, Location};
 use values::error::{Error, Result};
 
 use crate::database::threads::beside_the_network;

@@ -1,7 +1,7 @@
 //! Where the files of a tenant are, and errors of stores as PostgreSQL reports them.
 
+use blob_store::{Cause, Location};
 use meta::Tenant;
-use objects::{Cause, Location};
 use sql::statement::FileOptions;
 use values::error::{Error, Result};
 
@@ -9,8 +9,8 @@ use crate::access::Identity;
 use crate::database::Database;
 
 /// Returns the error of a statement that a store refused.
-pub fn files_error(error: impl Into<objects::Error>) -> Error {
-    let objects::Error { cause, message, hint } = error.into();
+pub fn files_error(error: impl Into<blob_store::Error>) -> Error {
+    let blob_store::Error { cause, message, hint } = error.into();
     let sqlstate = match cause {
         Cause::Invalid => "22023",
         Cause::Unsupported => "0A000",
@@ -42,7 +42,7 @@ pub async fn locate(
     let folder = database.catalog().tenant_by_id(who.tenant).map(|tenant| folder_of(tenant));
     let dropped = || Error::new("3D000", "the tenant of this session was dropped");
     let folder = folder.ok_or_else(dropped)?;
-    let located = objects::locate(database.files(), &folder, url, connection).await;
+    let located = blob_store::locate(database.files(), &folder, url, connection).await;
     located.map_err(files_error)
 }
 

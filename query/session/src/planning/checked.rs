@@ -10,7 +10,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use execution::table::context::ScanObserver;
 use futures::future::BoxFuture;
 use futures::{TryStreamExt, stream};
-use ordinary::read::Locker;
+use ordinary_tables::read::Locker;
 use sql::locking::{Waiting, locks_rows, update_lock, whole_rows};
 use sql::statement::Statement;
 use values::error::Result;

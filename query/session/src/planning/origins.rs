@@ -52,7 +52,7 @@ fn origin(session: &Session, plan: &LogicalPlan, at: usize) -> Option<((i32, i16
             let (place, modifier) = match table.ordinary() {
                 Some(table) => {
                     let (place, column) = table.column(name)?;
-                    (place, ordinary::types::modifier(&column.column_type))
+                    (place, ordinary_tables::types::modifier(&column.column_type))
                 }
                 None => (table.columns.iter().position(|column| column.name == *name)?, None),
             };

@@ -26,7 +26,7 @@ use execution::table::context::ScanContext;
 use execution::table::{BoundValues, ReadOptions};
 use expressions::functions::enums;
 use expressions::rules::walk::for_each_expression;
-use ordinary::read::RowScanExec;
+use ordinary_tables::read::RowScanExec;
 use parking_lot::Mutex;
 use sql::normalize::{Constant, NormalizedQuery, normalize};
 use values::error::Result;

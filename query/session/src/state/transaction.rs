@@ -20,9 +20,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cluster::ChangeLock;
 use futures::future::BoxFuture;
-use ordinary::changes::Changes;
-use ordinary::read::{Locker, Protects, RowScans};
-use ordinary::write::{Postponed, PostponedPosition};
+use ordinary_tables::changes::Changes;
+use ordinary_tables::read::{Locker, Protects, RowScans};
+use ordinary_tables::write::{Postponed, PostponedPosition};
 use values::error::{Error, Result};
 
 use crate::state::Session;

@@ -9,6 +9,7 @@ pub mod preview;
 
 use std::sync::Arc;
 
+use blob_store::Location;
 use futures::StreamExt;
 use intake::batches::TextKind;
 use intake::decoder::Decoder;
@@ -17,7 +18,6 @@ use intake::replaced::ReplacedRows;
 use intake::report::Report;
 use model::{Column, Points};
 use object_store::ObjectMeta;
-use objects::Location;
 use parking_lot::Mutex;
 use values::error::{Error, Result};
 

@@ -1,4 +1,4 @@
-//! Changes of ordinary tables: the transaction that a statement runs in, and the session as `ordinary::write` sees it.
+//! Changes of ordinary tables: the transaction that a statement runs in, and the session as `ordinary_tables::write` sees it.
 //!
 //! A statement that finds its rows or its tables changed starts again within its transaction. One that commits by
 //! itself also starts again if its commit fails, at last while all other writers of the database wait.
@@ -22,8 +22,8 @@ use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::Catalog;
 use model::{DatabaseId, TableSchema};
-pub use ordinary::write::Rows;
-use ordinary::write::{Clock, Context, Host, Relation, is_stale, target_name};
+pub use ordinary_tables::write::Rows;
+use ordinary_tables::write::{Clock, Context, Host, Relation, is_stale, target_name};
 use sql::ast::{parts, select_from_all, table_as};
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -81,7 +81,7 @@ pub fn change<'a>(
             let (writing, table) = (Writing::of(session), table()?);
             session.check(Need::Write(Object::table(table.database, table.id)))?;
             let ctx = Context { is_alone, ..writing.context()? };
-            let outcome = ordinary::write::run(&ctx, &table, statement, params).await?;
+            let outcome = ordinary_tables::write::run(&ctx, &table, statement, params).await?;
             Ok(ChangedRows { count: outcome.count, returned: outcome.returned })
         })
     };
@@ -150,7 +150,7 @@ async fn until_current<'a, T>(
             Ok(result) => return Ok(result),
             Err(error) => error,
         };
-        let is_outdated = ordinary::is_outdated(&error);
+        let is_outdated = ordinary_tables::is_outdated(&error);
         // Also after other errors: the statement runs again if it names what another node has just created.
         session.start_again(&savepoint).await;
         if starts == STARTS_MAX || !(is_outdated || (is_stale(&error) && !is_strict)) {
@@ -173,7 +173,7 @@ pub fn redefine<'a>(
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let writing = Writing::of(session);
-        ordinary::write::redefine(&writing.context()?, old, new, rows).await
+        ordinary_tables::write::redefine(&writing.context()?, old, new, rows).await
     })
 }
 
@@ -183,7 +183,7 @@ pub(super) async fn check_deferred(session: &Arc<Session>) -> Result<()> {
         return Ok(());
     }
     let writing = Writing::of(session);
-    ordinary::write::check_postponed(&writing.context()?).await
+    ordinary_tables::write::check_postponed(&writing.context()?).await
 }
 
 /// Runs SET CONSTRAINTS; no names mean all.
@@ -207,7 +207,7 @@ pub async fn set_constraints(
     }
     session.start_row_changes();
     let writing = Writing::of(session);
-    ordinary::write::set_constraints(&writing.context()?, &found, is_deferred).await
+    ordinary_tables::write::set_constraints(&writing.context()?, &found, is_deferred).await
 }
 
 impl<'a> Writing<'a> {

@@ -1,4 +1,4 @@
-//! DDL of ordinary tables, indexes and sequences: `ordinary::define` plans it, and this applies the plan.
+//! DDL of ordinary tables, indexes and sequences: `ordinary_tables::define` plans it, and this applies the plan.
 //!
 //! Invariant: a statement's rows, fences and catalog commands are in one transaction.
 
@@ -10,7 +10,7 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::{Command, Reply};
 use model::{DatabaseId, TableId};
-use ordinary::define::{Plan, RowsChange, Scope, Step, UNRESERVED, plan, undecided};
+use ordinary_tables::define::{Plan, RowsChange, Scope, Step, UNRESERVED, plan, undecided};
 use sql::ast::parts;
 use sql::statement::Statement;
 use sql::statement::ordinary::{Ddl, ObjectKind};

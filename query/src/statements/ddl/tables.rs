@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use meta::{AlterTable, Command, Formats, NewColumn, View};
 use model::comments::Commented;
 use model::{Column, ColumnId, ColumnKind, DeclaredType, TableSchema, TimeRange, ValueType};
-use ordinary::define::{like_ordinary, undecided};
+use ordinary_tables::define::{like_ordinary, undecided};
 use sql::fragment::Fragment;
 use sql::statement::definition::{AlterTableAction, ColumnDefinition, NewColumnKind, TableLike};
 use sql::statement::ordinary::NewTable;

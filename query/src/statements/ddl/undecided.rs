@@ -10,7 +10,7 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::Command;
 use model::TableSchema;
-use ordinary::define::{alterations, undecided};
+use ordinary_tables::define::{alterations, undecided};
 use sql::fragment::Fragment;
 use sql::statement::Statement;
 use sql::statement::definition::AlterTableAction;

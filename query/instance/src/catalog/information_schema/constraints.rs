@@ -1,7 +1,7 @@
 //! The views of information_schema that list constraints and sequences.
 
 use model::ordinary::Timing;
-use ordinary::written::action_name;
+use ordinary_tables::written::action_name;
 
 use crate::catalog::information_schema::standard::{Named, Source, integer_bits, yes_or_no};
 use crate::catalog::pg_catalog::names::quoted;

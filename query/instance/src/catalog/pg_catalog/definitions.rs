@@ -9,8 +9,8 @@ use model::ordinary::{
     Sequence,
 };
 use model::{ColumnId, TableId, TableSchema};
-use ordinary::written::dump::column_kind;
-use ordinary::written::{Writer, columns_in, generation, referred_columns};
+use ordinary_tables::written::dump::column_kind;
+use ordinary_tables::written::{Writer, columns_in, generation, referred_columns};
 use values::pg_type as pg;
 
 use crate::access::Object;

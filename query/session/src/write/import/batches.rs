@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use blob_store::Location;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, Float64Type, Schema};
@@ -21,7 +22,6 @@ use intake::report::Report;
 use intake::times::TimeReader;
 use model::ColumnKind;
 use object_store::ObjectMeta;
-use objects::Location;
 use values::error::{Error, Result};
 
 use crate::state::Session;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use blob_store::Location;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
@@ -12,8 +13,7 @@ use intake::objects::Objects;
 use intake::report::Report;
 use model::TableSchema;
 use object_store::ObjectMeta;
-use objects::Location;
-use ordinary::write::{CopiedRows, Load, ObjectRows};
+use ordinary_tables::write::{CopiedRows, Load, ObjectRows};
 use values::error::Result;
 
 use crate::state::Session;

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
+use blob_store::Location;
 use bytes::{Buf, Bytes};
 use datafusion::datasource::file_format::file_compression_type::FileCompressionType;
 use datafusion::execution::DiskManager;
@@ -20,7 +21,6 @@ use intake::influx::{
 };
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt};
-use objects::Location;
 use session::Session;
 use tokio::runtime::Handle;
 use values::error::{Error, Result};

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use blob_store::Location;
 use futures::TryStreamExt;
 use influxql::PolicyOptions;
 use instance::database::running::CopyProgress;
@@ -14,7 +15,6 @@ use intake::influx::{
 };
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
-use objects::Location;
 use session::Session;
 use session::state::notice::Notice;
 use sql::statement::CopyInto;

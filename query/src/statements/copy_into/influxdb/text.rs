@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use blob_store::Location;
 use futures::StreamExt;
 use influxql::{Parameters, PolicyOptions, Statement};
 use instance::database::running::CopyProgress;
@@ -11,7 +12,6 @@ use instance::files::location::files_error;
 use instance::files::text::{FileBytes, in_file};
 use intake::influx::{Joiner, Remarks, TextEvent, TextReader};
 use object_store::{ObjectMeta, ObjectStoreExt};
-use objects::Location;
 use session::Session;
 use tokio::runtime::Handle;
 use values::error::{Error, Result};
