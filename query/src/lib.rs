@@ -15,7 +15,7 @@
 //!
 //! Planning and writing are in the crate `session`, what sessions share in `instance`. Text becomes a statement in `sql`.
 //!
-//! Change a statement: also touch `instance::access`, docs/sql/statements.md and sqllogictest/cases.
+//! Change a statement: also touch `runtime::access`, docs/sql/statements.md and sqllogictest/cases.
 
 pub mod influxql;
 pub mod promql;
@@ -27,18 +27,18 @@ pub use blob_store::{FilesConfig, NamedStore};
 pub use datafusion::common::ScalarValue;
 pub use execution::stages::worker::StageService;
 pub use execution::stages::{ChannelTo, STAGE_SERVICE, StageNetwork};
-pub use instance::access::public_key::{PublicKey, user_of};
-pub use instance::access::scram::{Remembered, Verifier, make_verifier};
-pub use instance::database::metrics::{Measure, MeasureKind};
-pub use instance::database::notifications::Notification;
-pub use instance::database::quotas::Admission;
-pub use instance::database::usage::RouteUsage;
-pub use instance::database::usage::kept::UsageKeeper;
-pub use instance::database::{Database, DatabaseConfig, StaleCatalog};
-pub use instance::files::rows::text::{TextForm, TextStyle};
-pub use instance::files::rows::{RowFormat, RowWriter};
 pub use intake::bytes::clean_text;
 pub use intake::encoding::{Encoding, utf8};
+pub use runtime::access::public_key::{PublicKey, user_of};
+pub use runtime::access::scram::{Remembered, Verifier, make_verifier};
+pub use runtime::database::metrics::{Measure, MeasureKind};
+pub use runtime::database::notifications::Notification;
+pub use runtime::database::quotas::Admission;
+pub use runtime::database::usage::RouteUsage;
+pub use runtime::database::usage::kept::UsageKeeper;
+pub use runtime::database::{Database, DatabaseConfig, StaleCatalog};
+pub use runtime::files::rows::text::{TextForm, TextStyle};
+pub use runtime::files::rows::{RowFormat, RowWriter};
 pub use schedules::Scheduler;
 pub use session::state::notice::Notice;
 pub use session::state::prepared::Prepared;

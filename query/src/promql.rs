@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use instance::database::usage::Counted;
 pub use promql::{
     Answer, Labels, Matcher, NAME, Options, Steps, Value, format, parse_duration, parse_selector,
 };
 use promql::{Query, ValueType};
+use runtime::database::usage::Counted;
 use session::Session;
 use session::promql::Scope;
 pub use session::promql::{Evaluated, Listed, VALUE, error, label_of, tag_of};
@@ -122,7 +122,7 @@ fn beside_if_long<T>(text: &str, work: impl FnOnce() -> T) -> T {
     if text.len() < LONG_BYTES {
         work()
     } else {
-        instance::database::threads::beside_the_network(work)
+        runtime::database::threads::beside_the_network(work)
     }
 }
 

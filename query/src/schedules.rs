@@ -10,9 +10,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use instance::database::Database;
 use meta::{Catalog, Command, Outcome, Run, Timetable};
 use model::{DatabaseId, ScheduleId};
+use runtime::database::Database;
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 

@@ -70,8 +70,8 @@ use crate::planning::missing_functions::with_stand_in;
 use crate::planning::parameters::parameters_of;
 use crate::state::Session;
 use crate::state::notice::Notice;
-use instance::database::threads::{leave_connection_thread, run_inline_first};
-use instance::settings::STAGE_ROWS;
+use catalog::settings::STAGE_ROWS;
+use runtime::database::threads::{leave_connection_thread, run_inline_first};
 
 /// Batches a query may be ahead of its client.
 const BATCHES_AHEAD: usize = 2;

@@ -23,9 +23,9 @@ use std::sync::Arc;
 use cluster::ReadFrom;
 use datafusion::execution::memory_pool::MemoryPool;
 use execution::table::context::ScanNotices;
-use instance::access::Identity;
-use instance::database::Database;
 use meta::Catalog;
+use runtime::access::Identity;
+use runtime::database::Database;
 use values::error::Error;
 
 pub use listing::Listed;

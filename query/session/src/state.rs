@@ -37,20 +37,20 @@ use crate::state::advisory::Actor;
 use crate::state::notice::Notice;
 use crate::state::prepared::Kept;
 use crate::state::transaction::Transaction;
-use instance::access::{Identity, Need, check};
-use instance::catalog::SessionCatalogs;
-use instance::catalog::pg_catalog::SystemCatalog;
-use instance::catalog::pg_catalog::names::CatalogNames;
-use instance::catalog::temporary::TemporaryTables;
-use instance::database::Database;
-use instance::database::advisory_locks::Until;
-use instance::database::notifications::Notification;
-use instance::database::quotas::Admission;
-use instance::database::running::{CopyProgress, Running};
-use instance::database::usage::{Counters, RouteUsage, UsageKey};
-use instance::functions::sequences::SessionSequences;
-use instance::functions::{SessionContext, SessionNames, register_functions};
-use instance::settings::Settings;
+use catalog::SessionCatalogs;
+use catalog::functions::sequences::SessionSequences;
+use catalog::functions::{SessionContext, SessionNames, register_functions};
+use catalog::pg_catalog::SystemCatalog;
+use catalog::pg_catalog::names::CatalogNames;
+use catalog::settings::Settings;
+use catalog::temporary::TemporaryTables;
+use runtime::access::{Identity, Need, check};
+use runtime::database::Database;
+use runtime::database::advisory_locks::Until;
+use runtime::database::notifications::Notification;
+use runtime::database::quotas::Admission;
+use runtime::database::running::{CopyProgress, Running};
+use runtime::database::usage::{Counters, RouteUsage, UsageKey};
 
 /// A connected client.
 pub struct Session {

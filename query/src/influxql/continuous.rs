@@ -6,8 +6,8 @@ use std::sync::Arc;
 use influxql::{
     ContinuousQuery, Expr, Operator, Parameters, Select, Series, Statement, parse, split_condition,
 };
-use instance::access::{Need, Object};
 use meta::{Command, Run, ScheduleDefinition, ScheduleKind};
+use runtime::access::{Need, Object};
 use session::Session;
 use values::error::{Error, Result};
 

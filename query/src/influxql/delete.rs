@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use influxql::{Condition, DataType, Expr, Measurement, Variable};
-use instance::access::Need;
+use runtime::access::Need;
 use session::Session;
 use sql::fragment::Fragment;
 use sql::statement::definition::Definition;

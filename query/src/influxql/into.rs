@@ -9,7 +9,7 @@ use datafusion::arrow::array::{
 };
 use futures::StreamExt;
 use influxql::{DataType, Measurement, Series, Value};
-use instance::access::{Need, Object};
+use runtime::access::{Need, Object};
 use session::Session;
 use session::write::lines::{RowBatch, TagSet};
 use values::error::{Error, Result};

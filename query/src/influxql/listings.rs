@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use influxql::{Series, Value, format_go_duration, format_time};
-use instance::access::Need;
-use instance::database::running::visible;
 use meta::{Bucket, Catalog, Database, RetentionPolicy};
 use model::time::Span;
+use runtime::access::Need;
+use runtime::database::running::visible;
 use session::Session;
 use values::error::{Error, Result};
 

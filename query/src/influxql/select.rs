@@ -14,7 +14,7 @@ use datafusion::execution::memory_pool::MemoryConsumer;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use influxql::{Answer, Meter, Plan, Select, Series, Value};
-use instance::database::threads::{leave_connection_thread, run_inline_first};
+use runtime::database::threads::{leave_connection_thread, run_inline_first};
 use session::Session;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use influxql::{Privilege, Series, Value};
-use instance::access::Need;
-use instance::access::scram::Verifier;
 use meta::{
     Command, GrantChange, GrantObject, Level, Role, SystemRole, Tenant, TenantChange, User,
 };
+use runtime::access::Need;
+use runtime::access::scram::Verifier;
 use session::Session;
 use sql::statement::definition::{Definition, UserAction, UserOptions};
 use values::error::{Error, Result};
@@ -34,7 +34,7 @@ pub(super) fn grants(session: &Session, name: &str) -> Result<Vec<Series>> {
         Role::Member => None,
         Role::Custom(role) => match tenant.roles.get(role)? {
             role if role.inherits == SystemRole::Owner => Some(Level::All),
-            role => instance::access::granted(role, instance::access::Object::database(database)),
+            role => runtime::access::granted(role, runtime::access::Object::database(database)),
         },
     };
     let databases = catalog.databases(tenant.id).filter(|one| !one.is_retention_policy());

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use instance::database::Database;
-use instance::database::threads::caught;
-use instance::database::usage::Counted;
 use meta::{Outcome, Run, ScheduleDefinition, ScheduleKind};
+use runtime::database::Database;
+use runtime::database::threads::caught;
+use runtime::database::usage::Counted;
 use session::Session;
 use values::error::{Error, Result};
 

@@ -9,7 +9,7 @@ use sql::statement::{CopyIntoWhat, NodeStatement, Statement};
 use values::error::Result;
 use values::quoting::{self, dotted};
 
-use instance::database::audit::TEXT_BYTES_MAX;
+use runtime::database::audit::TEXT_BYTES_MAX;
 use session::Session;
 
 /// Returns what is told of a statement; `None` of one that is not told.

@@ -8,13 +8,13 @@ pub(crate) mod scheduled;
 use std::sync::Arc;
 
 use backup::{Backup, Job, List, Progress, Removed, Scope, Store, Wanted};
+use catalog::descriptions::time_text;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
-use instance::access::{Need, Object};
-use instance::catalog::descriptions::time_text;
-use instance::files::location::{files_error, locate};
 use model::DatabaseId;
+use runtime::access::{Need, Object};
+use runtime::files::location::{files_error, locate};
 use session::Session;
 use session::state::notice::Notice;
 use sql::statement::backups::{BackupAction, BackupStatement};

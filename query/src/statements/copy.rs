@@ -15,7 +15,7 @@ use values::error::{Error, Result};
 
 use crate::statements::output::Output;
 use crate::statements::transaction;
-use instance::access::Need;
+use runtime::access::Need;
 use session::Session;
 use session::planning;
 use session::state::notice::Remarks;

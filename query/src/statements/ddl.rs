@@ -28,10 +28,10 @@ use crate::statements::output::Output;
 use crate::statements::roles;
 use crate::statements::schedules;
 use crate::statements::views;
-use instance::access::public_key::PublicKey;
-use instance::access::scram::make_verifier;
-use instance::access::{Need, Object};
-use instance::catalog::pg_catalog::listings::OWNER;
+use catalog::pg_catalog::listings::OWNER;
+use runtime::access::public_key::PublicKey;
+use runtime::access::scram::make_verifier;
+use runtime::access::{Need, Object};
 use session::Session;
 use session::state::notice::Notice;
 
@@ -234,7 +234,7 @@ fn verifier_of(options: &UserOptions) -> Result<Option<String>> {
     match (&options.password, &options.verifier) {
         (Some(_), Some(_)) => Err(Error::syntax("password and hash_password exclude each other")),
         (Some(password), None) => make_verifier(password).map(Some),
-        (None, Some(verifier)) => match instance::access::scram::Verifier::parse(verifier) {
+        (None, Some(verifier)) => match runtime::access::scram::Verifier::parse(verifier) {
             Some(_) => Ok(Some(verifier.clone())),
             None => Err(Error::new("22023", "hash_password is no SCRAM-SHA-256 verifier")),
         },

@@ -17,8 +17,8 @@ use values::quoting;
 use crate::statements::ddl::{comments, enums};
 use crate::statements::external::CLAUSES;
 use crate::statements::temporary::define::sql_type_of;
-use instance::access::Need;
-use instance::catalog::external::{ExternalParts, external_parts};
+use catalog::external::{ExternalParts, external_parts};
+use runtime::access::Need;
 use session::Session;
 
 /// Returns the statements that make some tenants, or all, and the users of the installation.

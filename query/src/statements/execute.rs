@@ -20,10 +20,10 @@ use crate::statements::{
     temporary, transaction, views,
 };
 use crate::supervision::Supervision;
-use instance::access::Need;
-use instance::catalog::SYSTEM_SCHEMAS;
-use instance::database::advisory_locks::Until;
-use instance::database::usage::Counted;
+use catalog::SYSTEM_SCHEMAS;
+use runtime::access::Need;
+use runtime::database::advisory_locks::Until;
+use runtime::database::usage::Counted;
 use session::Session;
 use session::planning;
 use session::state::notice::Notice;

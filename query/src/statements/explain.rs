@@ -15,7 +15,7 @@ use values::pg_type::{JSON, TEXT, pg_field};
 
 use crate::statements::output::Output;
 use crate::statements::prepared::to_execute;
-use instance::access::Need;
+use runtime::access::Need;
 use session::Session;
 use session::planning;
 

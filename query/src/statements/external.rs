@@ -15,10 +15,10 @@ use values::error::{Error, Result};
 use crate::statements::ddl::skip;
 use crate::statements::output::Output;
 use crate::statements::temporary;
-use instance::access::{Need, Object};
-use instance::files::format::{FileForm, FileKind};
-use instance::files::listing::{Listing, has_nested, url_of};
-use instance::files::location::locate;
+use runtime::access::{Need, Object};
+use runtime::files::format::{FileForm, FileKind};
+use runtime::files::listing::{Listing, has_nested, url_of};
+use runtime::files::location::locate;
 use session::Session;
 
 /// The options that have a clause of their own in the statement.

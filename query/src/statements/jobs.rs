@@ -8,8 +8,8 @@ use values::error::{Error, Result};
 
 use crate::statements::ddl::submit;
 use crate::statements::output::Output;
-use instance::access::Need;
-use instance::catalog::descriptions::time_text;
+use catalog::descriptions::time_text;
+use runtime::access::Need;
 use session::Session;
 
 /// Columns of SHOW JOBS.

@@ -8,8 +8,8 @@ use values::error::{Error, Result};
 
 use crate::statements::ddl::tables;
 use crate::statements::output::Output;
-use instance::access::{Need, Object};
-use instance::catalog::SYSTEM_SCHEMAS;
+use catalog::SYSTEM_SCHEMAS;
+use runtime::access::{Need, Object};
 use session::Session;
 
 pub(super) fn lock(session: &Session, names: &[Vec<String>]) -> Result<Output> {

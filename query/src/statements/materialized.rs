@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast;
 use execution::window_states::window_set_of;
-use instance::access::{Need, Object};
 use meta::{Command, Formats, Materialized, States, View};
 use model::time::{Span, exact_span};
 use model::{DatabaseId, TableSchema};
+use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
 use session::state::notice::Notice;

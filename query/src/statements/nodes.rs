@@ -14,8 +14,8 @@ use values::error::{Error, Result};
 use crate::statements::jobs;
 use crate::statements::output::{Output, rows};
 use crate::statements::policies;
-use instance::access::Need;
-use instance::catalog::descriptions::time_text;
+use catalog::descriptions::time_text;
+use runtime::access::Need;
 use session::Session;
 
 /// A node that gave no sign of life for longer is shown as silent.

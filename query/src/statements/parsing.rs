@@ -1,6 +1,6 @@
 //! Parses a client's text without holding up the other tasks of its thread, heartbeats among them.
 
-use instance::database::threads::beside_the_network;
+use runtime::database::threads::beside_the_network;
 use sql::statement::Statement;
 use values::error::Result;
 

@@ -6,8 +6,8 @@ use values::error::{Error, Result, nearest};
 use crate::statements::ddl::skip;
 use crate::statements::ddl::submit;
 use crate::statements::output::Output;
-use instance::access::Need;
-use instance::catalog::descriptions::policy_in_words;
+use catalog::descriptions::policy_in_words;
+use runtime::access::Need;
 use session::Session;
 
 /// Returns a placement policy by its name.

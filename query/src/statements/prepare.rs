@@ -20,7 +20,7 @@ use crate::statements::describe_rows;
 use crate::statements::returning;
 use crate::statements::transaction;
 use crate::statements::{copy_into, explain, show, temporary};
-use instance::database::threads::{caught, run_inline_first};
+use runtime::database::threads::{caught, run_inline_first};
 use session::Session;
 use session::planning;
 use session::planning::{integers, plan_cache};

@@ -7,7 +7,7 @@ use values::error::{Error, Result};
 use crate::statements::ddl::skip;
 use crate::statements::ddl::user_id;
 use crate::statements::output::Output;
-use instance::access::Need;
+use runtime::access::Need;
 use session::Session;
 
 /// Finds a role of the tenant by name.

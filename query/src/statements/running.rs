@@ -4,8 +4,8 @@ use sql::statement::Statement;
 use values::error::{Error, Result};
 
 use crate::statements::output::Output;
-use instance::access::Need;
-use instance::database::running::{lines, visible};
+use runtime::access::Need;
+use runtime::database::running::{lines, visible};
 use session::Session;
 
 /// Returns what people may see of a statement; never a definition, which may hold a password.

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use instance::access::{Need, Object};
-use instance::catalog::descriptions::time_text;
+use catalog::descriptions::time_text;
 use meta::{Catalog, Command, Schedule, ScheduleDefinition, ScheduleKind};
 use model::time::{Span, exact_span};
+use runtime::access::{Need, Object};
 use session::Session;
 use sql::statement::definition::{Definition, NewRule};
 use values::error::{Error, Result};

@@ -15,7 +15,7 @@ use sql::visit::visit_mut;
 use values::error::{Error, Result};
 
 use crate::statements::output::Output;
-use instance::access::Need;
+use runtime::access::Need;
 use session::Session;
 use session::planning;
 

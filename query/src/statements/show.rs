@@ -18,11 +18,11 @@ use crate::statements::running::query_lines;
 use crate::statements::schedules;
 use crate::statements::series;
 use crate::statements::{jobs, nodes};
-use instance::access::{Need, Object};
-use instance::catalog::descriptions::{self, OPTIONS, options_in_words};
-use instance::database::running;
-use instance::settings::definition::Definition;
-use instance::settings::texts;
+use catalog::descriptions::{self, OPTIONS, options_in_words};
+use catalog::settings::definition::Definition;
+use catalog::settings::texts;
+use runtime::access::{Need, Object};
+use runtime::database::running;
 use session::Session;
 use session::state::notice::Notice;
 

@@ -26,9 +26,9 @@ use crate::statements::output::Output;
 use crate::statements::prepare;
 use crate::statements::temporary::define::{constraints_of, nullable, sql_type_of};
 use crate::statements::views;
-use instance::access::Need;
-use instance::catalog::temporary::table::{Constraints, NUMBER, TemporaryTable, bytes_of};
-use instance::catalog::temporary::{NUMBERED, TEMPORARY_SCHEMA, alias_of, qualified};
+use catalog::temporary::table::{Constraints, NUMBER, TemporaryTable, bytes_of};
+use catalog::temporary::{NUMBERED, TEMPORARY_SCHEMA, alias_of, qualified};
+use runtime::access::Need;
 use session::Session;
 use session::planning;
 

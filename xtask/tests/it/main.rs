@@ -34,7 +34,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &["model", "meta", "cluster", "values", "expressions", "sql", "execution", "intake"],
     ),
     (
-        "instance",
+        "runtime",
         &[
             "model",
             "meta",
@@ -46,6 +46,22 @@ const ARROWS: &[(&str, &[&str])] = &[
             "blob_store",
             "intake",
             "ordinary_tables",
+        ],
+    ),
+    (
+        "catalog",
+        &[
+            "model",
+            "meta",
+            "cluster",
+            "values",
+            "expressions",
+            "sql",
+            "execution",
+            "blob_store",
+            "intake",
+            "ordinary_tables",
+            "runtime",
         ],
     ),
     (
@@ -61,7 +77,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "blob_store",
             "intake",
             "ordinary_tables",
-            "instance",
+            "runtime",
+            "catalog",
             "promql",
         ],
     ),
@@ -78,7 +95,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "blob_store",
             "intake",
             "ordinary_tables",
-            "instance",
+            "runtime",
+            "catalog",
             "session",
             "backup",
             "influxql",
@@ -173,11 +191,8 @@ fn crates_name_only_those_below_them() {
 }
 
 #[test]
-fn folders_of_instance_name_lower_folders_only() {
-    check_layers(
-        "query/instance/src",
-        &["access", "database", "files", "catalog", "settings", "functions"],
-    );
+fn folders_of_runtime_name_lower_folders_only() {
+    check_layers("query/runtime/src", &["access", "database", "files"]);
 }
 
 #[test]
@@ -212,7 +227,7 @@ fn check_layers(root: &str, layers: &[&str]) {
             }
         }
     }
-    assert!(seen > 50, "{seen} paths were found");
+    assert!(seen > 20, "{seen} paths were found");
 }
 
 /// Returns all pages of the docs with their texts.

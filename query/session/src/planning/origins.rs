@@ -8,7 +8,7 @@ use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan};
 use values::pg_type::{with_modifier, with_origin};
 
 use crate::state::Session;
-use instance::catalog::pg_catalog::objects::relation_oid;
+use catalog::pg_catalog::objects::relation_oid;
 
 /// Notes the origins in the columns of a plan's result.
 pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> SchemaRef {

@@ -35,9 +35,9 @@ use values::types::sql_type;
 
 use crate::planning::origins;
 use crate::state::Session;
-use instance::access::{Need, Object, check};
-use instance::database::plans::{Description, KeptPlan, KeptQuery, Known, NamedTable, QueryKind};
-use instance::database::threads::leave_connection_thread;
+use runtime::access::{Need, Object, check};
+use runtime::database::plans::{Description, KeptPlan, KeptQuery, Known, NamedTable, QueryKind};
+use runtime::database::threads::leave_connection_thread;
 
 /// A longer text is not kept.
 const TEXT_BYTES_MAX: usize = 16 << 10;

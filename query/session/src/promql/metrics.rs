@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use instance::access::{Need, Object, check};
 use model::{ColumnId, DatabaseId, TableSchema, ValueType};
 use promql::{Matcher, NAME, Test};
+use runtime::access::{Need, Object, check};
 use values::error::{Error, Result};
 
 use crate::promql::Scope;

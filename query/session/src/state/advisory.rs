@@ -19,12 +19,12 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use values::error::Error;
 
-use instance::access::Identity;
-use instance::database::advisory_locks::{IfBusy, Owner, Until};
-use instance::database::backends::{Backend, Signal};
-use instance::database::notifications::Mailbox;
-use instance::database::{Database, messages};
-use instance::settings::Settings;
+use catalog::settings::Settings;
+use runtime::access::Identity;
+use runtime::database::advisory_locks::{IfBusy, Owner, Until};
+use runtime::database::backends::{Backend, Signal};
+use runtime::database::notifications::Mailbox;
+use runtime::database::{Database, messages};
 
 /// How often `pg_terminate_backend` with a timeout asks whether the connection has ended.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);

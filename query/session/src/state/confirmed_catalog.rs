@@ -1,6 +1,6 @@
 //! The check that a statement sees every acknowledged change of the catalog, on whichever node.
 
-use instance::database::StaleCatalog;
+use runtime::database::StaleCatalog;
 use values::error::{Error, Result};
 
 use crate::state::Session;

@@ -6,8 +6,8 @@ use meta::{Catalog, Tenant, User};
 use values::error::{Error, Result};
 
 use crate::state::{Entry, Session};
-use instance::access::{Identity, may_enter};
-use instance::database::Database;
+use runtime::access::{Identity, may_enter};
+use runtime::database::Database;
 
 /// The tenant and the database that everyone starts with.
 const DEFAULT_TENANT: &str = "cnosdb";

@@ -31,11 +31,11 @@ use crate::state::prepared::SavedCursors;
 use crate::state::transaction::checks::Checks;
 use crate::state::transaction::definitions::Created;
 use crate::state::transaction::held::{Held, Holder, Position};
-use instance::access::{Need, check};
-use instance::catalog::deferred::{Deferred, catalog_conflict};
-use instance::catalog::temporary::SavedTables;
-use instance::database::advisory_locks::Until;
-use instance::settings::SavedSettings;
+use catalog::deferred::{Deferred, catalog_conflict};
+use catalog::settings::SavedSettings;
+use catalog::temporary::SavedTables;
+use runtime::access::{Need, check};
+use runtime::database::advisory_locks::Until;
 
 /// The most savepoints of a transaction.
 const SAVEPOINTS_MAX: usize = 1_024;

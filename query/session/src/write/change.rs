@@ -44,7 +44,7 @@ use crate::write::coalesce::coalesce_batches;
 use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX, convert, in_column};
 use crate::write::points::Target;
 use crate::write::returned::ChangedRows;
-use instance::access::{Need, Object};
+use runtime::access::{Need, Object};
 
 /// In a transaction a DELETE names up to so many rows one by one, so that rows which others add until COMMIT stay.
 const NAMED_ROWS_MAX: u64 = 100_000;

@@ -18,7 +18,7 @@ use crate::state::Session;
 use crate::state::transaction::TransactionState;
 use crate::state::transaction::held::{Held, is_write, merged, points_of};
 use crate::write::ordinary::check_deferred;
-use instance::catalog::deferred::catalog_conflict;
+use catalog::deferred::catalog_conflict;
 
 /// How often a change is tried if its locks are lost, as they are when a leader changes.
 const ATTEMPTS: usize = 10;

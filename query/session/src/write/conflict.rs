@@ -32,7 +32,7 @@ use crate::write::coalesce::coalesce_batches;
 use crate::write::insert::name_of;
 use crate::write::points::{Target, size};
 use crate::write::returned::{Asked, ChangedRows, NamedRows, rows_of};
-use instance::catalog::temporary::table::NUMBER;
+use catalog::temporary::table::NUMBER;
 
 /// Names the row that was to be inserted.
 pub const EXCLUDED: &str = "excluded";

@@ -21,8 +21,8 @@ use crate::state::notice::Remarks;
 use crate::write::new_buckets::make_buckets;
 use crate::write::ordinary::load::OrdinaryCopy;
 use crate::write::points::{RowsBuilder, Target, store};
-use instance::database::Database;
-use instance::database::running::{CopyProgress, Running};
+use runtime::database::Database;
+use runtime::database::running::{CopyProgress, Running};
 
 /// Rows are stored each time they take so many bytes.
 const COMMIT_BYTES: usize = 4 << 20;

@@ -28,9 +28,9 @@ use crate::write::defaults::Defaults;
 use crate::write::import::preview::FirstValues;
 use crate::write::new_buckets::make_buckets;
 use crate::write::points::{RowsBuilder, Target, WriteContext, store};
-use instance::database::running::CopyProgress;
-use instance::files::format::{FileForm, FileKind};
-use instance::files::text::{FileBytes, in_file};
+use runtime::database::running::CopyProgress;
+use runtime::files::format::{FileForm, FileKind};
+use runtime::files::text::{FileBytes, in_file};
 
 /// What every file of a statement is read with.
 pub struct Import {

@@ -35,7 +35,7 @@ use crate::write::defaults::Defaults;
 use crate::write::new_buckets::make_buckets;
 use crate::write::points::{RowsBuilder, Target, WriteContext, store};
 use crate::write::returned::{ChangedRows, NamedRows, rows_of};
-use instance::access::Need;
+use runtime::access::Need;
 
 /// The most rows of one INSERT ... SELECT, as it is checked whole before its first row is stored.
 pub(crate) const SELECTED_ROWS_MAX: usize = 10_000_000;

@@ -19,8 +19,8 @@ use crate::state::Session;
 use crate::write::defaults::Defaults;
 use crate::write::points::{Target, admit, consistency_of, count, oldest_kept, size, too_old};
 pub use batch::{RowBatch, sent_name};
-use instance::database::usage::Counted;
 pub use load::Load;
+use runtime::database::usage::Counted;
 pub use tag_set::TagSet;
 
 /// How often the rows of one batch are halved, at most, to find those that are refused.

@@ -9,8 +9,8 @@ use model::Points;
 use values::error::Result;
 
 use crate::write::points::Target;
-use instance::database::Database;
-use instance::database::running::Running;
+use runtime::database::Database;
+use runtime::database::running::Running;
 
 /// Makes the buckets that rows need, before any of them is stored.
 ///

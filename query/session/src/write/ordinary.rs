@@ -35,9 +35,9 @@ use crate::state::transaction::checks::ReadingLeaders;
 use crate::write::commit::commit;
 use crate::write::points::WriteContext;
 use crate::write::returned::{ChangedRows, NamedRows};
-use instance::access::{Need, Object};
-use instance::catalog::temporary::table::{Constraints, TemporaryTable};
-use instance::catalog::temporary::{HIDDEN, qualified};
+use catalog::temporary::table::{Constraints, TemporaryTable};
+use catalog::temporary::{HIDDEN, qualified};
+use runtime::access::{Need, Object};
 
 /// How often a statement starts within one transaction.
 const STARTS_MAX: usize = 32;

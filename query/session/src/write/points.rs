@@ -29,13 +29,13 @@ use crate::state::Session;
 use crate::state::transaction::held::{Holder, LOAD_BYTES_MAX, points_bytes, writes};
 use crate::write::defaults::Defaults;
 use crate::write::insert::in_column;
-use instance::access::Object;
-use instance::catalog::deferred::catalog_conflict;
-use instance::database::Database;
-use instance::database::quotas::Admission;
-use instance::database::running::Running;
-use instance::database::threads::beside_the_network;
-use instance::database::usage::{Counted, Counters};
+use catalog::deferred::catalog_conflict;
+use runtime::access::Object;
+use runtime::database::Database;
+use runtime::database::quotas::Admission;
+use runtime::database::running::Running;
+use runtime::database::threads::beside_the_network;
+use runtime::database::usage::{Counted, Counters};
 
 /// Where rows go: a table, and the columns that are named.
 #[derive(Clone, Debug)]

@@ -24,8 +24,8 @@ use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
-use instance::catalog::temporary::table::{Constraints, NUMBER, TemporaryTable};
-use instance::catalog::temporary::{HIDDEN, NUMBERED, qualified};
+use catalog::temporary::table::{Constraints, NUMBER, TemporaryTable};
+use catalog::temporary::{HIDDEN, NUMBERED, qualified};
 
 /// The most bytes that RETURNING gives. All of them are in memory before the first row is changed.
 const RETURNED_BYTES_MAX: usize = 256 << 20;

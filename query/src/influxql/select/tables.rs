@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use influxql::{DataType, Measurement, Select, Table};
-use instance::access::{Need, Object};
 use model::{Column, ColumnKind, TableSchema, ValueType};
+use runtime::access::{Need, Object};
 use session::Session;
 use sql::fragment::Fragment;
 use values::error::Result;

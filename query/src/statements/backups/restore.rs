@@ -1,10 +1,10 @@
 //! RESTORE: finds the backup, stages it while it can be cancelled, and commits.
 
 use backup::{Backup, Job, NewTable, Restore, Scope, Store};
+use catalog::descriptions::time_text;
 use datafusion::sql::sqlparser::ast;
-use instance::access::Need;
-use instance::catalog::descriptions::time_text;
 use meta::View;
+use runtime::access::Need;
 use session::Session;
 use session::planning::views::query_of;
 use session::state::notice::Notice;

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use backup::{Removed, Wanted};
-use instance::access::Need;
 use meta::{Schedule, ScheduleDefinition, ScheduleKind};
 use model::time::{Span, exact_span};
+use runtime::access::Need;
 use session::Session;
 use session::state::notice::Notice;
 use sql::parser::parse_one;
@@ -55,7 +55,7 @@ pub(super) async fn create(
         offset_ns: 0,
         delay_ns: 0,
     };
-    let first = instance::catalog::descriptions::time_text(definition.due_after(session.now_ns()));
+    let first = catalog::descriptions::time_text(definition.due_after(session.now_ns()));
     session.create_schedule(definition).await?;
     session.notice(Notice::plain(format!("schedule \"{name}\" takes its first backup at {first}")));
     Ok(Output::Done("CREATE SCHEDULE"))

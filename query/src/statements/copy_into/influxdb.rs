@@ -11,11 +11,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use influxql::PolicyOptions;
-use instance::access::Need;
-use instance::database::running::CopyProgress;
-use instance::files::location::locate;
 use intake::encoding::Encoding;
 use intake::influx::{Remarks, TableRows};
+use runtime::access::Need;
+use runtime::database::running::CopyProgress;
+use runtime::files::location::locate;
 use session::Session;
 use session::state::notice::Notice;
 use session::write::lines::Load;

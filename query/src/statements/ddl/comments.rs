@@ -9,7 +9,7 @@ use values::quoting::{self, dotted};
 
 use crate::statements::lock::relation_object;
 use crate::statements::output::Output;
-use instance::access::{Need, Object};
+use runtime::access::{Need, Object};
 use session::Session;
 
 pub(super) async fn comment(

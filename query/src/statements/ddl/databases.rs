@@ -16,7 +16,7 @@ use crate::statements::ddl::submit;
 use crate::statements::materialized::check_nodes;
 use crate::statements::output::Output;
 use crate::statements::policies::policy_of;
-use instance::access::{Need, Object};
+use runtime::access::{Need, Object};
 use session::Session;
 use session::state::notice::Notice;
 

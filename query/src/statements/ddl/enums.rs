@@ -8,9 +8,9 @@ use values::quoting::{self, dotted};
 use crate::statements::ddl::ordinary::has_ordinary_tables;
 use crate::statements::ddl::skip;
 use crate::statements::output::Output;
-use instance::access::{Need, Object};
-use instance::catalog::pg_catalog::exported::exported;
-use instance::catalog::pg_catalog::types;
+use catalog::pg_catalog::exported::exported;
+use catalog::pg_catalog::types;
+use runtime::access::{Need, Object};
 use session::Session;
 
 pub(super) async fn define(

@@ -16,8 +16,8 @@ use sql::statement::Statement;
 use values::error::{Error, Result};
 
 use crate::statements::transaction;
-use instance::access::{Need, Object};
-use instance::catalog::deferred::catalog_conflict;
+use catalog::deferred::catalog_conflict;
+use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
 use session::state::transaction::checks::ReadingLeaders;

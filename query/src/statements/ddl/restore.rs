@@ -10,7 +10,7 @@ use values::quoting;
 
 use crate::statements::ddl::skip;
 use crate::statements::output::Output;
-use instance::access::Need;
+use runtime::access::Need;
 use session::Session;
 use session::state::notice::Notice;
 

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use influxql::{PolicyOptions, Series, Statement, Value, format_go_duration};
-use instance::access::{Need, Object};
 use meta::{Catalog, Command, Database, DatabaseChange, DatabaseOptions, FIRST_POLICY, Retention};
 use model::time::Span;
+use runtime::access::{Need, Object};
 use session::Session;
 use sql::statement::definition::{Definition, DropSpelling};
 use values::error::{Error, Result};

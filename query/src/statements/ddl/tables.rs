@@ -26,7 +26,7 @@ use crate::statements::ddl::skip;
 use crate::statements::external;
 use crate::statements::materialized;
 use crate::statements::output::Output;
-use instance::access::{Need, Object};
+use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
 use session::state::notice::Notice;

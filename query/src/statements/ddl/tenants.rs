@@ -10,7 +10,7 @@ use crate::statements::ddl::user_id;
 use crate::statements::ddl::{missing, not_dropped};
 use crate::statements::output::Output;
 use crate::statements::roles::role_named;
-use instance::access::Need;
+use runtime::access::Need;
 use session::Session;
 
 pub(super) async fn define_tenant(session: &Session, definition: &Definition) -> Result<Output> {

@@ -26,7 +26,7 @@ use crate::statements::ddl::ordinary::reserve_ids;
 use crate::statements::ddl::tables;
 use crate::statements::output::Output;
 use crate::statements::{copy, output};
-use instance::access::{Need, Object};
+use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
 use session::state::notice::Notice;

@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::ast;
 use sql::parser::fold;
 use values::error::{Error, Result};
 
-use instance::catalog::temporary::table::Constraints;
+use catalog::temporary::table::Constraints;
 
 /// Returns the columns as they are kept: each may be NULL, what is nothing but NULL is text.
 pub(super) fn nullable(schema: &Schema) -> Result<Arc<Schema>> {

@@ -1,8 +1,8 @@
 //! Whether a table has downsampled times, and the warnings for exports, which hold rows alone.
 
 use execution::window_states::history;
-use instance::access::{Need, Object};
 use model::{TableSchema, TimeRange};
+use runtime::access::{Need, Object};
 
 use crate::state::Session;
 use crate::state::notice::Notice;

@@ -14,7 +14,7 @@ use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::state::notice::Notice;
-use instance::catalog::deferred::Deferred;
+use catalog::deferred::Deferred;
 
 /// An object that a transaction has created at once.
 #[derive(Clone, Copy, Debug)]

@@ -13,7 +13,7 @@ use values::error::{Error, Result};
 use crate::state::Session;
 use crate::write::defaults;
 use crate::write::points::{Target, WriteContext};
-use instance::access::Object;
+use runtime::access::Object;
 
 /// A table, as a statement that changes rows names it, and which of its rows.
 #[derive(Clone)]

@@ -27,7 +27,7 @@ use crate::state::transaction::digest::Digest;
 use crate::state::transaction::held::{points_of, with_points};
 use crate::write::change::{Computed, compute_unlocked, keys};
 use crate::write::{conflict, insert};
-use instance::catalog::deferred::catalog_conflict;
+use catalog::deferred::catalog_conflict;
 
 /// Other writers wait during the check. Beyond so many statements, it gives up before their patience ends.
 const UNTIMED_STATEMENTS: usize = 100;

@@ -28,8 +28,8 @@ use crate::state::Session;
 use crate::write::import::Import;
 use crate::write::insert::{convert, in_column};
 use crate::write::points::Target;
-use instance::files::format::FileForm;
-use instance::files::listing::Listing;
+use runtime::files::format::FileForm;
+use runtime::files::listing::Listing;
 
 impl Import {
     /// Reads a file of columns.

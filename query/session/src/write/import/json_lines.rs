@@ -13,7 +13,7 @@ use values::error::Result;
 use crate::write::copy::is_due;
 use crate::write::import::Import;
 use crate::write::points::RowsBuilder;
-use instance::files::text::FileBytes;
+use runtime::files::text::FileBytes;
 
 /// So many sets of keys are gathered side by side.
 const SETS_MAX: usize = 256;

@@ -20,7 +20,7 @@ use crate::write::copy::{is_due, next_row};
 use crate::write::import::Import;
 use crate::write::points::{RowsBuilder, Target};
 use crate::write::returned::rows_of;
-use instance::files::text::FileBytes;
+use runtime::files::text::FileBytes;
 
 const COLUMNS: [&str; 6] = ["file", "name", "target", "type", "first_values", "remark"];
 /// How many values of a column are shown, and how many characters of a value or remark.

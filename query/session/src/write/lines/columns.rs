@@ -10,7 +10,7 @@ use values::error::{Error, Result};
 
 use super::batch::{RowBatch, column_name, takes, value_type};
 use crate::state::Session;
-use instance::access::{Need, Object};
+use runtime::access::{Need, Object};
 
 /// How often the tables are looked at again when others change them meanwhile.
 const ATTEMPTS: usize = 16;

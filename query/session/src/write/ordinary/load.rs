@@ -20,10 +20,10 @@ use crate::state::Session;
 use crate::state::notice::Remarks;
 use crate::write::import::batches::{scan_file, with_folders};
 use crate::write::ordinary::{Writing, atomically};
-use instance::access::{Need, Object};
-use instance::database::running::{CopyProgress, Running};
-use instance::files::format::{FileForm, FileKind};
-use instance::files::text::{FileBytes, in_file};
+use runtime::access::{Need, Object};
+use runtime::database::running::{CopyProgress, Running};
+use runtime::files::format::{FileForm, FileKind};
+use runtime::files::text::{FileBytes, in_file};
 
 /// The rows that a client sends.
 pub struct OrdinaryCopy {

@@ -13,14 +13,14 @@ use bytes::{Buf, Bytes};
 use datafusion::datasource::file_format::file_compression_type::FileCompressionType;
 use datafusion::execution::DiskManager;
 use futures::TryStreamExt;
-use instance::database::running::CopyProgress;
-use instance::files::location::files_error;
-use instance::files::text::{FileBytes, in_file};
 use intake::influx::{
     Database, File, Manifest, Remarks, Shard, read_backup_meta, shards, unpack_shard,
 };
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt};
+use runtime::database::running::CopyProgress;
+use runtime::files::location::files_error;
+use runtime::files::text::{FileBytes, in_file};
 use session::Session;
 use tokio::runtime::Handle;
 use values::error::{Error, Result};

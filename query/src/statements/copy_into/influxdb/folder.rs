@@ -8,13 +8,13 @@ use std::sync::Arc;
 use blob_store::Location;
 use futures::TryStreamExt;
 use influxql::PolicyOptions;
-use instance::database::running::CopyProgress;
-use instance::files::location::{files_error, locate};
 use intake::influx::{
     self, File, Joiner, Shard, Source, read_meta, read_shard, shard_file, shards,
 };
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
+use runtime::database::running::CopyProgress;
+use runtime::files::location::{files_error, locate};
 use session::Session;
 use session::state::notice::Notice;
 use sql::statement::CopyInto;

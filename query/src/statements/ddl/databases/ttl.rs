@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use instance::catalog::descriptions::time_text;
+use catalog::descriptions::time_text;
 use meta::{Bucket, Catalog, Command, Database, DatabaseChange, Excerpt, Formats, States, View};
 use model::time::{Span, exact_span};
 use model::{DatabaseId, TimeRange};

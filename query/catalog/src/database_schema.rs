@@ -1,0 +1,153 @@
+//! A database, as a schema: its tables, views and external tables.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::catalog::{SchemaProvider, TableProvider};
+use datafusion::common::Result;
+use datafusion::logical_expr::TableType;
+use execution::table::TskvTable;
+use model::TableSchema;
+use model::schema::TIME_ZONE;
+use ordinary_tables::read::sequence::SequenceRow;
+use ordinary_tables::read::{OrdinaryRows, Selection};
+use values::time_zone::Zone;
+
+use crate::SessionCatalogs;
+use crate::external::ExternalTable;
+use crate::views::ViewShape;
+use runtime::access::{Need, Object, check};
+
+/// A database, as a schema.
+#[derive(Debug)]
+pub(crate) struct DatabaseSchema {
+    pub(super) catalogs: SessionCatalogs,
+    pub(super) database: Arc<meta::Database>,
+}
+
+#[async_trait]
+impl SchemaProvider for DatabaseSchema {
+    fn table_names(&self) -> Vec<String> {
+        let catalog = self.catalogs.system.catalog();
+        let tables = catalog.relations(self.database.id).map(|table| table.name.clone());
+        let views = catalog.views(self.database.id).map(|view| view.name.clone());
+        tables.chain(views).collect()
+    }
+
+    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
+        let catalog = self.catalogs.system.catalog();
+        if let Some(table) = catalog.table(self.database.id, name) {
+            let object = Object::table(self.database.id, table.id);
+            check(&catalog, self.catalogs.identity, Need::Read(object))?;
+            let schema = in_zone(&values::declared::schema(table), &self.catalogs.zone);
+            let cluster = Arc::clone(self.catalogs.database.cluster());
+            return Ok(Some(Arc::new(TskvTable::new(
+                (Arc::clone(&self.database), Arc::clone(table)),
+                schema,
+                cluster,
+                self.catalogs.bound.clone(),
+            ))));
+        }
+        if let Some(relation) = catalog.relation(self.database.id, name) {
+            if let Some(rows) = ordinary_rows(&self.catalogs, relation)? {
+                return Ok(Some(Arc::new(rows)));
+            }
+            let database = &self.catalogs.database;
+            return Ok(Some(Arc::new(SequenceRow {
+                sequence: Arc::clone(relation),
+                sequences: Arc::clone(database.sequences()),
+                cluster: Arc::clone(database.cluster()),
+            })));
+        }
+        if let Some(view) = catalog.view(self.database.id, name) {
+            if view.external {
+                let object = Object::table(self.database.id, view.id);
+                check(&catalog, self.catalogs.identity, Need::Read(object))?;
+                let (database, who) = (&self.catalogs.database, self.catalogs.identity);
+                return Ok(Some(Arc::new(ExternalTable::of(database, who, view)?)));
+            }
+            return Ok(Some(Arc::new(ViewShape::of(view))));
+        }
+        if name.starts_with("pg_") {
+            // As PostgreSQL does: pg_catalog is searched, whatever the search path says.
+            return self.catalogs.system.table(name).await;
+        }
+        Ok(None)
+    }
+
+    async fn table_type(&self, name: &str) -> Result<Option<TableType>> {
+        let catalog = self.catalogs.system.catalog();
+        if catalog.view(self.database.id, name).is_some_and(|view| !view.external) {
+            return Ok(Some(TableType::View));
+        }
+        Ok(self.table_exist(name).then_some(TableType::Base))
+    }
+
+    fn table_exist(&self, name: &str) -> bool {
+        let catalog = self.catalogs.system.catalog();
+        catalog.relation(self.database.id, name).is_some()
+            || catalog.view(self.database.id, name).is_some()
+            || (name.starts_with("pg_") && self.catalogs.system.table_exist(name))
+    }
+}
+
+/// The ordinary tables of a tenant by their ids, with their rows as they are stored. UPDATE, DELETE and SKIP LOCKED read these.
+#[derive(Debug)]
+pub(crate) struct StoredSchema(pub(super) SessionCatalogs);
+
+impl StoredSchema {
+    fn find(&self, name: &str) -> Option<(Arc<TableSchema>, Selection)> {
+        let (catalog, (id, selection)) = (self.0.system.catalog(), Selection::parse(name)?);
+        let table = catalog.table_by_id(id)?;
+        let is_own = catalog.database_by_id(table.database)?.tenant == self.0.identity.tenant;
+        is_own.then(|| (Arc::clone(table), selection))
+    }
+}
+
+#[async_trait]
+impl SchemaProvider for StoredSchema {
+    fn table_names(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
+        let Some((table, selection)) = self.find(name) else { return Ok(None) };
+        Ok(ordinary_rows(&self.0, &table)?
+            .map(|rows| Arc::new(rows.selected(selection)) as Arc<dyn TableProvider>))
+    }
+
+    fn table_exist(&self, name: &str) -> bool {
+        self.find(name).is_some()
+    }
+}
+
+/// Checks the right to read a relation. Returns its rows if it is an ordinary table.
+fn ordinary_rows(
+    catalogs: &SessionCatalogs,
+    relation: &Arc<TableSchema>,
+) -> Result<Option<OrdinaryRows>> {
+    let owner = relation.sequence().and_then(|sequence| sequence.owner);
+    let object = Object::table(relation.database, owner.map_or(relation.id, |(table, _)| table));
+    check(&catalogs.system.catalog(), catalogs.identity, Need::Read(object))?;
+    Ok(relation.ordinary().map(|table| {
+        let schema = in_zone(&ordinary_tables::types::schema(table), &catalogs.zone);
+        let cluster = Arc::clone(catalogs.database.cluster());
+        OrdinaryRows::new(Arc::clone(relation), schema, cluster, catalogs.bound.clone())
+    }))
+}
+
+/// Returns a schema whose times are given in a zone.
+fn in_zone(schema: &SchemaRef, zone: &Zone) -> SchemaRef {
+    if zone.arrow() == TIME_ZONE {
+        return Arc::clone(schema);
+    }
+    let fields = schema.fields().iter().map(|field| match field.data_type() {
+        DataType::Timestamp(unit, Some(_)) => {
+            let zoned = DataType::Timestamp(*unit, Some(zone.arrow().into()));
+            Arc::new(field.as_ref().clone().with_data_type(zoned))
+        }
+        _ => Arc::clone(field),
+    });
+    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+}

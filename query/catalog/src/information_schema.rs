@@ -1,0 +1,258 @@
+//! information_schema: the views of the SQL standard (`standard`), and what is CnosDB's own.
+
+mod constraints;
+mod standard;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::arrow::array::{ArrayRef, StringArray};
+use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::catalog::{MemTable, SchemaProvider, TableProvider};
+use datafusion::common::Result;
+use datafusion::logical_expr::Documentation;
+use values::pg_type::VARCHAR;
+
+use crate::descriptions::{self, OPTIONS, options_in_words};
+use crate::information_schema::standard::Source;
+use crate::pg_catalog::exported::exported;
+use crate::pg_catalog::names::CatalogNames;
+use crate::pg_catalog::rows::Rows;
+use crate::{PG_CATALOG, SessionCatalogs};
+use runtime::access::{Need, check};
+use runtime::database::running;
+
+/// The tables that are no views of the standard.
+const OWN: [&str; 7] = [
+    "databases",
+    "roles",
+    "members",
+    "database_privileges",
+    "queries",
+    "resource_status",
+    "placement_policys",
+];
+
+/// Columns that views of the standard have here besides.
+const MORE: [(&str, &[(&str, i32)]); 2] = [
+    ("columns", &[("column_type", VARCHAR), ("compression_codec", VARCHAR)]),
+    (
+        "routines",
+        &[("function_type", VARCHAR), ("syntax_example", VARCHAR), ("description", VARCHAR)],
+    ),
+];
+
+/// The schema of that name.
+#[derive(Debug)]
+pub(super) struct InformationSchema(pub(super) SessionCatalogs);
+
+#[async_trait]
+impl SchemaProvider for InformationSchema {
+    fn table_names(&self) -> Vec<String> {
+        let standard = exported().map(|exported| exported.table_names(exported.information_schema));
+        let own = OWN.iter().map(|name| (*name).to_owned());
+        own.chain(standard.unwrap_or_default()).collect()
+    }
+
+    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
+        let batches = match name {
+            "databases" => vec![self.databases()?],
+            "roles" => vec![self.roles()?],
+            "enabled_roles" => vec![texts(&["role_name"], &self.enabled_roles())?],
+            "members" => vec![self.members()?],
+            "queries" => {
+                let lines = running::lines(&self.0.database, self.0.identity);
+                vec![texts(&running::COLUMNS, &lines)?]
+            }
+            "resource_status" => vec![self.resource_status()?],
+            "placement_policys" => vec![self.placement_policies()?],
+            "database_privileges" => vec![self.database_privileges()?],
+            _ => match self.standard(name)? {
+                Some(batches) => batches,
+                None => return Ok(None),
+            },
+        };
+        let table = MemTable::try_new(batches[0].schema(), vec![batches])?;
+        Ok(Some(Arc::new(table)))
+    }
+
+    fn table_exist(&self, name: &str) -> bool {
+        let is_standard = exported()
+            .is_ok_and(|exported| exported.table(exported.information_schema, name).is_some());
+        is_standard || OWN.contains(&name)
+    }
+}
+
+/// Builds a batch of texts.
+pub(super) fn texts(names: &[&str], rows: &[Vec<String>]) -> Result<RecordBatch> {
+    let fields: Vec<Field> =
+        names.iter().map(|name| Field::new(*name, DataType::Utf8, true)).collect();
+    let column = |at: usize| {
+        Arc::new(StringArray::from_iter_values(rows.iter().map(|row| &row[at]))) as ArrayRef
+    };
+    let columns = (0..names.len()).map(column).collect();
+    Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?)
+}
+
+impl InformationSchema {
+    fn tenant_name(&self) -> String {
+        self.0.names[0].clone()
+    }
+
+    /// Returns the rows of a view of the standard.
+    fn standard(&self, name: &str) -> Result<Option<Vec<RecordBatch>>> {
+        let exported = exported()?;
+        let Some(table) = exported.table(exported.information_schema, name) else {
+            return Ok(None);
+        };
+        let more = MORE.iter().find(|(view, _)| *view == name);
+        let table = match more {
+            Some((_, more)) => Arc::new(table.with(more)),
+            None => Arc::clone(table),
+        };
+        let mut rows = Rows::new(&table);
+        if name == "routines" {
+            self.routines(&mut rows);
+        } else {
+            let catalog = self.0.system.catalog();
+            let user = catalog.user_by_id(self.0.identity.user);
+            let source = Source {
+                system: &self.0.system,
+                names: &CatalogNames {
+                    system: Arc::clone(&self.0.system),
+                    schema: self.0.system.search_path(),
+                },
+                objects: &self.0.system.objects(),
+                exported,
+                user: user.map_or("", |user| &user.name),
+                own: &OWN,
+            };
+            source.add(&mut rows, name);
+        }
+        Ok(Some(vec![rows.finish()?]))
+    }
+
+    /// The functions, but for those that only stand for other SQL.
+    fn routines(&self, rows: &mut Rows<'_>) {
+        let state = self.0.database.template();
+        let mut found: Vec<(&String, &str, Option<&Documentation>)> = Vec::new();
+        for (name, function) in state.scalar_functions() {
+            found.push((name, "SCALAR", function.documentation()));
+        }
+        for (name, function) in state.aggregate_functions() {
+            found.push((name, "AGGREGATE", function.documentation()));
+        }
+        for (name, function) in state.window_functions() {
+            found.push((name, "WINDOW", function.documentation()));
+        }
+        found.retain(|(name, ..)| !name.starts_with("__") && !name.contains('.'));
+        found.sort_unstable_by_key(|(name, kind, _)| (*name, *kind));
+        let tenant = self.tenant_name();
+        for (name, kind, about) in found {
+            rows.add([
+                ("specific_catalog", (&tenant).into()),
+                ("specific_schema", PG_CATALOG.into()),
+                ("specific_name", name.into()),
+                ("routine_catalog", (&tenant).into()),
+                ("routine_schema", PG_CATALOG.into()),
+                ("routine_name", name.into()),
+                ("routine_type", "FUNCTION".into()),
+                ("function_type", kind.into()),
+                ("syntax_example", about.map_or("", |about| &about.syntax_example).into()),
+                ("description", about.map_or("", |about| &about.description).into()),
+            ]);
+        }
+    }
+
+    fn databases(&self) -> Result<RecordBatch> {
+        let catalog = self.0.system.catalog();
+        let row = |database: &Arc<meta::Database>| {
+            let mut row = vec![self.tenant_name(), database.name.clone()];
+            row.extend(options_in_words(&database.options));
+            row
+        };
+        let rows: Vec<Vec<String>> = catalog.databases(self.0.identity.tenant).map(row).collect();
+        let names: Vec<&str> =
+            ["tenant_name", "database_name"].into_iter().chain(OPTIONS).collect();
+        texts(&names, &rows)
+    }
+
+    /// What administrators alone see.
+    fn placement_policies(&self) -> Result<RecordBatch> {
+        let catalog = self.0.system.catalog();
+        let sees = check(&catalog, self.0.identity, Need::Administer).is_ok();
+        let policies = catalog.policies().filter(|_| sees);
+        let rows: Vec<Vec<String>> =
+            policies.map(|policy| descriptions::policy_in_words(&catalog, policy)).collect();
+        texts(&descriptions::POLICY_COLUMNS, &rows)
+    }
+
+    /// What waits to be dropped.
+    fn resource_status(&self) -> Result<RecordBatch> {
+        let catalog = self.0.system.catalog();
+        let line = |name: &str, action: &str, at: i64| {
+            let time = chrono::DateTime::from_timestamp_nanos(at);
+            let time = time.format("%Y-%m-%d %H:%M:%S+00").to_string();
+            let row = [time.as_str(), name, action, "0", "Schedule", ""];
+            row.map(str::to_owned).to_vec()
+        };
+        let databases = catalog.named_databases(self.0.identity.tenant);
+        let rows = databases.filter_map(|one| Some(line(&one.name, "DropDatabase", one.drop_at?)));
+        let mut rows: Vec<Vec<String>> = rows.collect();
+        if check(&catalog, self.0.identity, Need::Administer).is_ok() {
+            let tenants = catalog.tenants();
+            rows.extend(
+                tenants.filter_map(|one| Some(line(&one.name, "DropTenant", one.drop_at?))),
+            );
+        }
+        texts(&["time", "name", "action", "try_count", "status", "comment"], &rows)
+    }
+
+    fn tenant(&self) -> Option<Arc<meta::Tenant>> {
+        self.0.system.catalog().tenant_by_id(self.0.identity.tenant).cloned()
+    }
+
+    fn roles(&self) -> Result<RecordBatch> {
+        let row = |name: &str, kind: &str, inherits: &str| {
+            [name, kind, inherits].map(str::to_owned).to_vec()
+        };
+        let mut rows = vec![row("owner", "system", ""), row("member", "system", "")];
+        if let Some(tenant) = self.tenant() {
+            let custom = tenant.roles.iter();
+            rows.extend(custom.map(|(name, role)| row(name, "custom", role.inherits.name())));
+        }
+        texts(&["role_name", "role_type", "inherit_role"], &rows)
+    }
+
+    /// The role of who asks; an administrator who is no member has none.
+    fn enabled_roles(&self) -> Vec<Vec<String>> {
+        let tenant = self.tenant();
+        let role = tenant.as_ref().and_then(|one| one.members.get(&self.0.identity.user));
+        role.map(|role| vec![role.name().to_owned()]).into_iter().collect()
+    }
+
+    fn members(&self) -> Result<RecordBatch> {
+        let catalog = self.0.system.catalog();
+        let mut rows = Vec::new();
+        for (user, role) in self.tenant().iter().flat_map(|tenant| &tenant.members) {
+            if let Some(user) = catalog.user_by_id(*user) {
+                rows.push(vec![user.name.clone(), role.name().to_owned()]);
+            }
+        }
+        texts(&["user_name", "role_name"], &rows)
+    }
+
+    fn database_privileges(&self) -> Result<RecordBatch> {
+        let catalog = self.0.system.catalog();
+        let grants = self.tenant().map(|tenant| descriptions::grants(&catalog, &tenant));
+        let row =
+            |(database, table, level, role): (String, Option<String>, meta::Level, String)| {
+                let table = table.unwrap_or_default();
+                vec![self.tenant_name(), database, table, level.sql().to_owned(), role]
+            };
+        let rows: Vec<Vec<String>> = grants.unwrap_or_default().into_iter().map(row).collect();
+        let names = ["tenant_name", "database_name", "table_name", "privilege_type", "role_name"];
+        texts(&names, &rows)
+    }
+}

@@ -1,0 +1,300 @@
+//! The views of information_schema that the SQL standard defines, with PostgreSQL's columns. They tell of relations that
+//! who asks may read, and of nothing else.
+
+use values::pg_type as pg;
+
+use crate::INFORMATION_SCHEMA;
+use crate::pg_catalog::SystemCatalog;
+use crate::pg_catalog::exported::Exported;
+use crate::pg_catalog::listings::{OWNER, schema_of};
+use crate::pg_catalog::names::CatalogNames;
+use crate::pg_catalog::objects::{Attribute, Objects, Relation, RelationKind};
+use crate::pg_catalog::rows::{Cell, Rows};
+use crate::pg_catalog::types;
+use runtime::access::{Identity, Need, check};
+
+/// What may be done with a table, as PostgreSQL calls it, in the order it lists it.
+const PRIVILEGES: [&str; 4] = ["INSERT", "SELECT", "UPDATE", "DELETE"];
+
+/// What the rows are made of.
+pub(super) struct Source<'a> {
+    pub(super) system: &'a SystemCatalog,
+    pub(super) names: &'a CatalogNames,
+    pub(super) objects: &'a Objects,
+    pub(super) exported: &'a Exported,
+    pub(super) user: &'a str,
+    /// The tables of information_schema that are no views of the standard.
+    pub(super) own: &'a [&'a str],
+}
+
+pub(super) type Named<'a> = (&'a str, Cell<'a>);
+
+impl Source<'_> {
+    /// Adds the rows of a view; none where nothing here has any.
+    pub(super) fn add(&self, rows: &mut Rows<'_>, name: &str) {
+        match name {
+            "information_schema_catalog_name" => {
+                rows.add([("catalog_name", (&self.system.name).into())]);
+            }
+            "schemata" => self.schemata(rows),
+            "tables" => self.tables(rows),
+            "columns" => self.columns(rows),
+            "views" => self.views(rows),
+            "table_privileges" | "role_table_grants" => self.table_privileges(rows),
+            "column_privileges" | "role_column_grants" => self.column_privileges(rows),
+            "character_sets" => rows.add([
+                ("character_set_name", "UTF8".into()),
+                ("character_repertoire", "UCS".into()),
+                ("form_of_use", "UTF8".into()),
+                ("default_collate_catalog", (&self.system.name).into()),
+            ]),
+            "collations" => {
+                for [name] in self.exported.fields("pg_collation", [1]) {
+                    rows.add([
+                        ("collation_catalog", (&self.system.name).into()),
+                        ("collation_schema", "pg_catalog".into()),
+                        ("collation_name", Some(name).into()),
+                        ("pad_attribute", "NO PAD".into()),
+                    ]);
+                }
+            }
+            _ => self.add_constraints(rows, name),
+        }
+    }
+
+    /// Returns the tables and views that the user may read.
+    fn readable(&self) -> impl Iterator<Item = &Relation> {
+        self.readable_with_sequences().filter(|one| one.kind != RelationKind::Sequence)
+    }
+
+    pub(super) fn readable_with_sequences(&self) -> impl Iterator<Item = &Relation> {
+        let catalog = self.system.catalog();
+        let who: Identity = self.system.identity;
+        let reads = move |one: &&Relation| {
+            check(&catalog, who, one.object.map_or(Need::See, Need::Read)).is_ok()
+        };
+        self.objects.relations.iter().filter(reads)
+    }
+
+    /// Names a relation.
+    pub(super) fn named<'a>(&'a self, one: &'a Relation) -> [Named<'a>; 3] {
+        [
+            ("table_catalog", (&self.system.name).into()),
+            ("table_schema", (&one.schema_name).into()),
+            ("table_name", (&one.name).into()),
+        ]
+    }
+
+    fn schemata(&self, rows: &mut Rows<'_>) {
+        for (_, name) in self.system.schemas().into_iter().filter(|(_, name)| name != "pg_toast") {
+            rows.add([
+                ("catalog_name", (&self.system.name).into()),
+                ("schema_name", name.into()),
+                ("schema_owner", OWNER.into()),
+            ]);
+        }
+    }
+
+    fn tables(&self, rows: &mut Rows<'_>) {
+        for one in self.readable() {
+            let (kind, takes_rows) = match one.kind {
+                RelationKind::Table => ("BASE TABLE", "YES"),
+                RelationKind::Temporary => ("LOCAL TEMPORARY", "YES"),
+                RelationKind::View | RelationKind::MaterializedView(_) => ("VIEW", "NO"),
+                RelationKind::External => ("FOREIGN", "NO"),
+                RelationKind::Sequence => continue,
+            };
+            let rest = [
+                ("table_type", kind.into()),
+                ("is_insertable_into", takes_rows.into()),
+                ("is_typed", "NO".into()),
+            ];
+            rows.add(self.named(one).into_iter().chain(rest));
+        }
+        for one in self.exported.relations().iter().filter(|one| one.kind != "i") {
+            rows.add([
+                ("table_catalog", (&self.system.name).into()),
+                ("table_schema", schema_of(one).into()),
+                ("table_name", (&one.name).into()),
+                ("table_type", if one.kind == "v" { "VIEW" } else { "BASE TABLE" }.into()),
+                ("is_insertable_into", "NO".into()),
+                ("is_typed", "NO".into()),
+            ]);
+        }
+        for name in self.own {
+            rows.add([
+                ("table_catalog", (&self.system.name).into()),
+                ("table_schema", INFORMATION_SCHEMA.into()),
+                ("table_name", (*name).into()),
+                ("table_type", "VIEW".into()),
+            ]);
+        }
+    }
+
+    fn columns(&self, rows: &mut Rows<'_>) {
+        for one in self.readable() {
+            let updatable = if one.takes_rows() { "YES" } else { "NO" };
+            for (at, column) in one.columns.iter().enumerate() {
+                let own = [
+                    ("column_type", column.own.0.into()),
+                    ("compression_codec", (&column.own.1).into()),
+                    ("is_updatable", updatable.into()),
+                ];
+                let names = self.named(one).into_iter();
+                rows.add(
+                    names.chain(self.column(at, column)).chain(own).chain(self.identity(column)),
+                );
+            }
+        }
+        for one in self.exported.relations().iter().filter(|one| one.kind != "i") {
+            let Some(table) = self.exported.table(one.schema, &one.name) else { continue };
+            for (at, column) in table.columns.iter().enumerate() {
+                let names = [
+                    ("table_catalog", (&self.system.name).into()),
+                    ("table_schema", schema_of(one).into()),
+                    ("table_name", (&one.name).into()),
+                ];
+                let column = Attribute {
+                    name: column.name.clone(),
+                    type_oid: column.type_oid,
+                    not_null: column.not_null,
+                    ..Attribute::default()
+                };
+                let column = self.column(at, &column);
+                rows.add(names.into_iter().chain(column).chain([("is_updatable", "NO".into())]));
+            }
+        }
+    }
+
+    fn column<'a>(&'a self, at: usize, column: &'a Attribute) -> [Named<'a>; 20] {
+        let found = self.exported.type_by_oid(column.type_oid);
+        let own = self.objects.enum_by_oid(column.type_oid);
+        let data_type = match found {
+            Some(found) if found.is_array => Some("ARRAY".to_owned()),
+            _ if own.is_some() => Some("USER-DEFINED".to_owned()),
+            _ => types::written(self.exported, column.type_oid, None),
+        };
+        let (precision, radix, scale) = match column.type_oid {
+            pg::INT2 | pg::INT4 | pg::INT8 => (integer_bits(column.type_oid), Some(2), Some(0)),
+            pg::FLOAT4 => (Some(24), Some(2), None),
+            pg::FLOAT8 => (Some(53), Some(2), None),
+            pg::NUMERIC => {
+                (column.digits.map(|one| one.0), Some(10), column.digits.map(|one| one.1))
+            }
+            _ => (None, None, None),
+        };
+        let is_time =
+            matches!(column.type_oid, pg::TIME | pg::TIMESTAMP | pg::TIMESTAMPTZ | pg::INTERVAL);
+        let time = if column.type_oid == pg::DATE { Some(0) } else { is_time.then_some(6) };
+        let is_text = matches!(column.type_oid, pg::TEXT | pg::VARCHAR | types::BPCHAR);
+        let length = column.length.filter(|_| is_text);
+        let bytes = length.map(|length| length.saturating_mul(4)).or(is_text.then_some(1 << 30));
+        let serial = column.serial().and_then(|sequence| self.names.next_value(sequence));
+        [
+            ("column_name", (&column.name).into()),
+            ("ordinal_position", (at + 1).into()),
+            ("column_default", serial.or_else(|| column.default.clone()).into()),
+            ("is_nullable", if column.not_null { "NO" } else { "YES" }.into()),
+            ("data_type", data_type.into()),
+            ("character_maximum_length", length.into()),
+            ("character_octet_length", bytes.into()),
+            ("numeric_precision", precision.into()),
+            ("numeric_precision_radix", radix.into()),
+            ("numeric_scale", scale.into()),
+            ("datetime_precision", time.into()),
+            ("udt_catalog", (&self.system.name).into()),
+            ("udt_schema", own.map_or("pg_catalog", |own| &own.schema_name).into()),
+            (
+                "udt_name",
+                own.map(|own| &own.defined.name).or(found.map(|found| &found.name)).into(),
+            ),
+            ("dtd_identifier", (at + 1).into()),
+            ("is_self_referencing", "NO".into()),
+            ("is_identity", yes_or_no(column.generation.is_some())),
+            ("identity_generation", column.generation.into()),
+            ("identity_cycle", "NO".into()),
+            ("is_generated", "NEVER".into()),
+        ]
+    }
+
+    /// Describes the sequence of an identity column.
+    fn identity(&self, column: &Attribute) -> impl Iterator<Item = Named<'_>> {
+        let sequence = column.sequence.filter(|_| column.generation.is_some());
+        let sequence = sequence.and_then(|oid| self.objects.by_oid(oid)?.parts.sequence.as_ref());
+        sequence.into_iter().flat_map(|sequence| {
+            let options = &sequence.options;
+            [
+                ("identity_start", options.start.into()),
+                ("identity_increment", options.increment.into()),
+                ("identity_maximum", options.max.into()),
+                ("identity_minimum", options.min.into()),
+                ("identity_cycle", yes_or_no(options.cycles)),
+            ]
+        })
+    }
+
+    fn views(&self, rows: &mut Rows<'_>) {
+        let may = ["is_updatable", "is_insertable_into", "is_trigger_updatable"];
+        let may = may.into_iter().chain(["is_trigger_deletable", "is_trigger_insertable_into"]);
+        for one in self.readable().filter(|one| one.definition.is_some()) {
+            let rest = [
+                ("view_definition", one.definition.as_ref().into()),
+                ("check_option", "NONE".into()),
+            ];
+            let may = may.clone().map(|name| (name, "NO".into()));
+            rows.add(self.named(one).into_iter().chain(rest).chain(may));
+        }
+    }
+
+    /// Returns what who asks may do with a relation.
+    fn allowed(&self, one: &Relation) -> impl Iterator<Item = &'static str> {
+        let catalog = self.system.catalog();
+        let writes = one.takes_rows()
+            && check(&catalog, self.system.identity, one.object.map_or(Need::See, Need::Write))
+                .is_ok();
+        PRIVILEGES.into_iter().filter(move |privilege| writes || *privilege == "SELECT")
+    }
+
+    fn grant<'a>(&'a self, privilege: &'a str) -> [Named<'a>; 4] {
+        [
+            ("grantor", OWNER.into()),
+            ("grantee", self.user.into()),
+            ("privilege_type", privilege.into()),
+            ("is_grantable", "NO".into()),
+        ]
+    }
+
+    fn table_privileges(&self, rows: &mut Rows<'_>) {
+        for one in self.readable() {
+            for privilege in self.allowed(one) {
+                let below = if privilege == "SELECT" { "YES" } else { "NO" };
+                let names = self.grant(privilege).into_iter().chain(self.named(one));
+                rows.add(names.chain([("with_hierarchy", below.into())]));
+            }
+        }
+    }
+
+    fn column_privileges(&self, rows: &mut Rows<'_>) {
+        for one in self.readable() {
+            for column in &one.columns {
+                for privilege in self.allowed(one).filter(|privilege| *privilege != "DELETE") {
+                    let names = self.grant(privilege).into_iter().chain(self.named(one));
+                    rows.add(names.chain([("column_name", (&column.name).into())]));
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn yes_or_no(is_so: bool) -> Cell<'static> {
+    if is_so { "YES" } else { "NO" }.into()
+}
+
+pub(super) fn integer_bits(type_oid: i32) -> Option<i32> {
+    match type_oid {
+        pg::INT2 => Some(16),
+        pg::INT4 => Some(32),
+        pg::INT8 => Some(64),
+        _ => None,
+    }
+}

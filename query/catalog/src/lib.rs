@@ -1,0 +1,108 @@
+//! Databases and tables as DataFusion sees them: catalog = tenant, schema = database.
+//!
+//! `database_schema` gives tables, views and external tables, `information_schema` and `pg_catalog` what describes them.
+//! `settings` lists the settings of a session, and `functions` has the SQL functions that read these and the catalog.
+//! Invariant: a session's catalog list holds its own tenant and nothing else.
+
+pub(crate) mod database_schema;
+pub mod deferred;
+pub mod descriptions;
+pub mod external;
+pub mod functions;
+mod information_schema;
+pub mod pg_catalog;
+pub mod settings;
+mod system_schemas;
+pub mod temporary;
+pub mod views;
+
+use std::sync::Arc;
+
+use datafusion::catalog::{CatalogProvider, CatalogProviderList, SchemaProvider};
+use execution::table::BoundValues;
+use sql::parser::catalog_queries::PG_CATALOG;
+use values::time_zone::Zone;
+
+use crate::temporary::{TEMPORARY_SCHEMA, TemporarySchema, TemporaryTables};
+use runtime::access::Identity;
+use runtime::database::Database;
+use system_schemas::{CLUSTER_SCHEMA, USAGE_SCHEMA};
+
+pub use pg_catalog::SystemCatalog;
+
+pub(crate) const INFORMATION_SCHEMA: &str = "information_schema";
+
+/// The schemas that are there without being databases.
+pub const SYSTEM_SCHEMAS: [&str; 4] =
+    [INFORMATION_SCHEMA, PG_CATALOG, USAGE_SCHEMA, CLUSTER_SCHEMA];
+
+/// The catalogs a session sees: its tenant, under the name it connected by and its own.
+#[derive(Clone, Debug)]
+pub struct SessionCatalogs {
+    pub database: Arc<Database>,
+    pub identity: Identity,
+    /// The names the tenant answers to, the one of the connection first.
+    pub names: Vec<String>,
+    pub system: Arc<SystemCatalog>,
+    pub temporary: Arc<TemporaryTables>,
+    /// The zone that times of tables are given in.
+    pub zone: Zone,
+    /// What the parameters of the query stand for.
+    pub bound: BoundValues,
+}
+
+impl CatalogProviderList for SessionCatalogs {
+    fn register_catalog(
+        &self,
+        _name: String,
+        _catalog: Arc<dyn CatalogProvider>,
+    ) -> Option<Arc<dyn CatalogProvider>> {
+        None
+    }
+
+    fn catalog_names(&self) -> Vec<String> {
+        self.names.iter().take(1).cloned().collect()
+    }
+
+    fn catalog(&self, name: &str) -> Option<Arc<dyn CatalogProvider>> {
+        let known = self.names.iter().any(|known| known == name);
+        known.then(|| Arc::new(TenantCatalog(self.clone())) as Arc<dyn CatalogProvider>)
+    }
+}
+
+/// A tenant.
+#[derive(Debug)]
+struct TenantCatalog(SessionCatalogs);
+
+impl CatalogProvider for TenantCatalog {
+    fn schema_names(&self) -> Vec<String> {
+        let catalog = self.0.system.catalog();
+        let databases = catalog.databases(self.0.identity.tenant);
+        let mut names: Vec<String> = databases.map(|database| database.name.clone()).collect();
+        names.extend(SYSTEM_SCHEMAS.map(str::to_owned));
+        names
+    }
+
+    fn schema(&self, name: &str) -> Option<Arc<dyn SchemaProvider>> {
+        match name {
+            INFORMATION_SCHEMA => {
+                Some(Arc::new(information_schema::InformationSchema(self.0.clone())))
+            }
+            USAGE_SCHEMA => Some(Arc::new(system_schemas::UsageSchema(self.0.clone()))),
+            CLUSTER_SCHEMA => Some(Arc::new(system_schemas::ClusterSchema(self.0.clone()))),
+            TEMPORARY_SCHEMA => Some(Arc::new(TemporarySchema(Arc::clone(&self.0.temporary)))),
+            ordinary_tables::STORED_SCHEMA => {
+                Some(Arc::new(database_schema::StoredSchema(self.0.clone())))
+            }
+            PG_CATALOG => Some(Arc::clone(&self.0.system) as Arc<dyn SchemaProvider>),
+            _ => {
+                let catalog = self.0.system.catalog();
+                let database = catalog.database(self.0.identity.tenant, name)?;
+                Some(Arc::new(database_schema::DatabaseSchema {
+                    catalogs: self.0.clone(),
+                    database: Arc::clone(database),
+                }))
+            }
+        }
+    }
+}

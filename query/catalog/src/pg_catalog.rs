@@ -1,0 +1,241 @@
+//! pg_catalog, which psql, drivers and tools read: PostgreSQL 15's tables with its columns and types.
+//!
+//! | module      | holds                                                                    |
+//! |-------------|--------------------------------------------------------------------------|
+//! | `exported`  | what PostgreSQL says of its own types, functions and system tables       |
+//! | `objects`   | what a tenant has, under OIDs                                            |
+//! | `parts`     | the indexes, constraints and sequence of a relation                      |
+//! | `definitions` | ordinary tables and sequences as relations                             |
+//! | `acl`       | roles and their grants, as access control lists                          |
+//! | `rows`      | rows of system tables, and how they become columns                       |
+//! | `relations` | the tenant's rows of `pg_class`, `pg_attribute`, `pg_depend` …           |
+//! | `constraints` | the tenant's rows of `pg_index` and `pg_constraint`                    |
+//! | `sequences` | the rows of `pg_sequence` and `pg_sequences`                             |
+//! | `listings`  | the tenant's rows of `pg_tables`, `pg_views`, `pg_indexes` …             |
+//! | `server`    | users, settings, running statements, extensions, time zones              |
+//! | `sessions`  | advisory locks, idle connections                                         |
+//! | `names`     | objects by name and by OID: what `regclass` and `regtype` mean           |
+//! | `types`     | types and functions as PostgreSQL writes them                            |
+//!
+//! Invariant: a session sees the objects of its own tenant alone. Rows of the catalog are made when a table is first read
+//! and kept until the catalog changes.
+
+pub mod acl;
+mod comments;
+mod constraints;
+mod definitions;
+mod enums;
+pub mod exported;
+pub mod listings;
+pub mod names;
+pub mod objects;
+pub mod parts;
+pub(crate) mod relations;
+pub mod rows;
+mod sequences;
+mod server;
+mod sessions;
+pub mod types;
+
+use std::collections::HashMap;
+use std::fmt::Debug;
+use std::sync::{Arc, OnceLock};
+
+use async_trait::async_trait;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::catalog::{MemTable, SchemaProvider, TableProvider};
+use datafusion::common::Result;
+use meta::Catalog;
+use parking_lot::Mutex;
+use values::error::Error;
+
+use crate::deferred::Deferred;
+use crate::pg_catalog::exported::{PG_CATALOG_OID, exported};
+use crate::pg_catalog::objects::{Objects, user_oid};
+use crate::pg_catalog::rows::Rows;
+use crate::temporary::TemporaryTables;
+use runtime::access::{Identity, may_enter};
+use runtime::database::Database;
+
+/// The settings of a session, for `pg_settings`.
+pub trait ShownSettings: Debug + Send + Sync {
+    /// Returns all settings with their values.
+    fn shown(&self) -> Vec<(String, String)>;
+
+    /// Returns the database that names without one are looked up in.
+    fn search_path(&self) -> String;
+}
+
+/// pg_catalog of one tenant, as one session sees it.
+#[derive(Debug)]
+pub struct SystemCatalog {
+    pub database: Arc<Database>,
+    pub identity: Identity,
+    /// The name the tenant was entered by.
+    pub name: String,
+    /// The database name of the connection, if it is another: drivers look for it in `pg_database`.
+    pub alias: OnceLock<String>,
+    pub temporary: Arc<TemporaryTables>,
+    settings: Arc<dyn ShownSettings>,
+    kept: Mutex<Kept>,
+    deferred: Mutex<Option<Arc<Deferred>>>,
+}
+
+/// What was made of the catalog at one version.
+#[derive(Debug, Default)]
+struct Kept {
+    version: Option<u64>,
+    /// The ids of the temporary tables among the objects.
+    temporary: Vec<u32>,
+    objects: Option<Arc<Objects>>,
+    /// Behind the trait, because a `MemTable` in a session is slow to compile (docs/building.md).
+    tables: HashMap<String, Arc<dyn TableProvider>>,
+}
+
+impl SystemCatalog {
+    /// Makes the catalog of a tenant that is known under `name`.
+    pub fn new(
+        database: Arc<Database>,
+        identity: Identity,
+        name: String,
+        settings: Arc<dyn ShownSettings>,
+    ) -> Self {
+        Self {
+            database,
+            identity,
+            name,
+            alias: OnceLock::new(),
+            temporary: Arc::default(),
+            settings,
+            kept: Mutex::default(),
+            deferred: Mutex::default(),
+        }
+    }
+
+    /// Returns the catalog with the deferred changes of the session's transaction. If they conflict with changes of
+    /// others they are left out, and the next statement fails.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        let shared = self.database.catalog();
+        self.deferred().and_then(|deferred| deferred.applied_to(&shared).ok()).unwrap_or(shared)
+    }
+
+    pub(crate) fn search_path(&self) -> String {
+        self.settings.search_path()
+    }
+
+    pub fn deferred(&self) -> Option<Arc<Deferred>> {
+        self.deferred.lock().clone()
+    }
+
+    pub fn set_deferred(&self, deferred: Option<Arc<Deferred>>) {
+        let new = deferred.as_ref().map(Arc::as_ptr);
+        let old = std::mem::replace(&mut *self.deferred.lock(), deferred);
+        if old.as_ref().map(Arc::as_ptr) != new {
+            // A private catalog has the version of the shared one.
+            *self.kept.lock() = Kept::default();
+        }
+    }
+
+    /// Returns what the tenant has now.
+    pub fn objects(&self) -> Arc<Objects> {
+        let catalog = self.catalog();
+        let tables = self.temporary.listed();
+        let temporary: Vec<u32> = tables.iter().map(|table| table.id).collect();
+        let mut kept = self.kept.lock();
+        if kept.version != Some(catalog.version()) || kept.temporary != temporary {
+            *kept = Kept { version: Some(catalog.version()), temporary, ..Kept::default() };
+        }
+        let made = || Arc::new(Objects::of(&catalog, self.identity, &tables));
+        Arc::clone(kept.objects.get_or_insert_with(made))
+    }
+
+    /// Returns the schemas, PostgreSQL's own among them: OIDs and names.
+    pub fn schemas(&self) -> Vec<(i32, String)> {
+        let own = exported().map(|exported| exported.fields("pg_namespace", [0, 1]));
+        let own = own.into_iter().flatten();
+        let own = own.map(|[oid, name]| (oid.parse().unwrap_or_default(), name.into_owned()));
+        let objects = self.objects();
+        own.chain(objects.namespaces.iter().map(|one| (one.oid, one.name.clone()))).collect()
+    }
+
+    /// Returns the users who may enter the tenant: OID, name, whether it is an administrator.
+    pub fn users(&self) -> Vec<(i32, String, bool)> {
+        let catalog = self.catalog();
+        let tenant = catalog.tenant_by_id(self.identity.tenant);
+        let users = catalog.users();
+        let users = users.filter(|user| tenant.is_some_and(|tenant| may_enter(user, tenant)));
+        users.map(|user| (user_oid(user.id), user.name.clone(), user.admin)).collect()
+    }
+
+    pub fn role(&self, oid: i32) -> Option<String> {
+        let user = self.users().into_iter().find(|one| one.0 == oid).map(|one| one.1);
+        user.or_else(|| Some(self.objects().roles.iter().find(|one| one.oid == oid)?.name.clone()))
+    }
+
+    pub fn role_named(&self, name: &str) -> Option<i32> {
+        let user = self.users().into_iter().find(|one| one.1 == name).map(|one| one.0);
+        user.or_else(|| Some(self.objects().roles.iter().find(|one| one.name == name)?.oid))
+    }
+
+    /// Returns whether the tenant answers to a name.
+    pub fn is_named(&self, name: &str) -> bool {
+        let catalog = self.catalog();
+        let own = catalog.tenant_by_id(self.identity.tenant);
+        self.name == name
+            || self.alias.get().is_some_and(|alias| alias == name)
+            || own.is_some_and(|own| own.name == name)
+    }
+
+    fn table_of(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, Error> {
+        let exported = exported()?;
+        let Some(table) = exported.table(PG_CATALOG_OID, name) else { return Ok(None) };
+        let batches = |own: Option<RecordBatch>, made: RecordBatch| {
+            let partition = own.into_iter().chain([made]).collect();
+            let rows = MemTable::try_new(Arc::clone(&table.schema), vec![partition])?;
+            Ok(Arc::new(rows) as Arc<dyn TableProvider>)
+        };
+        let mut rows = Rows::new(table);
+        if server::add(&mut rows, name, self, exported) {
+            return batches(None, rows.finish()?).map(Some);
+        }
+        let objects = self.objects();
+        let of_version =
+            |kept: &Kept| kept.objects.as_ref().is_some_and(|own| Arc::ptr_eq(own, &objects));
+        let kept = self.kept.lock();
+        if let Some(kept) = kept.tables.get(name).filter(|_| of_version(&kept)) {
+            return Ok(Some(Arc::clone(kept)));
+        }
+        drop(kept);
+        if !relations::add(&mut rows, name, &objects, exported)? {
+            listings::add(&mut rows, name, &objects, exported);
+        }
+        let made = batches(exported.batch(table)?, rows.finish()?)?;
+        let mut kept = self.kept.lock();
+        if of_version(&kept) {
+            kept.tables.insert(name.to_owned(), Arc::clone(&made));
+        }
+        drop(kept);
+        Ok(Some(made))
+    }
+}
+
+#[async_trait]
+impl SchemaProvider for SystemCatalog {
+    fn table_names(&self) -> Vec<String> {
+        exported().map(|exported| exported.table_names(PG_CATALOG_OID)).unwrap_or_default()
+    }
+
+    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
+        if name == sessions::PG_LOCKS {
+            return Ok(Some(Arc::new(sessions::locks(self).await?)));
+        }
+        if name == sequences::PG_SEQUENCES {
+            return Ok(Some(Arc::new(sequences::listed(self).await?)));
+        }
+        Ok(self.table_of(name)?)
+    }
+
+    fn table_exist(&self, name: &str) -> bool {
+        exported().is_ok_and(|exported| exported.table(PG_CATALOG_OID, name).is_some())
+    }
+}

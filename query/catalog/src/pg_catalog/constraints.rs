@@ -1,0 +1,107 @@
+//! The rows of `pg_index` and `pg_constraint`.
+
+use model::ordinary::{Action, Timing};
+use values::pg_type as pg;
+
+use crate::pg_catalog::exported::Exported;
+use crate::pg_catalog::objects::Relation;
+use crate::pg_catalog::parts::{ConstraintKind, Key, Reference};
+use crate::pg_catalog::relations::{BTREE, collation};
+use crate::pg_catalog::rows::{Cell, Rows};
+
+/// The operator class of all arrays.
+const ARRAY_OPS: i32 = 10_000;
+/// DESC and NULLS FIRST.
+const DESCENDING: i16 = 3;
+
+/// Adds the indexes of relations.
+pub(super) fn indexes(rows: &mut Rows<'_>, relations: &[Relation], exported: &Exported) {
+    // OID, method, type, whether it is the default.
+    let classes = exported.fields("pg_opclass", [0, 1, 6, 7]);
+    let classes =
+        classes.filter(|[_, method, _, usual]| method.parse() == Ok(BTREE) && usual == "t");
+    let classes: Vec<(i32, i32)> =
+        classes.filter_map(|[oid, _, of, _]| Some((of.parse().ok()?, oid.parse().ok()?))).collect();
+    let class = |type_oid: i32| {
+        let type_oid = if matches!(type_oid, pg::VARCHAR | pg::JSON) { pg::TEXT } else { type_oid };
+        classes.iter().find(|(of, _)| *of == type_oid).map_or(ARRAY_OPS, |(_, class)| *class)
+    };
+    for one in relations {
+        for index in &one.parts.indexes {
+            let keys = || index.keys.iter();
+            let type_of = |key: &Key| one.column(key.place).map_or(pg::TEXT, |own| own.type_oid);
+            let expressions: Vec<&str> =
+                keys().filter(|key| key.place == 0).map(|key| key.text.get(true)).collect();
+            let expressions = (!expressions.is_empty()).then(|| expressions.join(", "));
+            let options = keys().map(|key| if key.is_descending { DESCENDING } else { 0 });
+            rows.add([
+                ("indexrelid", index.oid.into()),
+                ("indrelid", one.oid.into()),
+                ("indnatts", index.keys.len().into()),
+                ("indnkeyatts", index.keys.len().into()),
+                ("indisunique", index.is_unique.into()),
+                ("indisprimary", index.is_primary.into()),
+                ("indimmediate", true.into()),
+                ("indisvalid", true.into()),
+                ("indisready", true.into()),
+                ("indislive", true.into()),
+                ("indkey", Cell::vector(keys().map(|key| key.place))),
+                ("indcollation", Cell::vector(keys().map(type_of).map(collation))),
+                ("indclass", Cell::vector(keys().map(type_of).map(class))),
+                ("indoption", Cell::vector(options)),
+                ("indexprs", expressions.into()),
+                ("indpred", index.predicate.as_ref().map(|text| &text.full).into()),
+            ]);
+        }
+    }
+}
+
+/// Adds the constraints of a relation.
+pub(super) fn constraints(rows: &mut Rows<'_>, one: &Relation) {
+    for constraint in &one.parts.constraints {
+        let letter = match constraint.kind {
+            ConstraintKind::PrimaryKey => "p",
+            ConstraintKind::Unique => "u",
+            ConstraintKind::Check(_) => "c",
+            ConstraintKind::ForeignKey(_) => "f",
+        };
+        let common = [
+            ("oid", constraint.oid.into()),
+            ("conname", (&constraint.name).into()),
+            ("connamespace", one.schema.into()),
+            ("contype", letter.into()),
+            ("convalidated", true.into()),
+            ("conrelid", one.oid.into()),
+            ("conindid", constraint.index.into()),
+            ("confupdtype", " ".into()),
+            ("confdeltype", " ".into()),
+            ("confmatchtype", " ".into()),
+            ("conislocal", true.into()),
+            ("connoinherit", constraint.condition().is_none().into()),
+            ("conkey", Cell::array(&constraint.places)),
+            ("conbin", constraint.condition().map(|text| &text.full).into()),
+        ];
+        rows.add(common.into_iter().chain(constraint.reference().into_iter().flat_map(referred)));
+    }
+}
+
+/// Returns the cells of a foreign key. They replace those that all constraints have.
+fn referred(reference: &Reference) -> [(&str, Cell<'_>); 7] {
+    let letter = |action: Action| match action {
+        Action::NoAction => "a",
+        Action::Restrict => "r",
+        Action::Cascade => "c",
+        Action::SetNull => "n",
+        Action::SetDefault => "d",
+    };
+    let key = &reference.key;
+    [
+        ("condeferrable", (key.timing != Timing::NotDeferrable).into()),
+        ("condeferred", (key.timing == Timing::Deferred).into()),
+        ("confrelid", reference.parent.into()),
+        ("confkey", Cell::array(&reference.places)),
+        ("confupdtype", letter(key.on_update).into()),
+        ("confdeltype", letter(key.on_delete).into()),
+        ("confmatchtype", "s".into()),
+    ]
+}

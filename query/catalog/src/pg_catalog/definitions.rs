@@ -1,0 +1,244 @@
+//! Ordinary tables and sequences as relations.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use meta::Catalog;
+use model::ordinary::{
+    self as defined, ColumnDefault, ColumnType, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable,
+    Sequence,
+};
+use model::{ColumnId, TableId, TableSchema};
+use ordinary_tables::written::dump::column_kind;
+use ordinary_tables::written::{Writer, columns_in, generation, referred_columns};
+use values::pg_type as pg;
+
+use crate::pg_catalog::enums::enum_oid;
+use crate::pg_catalog::exported::exported;
+use crate::pg_catalog::names::is_plain;
+use crate::pg_catalog::objects::{
+    Attribute, Relation, RelationKind, place, relation_oid, schema_oid,
+};
+use crate::pg_catalog::parts::{
+    Constraint, ConstraintKind, Index, Key, Numbering, Parts, Reference, Text, constraint_oid,
+};
+use crate::pg_catalog::types::BPCHAR;
+use runtime::access::Object;
+
+/// Returns the ordinary tables and the sequences of a database.
+pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Relation> {
+    let tables = catalog.relations(database.id).filter_map(|one| one.ordinary());
+    let parents: HashSet<TableId> =
+        tables.flat_map(|table| &table.foreign_keys).map(|key| key.parent).collect();
+    let relation = |one: &Arc<TableSchema>| {
+        let (kind, columns, parts) = if let Some(table) = one.ordinary() {
+            let columns =
+                table.columns.iter().map(|column| attribute(database, table, column)).collect();
+            let has_references = parents.contains(&one.id) || !table.foreign_keys.is_empty();
+            (RelationKind::Table, columns, Parts { has_references, ..parts(catalog, table) })
+        } else {
+            let sequence = Some(numbering(catalog, one, one.sequence()?));
+            (RelationKind::Sequence, sequence_columns(), Parts { sequence, ..Parts::default() })
+        };
+        // A column's sequence has the privileges of its table.
+        let owner = one.sequence().and_then(|sequence| sequence.owner);
+        Some(Relation {
+            oid: relation_oid(one.id),
+            schema: schema_oid(database.id),
+            schema_name: database.name.clone(),
+            name: one.name.clone(),
+            kind,
+            object: Some(Object::table(database.id, owner.map_or(one.id, |(table, _)| table))),
+            columns,
+            key: Vec::new(),
+            key_name: String::new(),
+            definition: None,
+            reads: Vec::new(),
+            parts,
+        })
+    };
+    catalog.relations(database.id).filter_map(relation).collect()
+}
+
+fn type_oid(column_type: &ColumnType) -> i32 {
+    match column_type {
+        ColumnType::Bool => pg::BOOL,
+        ColumnType::I16 => pg::INT2,
+        ColumnType::I32 => pg::INT4,
+        ColumnType::I64 => pg::INT8,
+        ColumnType::F32 => pg::FLOAT4,
+        ColumnType::F64 => pg::FLOAT8,
+        ColumnType::Numeric(_) => pg::NUMERIC,
+        ColumnType::Text | ColumnType::Enum(_) => pg::TEXT,
+        ColumnType::Varchar(_) => pg::VARCHAR,
+        ColumnType::Char(_) => BPCHAR,
+        ColumnType::Bytes => pg::BYTEA,
+        ColumnType::Date => pg::DATE,
+        ColumnType::Time => pg::TIME,
+        ColumnType::Timestamp => pg::TIMESTAMP,
+        ColumnType::TimestampTz => pg::TIMESTAMPTZ,
+        ColumnType::Interval => pg::INTERVAL,
+        ColumnType::Uuid => pg::UUID,
+        ColumnType::Json => pg::JSON,
+        ColumnType::Jsonb => pg::JSONB,
+        ColumnType::Array(element) => {
+            let element = type_oid(element);
+            let mut types = exported().into_iter().flat_map(|exported| exported.types());
+            let array = types
+                .find(|row| row.is_array && row.element == element && row.name.starts_with('_'));
+            array.map_or(pg::TEXT_ARRAY, |row| row.oid)
+        }
+    }
+}
+
+fn attribute(
+    database: &meta::Database,
+    table: &OrdinaryTable,
+    column: &OrdinaryColumn,
+) -> Attribute {
+    let element = match &column.column_type {
+        ColumnType::Array(element) => element.as_ref(),
+        other => other,
+    };
+    let default = column.default.as_ref();
+    let writer = Writer { table, is_plain, is_pretty: false };
+    Attribute {
+        name: column.name.clone(),
+        type_oid: match &column.column_type {
+            ColumnType::Enum(own) => enum_oid(database.id, own),
+            other => type_oid(other),
+        },
+        digits: match element {
+            ColumnType::Numeric(Some((precision, scale))) => {
+                Some(((*precision).into(), (*scale).into()))
+            }
+            _ => None,
+        },
+        length: match element {
+            ColumnType::Varchar(Some(length)) | ColumnType::Char(length) => {
+                i32::try_from(*length).ok()
+            }
+            _ => None,
+        },
+        not_null: column.not_null,
+        default: match default {
+            Some(ColumnDefault::Expression(text)) => {
+                Some(writer.default(text, &column.column_type))
+            }
+            _ => None,
+        },
+        sequence: default.and_then(ColumnDefault::sequence).map(relation_oid),
+        generation: default.and_then(generation),
+        own: (column_kind(table, column), String::new()),
+    }
+}
+
+/// Writes a part of a table in both forms.
+fn text(table: &OrdinaryTable, write: impl Fn(Writer<'_>) -> String) -> Text {
+    let [full, pretty] =
+        [false, true].map(|is_pretty| write(Writer { table, is_plain, is_pretty }));
+    Text { full, pretty }
+}
+
+fn places(table: &OrdinaryTable, ids: impl IntoIterator<Item = ColumnId>) -> Vec<i16> {
+    ids.into_iter().filter_map(|id| table.position(id)).map(place).collect()
+}
+
+fn parts(catalog: &Catalog, table: &OrdinaryTable) -> Parts {
+    let shown = || table.indexes.iter().filter(|index| index.kind != IndexKind::Hidden);
+    let writer = Writer { table, is_plain, is_pretty: false };
+    let keys = shown().filter_map(|index| {
+        let is_primary = index.kind == IndexKind::PrimaryKey;
+        Some(Constraint {
+            oid: constraint_oid(index.id),
+            name: index.name.clone(),
+            kind: if is_primary { ConstraintKind::PrimaryKey } else { ConstraintKind::Unique },
+            places: places(table, index.leading_columns()),
+            index: relation_oid(index.id),
+            text: Text::same(writer.key_constraint(index)?),
+        })
+    });
+    let checks = table.checks.iter().map(|check| Constraint {
+        oid: constraint_oid(check.id),
+        name: check.name.clone(),
+        kind: ConstraintKind::Check(text(table, |writer| writer.expression(&check.condition))),
+        places: places(table, columns_in(table, &check.condition)),
+        index: 0,
+        text: text(table, |writer| writer.check(&check.condition)),
+    });
+    let foreign_keys = table.foreign_keys.iter().filter_map(|key| {
+        let parent = catalog.table_by_id(key.parent)?.ordinary()?;
+        let [start, rest] = writer.foreign_key(key, parent);
+        let reference = Reference {
+            parent: relation_oid(key.parent),
+            places: places(parent, referred_columns(key, parent)),
+            key: key.clone(),
+            rest,
+        };
+        Some(Constraint {
+            oid: constraint_oid(key.id),
+            name: key.name.clone(),
+            kind: ConstraintKind::ForeignKey(reference),
+            places: places(table, key.columns.iter().copied()),
+            index: relation_oid(key.parent_index),
+            text: Text::same(start),
+        })
+    });
+    Parts {
+        indexes: shown().map(|one| index(table, one)).collect(),
+        constraints: keys.chain(checks).chain(foreign_keys).collect(),
+        is_ordinary: true,
+        ..Parts::default()
+    }
+}
+
+fn index(table: &OrdinaryTable, index: &defined::Index) -> Index {
+    let key = |key: &IndexKey| Key {
+        place: match key {
+            IndexKey::Column(id, _) => table.position(*id).map_or(0, place),
+            IndexKey::Expression(_) => 0,
+        },
+        is_descending: matches!(key, IndexKey::Column(_, true)),
+        text: text(table, |writer| writer.key(key)),
+    };
+    let condition = |stored: &String| text(table, |writer| writer.expression(stored));
+    Index {
+        oid: relation_oid(index.id),
+        name: index.name.clone(),
+        is_unique: index.is_unique(),
+        is_primary: index.kind == IndexKind::PrimaryKey,
+        keys: index.keys.iter().map(key).collect(),
+        body: text(table, |writer| writer.index(index)),
+        predicate: index.predicate.as_ref().map(condition),
+    }
+}
+
+fn numbering(catalog: &Catalog, relation: &Arc<TableSchema>, options: &Sequence) -> Numbering {
+    let owner = options.owner.and_then(|(id, column)| {
+        let table = catalog.table_by_id(id)?.ordinary()?;
+        let at = table.position(column)?;
+        Some((id, at, table.columns[at].default.as_ref()))
+    });
+    let is_identity = matches!(
+        owner,
+        Some((_, _, Some(ColumnDefault::Identity { sequence, .. }))) if *sequence == relation.id
+    );
+    Numbering {
+        relation: Arc::clone(relation),
+        options: options.clone(),
+        type_oid: type_oid(&options.column_type),
+        owner: owner.map(|(id, at, _)| (relation_oid(id), place(at))),
+        is_identity,
+    }
+}
+
+fn sequence_columns() -> Vec<Attribute> {
+    let columns = [("last_value", pg::INT8), ("log_cnt", pg::INT8), ("is_called", pg::BOOL)];
+    let column = |(name, type_oid): (&str, i32)| Attribute {
+        name: name.to_owned(),
+        type_oid,
+        not_null: true,
+        ..Attribute::default()
+    };
+    columns.map(column).into()
+}

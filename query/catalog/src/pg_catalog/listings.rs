@@ -1,0 +1,137 @@
+//! The views that list relations by name: `pg_tables`, `pg_views`, `pg_indexes`, `pg_stat_user_tables` and their like.
+
+use std::borrow::Cow;
+
+use crate::pg_catalog::exported::{Exported, PG_CATALOG_OID, RelationRow};
+use crate::pg_catalog::names::quoted;
+use crate::pg_catalog::objects::{Objects, Relation, RelationKind};
+use crate::pg_catalog::parts::Index;
+use crate::pg_catalog::rows::Rows;
+use crate::{INFORMATION_SCHEMA, PG_CATALOG};
+
+/// The name of the user who owns what PostgreSQL brings along, and all else.
+pub const OWNER: &str = "root";
+
+/// Adds the rows of one of these views. Returns whether it is one of them.
+pub(super) fn add(rows: &mut Rows<'_>, name: &str, objects: &Objects, exported: &Exported) -> bool {
+    let tables = || objects.relations.iter().filter(|one| one.letter() == "r");
+    match name {
+        "pg_tables" => {
+            for one in tables() {
+                let has = [!one.parts.indexes.is_empty(), one.parts.has_references];
+                table(rows, [&one.schema_name, &one.name], has);
+            }
+            for one in exported.relations().iter().filter(|one| one.kind == "r") {
+                table(rows, [schema_of(one), &one.name], [one.has_index, false]);
+            }
+        }
+        "pg_views" => {
+            for one in objects.relations.iter().filter(|one| one.kind == RelationKind::View) {
+                rows.add([
+                    ("schemaname", (&one.schema_name).into()),
+                    ("viewname", (&one.name).into()),
+                    ("viewowner", OWNER.into()),
+                    ("definition", one.definition.as_ref().into()),
+                ]);
+            }
+        }
+        "pg_matviews" => {
+            for one in objects.relations.iter().filter(|one| one.letter() == "m") {
+                rows.add([
+                    ("schemaname", (&one.schema_name).into()),
+                    ("matviewname", (&one.name).into()),
+                    ("matviewowner", OWNER.into()),
+                    ("hasindexes", false.into()),
+                    ("ispopulated", true.into()),
+                    ("definition", one.definition.as_ref().into()),
+                ]);
+            }
+        }
+        "pg_indexes" => {
+            for one in tables() {
+                for index in &one.parts.indexes {
+                    rows.add([
+                        ("schemaname", (&one.schema_name).into()),
+                        ("tablename", (&one.name).into()),
+                        ("indexname", (&index.name).into()),
+                        ("indexdef", index_definition(index, &full_name(one), false).into()),
+                    ]);
+                }
+            }
+        }
+        _ => return statistics(rows, name, objects),
+    }
+    true
+}
+
+/// Returns the name of a system table's schema.
+pub(crate) fn schema_of(one: &RelationRow) -> &'static str {
+    if one.schema == PG_CATALOG_OID { PG_CATALOG } else { INFORMATION_SCHEMA }
+}
+
+fn table(rows: &mut Rows<'_>, [schema, name]: [&str; 2], [has_index, has_triggers]: [bool; 2]) {
+    let names = [("schemaname", schema.into()), ("tablename", name.into())];
+    let flags = ["hasrules", "rowsecurity"].map(|flag| (flag, false.into()));
+    let rest = [
+        ("tableowner", OWNER.into()),
+        ("hasindexes", has_index.into()),
+        ("hastriggers", has_triggers.into()),
+    ];
+    rows.add(names.into_iter().chain(rest).chain(flags));
+}
+
+/// Adds what is counted of tables and indexes: their names, for nothing is counted of one.
+fn statistics(rows: &mut Rows<'_>, name: &str, objects: &Objects) -> bool {
+    let is_of = |end: &str| {
+        let kinds = ["pg_stat_all_", "pg_stat_user_", "pg_statio_all_", "pg_statio_user_"];
+        kinds.iter().any(|kind| name.strip_prefix(kind) == Some(end))
+            || (end == "tables" && name.strip_prefix("pg_stat_xact_user_") == Some(end))
+            || (end == "tables" && name.strip_prefix("pg_stat_xact_all_") == Some(end))
+    };
+    let (of_tables, of_indexes) = (is_of("tables"), is_of("indexes"));
+    for one in objects.relations.iter().filter(|one| one.kind == RelationKind::Table) {
+        let names = [
+            ("relid", one.oid.into()),
+            ("schemaname", (&one.schema_name).into()),
+            ("relname", (&one.name).into()),
+        ];
+        if of_tables {
+            rows.add(names);
+        } else if of_indexes {
+            for index in &one.parts.indexes {
+                let own =
+                    [("indexrelid", index.oid.into()), ("indexrelname", (&index.name).into())];
+                rows.add(names.clone().into_iter().chain(own));
+            }
+        }
+    }
+    of_tables || of_indexes
+}
+
+/// Writes the name of a relation with its schema.
+pub(crate) fn full_name(one: &Relation) -> String {
+    format!("{}.{}", quoted(&one.schema_name), quoted(&one.name))
+}
+
+/// Writes the statement that would make an index, given the written name of its table.
+pub(crate) fn index_definition(index: &Index, table: &str, is_pretty: bool) -> String {
+    let unique = if index.is_unique { "UNIQUE " } else { "" };
+    format!("CREATE {unique}INDEX {} ON {table} {}", quoted(&index.name), index.body.get(is_pretty))
+}
+
+/// Writes the statement that would make an index of a system table.
+pub fn own_index_definition(exported: &Exported, oid: i32) -> Option<String> {
+    let wanted = oid.to_string();
+    let mut indexes = exported.fields("pg_index", [0, 1, 4]);
+    let [_, table, unique] = indexes.find(|[index, ..]| *index == wanted)?;
+    let (index, table) = (exported.relation(oid)?, exported.relation(table.parse().ok()?)?);
+    let columns = exported.fields("pg_attribute", [0, 5, 1]).filter(|[of, ..]| *of == wanted);
+    let mut columns: Vec<(i16, Cow<'_, str>)> =
+        columns.filter_map(|[_, place, name]| Some((place.parse().ok()?, name))).collect();
+    columns.sort_unstable();
+    let names: Vec<Cow<'_, str>> = columns.into_iter().map(|(_, name)| name).collect();
+    let unique = if unique == "t" { "UNIQUE " } else { "" };
+    let (index, schema, table) = (&index.name, schema_of(table), &table.name);
+    let columns = names.join(", ");
+    Some(format!("CREATE {unique}INDEX {index} ON {schema}.{table} USING btree ({columns})"))
+}

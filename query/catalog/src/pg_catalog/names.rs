@@ -1,0 +1,295 @@
+//! Objects by their names and by their OIDs, as a session sees them: what `regclass`, `regtype` and the like mean.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use ordinary_tables::written::next_value;
+use values::error::{Error, Result};
+use values::named::ObjectNames;
+use values::pg_type as pg;
+
+use crate::pg_catalog::SystemCatalog;
+use crate::pg_catalog::exported::{Exported, FunctionRow, PG_CATALOG_OID, exported};
+use crate::pg_catalog::objects::Relation;
+use crate::pg_catalog::types;
+use crate::temporary::TEMPORARY_SCHEMA;
+use crate::{INFORMATION_SCHEMA, PG_CATALOG};
+
+/// The catalog of a tenant, and the database that names without one are looked up in.
+#[derive(Clone, Debug)]
+pub struct CatalogNames {
+    pub system: Arc<SystemCatalog>,
+    pub schema: String,
+}
+
+/// Returns whether a name is read as itself without quotes.
+pub(crate) fn is_plain(name: &str) -> bool {
+    let is_letter = |c: char| c.is_ascii_lowercase() || c == '_';
+    name.starts_with(is_letter)
+        && name.chars().all(|c| is_letter(c) || c.is_ascii_digit() || c == '$')
+        && exported().is_ok_and(|exported| !exported.is_reserved(name))
+}
+
+/// Writes a name as SQL needs it: in quotes where it would be read as another one.
+pub fn quoted(name: &str) -> String {
+    if is_plain(name) { name.to_owned() } else { values::quoting::name(name) }
+}
+
+/// Splits a dotted name, and folds what stands in no quotes.
+fn parts(text: &str) -> Result<Vec<String>> {
+    let invalid = || Error::new("42602", "invalid name syntax");
+    let mut parts = Vec::new();
+    let mut rest = text.trim();
+    loop {
+        let part = if let Some(quoted) = rest.strip_prefix('"') {
+            let mut end = 0;
+            loop {
+                end += quoted[end..].find('"').ok_or_else(invalid)?;
+                if !quoted[end + 1..].starts_with('"') {
+                    break;
+                }
+                end += 2;
+            }
+            rest = quoted[end + 1..].trim_start();
+            quoted[..end].replace("\"\"", "\"")
+        } else {
+            let end = rest.find('.').unwrap_or(rest.len());
+            let part = rest[..end].trim();
+            rest = &rest[end..];
+            if part.contains(|c: char| c == '"' || c.is_whitespace()) {
+                return Err(invalid());
+            }
+            part.to_lowercase()
+        };
+        if part.is_empty() {
+            return Err(invalid());
+        }
+        parts.push(part);
+        match rest.strip_prefix('.') {
+            // Blanks may stand around the dot, as drivers write them.
+            Some(next) => rest = next.trim_start(),
+            None if rest.is_empty() => return Ok(parts),
+            None => return Err(invalid()),
+        }
+    }
+}
+
+impl CatalogNames {
+    /// Finds a relation of the tenant or of PostgreSQL by its dotted name.
+    fn relation(&self, text: &str) -> Result<Option<i32>> {
+        let (objects, exported) = (self.system.objects(), exported()?);
+        let parts = parts(text)?;
+        let (schema, name) = match parts.as_slice() {
+            [name] => (None, name),
+            [schema, name] => (Some(schema.as_str()), name),
+            [tenant, schema, name] if self.system.is_named(tenant) => (Some(schema.as_str()), name),
+            _ => return Ok(None),
+        };
+        let of_system = |schema| exported.relation_named(schema, name).map(|found| found.oid);
+        let of_tenant = |schema: &str| objects.oid_of(schema, name);
+        Ok(match schema {
+            None => of_tenant(TEMPORARY_SCHEMA)
+                .or_else(|| of_system(PG_CATALOG_OID))
+                .or_else(|| of_tenant(&self.schema)),
+            Some(PG_CATALOG) => of_system(PG_CATALOG_OID),
+            Some(INFORMATION_SCHEMA) => of_system(exported.information_schema),
+            Some(schema) if !objects.namespaces.iter().any(|one| one.name == schema) => {
+                return Err(Error::new("3F000", format!("schema \"{schema}\" does not exist")));
+            }
+            Some(schema) => of_tenant(schema),
+        })
+    }
+
+    fn type_of(&self, text: &str) -> Result<Option<i32>> {
+        if let Some(found) = types::find(exported()?, text) {
+            return Ok(Some(found));
+        }
+        // A table is a type too, that of its rows.
+        let Ok(parts) = parts(text) else { return Ok(None) };
+        let (schema, name) = match parts.as_slice() {
+            [name] => (&self.schema, name),
+            [schema, name] => (schema, name),
+            _ => return Ok(None),
+        };
+        let objects = self.system.objects();
+        if let Some(found) =
+            objects.enums.iter().find(|one| one.schema_name == *schema && one.defined.name == *name)
+        {
+            return Ok(Some(found.oid));
+        }
+        let is_typed = |one: &&Relation| one.parts.sequence.is_none();
+        Ok(objects.relation(schema, name).filter(is_typed).map(Relation::row_type))
+    }
+
+    /// Finds a function by its name, or by its name and the types of its arguments.
+    fn function(&self, text: &str, with_arguments: bool) -> Result<Option<i32>> {
+        let exported = exported()?;
+        let (name, arguments) = match (with_arguments, text.split_once('(')) {
+            (true, Some((name, arguments))) => (name, Some(arguments.trim().trim_end_matches(')'))),
+            (true, None) => return Err(Error::new("22P02", "expected a left parenthesis")),
+            (false, _) => (text, None),
+        };
+        let parts = parts(name)?;
+        let name = match parts.as_slice() {
+            [name] => name,
+            [schema, name] if schema == PG_CATALOG => name,
+            _ => return Ok(None),
+        };
+        let found = exported.functions_named(name);
+        if let Some(arguments) = arguments {
+            let wanted = arguments.split(',').filter(|one| !one.trim().is_empty());
+            let wanted: Option<Vec<i32>> = wanted.map(|one| types::find(exported, one)).collect();
+            let is_it = |one: &&&FunctionRow| Some(&one.arguments) == wanted.as_ref();
+            return Ok(found.iter().find(is_it).map(|one| one.oid));
+        }
+        match found.as_slice() {
+            [] => Ok(None),
+            [only] => Ok(Some(only.oid)),
+            _ => Err(Error::new("42725", format!("more than one function named \"{name}\""))),
+        }
+    }
+
+    /// Returns the name of a relation, an index among them, and its schema.
+    pub fn relation_name(&self, oid: i32) -> Option<(String, String)> {
+        if let Some(found) = exported().ok()?.relation(oid) {
+            let schema =
+                if found.schema == PG_CATALOG_OID { PG_CATALOG } else { INFORMATION_SCHEMA };
+            return Some((schema.to_owned(), found.name.clone()));
+        }
+        let objects = self.system.objects();
+        let found = objects.owning(oid)?;
+        let name = if oid == found.oid { &found.name } else { &found.parts.index(oid)?.name };
+        Some((found.schema_name.clone(), name.clone()))
+    }
+
+    /// Returns whether a relation is found by its name alone.
+    pub fn is_visible(&self, oid: i32) -> Option<bool> {
+        let (_, name) = self.relation_name(oid)?;
+        let found = self.relation(&values::quoting::name(&name)).ok()?;
+        Some(found == Some(oid))
+    }
+
+    /// Writes the default that calls a sequence.
+    pub(crate) fn next_value(&self, sequence: i32) -> Option<String> {
+        Some(next_value(&self.name(pg::REGCLASS, sequence)?))
+    }
+
+    /// Writes a type with its modifier.
+    pub fn type_name(&self, oid: i32, modifier: Option<i32>) -> Option<String> {
+        if let Some(name) = types::written(exported().ok()?, oid, modifier) {
+            return Some(name);
+        }
+        let objects = self.system.objects();
+        if let Some(found) = objects.enum_by_oid(oid) {
+            return Some(self.qualified(&found.schema_name, &found.defined.name));
+        }
+        let found = objects.owning(oid).filter(|found| found.row_type() == oid)?;
+        Some(self.qualified(&found.schema_name, &found.name))
+    }
+
+    /// Writes a name, with its schema where it is another than the session's.
+    fn qualified(&self, schema: &str, name: &str) -> String {
+        let name = quoted(name);
+        if schema == self.schema || schema == PG_CATALOG || schema == TEMPORARY_SCHEMA {
+            return name;
+        }
+        format!("{}.{name}", quoted(schema))
+    }
+}
+
+/// Finds a row of PostgreSQL's own by its name, which is the second field after the OID.
+fn own_row(exported: &Exported, table: &str, name: &str) -> Result<Option<i32>> {
+    let parts = parts(name)?;
+    let name = parts.last().map(String::as_str).unwrap_or_default();
+    let mut rows = exported.fields(table, [0, 1]);
+    Ok(rows.find(|[_, known]| known == name).and_then(|[oid, _]| oid.parse().ok()))
+}
+
+fn own_name(exported: &Exported, table: &str, oid: i32) -> Option<String> {
+    let mut rows = exported.fields(table, [0, 1]);
+    rows.find(|[known, _]| known.parse() == Ok(oid)).map(|[_, name]| name.into_owned())
+}
+
+/// Writes the schema before a name that several objects have.
+fn told_apart(name: String, count: usize) -> String {
+    if count > 1 { format!("{PG_CATALOG}.{name}") } else { name }
+}
+
+/// The tables of reg types whose objects are PostgreSQL's own alone.
+fn own_table(reg: i32) -> &'static str {
+    match reg {
+        pg::REGCOLLATION => "pg_collation",
+        pg::REGCONFIG => "pg_ts_config",
+        pg::REGDICTIONARY => "pg_ts_dict",
+        _ => "pg_operator",
+    }
+}
+
+impl ObjectNames for CatalogNames {
+    fn oid(&self, reg: i32, name: &str) -> Result<Option<i32>> {
+        match reg {
+            pg::REGCLASS => self.relation(name),
+            pg::REGTYPE => self.type_of(name),
+            pg::REGPROC => self.function(name, false),
+            pg::REGPROCEDURE => self.function(name, true),
+            pg::REGNAMESPACE => {
+                let name = parts(name)?.join(".");
+                Ok(self.system.schemas().into_iter().find(|one| one.1 == name).map(|one| one.0))
+            }
+            pg::REGROLE => {
+                let name = parts(name)?.join(".");
+                Ok(self.system.role_named(&name))
+            }
+            pg::REGOPER | pg::REGOPERATOR => {
+                let symbol = name.split('(').next().unwrap_or_default().trim();
+                let mut rows = exported()?.fields("pg_operator", [0, 1]);
+                Ok(rows.find(|[_, known]| known == symbol).and_then(|[oid, _]| oid.parse().ok()))
+            }
+            _ => own_row(exported()?, own_table(reg), name),
+        }
+    }
+
+    fn name(&self, reg: i32, oid: i32) -> Option<String> {
+        let exported = exported().ok()?;
+        match reg {
+            pg::REGCLASS => {
+                let (schema, name) = self.relation_name(oid)?;
+                Some(self.qualified(&schema, &name))
+            }
+            pg::REGTYPE => self.type_name(oid, None),
+            pg::REGPROC => {
+                let name = &exported.function_by_oid(oid)?.name;
+                Some(told_apart(quoted(name), exported.functions_named(name).len()))
+            }
+            pg::REGOPER => {
+                let name = own_name(exported, "pg_operator", oid)?;
+                let alike = exported.fields("pg_operator", [1]).filter(|[known]| *known == name);
+                let count = alike.count();
+                Some(told_apart(name, count))
+            }
+            pg::REGPROCEDURE => {
+                let found = exported.function_by_oid(oid)?;
+                let types = found.arguments.iter();
+                let types = types.map(|one| types::written(exported, *one, None));
+                let types: Vec<String> = types.map(Option::unwrap_or_default).collect();
+                Some(format!("{}({})", quoted(&found.name), types.join(",")))
+            }
+            pg::REGOPERATOR => {
+                let mut rows = exported.fields("pg_operator", [0, 1, 7, 8]);
+                let [_, name, operands @ ..] = rows.find(|[known, ..]| known.parse() == Ok(oid))?;
+                let operand = |of: &Cow<'_, str>| match of.parse() {
+                    Ok(0) | Err(_) => Some("NONE".to_owned()),
+                    Ok(of) => types::written(exported, of, None),
+                };
+                let [left, right] = [operand(&operands[0])?, operand(&operands[1])?];
+                Some(format!("{name}({left},{right})"))
+            }
+            pg::REGNAMESPACE => {
+                let found = self.system.schemas().into_iter().find(|one| one.0 == oid);
+                Some(quoted(&found?.1))
+            }
+            pg::REGROLE => Some(quoted(&self.system.role(oid)?)),
+            _ => own_name(exported, own_table(reg), oid),
+        }
+    }
+}

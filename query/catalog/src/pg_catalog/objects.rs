@@ -1,0 +1,409 @@
+//! What a tenant has, under the OIDs that clients know it by.
+//!
+//! OIDs are computed of the ids of the catalog, so that they agree between tables, connections and nodes. A table, a view
+//! or an external table has 16384 + 4 × its id; the next three are its row type, the index of its key and the constraint
+//! that the key is. A view has its rule in the place of the index.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, Schema};
+use datafusion::sql::parser::Statement as DfStatement;
+use meta::Catalog;
+use model::time::Span;
+use model::{ColumnKind, DatabaseId, TableId, TenantId, UserId};
+use sql::column_names::{names, renamed};
+use sql::parser::parse_one;
+use sql::relations::each_table;
+use sql::statement::Statement;
+use values::pg_type::type_oid;
+use values::quoting;
+
+use crate::pg_catalog::comments::{Descriptions, descriptions};
+use crate::pg_catalog::enums::{Enum, enums};
+use crate::pg_catalog::parts::Parts;
+use crate::pg_catalog::{acl, definitions};
+use crate::temporary::TEMPORARY_SCHEMA;
+use crate::temporary::table::TemporaryTable;
+use crate::views::view_schema;
+use runtime::access::{Identity, Object};
+
+/// The first OID of what users make.
+const FIRST: i64 = 16_384;
+/// The OID of the schema of temporary tables; theirs follow it.
+pub const TEMPORARY_OID: i32 = 2_000_000_000;
+/// How many temporary tables are made before their OIDs repeat.
+const TEMPORARY_IDS: u32 = 1 << 25;
+/// The OID that `pg_database` has for the name of a connection, if that is not the tenant's.
+pub const ALIAS_OID: i32 = i32::MAX;
+/// The database that PostgreSQL's tools expect to exist.
+pub(super) const PUBLIC: &str = "public";
+/// The owner of everything: the first user.
+pub(crate) const OWNER_OID: i32 = 10;
+
+/// Returns the OID of a table, a view or an external table.
+pub fn relation_oid(id: TableId) -> i32 {
+    oid(FIRST + 4 * i64::from(id.0))
+}
+
+/// Returns the OID of a database, which is a schema to clients.
+pub(crate) fn schema_oid(id: DatabaseId) -> i32 {
+    oid(FIRST + 4 * i64::from(id.0))
+}
+
+/// Returns the OID of a tenant, which is a database to clients.
+pub fn tenant_oid(id: TenantId) -> i32 {
+    oid(i64::from(id.0))
+}
+
+/// Returns the OID of a user, which is a role to clients.
+pub(crate) fn user_oid(id: UserId) -> i32 {
+    oid(i64::from(id.0) + i64::from(OWNER_OID) - 1)
+}
+
+fn oid(number: i64) -> i32 {
+    i32::try_from(number).unwrap_or(i32::MAX)
+}
+
+/// What a relation is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RelationKind {
+    Table,
+    Temporary,
+    External,
+    View,
+    /// With the `ttl` that it may have.
+    MaterializedView(Option<Span>),
+    Sequence,
+}
+
+/// A table, a view, an external table or a sequence of a tenant.
+#[derive(Debug)]
+pub struct Relation {
+    pub oid: i32,
+    pub schema: i32,
+    pub schema_name: String,
+    pub name: String,
+    pub kind: RelationKind,
+    /// What privileges are asked of; a temporary table needs none.
+    pub object: Option<Object>,
+    pub columns: Vec<Attribute>,
+    /// The places of the key's columns, from 1 on; an ordinary table has its keys in `parts` alone.
+    pub key: Vec<i16>,
+    /// The name of the key's index, and of its constraint.
+    pub(crate) key_name: String,
+    /// The query of a view.
+    pub definition: Option<String>,
+    /// The dotted names of the relations that a view reads.
+    pub reads: Vec<Vec<String>>,
+    pub parts: Parts,
+}
+
+/// A column of a relation.
+#[derive(Debug, Default)]
+pub struct Attribute {
+    pub name: String,
+    pub type_oid: i32,
+    /// The precision and scale of a numeric.
+    pub digits: Option<(i32, i32)>,
+    /// The most characters of a `varchar` or `char`.
+    pub length: Option<i32>,
+    pub not_null: bool,
+    /// The expression that fills the column where a new row leaves it out.
+    pub default: Option<String>,
+    /// The OID of the sequence that fills it instead.
+    pub sequence: Option<i32>,
+    /// `ALWAYS` or `BY DEFAULT` for an identity column.
+    pub generation: Option<&'static str>,
+    /// `TIME`, `TAG` or `FIELD`, and how values are packed: what `information_schema` adds.
+    pub own: (&'static str, String),
+}
+
+impl Attribute {
+    /// Returns the OID of the sequence that its default calls. An identity column has no default.
+    pub(crate) fn serial(&self) -> Option<i32> {
+        self.sequence.filter(|_| self.generation.is_none())
+    }
+}
+
+impl Relation {
+    pub(crate) fn row_type(&self) -> i32 {
+        self.oid + 1
+    }
+
+    pub fn key_index(&self) -> i32 {
+        self.oid + 2
+    }
+
+    pub fn key_constraint(&self) -> i32 {
+        self.oid + 3
+    }
+
+    pub(crate) fn view_rule(&self) -> i32 {
+        self.oid + 2
+    }
+
+    pub(crate) fn takes_rows(&self) -> bool {
+        matches!(self.kind, RelationKind::Table | RelationKind::Temporary)
+    }
+
+    /// Returns the letter that `pg_class` has for its kind.
+    pub(crate) fn letter(&self) -> &'static str {
+        match self.kind {
+            RelationKind::View => "v",
+            RelationKind::MaterializedView(_) => "m",
+            RelationKind::Sequence => "S",
+            RelationKind::Table | RelationKind::Temporary | RelationKind::External => "r",
+        }
+    }
+
+    /// Returns the column at a place, from 1 on.
+    pub(crate) fn column(&self, place: i16) -> Option<&Attribute> {
+        self.columns.get(usize::try_from(place).ok()?.checked_sub(1)?)
+    }
+
+    /// Returns the columns of the key.
+    pub fn key_columns(&self) -> impl Iterator<Item = &Attribute> {
+        self.key.iter().map(|place| &self.columns[place.unsigned_abs() as usize - 1])
+    }
+}
+
+/// A database, as a schema.
+#[derive(Debug)]
+pub struct Namespace {
+    pub oid: i32,
+    pub name: String,
+    /// `None` for the schema of temporary tables.
+    pub database: Option<DatabaseId>,
+    pub acl: Option<Vec<String>>,
+}
+
+/// What a tenant has.
+#[derive(Debug, Default)]
+pub struct Objects {
+    pub namespaces: Vec<Namespace>,
+    pub relations: Vec<Relation>,
+    pub roles: Vec<acl::Role>,
+    pub(crate) descriptions: Descriptions,
+    pub(crate) enums: Vec<Enum>,
+    /// The places in `relations`, by OID.
+    places: HashMap<i32, usize>,
+    /// The OIDs of relations, by the OIDs of their indexes and constraints.
+    owners: HashMap<i32, i32>,
+    /// The OIDs of relations and indexes, by schema and name.
+    oids: HashMap<String, HashMap<String, i32>>,
+}
+
+impl Objects {
+    pub fn of(catalog: &Catalog, who: Identity, temporary: &[Arc<TemporaryTable>]) -> Self {
+        let mut made = Self { roles: acl::roles(catalog, who), ..Self::default() };
+        for database in catalog.databases(who.tenant) {
+            made.namespaces.push(Namespace {
+                oid: schema_oid(database.id),
+                name: database.name.clone(),
+                database: Some(database.id),
+                acl: acl::of_schema(&made.roles, database),
+            });
+            made.enums.extend(enums(database));
+            let defined = definitions::relations(catalog, database);
+            let indexes = defined.iter().flat_map(|one| &one.parts.indexes);
+            let tables = catalog.relations(database.id).map(|table| table.name.as_str());
+            let tables = tables.chain(indexes.map(|index| index.name.as_str()));
+            let views = catalog.views(database.id).map(|view| view.name.as_str());
+            let mut taken: HashSet<String> = tables.chain(views).map(str::to_owned).collect();
+            for table in catalog.tables(database.id) {
+                made.relations.push(of_table(database, table, &mut taken));
+            }
+            made.relations.extend(defined);
+            made.relations.extend(catalog.views(database.id).map(|view| of_view(database, view)));
+        }
+        if !temporary.is_empty() {
+            let name = TEMPORARY_SCHEMA.to_owned();
+            made.namespaces.push(Namespace { oid: TEMPORARY_OID, name, database: None, acl: None });
+            let mut taken = temporary.iter().map(|table| table.name().to_owned()).collect();
+            made.relations.extend(temporary.iter().map(|table| of_temporary(table, &mut taken)));
+        }
+        for (at, one) in made.relations.iter_mut().enumerate() {
+            if !one.key.is_empty() {
+                one.parts = Parts::of_key(one);
+            }
+            made.places.insert(one.oid, at);
+            let oids = made.oids.entry(one.schema_name.clone()).or_default();
+            oids.insert(one.name.clone(), one.oid);
+            for index in &one.parts.indexes {
+                oids.insert(index.name.clone(), index.oid);
+                made.owners.insert(index.oid, one.oid);
+            }
+            made.owners.extend(one.parts.constraints.iter().map(|part| (part.oid, one.oid)));
+        }
+        made.descriptions = descriptions(catalog, &made);
+        made
+    }
+
+    /// Returns the OID of a relation or an index.
+    pub(crate) fn oid_of(&self, schema: &str, name: &str) -> Option<i32> {
+        self.oids.get(schema)?.get(name).copied()
+    }
+
+    pub fn relation(&self, schema: &str, name: &str) -> Option<&Relation> {
+        self.by_oid(self.oid_of(schema, name)?)
+    }
+
+    pub(crate) fn enum_by_oid(&self, oid: i32) -> Option<&Enum> {
+        self.enums.iter().find(|one| one.oid == oid)
+    }
+
+    /// Returns a relation by its OID.
+    pub fn by_oid(&self, oid: i32) -> Option<&Relation> {
+        self.places.get(&oid).map(|at| &self.relations[*at])
+    }
+
+    /// Returns the relation that an OID belongs to: its own, or that of its row type, an index or a constraint.
+    pub fn owning(&self, oid: i32) -> Option<&Relation> {
+        self.by_oid(self.owners.get(&oid).copied().unwrap_or(oid - oid % 4))
+    }
+}
+
+/// Numbers a column from 1 on.
+pub(super) fn place(at: usize) -> i16 {
+    i16::try_from(at + 1).unwrap_or(i16::MAX)
+}
+
+/// Names the key of a table. A number follows if the name is taken.
+fn key_name(table: &str, given: Option<&str>, taken: &mut HashSet<String>) -> String {
+    let numbers = std::iter::once(String::new()).chain((1..).map(|number| number.to_string()));
+    let name = given.map_or_else(|| format!("{table}_pkey"), str::to_owned);
+    let mut names = numbers.map(|number| format!("{name}{number}"));
+    names.find(|name| taken.insert(name.clone())).unwrap_or_default()
+}
+
+fn digits(data_type: &DataType) -> Option<(i32, i32)> {
+    match data_type {
+        DataType::UInt64 => Some((20, 0)),
+        DataType::Decimal128(precision, scale) => Some(((*precision).into(), (*scale).into())),
+        _ => None,
+    }
+}
+
+fn of_temporary(table: &TemporaryTable, taken: &mut HashSet<String>) -> Relation {
+    let mut columns = columns_of(table.columns());
+    table.constraints.not_null.iter().for_each(|at| columns[*at].not_null = true);
+    Relation {
+        oid: oid(i64::from(TEMPORARY_OID) + 4 * i64::from(1 + table.id % TEMPORARY_IDS)),
+        schema: TEMPORARY_OID,
+        schema_name: TEMPORARY_SCHEMA.to_owned(),
+        name: table.name().to_owned(),
+        kind: RelationKind::Temporary,
+        object: None,
+        columns,
+        key: table.constraints.key.iter().copied().map(place).collect(),
+        key_name: key_name(table.name(), None, taken),
+        definition: None,
+        reads: Vec::new(),
+        parts: Parts::default(),
+    }
+}
+
+fn of_table(
+    database: &Arc<meta::Database>,
+    table: &Arc<model::TableSchema>,
+    taken: &mut HashSet<String>,
+) -> Relation {
+    let in_key = table.columns.iter().enumerate().filter(|(_, column)| {
+        !table.keyless && matches!(column.kind, ColumnKind::Time | ColumnKind::Tag)
+    });
+    let key: Vec<i16> = in_key.map(|(at, _)| place(at)).collect();
+    let columns = table.columns.iter().map(|column| {
+        let field = values::declared::field(column);
+        let kind = match column.kind {
+            ColumnKind::Time => "TIME",
+            ColumnKind::Tag => "TAG",
+            ColumnKind::Field(_) => "FIELD",
+        };
+        Attribute {
+            name: column.name.clone(),
+            type_oid: type_oid(&field),
+            digits: digits(field.data_type()),
+            not_null: column.not_null || column.kind == ColumnKind::Time,
+            default: column.default.clone(),
+            own: (kind, column.codec.to_string()),
+            ..Attribute::default()
+        }
+    });
+    Relation {
+        oid: relation_oid(table.id),
+        schema: schema_oid(database.id),
+        schema_name: database.name.clone(),
+        name: table.name.clone(),
+        kind: RelationKind::Table,
+        object: Some(Object::table(database.id, table.id)),
+        columns: columns.collect(),
+        key,
+        key_name: match table.keyless {
+            true => String::new(),
+            false => key_name(&table.name, table.key_name.as_deref(), taken),
+        },
+        definition: None,
+        reads: Vec::new(),
+        parts: Parts::default(),
+    }
+}
+
+fn of_view(database: &Arc<meta::Database>, view: &Arc<meta::View>) -> Relation {
+    let columns = columns_of(&view_schema(view));
+    let (definition, reads) = (!view.external).then(|| view_query(view)).unzip();
+    let kind = match &view.materialized {
+        Some(materialized) => RelationKind::MaterializedView(materialized.ttl),
+        None if view.external => RelationKind::External,
+        None => RelationKind::View,
+    };
+    Relation {
+        oid: relation_oid(view.id),
+        schema: schema_oid(database.id),
+        schema_name: database.name.clone(),
+        name: view.name.clone(),
+        kind,
+        object: Some(Object::table(database.id, view.id)),
+        columns,
+        key: Vec::new(),
+        key_name: String::new(),
+        definition,
+        reads: reads.unwrap_or_default(),
+        parts: Parts::default(),
+    }
+}
+
+/// Returns a query with the columns of a view, and the relations that it reads.
+fn view_query(view: &meta::View) -> (String, Vec<Vec<String>>) {
+    let (mut text, mut reads) = (view.definition.clone(), Vec::new());
+    let Ok(Some(Statement::Query(mut query))) = parse_one(&text) else { return (text, reads) };
+    let schema = view_schema(view);
+    let own = renamed(&schema, &names(&query));
+    let DfStatement::Statement(statement) = query.as_mut() else { return (text, reads) };
+    let is_named = own.fields().iter().zip(schema.fields()).all(|(a, b)| a.name() == b.name());
+    if !is_named || text.starts_with("VALUES") || text.starts_with('(') {
+        let columns: Vec<String> =
+            view.columns.iter().map(|(name, _)| quoting::name(name)).collect();
+        let (columns, name) = (columns.join(", "), quoting::name(&view.name));
+        text = format!("SELECT {columns} FROM ({text}) AS {name} ({columns})");
+    }
+    let walked = each_table(statement, |name, _| {
+        reads.push(name.to_vec());
+        Ok(())
+    });
+    debug_assert!(walked.is_ok(), "the view was checked when it was made");
+    reads.sort_unstable();
+    reads.dedup();
+    (text, reads)
+}
+
+fn columns_of(schema: &Schema) -> Vec<Attribute> {
+    let column = |field: &Arc<datafusion::arrow::datatypes::Field>| Attribute {
+        name: field.name().clone(),
+        type_oid: type_oid(field),
+        digits: digits(field.data_type()),
+        own: ("FIELD", "DEFAULT".to_owned()),
+        ..Attribute::default()
+    };
+    schema.fields().iter().map(column).collect()
+}

@@ -1,0 +1,173 @@
+//! The indexes, constraints and sequence of a relation, under their OIDs.
+//!
+//! Those of an ordinary table have ids of their own, and OIDs by the formula of relations: an index has the first of
+//! its four, a constraint the last.
+
+use std::sync::Arc;
+
+use model::ordinary::{ForeignKey, Sequence};
+use model::{TableId, TableSchema};
+
+use crate::pg_catalog::names::quoted;
+use crate::pg_catalog::objects::{Relation, relation_oid};
+
+/// What belongs to a relation besides its columns.
+#[derive(Debug, Default)]
+pub struct Parts {
+    pub indexes: Vec<Index>,
+    pub constraints: Vec<Constraint>,
+    /// Whether it is on either side of a foreign key. Clients look for those only where `pg_class` has triggers.
+    pub(crate) has_references: bool,
+    pub(crate) is_ordinary: bool,
+    pub sequence: Option<Numbering>,
+}
+
+/// SQL text with all parentheses, and as psql shows it.
+#[derive(Clone, Debug, Default)]
+pub struct Text {
+    pub full: String,
+    pub pretty: String,
+}
+
+/// An index that clients are shown.
+#[derive(Debug)]
+pub struct Index {
+    pub oid: i32,
+    pub name: String,
+    pub(crate) is_unique: bool,
+    pub(crate) is_primary: bool,
+    pub keys: Vec<Key>,
+    /// What follows the table's name in CREATE INDEX.
+    pub body: Text,
+    pub predicate: Option<Text>,
+}
+
+/// A part of an index's key.
+#[derive(Debug)]
+pub struct Key {
+    /// The place of its column, from 1 on; 0 for an expression.
+    pub(crate) place: i16,
+    pub(crate) is_descending: bool,
+    pub text: Text,
+}
+
+/// A constraint other than NOT NULL.
+#[derive(Debug)]
+pub struct Constraint {
+    pub oid: i32,
+    pub name: String,
+    pub kind: ConstraintKind,
+    /// The places of its columns, from 1 on.
+    pub(crate) places: Vec<i16>,
+    /// The OID of its index, which is the parent's for a foreign key; 0 for a CHECK.
+    pub(crate) index: i32,
+    /// Its definition. That of a foreign key ends before the name of the parent.
+    pub text: Text,
+}
+
+/// What a constraint is.
+#[derive(Debug)]
+pub enum ConstraintKind {
+    PrimaryKey,
+    Unique,
+    /// With its condition.
+    Check(Text),
+    ForeignKey(Reference),
+}
+
+/// What a foreign key refers to.
+#[derive(Debug)]
+pub struct Reference {
+    pub parent: i32,
+    /// The places of the parent's columns, from 1 on.
+    pub(crate) places: Vec<i16>,
+    pub(crate) key: ForeignKey,
+    /// The definition after the name of the parent.
+    pub rest: String,
+}
+
+/// A sequence.
+#[derive(Debug)]
+pub struct Numbering {
+    pub(crate) relation: Arc<TableSchema>,
+    pub(crate) options: Sequence,
+    pub(crate) type_oid: i32,
+    /// The OID of the table and the place of the column that it is dropped with.
+    pub owner: Option<(i32, i16)>,
+    pub(crate) is_identity: bool,
+}
+
+impl Text {
+    pub(super) fn same(text: String) -> Self {
+        Self { full: text.clone(), pretty: text }
+    }
+
+    pub fn get(&self, is_pretty: bool) -> &str {
+        if is_pretty { &self.pretty } else { &self.full }
+    }
+}
+
+impl Constraint {
+    pub(crate) fn reference(&self) -> Option<&Reference> {
+        match &self.kind {
+            ConstraintKind::ForeignKey(reference) => Some(reference),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn condition(&self) -> Option<&Text> {
+        match &self.kind {
+            ConstraintKind::Check(condition) => Some(condition),
+            _ => None,
+        }
+    }
+}
+
+impl Parts {
+    /// Returns the key of a series table or of a temporary one as an index and a constraint.
+    pub(super) fn of_key(one: &Relation) -> Self {
+        let names: Vec<String> = one.key_columns().map(|key| quoted(&key.name)).collect();
+        let list = names.join(", ");
+        let key = |(place, name): (&i16, String)| Key {
+            place: *place,
+            is_descending: false,
+            text: Text::same(name),
+        };
+        let index = Index {
+            oid: one.key_index(),
+            name: one.key_name.clone(),
+            is_unique: true,
+            is_primary: true,
+            keys: one.key.iter().zip(names).map(key).collect(),
+            body: Text::same(format!("USING btree ({list})")),
+            predicate: None,
+        };
+        let constraint = Constraint {
+            oid: one.key_constraint(),
+            name: one.key_name.clone(),
+            kind: ConstraintKind::PrimaryKey,
+            places: one.key.clone(),
+            index: index.oid,
+            text: Text::same(format!("PRIMARY KEY ({list})")),
+        };
+        Self { indexes: vec![index], constraints: vec![constraint], ..Self::default() }
+    }
+
+    pub fn index(&self, oid: i32) -> Option<&Index> {
+        self.indexes.iter().find(|index| index.oid == oid)
+    }
+
+    pub fn constraint(&self, oid: i32) -> Option<&Constraint> {
+        self.constraints.iter().find(|constraint| constraint.oid == oid)
+    }
+
+    /// Returns the conditions of CHECKs and of partial indexes.
+    pub fn conditions(&self) -> impl Iterator<Item = &Text> {
+        let checks = self.constraints.iter().filter_map(Constraint::condition);
+        checks.chain(self.indexes.iter().flat_map(|index| &index.predicate))
+    }
+}
+
+pub(super) fn constraint_oid(id: TableId) -> i32 {
+    relation_oid(id).saturating_add(3)
+}

@@ -1,0 +1,327 @@
+//! The rows of a tenant's tables, views, columns, keys and schemas, in the tables that describe them by OID.
+
+use model::time::exact_span;
+use std::collections::HashMap;
+
+use values::error::Result;
+use values::pg_type::{OID, TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY};
+
+use crate::pg_catalog::exported::Exported;
+use crate::pg_catalog::objects::{Attribute, OWNER_OID, Objects, Relation, RelationKind, place};
+use crate::pg_catalog::parts::{Numbering, Reference};
+use crate::pg_catalog::rows::{Cell, Rows};
+use crate::pg_catalog::types::{BPCHAR, HEADER};
+use crate::pg_catalog::{acl, constraints, enums, sequences};
+
+/// The access methods of tables and of indexes.
+const HEAP: i32 = 2;
+pub(super) const BTREE: i32 = 403;
+/// The collation of texts.
+const DEFAULT_COLLATION: i32 = 100;
+const BPCHAR_ARRAY: i32 = 1_014;
+/// A default that calls a sequence is this and the sequence's OID: `pg_get_expr` names it as the search path asks.
+pub(crate) const NEXT_VALUE: &str = "{NEXTVAL} ";
+/// A storage parameter that changes nothing in PostgreSQL. In a dump it keeps a table with a column `time` ordinary.
+const ORDINARY_OPTION: &str = "fillfactor=100";
+
+/// The system tables that `pg_depend` and `pg_description` refer to.
+pub(crate) const PG_CLASS: i32 = 1_259;
+const PG_ATTRDEF: i32 = 2_604;
+pub(super) const PG_CONSTRAINT: i32 = 2_606;
+pub(super) const PG_NAMESPACE: i32 = 2_615;
+const PG_REWRITE: i32 = 2_618;
+
+/// Adds the rows of one of these tables. Returns whether it is one of them.
+pub(super) fn add(
+    rows: &mut Rows<'_>,
+    name: &str,
+    objects: &Objects,
+    exported: &Exported,
+) -> Result<bool> {
+    match name {
+        "pg_namespace" => {
+            for one in &objects.namespaces {
+                let owner = ("nspowner", OWNER_OID.into());
+                rows.add([
+                    ("oid", one.oid.into()),
+                    ("nspname", (&one.name).into()),
+                    owner,
+                    ("nspacl", Cell::texts(one.acl.as_deref())),
+                ]);
+            }
+        }
+        "pg_class" => objects.relations.iter().for_each(|one| classes(rows, one, objects)),
+        "pg_attribute" => {
+            let layouts = layouts(exported);
+            objects.relations.iter().for_each(|one| attributes(rows, one, &layouts));
+        }
+        "pg_type" => {
+            objects.relations.iter().for_each(|one| row_type(rows, one));
+            enums::types(rows, &objects.enums);
+        }
+        "pg_enum" => enums::labels(rows, &objects.enums),
+        "pg_attrdef" => objects.relations.iter().for_each(|one| defaults(rows, one)),
+        "pg_index" => constraints::indexes(rows, &objects.relations, exported),
+        "pg_sequence" => objects.relations.iter().for_each(|one| sequences::options(rows, one)),
+        "pg_constraint" => {
+            objects.relations.iter().for_each(|one| constraints::constraints(rows, one))
+        }
+        "pg_rewrite" => objects.relations.iter().for_each(|one| rule(rows, one)),
+        "pg_depend" => objects.relations.iter().for_each(|one| dependencies(rows, one, objects)),
+        "pg_description" => {
+            for ((oid, column, table), text) in &objects.descriptions {
+                rows.add([
+                    ("objoid", (*oid).into()),
+                    ("classoid", (*table).into()),
+                    ("objsubid", (*column).into()),
+                    ("description", text.into()),
+                ]);
+            }
+        }
+        "pg_auth_members" => {
+            for role in &objects.roles {
+                for member in &role.members {
+                    let grantor = ("grantor", OWNER_OID.into());
+                    rows.add([("roleid", role.oid.into()), ("member", (*member).into()), grantor]);
+                }
+            }
+        }
+        _ => return Ok(false),
+    }
+    Ok(true)
+}
+
+fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
+    let common = |oid: i32, name| {
+        [
+            ("oid", oid.into()),
+            ("relname", name),
+            ("relnamespace", one.schema.into()),
+            ("relowner", OWNER_OID.into()),
+            ("relfilenode", oid.into()),
+            ("reltuples", (-1_i32).into()),
+            ("relpersistence", if one.kind == RelationKind::Temporary { "t" } else { "p" }.into()),
+            ("relispopulated", true.into()),
+        ]
+    };
+    let is_view = one.definition.is_some();
+    let (is_table, parts) = (one.letter() == "r", &one.parts);
+    // A view reads with the privileges of its user.
+    let acl =
+        one.object.filter(|_| is_table).and_then(|table| acl::of_table(&objects.roles, table));
+    let has_time = parts.is_ordinary && one.columns.iter().any(|column| column.name == "time");
+    let checks = parts.constraints.iter().filter(|constraint| constraint.condition().is_some());
+    let options = match one.kind {
+        RelationKind::MaterializedView(Some(ttl)) => {
+            Cell::array([format!("ttl={}", exact_span(ttl))])
+        }
+        _ if has_time => Cell::array([ORDINARY_OPTION]),
+        _ => Cell::NULL,
+    };
+    let own = [
+        ("relacl", Cell::texts(acl.as_deref())),
+        ("reltype", if parts.sequence.is_some() { 0 } else { one.row_type() }.into()),
+        ("relam", if is_table { HEAP } else { 0 }.into()),
+        ("relhasindex", (!parts.indexes.is_empty()).into()),
+        ("relkind", one.letter().into()),
+        ("relnatts", one.columns.len().into()),
+        ("relchecks", checks.count().into()),
+        ("relhasrules", is_view.into()),
+        ("relhastriggers", parts.has_references.into()),
+        ("relreplident", if ["r", "m"].contains(&one.letter()) { "d" } else { "n" }.into()),
+        ("reloptions", options),
+    ];
+    rows.add(common(one.oid, (&one.name).into()).into_iter().chain(own));
+    for index in &parts.indexes {
+        let own = [
+            ("relam", BTREE.into()),
+            ("relkind", "i".into()),
+            ("relnatts", index.keys.len().into()),
+            ("relreplident", "n".into()),
+        ];
+        rows.add(common(index.oid, (&index.name).into()).into_iter().chain(own));
+    }
+}
+
+/// How values of a type are laid out, as `pg_type` and `pg_attribute` say it: length, by value, alignment, storage.
+type Layouts = HashMap<i32, [String; 4]>;
+
+fn layouts(exported: &Exported) -> Layouts {
+    let types = exported.fields("pg_type", [0, 4, 5, 22, 23]);
+    types
+        .map(|[oid, length, by_value, alignment, storage]| {
+            let layout = [length, by_value, alignment, storage].map(|part| part.into_owned());
+            (oid.parse().unwrap_or_default(), layout)
+        })
+        .collect()
+}
+
+fn attributes(rows: &mut Rows<'_>, one: &Relation, layouts: &Layouts) {
+    let mut add = |oid: i32, at: usize, column: &Attribute| {
+        let is_own = oid == one.oid;
+        let has_default = column.default.is_some() || column.serial().is_some();
+        let identity = column.generation.filter(|_| is_own);
+        let identity = identity.map(|when| if when == "ALWAYS" { "a" } else { "d" });
+        // An enum is laid out as an OID.
+        let layout = layouts.get(&column.type_oid).or_else(|| layouts.get(&OID));
+        let part = |at: usize| layout.map(|layout| layout[at].as_str()).into();
+        rows.add([
+            ("attrelid", oid.into()),
+            ("attname", (&column.name).into()),
+            ("atttypid", column.type_oid.into()),
+            ("attstattarget", (-1_i32).into()),
+            ("attlen", part(0)),
+            ("attnum", (at + 1).into()),
+            ("attcacheoff", (-1_i32).into()),
+            ("atttypmod", modifier(column).into()),
+            ("attbyval", part(1)),
+            ("attalign", part(2)),
+            ("attstorage", part(3)),
+            ("attnotnull", (column.not_null && is_own).into()),
+            ("atthasdef", (has_default && is_own).into()),
+            ("attidentity", identity.unwrap_or_default().into()),
+            ("attislocal", true.into()),
+            ("attcollation", collation(column.type_oid).into()),
+        ]);
+    };
+    for (at, column) in one.columns.iter().enumerate() {
+        add(one.oid, at, column);
+    }
+    for index in &one.parts.indexes {
+        for (at, key) in index.keys.iter().enumerate() {
+            // The type of an expression is not known without planning it.
+            let name = key.text.full.split('(').next().filter(|call| !call.is_empty());
+            let name = name.unwrap_or("expr").to_lowercase();
+            let computed = Attribute { name, type_oid: TEXT, ..Attribute::default() };
+            add(index.oid, at, one.column(key.place).unwrap_or(&computed));
+        }
+    }
+}
+
+/// Returns the length or the digits of a column as one number; -1 without them.
+fn modifier(column: &Attribute) -> i32 {
+    let digits = column.digits.map(|(precision, scale)| (precision << 16) + (scale & 0x7ff));
+    digits.or(column.length).map_or(-1, |number| number.saturating_add(HEADER))
+}
+
+/// Returns the OID of a column's default. Tables share these only if their ids are half a million apart.
+fn default_oid(one: &Relation, at: usize) -> i32 {
+    const COLUMNS: usize = 1 << 11;
+    const OIDS: usize = 1 << 30;
+    let number = (one.oid.unsigned_abs() as usize / 4 * COLUMNS + at) % OIDS;
+    i32::try_from(OIDS + number).unwrap_or(i32::MAX)
+}
+
+fn defaults(rows: &mut Rows<'_>, one: &Relation) {
+    for (at, column) in one.columns.iter().enumerate() {
+        let serial = column.serial().map(|sequence| format!("{NEXT_VALUE}{sequence}"));
+        let Some(default) = serial.as_ref().or(column.default.as_ref()) else { continue };
+        rows.add([
+            ("oid", default_oid(one, at).into()),
+            ("adrelid", one.oid.into()),
+            ("adnum", (at + 1).into()),
+            ("adbin", default.into()),
+        ]);
+    }
+}
+
+pub(super) fn collation(type_oid: i32) -> i32 {
+    let texts = [TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY, BPCHAR, BPCHAR_ARRAY];
+    if texts.contains(&type_oid) { DEFAULT_COLLATION } else { 0 }
+}
+
+fn row_type(rows: &mut Rows<'_>, one: &Relation) {
+    if one.parts.sequence.is_some() {
+        return;
+    }
+    // What reads and writes rows: record_in, record_out, record_recv, record_send.
+    let [input, output, receive, send] = [2_290, 2_291, 2_402, 2_403];
+    rows.add([
+        ("oid", one.row_type().into()),
+        ("typname", (&one.name).into()),
+        ("typnamespace", one.schema.into()),
+        ("typowner", OWNER_OID.into()),
+        ("typlen", (-1_i32).into()),
+        ("typtype", "c".into()),
+        ("typcategory", "C".into()),
+        ("typisdefined", true.into()),
+        ("typdelim", ",".into()),
+        ("typrelid", one.oid.into()),
+        ("typinput", input.into()),
+        ("typoutput", output.into()),
+        ("typreceive", receive.into()),
+        ("typsend", send.into()),
+        ("typalign", "d".into()),
+        ("typstorage", "x".into()),
+        ("typtypmod", (-1_i32).into()),
+    ]);
+}
+
+fn rule(rows: &mut Rows<'_>, one: &Relation) {
+    let Some(definition) = &one.definition else { return };
+    rows.add([
+        ("oid", one.view_rule().into()),
+        ("rulename", "_RETURN".into()),
+        ("ev_class", one.oid.into()),
+        ("ev_type", "1".into()),
+        ("ev_enabled", "O".into()),
+        ("is_instead", true.into()),
+        ("ev_qual", "<>".into()),
+        ("ev_action", definition.into()),
+    ]);
+}
+
+/// Adds what a relation needs; pg_dump orders its statements by this.
+fn dependencies(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
+    let mut add = |from: (i32, i32), to: (i32, i32, i16), kind: &str| {
+        rows.add([
+            ("classid", from.0.into()),
+            ("objid", from.1.into()),
+            ("refclassid", to.0.into()),
+            ("refobjid", to.1.into()),
+            ("refobjsubid", to.2.into()),
+            ("deptype", kind.into()),
+        ]);
+    };
+    add((PG_CLASS, one.oid), (PG_NAMESPACE, one.schema, 0), "n");
+    for constraint in &one.parts.constraints {
+        let own = (PG_CONSTRAINT, constraint.oid);
+        constraint.places.iter().for_each(|place| add(own, (PG_CLASS, one.oid, *place), "a"));
+        if let Some(Reference { parent, places, .. }) = constraint.reference() {
+            add(own, (PG_CLASS, constraint.index, 0), "n");
+            places.iter().for_each(|place| add(own, (PG_CLASS, *parent, *place), "n"));
+        }
+    }
+    for index in &one.parts.indexes {
+        let own = (PG_CLASS, index.oid);
+        let mut keys = one.parts.constraints.iter().filter(|key| key.reference().is_none());
+        match keys.find(|key| key.index == index.oid) {
+            Some(key) => add(own, (PG_CONSTRAINT, key.oid, 0), "i"),
+            None => index.keys.iter().for_each(|key| add(own, (PG_CLASS, one.oid, key.place), "a")),
+        }
+    }
+    for (at, column) in one.columns.iter().enumerate() {
+        let Some(sequence) = column.serial() else { continue };
+        add((PG_ATTRDEF, default_oid(one, at)), (PG_CLASS, one.oid, place(at)), "a");
+        add((PG_ATTRDEF, default_oid(one, at)), (PG_CLASS, sequence, 0), "n");
+    }
+    if let Some(Numbering { owner: Some((table, place)), is_identity, .. }) = &one.parts.sequence {
+        add((PG_CLASS, one.oid), (PG_CLASS, *table, *place), if *is_identity { "i" } else { "a" });
+    }
+    if one.definition.is_some() {
+        add((PG_REWRITE, one.view_rule()), (PG_CLASS, one.oid, 0), "i");
+    }
+    for name in &one.reads {
+        if let [.., schema, name] = name.as_slice()
+            && let Some(read) = objects.oid_of(schema, name)
+        {
+            add((PG_REWRITE, one.view_rule()), (PG_CLASS, read, 0), "n");
+            // Window states need the tags, which a restored table has only once it has its key.
+            let is_materialized = matches!(one.kind, RelationKind::MaterializedView(_));
+            let keyed = objects.by_oid(read).filter(|read| is_materialized && !read.key.is_empty());
+            if let Some(table) = keyed {
+                add((PG_REWRITE, one.view_rule()), (PG_CONSTRAINT, table.key_constraint(), 0), "n");
+            }
+        }
+    }
+}

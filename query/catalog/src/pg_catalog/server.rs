@@ -1,0 +1,192 @@
+//! What pg_catalog says of the server rather than of tables: users, settings, what runs, extensions, time zones.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use values::zone_rules;
+
+use crate::pg_catalog::SystemCatalog;
+use crate::pg_catalog::exported::Exported;
+use crate::pg_catalog::objects::{ALIAS_OID, OWNER_OID, tenant_oid, user_oid};
+use crate::pg_catalog::rows::{Cell, Rows};
+use runtime::database::running;
+
+/// The tablespace of everything.
+const PG_DEFAULT: i32 = 1_663;
+const UTF8: i32 = 6;
+
+/// Adds the rows of one of these tables as they are now. Returns whether it is one of them.
+pub(super) fn add(
+    rows: &mut Rows<'_>,
+    name: &str,
+    system: &SystemCatalog,
+    exported: &Exported,
+) -> bool {
+    match name {
+        "pg_settings" => settings(rows, system, exported),
+        "pg_database" => databases(rows, system),
+        "pg_roles" | "pg_authid" => roles(rows, name, system),
+        "pg_user" | "pg_shadow" => users(rows, name, system),
+        "pg_stat_activity" => activity(rows, system),
+        "pg_stat_progress_copy" => copies(rows, system),
+        "pg_stat_database" => {
+            let tenant = tenant_oid(system.identity.tenant);
+            let running = running::lines(&system.database, system.identity).len();
+            let names = [("datid", tenant.into()), ("datname", (&system.name).into())];
+            rows.add(names.into_iter().chain([("numbackends", running.into())]));
+        }
+        "pg_timezone_names" => zones(rows, system.database.now_ns()),
+        "pg_available_extensions" => rows.add([
+            ("name", "plpgsql".into()),
+            ("default_version", "1.0".into()),
+            ("installed_version", "1.0".into()),
+            ("comment", "PL/pgSQL procedural language".into()),
+        ]),
+        "pg_available_extension_versions" => rows.add([
+            ("name", "plpgsql".into()),
+            ("version", "1.0".into()),
+            ("installed", true.into()),
+            ("superuser", true.into()),
+            ("trusted", true.into()),
+            ("relocatable", false.into()),
+            ("schema", "pg_catalog".into()),
+            ("comment", "PL/pgSQL procedural language".into()),
+        ]),
+        _ => return false,
+    }
+    true
+}
+
+/// The tenant, and nothing else: others do not exist for who is here.
+fn databases(rows: &mut Rows<'_>, system: &SystemCatalog) {
+    let own = (tenant_oid(system.identity.tenant), &system.name);
+    for (oid, name) in std::iter::once(own).chain(system.alias.get().map(|name| (ALIAS_OID, name)))
+    {
+        rows.add([
+            ("oid", oid.into()),
+            ("datname", name.into()),
+            ("datdba", OWNER_OID.into()),
+            ("encoding", UTF8.into()),
+            ("datlocprovider", "c".into()),
+            ("datallowconn", true.into()),
+            ("datconnlimit", (-1_i32).into()),
+            ("dattablespace", PG_DEFAULT.into()),
+            ("datcollate", "C.UTF-8".into()),
+            ("datctype", "C.UTF-8".into()),
+        ]);
+    }
+}
+
+fn roles(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) {
+    let password = if name == "pg_roles" { "********".into() } else { Cell::NULL };
+    let (users, objects) = (system.users(), system.objects());
+    // Names are unique here, but a user and a role may share one.
+    let roles = objects.roles.iter().filter(|role| users.iter().all(|user| user.1 != role.name));
+    let roles = roles.map(|role| ((role.oid, role.name.clone(), false), false));
+    for ((oid, name, admin), logs_in) in users.iter().map(|user| (user.clone(), true)).chain(roles)
+    {
+        let flags = ["rolsuper", "rolcreaterole", "rolcreatedb", "rolbypassrls"];
+        let always = [("rolinherit", true), ("rolcanlogin", logs_in), ("rolreplication", false)];
+        let flags = flags.map(|flag| (flag, admin)).into_iter().chain(always);
+        rows.add(flags.map(|(flag, value)| (flag, value.into())).chain([
+            ("oid", oid.into()),
+            ("rolname", name.into()),
+            ("rolconnlimit", (-1_i32).into()),
+            ("rolpassword", password.clone()),
+        ]));
+    }
+}
+
+fn users(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) {
+    let password = if name == "pg_user" { "********".into() } else { Cell::NULL };
+    for (oid, name, admin) in system.users() {
+        let flags = ["usecreatedb", "usesuper", "usebypassrls"].map(|flag| (flag, admin.into()));
+        rows.add(flags.into_iter().chain([
+            ("usename", name.into()),
+            ("usesysid", oid.into()),
+            ("userepl", false.into()),
+            ("passwd", password.clone()),
+        ]));
+    }
+}
+
+/// The statements that run, as far as who is here may see them.
+fn activity(rows: &mut Rows<'_>, system: &SystemCatalog) {
+    let tenant = tenant_oid(system.identity.tenant);
+    let active = running::visible(&system.database, system.identity);
+    super::sessions::idle(rows, system, &active.iter().map(|one| one.pid).collect());
+    for one in active {
+        let since = i64::try_from(one.since.elapsed().as_nanos()).unwrap_or(i64::MAX);
+        let began = instant(system.database.now_ns().saturating_sub(since));
+        rows.add([
+            ("datid", tenant.into()),
+            ("datname", (&one.tenant).into()),
+            ("pid", one.pid.into()),
+            ("usesysid", user_oid(one.who.user).into()),
+            ("usename", (&one.user).into()),
+            ("query_start", began.clone().into()),
+            ("state_change", began.into()),
+            ("state", "active".into()),
+            ("query", (&one.text).into()),
+            ("backend_type", "client backend".into()),
+        ]);
+    }
+}
+
+/// How far the copies are that run, as far as who is here may see them.
+fn copies(rows: &mut Rows<'_>, system: &SystemCatalog) {
+    for (pid, copy) in running::copies(&system.database, system.identity) {
+        rows.add([
+            ("pid", pid.into()),
+            ("datid", tenant_oid(system.identity.tenant).into()),
+            ("datname", (&system.name).into()),
+            ("command", copy.command.into()),
+            ("type", copy.kind.into()),
+            ("bytes_processed", copy.bytes.load(Ordering::Relaxed).into()),
+            ("bytes_total", copy.bytes_total.into()),
+            ("tuples_processed", copy.rows.load(Ordering::Relaxed).into()),
+        ]);
+    }
+}
+
+fn instant(ns: i64) -> String {
+    let micros = ns.div_euclid(1_000);
+    let time = chrono::DateTime::from_timestamp_micros(micros).unwrap_or_default();
+    time.format("%Y-%m-%dT%H:%M:%S%.6fZ").to_string()
+}
+
+fn zones(rows: &mut Rows<'_>, now_ns: i64) {
+    for zone in zone_rules::shown_at(now_ns) {
+        rows.add([
+            ("name", zone.name.into()),
+            ("abbrev", zone.abbreviation.into()),
+            ("utc_offset", format!("{} seconds", zone.offset_seconds).into()),
+            ("is_dst", zone.is_summer.into()),
+        ]);
+    }
+}
+
+/// The settings of the session, described as PostgreSQL describes them, and those that it has not.
+fn settings(rows: &mut Rows<'_>, system: &SystemCatalog, exported: &Exported) {
+    let mut set: BTreeMap<String, String> = system.settings.shown().into_iter().collect();
+    for mut row in exported.cells("pg_settings") {
+        if let Some(value) = row[0].as_deref().and_then(|name| set.remove(name)) {
+            // The fields of `setting` and `source`.
+            let changed = row[1].as_deref() != Some(&value);
+            row[1] = Some(value.into());
+            row[8] = changed.then(|| "session".into()).or_else(|| row[8].take());
+        }
+        rows.add_all(row.into_iter().map(Cell::from));
+    }
+    for (name, value) in set {
+        rows.add([
+            ("name", name.into()),
+            ("setting", value.into()),
+            ("category", "CnosDB".into()),
+            ("context", "user".into()),
+            ("vartype", "string".into()),
+            ("source", "default".into()),
+            ("pending_restart", false.into()),
+        ]);
+    }
+}

@@ -1,0 +1,232 @@
+//! The statements that run now: who runs what since when, and how to stop them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt::{Debug, Display};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use model::{TenantId, UserId};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use values::error::{Error, Result};
+
+use crate::access::{Identity, Need, check};
+use crate::database::Database;
+
+/// A statement that took so long is kept in the history.
+const SLOW: Duration = Duration::from_secs(10);
+/// So many of them are kept.
+const HISTORY_MAX: usize = 1_000;
+
+/// A statement that runs.
+#[derive(Debug)]
+pub struct Running {
+    pub id: u64,
+    /// The number that clients know its connection by.
+    pub pid: i32,
+    pub text: String,
+    pub kind: &'static str,
+    pub who: Identity,
+    pub user: String,
+    pub tenant: String,
+    pub database: String,
+    pub since: Instant,
+    pub token: CancellationToken,
+    /// Whether it changes rows by now, which is done to the end.
+    pub applies: AtomicBool,
+    /// Signalled if it is cancelled or times out while it applies. What can undo its work may still stop.
+    pub overdue: Notify,
+    /// Whether it waits for new buckets.
+    pub waits: AtomicBool,
+    /// How far it is, where it copies rows.
+    pub copy: OnceLock<Arc<CopyProgress>>,
+    /// How far it is, where it is a backup or a restore.
+    pub progress: OnceLock<Arc<dyn Described>>,
+    pub all: Weak<AllRunning>,
+}
+
+/// What says in words how far it is.
+pub trait Described: Display + Debug + Send + Sync {}
+
+impl<T: Display + Debug + Send + Sync> Described for T {}
+
+/// How far a copy is.
+#[derive(Debug)]
+pub struct CopyProgress {
+    /// As PostgreSQL's pg_stat_progress_copy calls it.
+    pub command: &'static str,
+    pub kind: &'static str,
+    /// The bytes there are to copy; 0 where nobody knows.
+    pub bytes_total: u64,
+    pub bytes: AtomicU64,
+    pub rows: AtomicU64,
+}
+
+impl CopyProgress {
+    pub fn add_bytes(&self, bytes: u64) {
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub fn add_rows(&self, rows: u64) {
+        self.rows.fetch_add(rows, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(all) = self.all.upgrade() {
+            all.statements.lock().remove(&self.id);
+            if self.since.elapsed() >= SLOW {
+                let mut history = all.history.lock();
+                if history.len() == HISTORY_MAX {
+                    history.pop_front();
+                }
+                let state = if self.token.is_cancelled() { "canceled" } else { "done" };
+                history.push_back(self.told(state));
+            }
+            let mut ended = all.ended.lock();
+            let totals = ended.entry(self.kind).or_default();
+            totals.count += 1;
+            totals.seconds += self.since.elapsed().as_secs_f64();
+        }
+    }
+}
+
+/// All statements that run on this node.
+#[derive(Debug, Default)]
+pub struct AllRunning {
+    pub next: AtomicU64,
+    pub statements: Mutex<BTreeMap<u64, Weak<Running>>>,
+    ended: Mutex<BTreeMap<&'static str, Ended>>,
+    history: Mutex<VecDeque<Vec<String>>>,
+}
+
+/// Statements of a kind that have ended.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Ended {
+    pub count: u64,
+    /// How long they took.
+    pub seconds: f64,
+}
+
+impl AllRunning {
+    /// Returns how many there are.
+    pub fn count(&self) -> usize {
+        self.statements.lock().len()
+    }
+
+    /// Returns how many are backups or restores.
+    pub fn count_with_progress(&self) -> usize {
+        // One that ends here must not be dropped under the lock it then takes.
+        let all: Vec<_> = self.statements.lock().values().filter_map(Weak::upgrade).collect();
+        all.iter().filter(|one| one.progress.get().is_some()).count()
+    }
+
+    /// Returns how many of a statement's tenant began before it that read or write rows.
+    pub(crate) fn count_before(&self, running: &Running) -> usize {
+        let others = self.of(running.who.tenant, None);
+        let is_counted = |kind| kind != "OTHER" && kind != "DEFINITION";
+        others.iter().filter(|one| one.id < running.id && is_counted(one.kind)).count()
+    }
+
+    /// Returns the slow statements that have ended, the oldest first.
+    pub fn history(&self) -> Vec<Vec<String>> {
+        self.history.lock().iter().cloned().collect()
+    }
+
+    /// Returns what has ended since the start, by kind.
+    pub(crate) fn ended(&self) -> BTreeMap<&'static str, Ended> {
+        self.ended.lock().clone()
+    }
+
+    /// Returns those of a tenant, the oldest first.
+    fn of(&self, tenant: TenantId, user: Option<UserId>) -> Vec<Arc<Running>> {
+        // Upgraded all at once: one that ends here must not be dropped under the lock it then takes.
+        let all: Vec<Arc<Running>> =
+            self.statements.lock().values().filter_map(Weak::upgrade).collect();
+        let own = |one: &Arc<Running>| {
+            one.who.tenant == tenant && user.is_none_or(|user| one.who.user == user)
+        };
+        all.into_iter().filter(own).collect()
+    }
+}
+
+/// What is shown of each statement.
+pub const COLUMNS: [&str; 8] = [
+    "query_id",
+    "query_type",
+    "query_text",
+    "user_name",
+    "tenant_name",
+    "database_name",
+    "state",
+    "duration",
+];
+
+impl Running {
+    /// Fails where somebody stopped it.
+    pub fn check(&self) -> Result<()> {
+        if self.token.is_cancelled() {
+            return Err(Error::new("57014", "canceling statement due to user request"));
+        }
+        Ok(())
+    }
+
+    /// Notes that rows are changed from now on.
+    ///
+    /// # Errors
+    /// 57014 where somebody stopped it before.
+    pub fn begin_to_apply(&self) -> Result<()> {
+        self.check()?;
+        self.applies.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// Returns whether it changes rows, so that nobody can stop it.
+    pub fn applies(&self) -> bool {
+        self.applies.load(Ordering::Acquire)
+    }
+
+    /// Tells of the statement, as people see it.
+    fn told(&self, state: &str) -> Vec<String> {
+        vec![
+            self.id.to_string(),
+            self.kind.to_owned(),
+            self.text.clone(),
+            self.user.clone(),
+            self.tenant.clone(),
+            self.database.clone(),
+            state.to_owned(),
+            format!("{:.3}", self.since.elapsed().as_secs_f64()),
+        ]
+    }
+}
+
+/// Returns the statements of the tenant that a user may see and stop: an owner all, others their own.
+pub fn visible(database: &Database, who: Identity) -> Vec<Arc<Running>> {
+    let governs = check(&database.catalog(), who, Need::Govern).is_ok();
+    database.running().of(who.tenant, (!governs).then_some(who.user))
+}
+
+/// Lists the copies a user may see: the numbers of their connections, and how far they are.
+pub fn copies(database: &Database, who: Identity) -> Vec<(i32, Arc<CopyProgress>)> {
+    let copy = |one: &Arc<Running>| Some((one.pid, Arc::clone(one.copy.get()?)));
+    visible(database, who).iter().filter_map(copy).collect()
+}
+
+/// Lists the statements a user may see.
+pub fn lines(database: &Database, who: Identity) -> Vec<Vec<String>> {
+    let state = |one: &Running| {
+        if one.token.is_cancelled() {
+            "canceled".to_owned()
+        } else if one.waits.load(Ordering::Acquire) {
+            "waiting for new buckets".to_owned()
+        } else {
+            one.progress.get().map_or_else(|| "running".to_owned(), ToString::to_string)
+        }
+    };
+    visible(database, who).iter().map(|one| one.told(&state(one))).collect()
+}
