@@ -121,6 +121,12 @@ pub enum Error {
 /// Shorthand of a result of the cluster.
 pub type Result<T> = std::result::Result<T, Error>;
 
+impl From<tskv::wal::Error> for Error {
+    fn from(error: tskv::wal::Error) -> Self {
+        Self::Storage(error.into())
+    }
+}
+
 impl Error {
     /// Returns what a caller can do about it.
     pub fn kind(&self) -> ErrorKind {

@@ -24,8 +24,8 @@ pub struct VnodeMachine {
     fetching: Mutex<()>,
 }
 
-fn other(error: tskv::Error) -> io::Error {
-    io::Error::other(error)
+fn other(error: impl Into<tskv::Error>) -> io::Error {
+    io::Error::other(error.into())
 }
 
 impl LogStore for VnodeLogStore {
@@ -51,7 +51,7 @@ impl LogStore for VnodeLogStore {
     }
 
     async fn append(&self, entries: Vec<(u64, Bytes)>, done: Completion) -> io::Result<()> {
-        let done = Box::new(move |outcome: tskv::Result<()>| done(outcome.map_err(other)));
+        let done = Box::new(move |outcome: tskv::wal::Result<()>| done(outcome.map_err(other)));
         self.0.append(entries, done).await;
         Ok(())
     }

@@ -63,13 +63,15 @@ impl Error {
     }
 }
 
-impl From<rowstore::Error> for Error {
-    fn from(error: rowstore::Error) -> Self {
+impl From<disk::error::Error> for Error {
+    fn from(error: disk::error::Error) -> Self {
         match error {
-            rowstore::Error::Io { context, source } => Self::Io { context, source },
-            rowstore::Error::Corrupt { path, offset, reason } => {
+            disk::error::Error::Io { context, source } => Self::Io { context, source },
+            disk::error::Error::Corrupt { path, offset, reason } => {
                 Self::Corrupt { path, offset, reason }
             }
+            disk::error::Error::NoSpace(folder) => Self::NoSpace(folder),
+            disk::error::Error::Stopped(what) => Self::Stopped(what),
         }
     }
 }

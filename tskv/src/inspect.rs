@@ -17,7 +17,7 @@ use crate::tombstone::{self, Deleted};
 use crate::tsm::{TableStates, TsmFile};
 use crate::version::{file_path, prepared_path, row_file_path, tombstone_path};
 use crate::vnode::Progress;
-use crate::wal::{self, LogDamage};
+use wal::LogDamage;
 
 /// A table of text.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,6 @@
 //!
 //! | module       | holds                                                                     |
 //! |--------------|---------------------------------------------------------------------------|
-//! | `wal`        | the logs of all vnodes in one append stream; the Raft log                 |
 //! | `command`    | the bytes of a write or delete                                            |
 //! | `vnode`      | one replica: open, apply                                                  |
 //! | `memcache`   | rows not yet in a file                                                    |
@@ -37,7 +36,7 @@
 //!
 //! Write path: `wal` → (Raft) → `vnode::apply` → `runs` → `memcache` → `flush` → `tsm`, `summary`.
 //! Read path: `vnode::scan` → `index` → `reader` (`tsm`, `memcache`, `tombstone`, `runs`) → Arrow.
-//! Change a stored byte: also touch docs/formats and the fixtures of tests/compat.
+//! Change a stored byte: also touch docs/formats and the fixtures of tests/released.
 
 mod changed_times;
 mod checksum;
@@ -71,7 +70,6 @@ mod tombstone;
 mod tsm;
 mod version;
 mod vnode;
-pub mod wal;
 mod windows;
 
 pub use checksum::VnodeChecksum;
@@ -98,4 +96,5 @@ pub use schemas::{Schemas, TableFate};
 pub use sessions::{SESSION_WINDOW, WriteId};
 pub use snapshot::Snapshot;
 pub use vnode::{MemcacheGauge, Progress, Vnode, VnodeConfig, VnodeSize};
+pub use wal;
 pub use window_states::{StatePart, StateRequest};

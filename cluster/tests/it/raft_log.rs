@@ -77,7 +77,8 @@ impl Fresh for SharedLog {
         let task = tokio::spawn(async move {
             for index in 0..u64::MAX {
                 let (sender, receiver) = tokio::sync::oneshot::channel();
-                let done = Box::new(move |outcome: tskv::Result<()>| drop(sender.send(outcome)));
+                let done =
+                    Box::new(move |outcome: tskv::wal::Result<()>| drop(sender.send(outcome)));
                 other.append(vec![(index, Bytes::from(vec![7; 500]))], done).await;
                 if !matches!(receiver.await, Ok(Ok(()))) {
                     return;

@@ -3,6 +3,7 @@
 //! Invariant: nothing counts as stored until `sync` of the file and, for a new or renamed name,
 //! `sync_dir` of its folder have returned.
 
+pub mod error;
 mod few_open;
 mod os;
 mod sim;

@@ -16,11 +16,11 @@ use model::ordinary::SpaceId;
 use model::wire::{Decoded, Reader, malformed};
 
 use crate::entries::Entries;
-use crate::error::{Error, Result};
 use crate::filter::{Filter, KeyHash};
 use crate::layout::KeySpace;
 use crate::range::KeyRange;
 use crate::wire::take_section;
+use disk::error::{Error, Result};
 
 const MAGIC: &[u8; 8] = b"CNOSROW\0";
 const VERSION: u32 = 1;

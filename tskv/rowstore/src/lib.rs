@@ -22,7 +22,6 @@
 mod changes;
 mod condition;
 mod entries;
-mod error;
 mod file;
 mod filter;
 mod layout;
@@ -34,7 +33,7 @@ pub mod wire;
 
 pub use changes::{Batch, RowChanges};
 pub use condition::{Condition, Digest};
-pub use error::{Error, Result};
+pub use disk::error::{Error, Result};
 pub use file::{RowFile, SpaceSize};
 pub use layout::{CONTROL_TABLE, KeySpace, fence_key, fence_value, renumbered_key};
 pub use memtable::Memtable;

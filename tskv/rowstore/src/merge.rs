@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::entries::Entries;
-use crate::error::Result;
 use crate::file::RowFile;
 use crate::range::{Direction, KeyRange};
+use disk::error::Result;
 
 /// A position in a run or a file.
 pub(crate) struct Cursor<'a> {

@@ -13,7 +13,6 @@ use model::TableId;
 use crate::changes::Batch;
 use crate::condition::{Condition, Digest};
 use crate::entries::Entries;
-use crate::error::Result;
 use crate::file::RowFile;
 use crate::file::write::FileWriter;
 use crate::filter::KeyHash;
@@ -21,6 +20,7 @@ use crate::layout::{KeySpace, renumbered_key};
 use crate::memtable::{Memtable, Run};
 use crate::merge::{Cursor, Merge};
 use crate::range::{Direction, KeyRange};
+use disk::error::Result;
 
 /// A page ends with the entry that takes it to this size.
 const PAGE_BYTES: usize = 4 << 20;

@@ -14,7 +14,7 @@ const ENTRIES: u64 = 8;
 fn open(disk: &SimDisk, folder: &str) -> tskv::Result<Arc<Wal>> {
     let config =
         WalConfig { segment_bytes: 4_096, writer: WalWriter::Caller, ..WalConfig::default() };
-    Wal::open(Arc::new(disk.clone()), Path::new(folder), &config)
+    Ok(Wal::open(Arc::new(disk.clone()), Path::new(folder), &config)?)
 }
 
 fn entry(index: u64) -> Bytes {

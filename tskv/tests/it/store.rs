@@ -148,7 +148,7 @@ impl TestVnode {
         self.vnode.check_image(&manifest)?;
         self.vnode.install_image(&manifest, progress.raft_state.clone())?;
         self.next_index = progress.applied + 1;
-        block_on(self.log.purge(progress.applied, progress.raft_state))
+        Ok(block_on(self.log.purge(progress.applied, progress.raft_state))?)
     }
 
     pub(crate) fn wal(&self) -> &Arc<Wal> {

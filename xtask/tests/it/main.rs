@@ -12,11 +12,12 @@ use serde_json::Value;
 const ARROWS: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("disk", &[]),
+    ("wal", &["model", "disk"]),
     ("rowstore", &["model", "disk"]),
     ("encodings", &["model"]),
     ("window_states", &["model", "encodings"]),
     ("runs", &["model"]),
-    ("tskv", &["model", "disk", "encodings", "runs", "window_states", "rowstore"]),
+    ("tskv", &["model", "disk", "encodings", "runs", "window_states", "rowstore", "wal"]),
     ("replication", &["model"]),
     ("meta", &["model", "replication"]),
     ("cluster", &["model", "rowstore", "tskv", "replication", "meta"]),

@@ -9,10 +9,10 @@ use model::wire::Write;
 
 use super::{MAGIC, SpaceSize, VERSION};
 use crate::entries::put_entry;
-use crate::error::{Error, Result};
 use crate::filter::{Filter, KeyHash};
 use crate::layout::KeySpace;
 use crate::wire::put_section;
+use disk::error::{Error, Result};
 
 /// A block ends before it exceeds this size, uncompressed. A read by key decodes one block.
 const BLOCK_BYTES: usize = 8 << 10;

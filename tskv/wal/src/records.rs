@@ -8,8 +8,8 @@ use bytes::Bytes;
 use model::VnodeId;
 use parking_lot::Mutex;
 
-use super::format::Record;
-use super::segments::Position;
+use crate::format::Record;
+use crate::segments::Position;
 
 /// An entry: its payload while it is wanted in memory, its position once it is written.
 #[derive(Debug)]

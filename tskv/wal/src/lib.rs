@@ -26,14 +26,17 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::disk::Disk;
-use crate::error::{Error, Result};
-pub(crate) use dump::each_record;
+use disk::Disk;
+pub use disk::error::{Error, Result};
+pub use dump::{SeenRecord, each_record};
 use format::Record;
 pub use readable::LogDamage;
 use records::{Entry, Logs};
 pub use salvage::{Covered, LostEntries, ReadableLog};
 use segments::Segments;
+
+/// The name of these messages in `log.filter`.
+const LOG_TARGET: &str = "tskv::wal";
 
 /// The folder of the log in a data directory.
 pub const FOLDER: &str = "wal";
@@ -286,7 +289,7 @@ impl Wal {
             joined
         };
         if !matches!(tokio::task::spawn_blocking(end).await, Ok(Ok(()))) {
-            tracing::error!("the wal thread panicked");
+            tracing::error!(target: LOG_TARGET, "the wal thread panicked");
         }
     }
 
@@ -318,7 +321,7 @@ fn awaited() -> (Completion, oneshot::Receiver<Result<()>>) {
     let (sender, receiver) = oneshot::channel();
     let done: Completion = Box::new(move |outcome| {
         if sender.send(outcome).is_err() {
-            tracing::debug!("nobody waits for these wal records any more");
+            tracing::debug!(target: LOG_TARGET, "nobody waits for these wal records any more");
         }
     });
     (done, receiver)
@@ -368,7 +371,7 @@ impl Writer {
         if failure.is_none()
             && let Err(error) = self.collect_garbage()
         {
-            tracing::warn!(%error, "old wal segments stay for now");
+            tracing::warn!(target: LOG_TARGET, %error, "old wal segments stay for now");
         }
     }
 
@@ -395,7 +398,7 @@ impl Writer {
         if !self.failed.load(Ordering::Acquire)
             && let Err(error) = self.segments.close()
         {
-            tracing::warn!(%error, "the log is not closed: the next start reads it as after a crash");
+            tracing::warn!(target: LOG_TARGET, %error, "the log is not closed: the next start reads it as after a crash");
         }
     }
 
@@ -403,9 +406,13 @@ impl Writer {
         let made = self.segments.make_reserve();
         self.has_reserve.store(made.is_ok(), Ordering::Release);
         match &made {
-            Ok(()) => tracing::info!("a wal segment is in reserve again: writes are taken"),
+            Ok(()) => {
+                tracing::info!(target: LOG_TARGET, "a wal segment is in reserve again: writes are taken")
+            }
             // Said when it was lost; there are as many tries as refused writes.
-            Err(error) => tracing::debug!(%error, "still no wal segment in reserve"),
+            Err(error) => {
+                tracing::debug!(target: LOG_TARGET, %error, "still no wal segment in reserve")
+            }
         }
         made.is_ok()
     }

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::VnodeId;
 
-use super::format::Record;
-use super::readable::{Found, LogDamage, read_all};
-use super::recovery::open_files;
-use super::segments::{Position, path_of, read_entry};
-use super::{BATCH_BYTES_MAX, VnodeLog, Wal, WalConfig, WalWriter, awaited, stopped};
-use crate::disk::{Disk, DiskFile};
-use crate::error::{Error, Result};
+use crate::format::Record;
+use crate::readable::{Found, LogDamage, read_all};
+use crate::recovery::open_files;
+use crate::segments::{Position, path_of, read_entry};
+use crate::{BATCH_BYTES_MAX, VnodeLog, Wal, WalConfig, WalWriter, awaited, stopped};
+use disk::error::{Error, Result};
+use disk::{Disk, DiskFile};
 
 /// The last entry that the files of a vnode hold: its index and its log id.
 pub type Covered = (u64, Bytes);

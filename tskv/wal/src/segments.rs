@@ -8,12 +8,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::wire::Reader;
 
-use super::format::{
+use crate::format::{
     self, BATCH_ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Place, RECORD_HEADER_BYTES, Record,
     SEGMENT_HEADER_BYTES,
 };
-use crate::disk::{Disk, DiskFile};
-use crate::error::{Context, Error, Result};
+use disk::error::{Error, Result};
+use disk::{Disk, DiskFile};
+
+/// The name of these messages in `log.filter`.
+const LOG_TARGET: &str = "tskv::wal::segments";
 
 /// Where a record stands: its header's offset and the length of its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,11 +97,11 @@ impl Segments {
         }
         let number = self.files.keys().next_back().map_or(1, |last| last + 1);
         let path = path_of(&self.folder, number);
-        let file = self.disk.create(&path).context("create", &path)?;
+        let file = self.disk.create(&path).map_err(Error::io("create", &path))?;
         let made = self.prepare(&*file, number);
         if let Err(source) = made {
             // Half made it would be refused at the next start; the space is wanted back too.
-            self.disk.remove(&path).context("remove half-made", &path)?;
+            self.disk.remove(&path).map_err(Error::io("remove half-made", &path))?;
             return Err(Error::Io { context: format!("prepare {}", path.display()), source });
         }
         self.files.insert(number, file);
@@ -134,8 +137,8 @@ impl Segments {
         let mut batch = BatchHeader { number: self.next_batch, durable, len }.encode(at);
         batch.append(&mut body);
         let (path, file) = self.file(at.segment)?;
-        file.write_at(at.offset, &batch).context("append to", &path)?;
-        file.sync().context("sync", &path)?;
+        file.write_at(at.offset, &batch).map_err(Error::io("append to", &path))?;
+        file.sync().map_err(Error::io("sync", &path))?;
         self.next_batch += 1;
         self.end.offset += padded;
         self.is_closed = len == 0;
@@ -162,7 +165,7 @@ impl Segments {
         assert!(self.files.contains_key(&next), "segments are numbered without gaps");
         self.end = Place { segment: next, offset: SEGMENT_HEADER_BYTES };
         if let Err(error) = self.make_reserve() {
-            tracing::warn!(%error, "no wal segment in reserve: writes are refused until there is one");
+            tracing::warn!(target: LOG_TARGET, %error, "no wal segment in reserve: writes are refused until there is one");
         }
         Ok(())
     }
@@ -172,16 +175,16 @@ impl Segments {
         let oldest = self.oldest();
         assert!(oldest < self.end.segment, "the current segment is never deleted");
         let path = path_of(&self.folder, oldest);
-        self.disk.remove(&path).context("remove", &path)?;
+        self.disk.remove(&path).map_err(Error::io("remove", &path))?;
         self.files.remove(&oldest);
-        self.disk.sync_folder(&self.folder).context("sync", &self.folder)
+        self.disk.sync_folder(&self.folder).map_err(Error::io("sync", &self.folder))
     }
 }
 
 /// Reads an entry's payload back and checks it.
 pub(super) fn read_entry(path: &Path, file: &dyn DiskFile, at: Position) -> Result<Bytes> {
     let len = RECORD_HEADER_BYTES + at.len as usize;
-    let bytes = file.read_at(at.offset, len).context("read", path)?;
+    let bytes = file.read_at(at.offset, len).map_err(Error::io("read", path))?;
     match Record::decode(&mut Reader::new(&bytes)) {
         Ok(Record::Entry { payload, .. }) => Ok(payload),
         Ok(_) => Err(Error::corrupt(path, at.offset, "another record than was written here")),

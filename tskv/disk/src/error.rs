@@ -1,4 +1,4 @@
-//! What can go wrong with a file of rows.
+//! What can go wrong with a file or a log.
 
 use std::path::{Path, PathBuf};
 
@@ -23,17 +23,25 @@ pub enum Error {
         /// What is wrong there.
         reason: String,
     },
+    /// The disk is full: nothing can be appended until space is freed.
+    #[error("no space left for the write-ahead log in {0}")]
+    NoSpace(PathBuf),
+    /// The log was stopped after an earlier failure or by its owner.
+    #[error("storage is stopped: {0}")]
+    Stopped(String),
 }
 
-/// Shorthand for a result of this crate.
+/// The result of an operation on files.
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    pub(crate) fn io(doing: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Self {
+    /// Returns a function that adds the operation and its path to an IO error.
+    pub fn io(doing: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Self {
         move |source| Self::Io { context: format!("{doing} {}", path.display()), source }
     }
 
-    pub(crate) fn corrupt(path: &Path, offset: u64, reason: impl ToString) -> Self {
+    /// Reports damage at an offset of a file.
+    pub fn corrupt(path: &Path, offset: u64, reason: impl ToString) -> Self {
         Self::Corrupt { path: path.to_path_buf(), offset, reason: reason.to_string() }
     }
 }

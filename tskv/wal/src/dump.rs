@@ -2,27 +2,27 @@
 
 use std::path::Path;
 
-use super::format::Record;
-use super::readable::{Found, LogDamage, read_all};
-use crate::disk::Disk;
-use crate::error::Result;
+use crate::format::Record;
+use crate::readable::{Found, LogDamage, read_all};
+use disk::Disk;
+use disk::error::Result;
 
 /// A record, as people see it.
-pub(crate) struct SeenRecord {
-    pub(crate) segment: u64,
-    pub(crate) offset: u64,
-    pub(crate) batch: u64,
-    pub(crate) kind: &'static str,
-    pub(crate) vnode: u64,
-    pub(crate) index: Option<u64>,
-    pub(crate) bytes: usize,
+pub struct SeenRecord {
+    pub segment: u64,
+    pub offset: u64,
+    pub batch: u64,
+    pub kind: &'static str,
+    pub vnode: u64,
+    pub index: Option<u64>,
+    pub bytes: usize,
 }
 
 /// Visits the records of all segments, up to a torn tail, and the damage between them.
 ///
 /// # Errors
 /// What the disk says.
-pub(crate) fn each_record(
+pub fn each_record(
     disk: &dyn Disk,
     folder: &Path,
     visit: &mut dyn FnMut(std::result::Result<SeenRecord, LogDamage>),

@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use model::VnodeId;
 use model::wire::Reader;
 
-use super::format::{
+use crate::format::{
     BATCH_ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Place, RECORD_HEADER_BYTES, Record,
     SEGMENT_HEADER_BYTES, check_segment_header,
 };
-use super::recovery::open_files;
-use super::segments::{Position, path_of};
-use crate::disk::{Disk, DiskFile};
-use crate::error::{Context, Result};
+use crate::recovery::open_files;
+use crate::segments::{Position, path_of};
+use disk::error::{Error, Result};
+use disk::{Disk, DiskFile};
 
 /// A disk that cannot read a segment is asked for pieces of this size.
 const PIECE_BYTES: usize = 4_096;
@@ -87,7 +87,8 @@ pub(super) fn read_all(disk: &dyn Disk, folder: &Path, visit: &mut dyn FnMut(Fou
 
 /// Reads a file; what the disk cannot read is zeros.
 fn bytes_of(file: &dyn DiskFile, path: &Path) -> Result<Vec<u8>> {
-    let len = usize::try_from(file.size().context("measure", path)?).unwrap_or(usize::MAX);
+    let len =
+        usize::try_from(file.size().map_err(Error::io("measure", path))?).unwrap_or(usize::MAX);
     if let Ok(bytes) = file.read_at(0, len) {
         return Ok(bytes);
     }

@@ -13,14 +13,17 @@ use std::sync::Arc;
 
 use model::wire::Reader;
 
-use super::format::{
+use crate::format::{
     self, BATCH_ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Place, RECORD_HEADER_BYTES, Record,
     SEGMENT_HEADER_BYTES,
 };
-use super::records::Logs;
-use super::segments::{Position, Resume, Segments, path_of};
-use crate::disk::{Disk, DiskFile};
-use crate::error::{Context, Error, Result};
+use crate::records::Logs;
+use crate::segments::{Position, Resume, Segments, path_of};
+use disk::error::{Error, Result};
+use disk::{Disk, DiskFile};
+
+/// The name of these messages in `log.filter`.
+const LOG_TARGET: &str = "tskv::wal::recovery";
 
 struct Found {
     /// Where the last whole batch begins, once one was seen.
@@ -41,7 +44,7 @@ pub(super) fn recover(
     folder: &Path,
     segment_bytes: u64,
 ) -> Result<(Segments, Logs)> {
-    disk.make_folders(folder).context("make", folder)?;
+    disk.make_folders(folder).map_err(Error::io("make", folder))?;
     let mut files = open_files(&*disk, folder)?;
     let mut logs = Logs::default();
     let first = files.keys().next().copied();
@@ -57,15 +60,16 @@ pub(super) fn recover(
     for number in &numbers {
         let path = path_of(folder, *number);
         let file = Arc::clone(&files[number]);
-        let len = usize::try_from(file.size().context("measure", &path)?).unwrap_or(usize::MAX);
-        let bytes = file.read_at(0, len).context("read", &path)?;
+        let len = usize::try_from(file.size().map_err(Error::io("measure", &path))?)
+            .unwrap_or(usize::MAX);
+        let bytes = file.read_at(0, len).map_err(Error::io("read", &path))?;
         if let Err(error) = format::check_segment_header(&bytes, *number) {
             let nowhere = Place { segment: 0, offset: 0 };
             let is_last = *number == numbers[numbers.len() - 1];
             if is_last && later_batch(&bytes, *number, nowhere).is_none() {
                 // It was being made when the power went: nothing was ever written to it.
-                disk.remove(&path).context("remove half-made", &path)?;
-                disk.sync_folder(folder).context("sync", folder)?;
+                disk.remove(&path).map_err(Error::io("remove half-made", &path))?;
+                disk.sync_folder(folder).map_err(Error::io("sync", folder))?;
                 files.remove(number);
                 break;
             }
@@ -79,6 +83,7 @@ pub(super) fn recover(
     if let Some((bad, reason)) = &found.bad {
         let path = path_of(folder, bad.segment);
         tracing::warn!(
+            target: LOG_TARGET,
             path = %path.display(), offset = bad.offset, batch = found.next_batch, reason,
             "the last batch of the log is not whole: it was being written when the process ended, and is cut"
         );
@@ -101,16 +106,16 @@ pub(super) fn open_files(
     let mut files = BTreeMap::new();
     let names = match disk.list(folder) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
-        other => other.context("list", folder)?,
+        other => other.map_err(Error::io("list", folder))?,
     };
     for name in names {
         let Some(number) = name.strip_suffix(".wal").and_then(|n| u64::from_str_radix(n, 16).ok())
         else {
-            tracing::warn!(name, "a file that is no wal segment is left alone");
+            tracing::warn!(target: LOG_TARGET, name, "a file that is no wal segment is left alone");
             continue;
         };
         let path = path_of(folder, number);
-        files.insert(number, disk.open(&path).context("open", &path)?);
+        files.insert(number, disk.open(&path).map_err(Error::io("open", &path))?);
     }
     Ok(files)
 }
@@ -227,11 +232,11 @@ fn write_again(
     let Some(file) = files.get(&start.segment) else { return Ok(()) };
     let path = path_of(folder, start.segment);
     // Padding is not written, and may lie behind the end of the file.
-    let end = end.offset.min(file.size().context("measure", &path)?);
+    let end = end.offset.min(file.size().map_err(Error::io("measure", &path))?);
     let len = usize::try_from(end - start.offset).unwrap_or(usize::MAX);
-    let bytes = file.read_at(start.offset, len).context("read", &path)?;
-    file.write_at(start.offset, &bytes).context("write again", &path)?;
-    file.sync().context("sync", &path)
+    let bytes = file.read_at(start.offset, len).map_err(Error::io("read", &path))?;
+    file.write_at(start.offset, &bytes).map_err(Error::io("write again", &path))?;
+    file.sync().map_err(Error::io("sync", &path))
 }
 
 fn cut_tail(
@@ -242,7 +247,7 @@ fn cut_tail(
 ) -> Result<()> {
     let Some(file) = files.get(&end.segment) else { return Ok(()) };
     let path = path_of(folder, end.segment);
-    file.set_len(end.offset).context("cut", &path)?;
-    file.allocate(segment_bytes).context("extend", &path)?;
-    file.sync().context("sync", &path)
+    file.set_len(end.offset).map_err(Error::io("cut", &path))?;
+    file.allocate(segment_bytes).map_err(Error::io("extend", &path))?;
+    file.sync().map_err(Error::io("sync", &path))
 }
