@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::peers::{LockId, Request, Response, not_answered};
+use crate::rpc::client::{LockId, Request, Response, not_answered};
 
 /// How long a node may take to answer a request that writes no more than a piece.
 const PATIENCE: Duration = Duration::from_secs(30);

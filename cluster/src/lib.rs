@@ -1,88 +1,26 @@
 //! Places data and finds it: the only crate that knows both replication and storage.
 //!
-//! | module        | holds                                                                   |
-//! |---------------|-------------------------------------------------------------------------|
-//! | `router`      | which bucket and shard each row of a batch belongs to                   |
-//! | `leader`      | who leads a replica set, found and asked                                |
-//! | `peers`       | what nodes ask each other about rows                                    |
-//! | `service`     | what this node does for the rows of others                              |
-//! | `members`     | replica sets as the catalog wants them                                  |
-//! | `balance`     | what nodes hold and lead, evened out                                    |
-//! | `repair`      | replicas that differ, made anew                                         |
-//! | `sleep`       | groups that nobody uses                                                 |
-//! | `remote_scan` | a scan on another node; `wire_batch` is its rows on their way           |
-//! | `replica_set` | a Raft group driving a vnode: the WAL as its log, the vnode its machine |
-//! | `vnodes`      | the replica sets of this node, opened on need                           |
-//! | `hand_off`    | writes that no majority could take                                      |
-//! | `write`       | a batch to its replica sets, with backpressure                          |
-//! | `end`         | buckets that end before their time                                      |
-//! | `expiry`      | buckets past the TTL, dropped or downsampled                            |
-//! | `change`      | change locks                                                            |
-//! | `held`        | uncommitted changes, split by replica set                               |
-//! | `commit`      | one entry or two phases; recovery                                       |
-//! | `read_mark`   | whether a table was written since it was read                           |
-//! | `read_view`   | scans of a statement that see the same transactions                     |
-//! | `commit_gate` | commits paused for such scans                                           |
-//! | `read`        | the scans that a query needs                                            |
-//! | `table_set`   | the replica set of a database's ordinary tables                         |
-//! | `table_snapshot` | reads of ordinary tables, here or on another node                    |
-//! | `read_any`    | the scans of any replica, the first that answers                        |
-//! | `compaction`  | compactions, one at a time                                              |
-//! | `coordination` | advisory locks, and messages between sessions                          |
-//! | `series_limit` | how many series a tenant may have                                     |
-//! | `measures`    | what can be measured of this node's data                                |
-//! | `own_files`   | small files of a node, replaced whole                                   |
-//! | `disk_space`  | room on the disk, and what is in reserve                                |
-//! | `known_time`  | the time by which rows grow old; steps of the clock                     |
-//! | `quarantine`  | vnodes that the catalog lost, put aside                                 |
-//! | `stopped_log` | the log of a stopped node, and what can be saved of a damaged one       |
-//! | `lost_entries` | vnodes that lost a part of their log so                                |
-//! | `backup`      | files pinned for a backup, and staged for a restore                     |
-//! | `upkeep`      | flushes, expiry, removal of what was dropped                            |
+//! | module         | holds                                                        |
+//! |----------------|--------------------------------------------------------------|
+//! | `write`        | a batch on its way to its replica sets, with backpressure    |
+//! | `read`         | the scans that a query needs, here and on other nodes        |
+//! | `transaction`  | uncommitted changes, change locks, one- and two-phase commit |
+//! | `replicas`     | Raft groups over vnodes: leaders, members, balance, repair   |
+//! | `maintenance`  | flushes, compactions, expiry, disk space                     |
+//! | `rpc`          | requests between nodes about rows                            |
+//! | `coordination` | advisory locks, and messages between sessions                |
+//! | `backup`       | files pinned for a backup, and staged for a restore          |
 //!
 //! Invariant: it knows no SQL, and nothing above it knows where a row lies.
 
 mod backup;
-mod balance;
-mod change;
-mod commit;
-mod commit_gate;
-mod compaction;
 mod coordination;
-mod disk_space;
-mod end;
 mod error;
-mod expiry;
-mod hand_off;
-mod held;
-mod known_time;
-mod leader;
-mod lost_entries;
-mod measures;
-mod members;
-mod own_files;
-mod peers;
-mod quarantine;
+mod maintenance;
 mod read;
-mod read_any;
-mod read_mark;
-mod read_view;
-mod remote_scan;
-mod repair;
-mod replaced;
-mod replica_set;
-mod router;
-mod series_limit;
-mod service;
-mod sleep;
-mod spill;
-mod stopped_log;
-mod stricter;
-mod table_set;
-mod table_snapshot;
-mod upkeep;
-mod vnodes;
-mod wire_batch;
+mod replicas;
+mod rpc;
+mod transaction;
 mod write;
 
 use std::collections::BTreeSet;
@@ -106,46 +44,48 @@ pub use backup::moment::Moment;
 pub use backup::pins::{PinnedImage, PinnedSet};
 use backup::staging::Staged;
 pub use backup::staging::{StagedTable, Staging};
-pub use change::ChangeLock;
-pub use commit::Transaction;
 use coordination::Coordination;
 pub use coordination::lock_table::{
     ADVISORY_LOCKS_MAX, Claim, LockKey, LockMode, LockOutcome, LockOwner,
 };
 pub use coordination::locks::{AdvisoryLocks, OnLockLost};
 pub use coordination::relay::Relay;
-use disk_space::DiskSpace;
-pub use end::EndedBucket;
 pub use error::{Error, Result};
-use hand_off::HandOff;
-pub use held::{HeldChange, RowChange};
-use known_time::KnownTime;
-pub use measures::{GroupTotals, StorageMemory};
-pub use members::ReplicaChecksum;
-pub use peers::{GroupReport, PinnedScan};
-pub use peers::{HandedOff, VnodeFiles};
-use peers::{Peers, ROWS};
+use maintenance::disk_space;
+use maintenance::disk_space::DiskSpace;
+pub use maintenance::end_bucket::EndedBucket;
+pub use maintenance::metrics::{GroupTotals, StorageMemory};
+use maintenance::retention_clock::KnownTime;
+pub use maintenance::stopped_log::StoppedLog;
+pub use maintenance::upkeep::LocalSize;
+pub use read::read_mark::ReadMark;
+pub use read::read_view::{ExpectedScan, ReadView};
 pub use read::states::StateShare;
+pub use read::table_snapshot::TableSnapshot;
 pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
-pub use read_mark::ReadMark;
-pub use read_view::{ExpectedScan, ReadView};
-pub use replica_set::{VnodeLogStore, VnodeMachine};
+use replicas::lost_entries;
+pub use replicas::members::ReplicaChecksum;
+pub use replicas::replica_set::{VnodeLogStore, VnodeMachine};
+use replicas::vnodes::Vnodes;
 pub use rowstore::{
     Condition, Digest, Direction, KeyRange, Page, RowChanges, fence_key, fence_value,
 };
-use series_limit::KnownSeries;
-use service::{Held, RowsService, VnodeMembers};
-pub use spill::{SpillFile, SpilledRows};
-pub use stopped_log::StoppedLog;
-pub use table_snapshot::TableSnapshot;
+pub use rpc::client::{GroupReport, PinnedScan};
+pub use rpc::client::{HandedOff, VnodeFiles};
+use rpc::client::{Peers, ROWS};
+use rpc::server::{Held, RowsService, VnodeMembers};
+pub use transaction::change_locks::ChangeLock;
+pub use transaction::commit::Transaction;
+pub use transaction::spill::{SpillFile, SpilledRows};
+pub use transaction::write_set::{HeldChange, RowChange};
 pub use tskv::wal::WalTotals;
 pub use tskv::{
     Comparison, ExactCounts, KnownField, KnownGroup, Number, ScanColumn, ScanRequest, SeriesFilter,
     StatePart, StateRequest, TagTest, ValueTest,
 };
-pub use upkeep::LocalSize;
-use vnodes::Vnodes;
 pub use write::Consistency;
+use write::hand_off::HandOff;
+use write::series_limit::KnownSeries;
 
 /// The service that vnodes of a replica set speak to each other by.
 const VNODES: &str = "vnode-raft";
@@ -199,14 +139,14 @@ pub struct Cluster {
     pub(crate) vnodes: Vnodes,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) signals: upkeep::Signals,
-    pub(crate) compactions: compaction::Compactions,
-    pub(crate) thin: expiry::ThinVnodes,
+    pub(crate) signals: maintenance::upkeep::Signals,
+    pub(crate) compactions: maintenance::compaction::Compactions,
+    pub(crate) thin: maintenance::expiry::ThinVnodes,
     /// The way to the rows of other nodes; `None` where there are none.
     pub(crate) peers: Option<Peers>,
     pub(crate) held: Held,
-    pub(crate) coordinator: commit::Coordinator,
-    pub(crate) gate: commit_gate::CommitGate,
+    pub(crate) coordinator: transaction::commit::Coordinator,
+    pub(crate) gate: transaction::commit_gate::CommitGate,
     /// The newest version of the catalog that a transaction is known to name.
     pub(crate) committed_catalog: AtomicU64,
     /// The highest of those versions that this node could not get in time.
@@ -217,8 +157,8 @@ pub struct Cluster {
     pub(crate) spill_files: AtomicU64,
     pub(crate) this: Weak<Self>,
     pub(crate) known_series: KnownSeries,
-    pub(crate) compared: repair::Compared,
-    pub(crate) open_times: Arc<read_any::OpenTimes>,
+    pub(crate) compared: replicas::repair::Compared,
+    pub(crate) open_times: Arc<read::read_any::OpenTimes>,
     pub(crate) hand_off: Arc<HandOff>,
     pub(crate) coordination: Coordination,
     pub(crate) known_time: KnownTime,
@@ -295,13 +235,13 @@ impl ClusterNode {
                 missed_catalog: AtomicU64::new(0),
                 resolving: tokio::sync::Mutex::default(),
                 spill_files: AtomicU64::new(0),
-                coordinator: commit::Coordinator::default(),
-                gate: commit_gate::CommitGate::default(),
+                coordinator: transaction::commit::Coordinator::default(),
+                gate: transaction::commit_gate::CommitGate::default(),
                 vnodes: Vnodes::new(session, groups),
                 peers: network.as_ref().map(|network| Peers(Arc::clone(&network.transport))),
                 held: Held::new(session),
                 known_series: KnownSeries::default(),
-                compared: repair::Compared::default(),
+                compared: replicas::repair::Compared::default(),
                 open_times: Arc::default(),
                 hand_off: Arc::new(hand_off),
                 coordination,
@@ -309,9 +249,9 @@ impl ClusterNode {
                 space,
                 staged: Arc::new(staged),
                 lost_entries,
-                signals: upkeep::Signals::default(),
-                compactions: compaction::Compactions::default(),
-                thin: expiry::ThinVnodes::default(),
+                signals: maintenance::upkeep::Signals::default(),
+                compactions: maintenance::compaction::Compactions::default(),
+                thin: maintenance::expiry::ThinVnodes::default(),
                 config,
                 meta,
                 wal,
@@ -328,7 +268,7 @@ impl ClusterNode {
                 network.services.offer(ROWS, Arc::new(RowsService(Arc::downgrade(&cluster))));
             }
             let (stop, stopped) = oneshot::channel();
-            let upkeep = tokio::spawn(upkeep::run(Arc::clone(&cluster), stopped));
+            let upkeep = tokio::spawn(maintenance::upkeep::run(Arc::clone(&cluster), stopped));
             Ok(Self { cluster, stop, upkeep, coordinating })
         })
     }
@@ -369,7 +309,8 @@ fn open_files(
 
 /// Finds out which time it is, by what was noted when the node ran last.
 fn known_time(disk: &dyn Disk, data: &Path, now: i64) -> Result<KnownTime> {
-    let (noted, log) = (known_time::read_noted(disk, data), data.join(tskv::wal::FOLDER));
+    let (noted, log) =
+        (maintenance::retention_clock::read_noted(disk, data), data.join(tskv::wal::FOLDER));
     if noted.is_some() {
         check_log_is_there(disk, &log)?;
     }
@@ -380,7 +321,7 @@ fn known_time(disk: &dyn Disk, data: &Path, now: i64) -> Result<KnownTime> {
 fn check_log_is_there(disk: &dyn Disk, folder: &Path) -> Result<()> {
     match disk.list(folder) {
         Err(source) if source.kind() == std::io::ErrorKind::NotFound => {
-            let repaired = folder.with_file_name(stopped_log::REPAIRED);
+            let repaired = folder.with_file_name(maintenance::stopped_log::REPAIRED);
             let remedy = if disk.list(&repaired).is_ok() {
                 format!("A repair was interrupted: rename {} to it", repaired.display())
             } else {

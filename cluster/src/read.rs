@@ -1,7 +1,20 @@
 //! The read path below the query layer: prune buckets, find who leads, pin scans.
+//!
+//! - `read_any`: the scans of any replica, the first that answers
+//! - `read_view`: scans of a statement that see the same transactions
+//! - `read_mark`: whether a table was written since it was read
+//! - `remote_scan`: a scan on another node
+//! - `wire_batch`: its rows on their way
+//! - `table_snapshot`: reads of ordinary tables, here or on another node
 
 pub(crate) mod moments;
+pub(crate) mod read_any;
+pub(crate) mod read_mark;
+pub(crate) mod read_view;
+pub(crate) mod remote_scan;
 pub(crate) mod states;
+pub(crate) mod table_snapshot;
+pub(crate) mod wire_batch;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,12 +37,12 @@ use tskv::{
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::held::HeldChange;
-use crate::leader::{Leader, Search};
-use crate::peers::{PinnedScan, Request, Response, WireScan};
-use crate::read_mark::{MarkedSet, ReadMark};
-use crate::read_view::ReadView;
-use crate::remote_scan::RemoteScan;
+use crate::read::read_mark::{MarkedSet, ReadMark};
+use crate::read::read_view::ReadView;
+use crate::read::remote_scan::RemoteScan;
+use crate::replicas::leader::{Leader, Search};
+use crate::rpc::client::{PinnedScan, Request, Response, WireScan};
+use crate::transaction::write_set::HeldChange;
 
 /// Replica sets whose scans are opened at once.
 const OPENED_AT_ONCE: usize = 16;

@@ -1,4 +1,14 @@
 //! The write path below the query layer: make buckets, wait for memory, split, propose.
+//!
+//! - `router`: which bucket and shard each row of a batch belongs to
+//! - `hand_off`: writes that no majority could take
+//! - `series_limit`: how many series a tenant may have
+//! - `schema_check`: rows checked against a definition that became stricter
+
+pub(crate) mod hand_off;
+pub(crate) mod router;
+pub(crate) mod schema_check;
+pub(crate) mod series_limit;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,11 +25,11 @@ use tskv::{Outcome, encode_write};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::peers::{Request, Response, done, not_answered};
-use crate::router::{Part, missing_bucket, split};
-use crate::service::APPLY_PATIENCE;
-use crate::stricter::{OUTDATED, check_rows};
-use crate::vnodes::HostedVnode;
+use crate::replicas::vnodes::HostedVnode;
+use crate::rpc::client::{Request, Response, done, not_answered};
+use crate::rpc::server::APPLY_PATIENCE;
+use crate::write::router::{Part, missing_bucket, split};
+use crate::write::schema_check::{OUTDATED, check_rows};
 
 /// How long a writer waits for memory before it is told.
 const MEMORY_PATIENCE: Duration = Duration::from_secs(60);

@@ -17,7 +17,7 @@ use super::pins::PinnedSet;
 use super::unavailable;
 use crate::Cluster;
 use crate::error::Result;
-use crate::held::{Placed, changes_of};
+use crate::transaction::write_set::{Placed, changes_of};
 
 /// Replica sets that are asked at once.
 const PINNED_AT_ONCE: usize = 32;

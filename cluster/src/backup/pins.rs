@@ -19,8 +19,8 @@ use tskv::PinnedFiles;
 use super::{BackupRequest, LEASE, PATIENCE, RENEWAL, blocking, unavailable};
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::peers::{LockId, Request, Response};
-use crate::vnodes::{HostedVnode, backdate_use};
+use crate::replicas::vnodes::{HostedVnode, backdate_use};
+use crate::rpc::client::{LockId, Request, Response};
 
 /// The most vnodes of a node that are pinned at once.
 const PINS_MAX: usize = 10_000;

@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::coordination::lock_table::{Claim, LockKey, LockOutcome, LockTable, Renewal};
-use crate::peers::{decode, encode};
+use crate::rpc::client::{decode, encode};
 
 /// The service's name.
 pub(super) const LOCKS: &str = "locks";

@@ -13,9 +13,9 @@ use parking_lot::Mutex;
 use tskv::{Snapshot, VnodeScan};
 
 use crate::error::{Error, Result};
-use crate::peers::{Request, Response, not_answered};
+use crate::read::remote_scan::RemoteScan;
 use crate::read::{Scan, SetScan, wire, without_series};
-use crate::remote_scan::RemoteScan;
+use crate::rpc::client::{Request, Response, not_answered};
 
 /// How long another node may take to open a scan from a snapshot.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(15);

@@ -1,0 +1,23 @@
+//! Background work of a node: flushes, compactions, expiry and the care of its disk.
+//!
+//! - `upkeep`: flushes, expiry, removal of what was dropped
+//! - `compaction`: compactions, one at a time
+//! - `expiry`: buckets past the TTL, dropped or downsampled
+//! - `end_bucket`: buckets that end before their time
+//! - `disk_space`: room on the disk, and what is in reserve
+//! - `retention_clock`: the time by which rows grow old; steps of the clock
+//! - `quarantine`: vnodes that the catalog lost, put aside
+//! - `stopped_log`: the log of a stopped node, and what can be saved of a damaged one
+//! - `own_files`: small files of a node, replaced whole
+//! - `metrics`: metrics of this node's data
+
+pub(crate) mod compaction;
+pub(crate) mod disk_space;
+pub(crate) mod end_bucket;
+pub(crate) mod expiry;
+pub(crate) mod metrics;
+pub(crate) mod own_files;
+pub(crate) mod quarantine;
+pub(crate) mod retention_clock;
+pub(crate) mod stopped_log;
+pub(crate) mod upkeep;

@@ -1,0 +1,232 @@
+//! Compactions of this node's vnodes: one at a time, by upkeep or on demand.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use meta::{Catalog, Formats, VnodePlace};
+use model::{DatabaseId, TableId, TenantId, VnodeId};
+use parking_lot::Mutex;
+use replication::Purge;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+use tskv::CompactionWish;
+
+use crate::Cluster;
+use crate::error::{Error, Result};
+use crate::replicas::vnodes::{HostedVnode, idle};
+use crate::rpc::client::{Request, Response, VnodeFiles, done, not_answered};
+
+/// The name of these messages in `log.filter`.
+const LOG_TARGET: &str = "cluster::compaction";
+
+/// A vnode whose compaction failed is left alone for so long.
+const FAILURE_PAUSE: Duration = Duration::from_secs(300);
+
+/// How long the compaction of a vnode on another node may take.
+const COMPACT_PATIENCE: Duration = Duration::from_secs(3_600);
+
+/// What holds compactions together.
+#[derive(Debug)]
+pub(crate) struct Compactions {
+    /// One at a time: a node's disk and memory serve reads and writes first.
+    turn: Semaphore,
+    stop: Arc<AtomicBool>,
+    failed: Mutex<HashMap<VnodeId, Instant>>,
+}
+
+impl Default for Compactions {
+    fn default() -> Self {
+        Self { turn: Semaphore::new(1), stop: Arc::default(), failed: Mutex::default() }
+    }
+}
+
+impl Compactions {
+    pub(crate) fn stop(&self) {
+        self.stop.store(true, Ordering::Release);
+    }
+
+    fn may_try(&self, vnode: VnodeId) -> bool {
+        let mut failed = self.failed.lock();
+        failed.retain(|_, since| since.elapsed() < FAILURE_PAUSE);
+        !failed.contains_key(&vnode)
+    }
+}
+
+/// Returns whether every node reads files with window states.
+pub(crate) fn all_read_states(catalog: &Catalog) -> bool {
+    catalog.has_transactions()
+        || catalog.nodes().all(|node| node.reads.catalog >= Formats::WINDOW_STATES)
+}
+
+impl Cluster {
+    /// Compacts a vnode once. Returns whether there was something to do.
+    async fn compact_once(&self, hosted: &HostedVnode, wish: CompactionWish) -> Result<bool> {
+        let _turn = self.compactions.turn.acquire().await.map_err(Error::internal)?;
+        self.compact_in_turn(hosted, wish).await
+    }
+
+    async fn compact_in_turn(&self, hosted: &HostedVnode, wish: CompactionWish) -> Result<bool> {
+        // Window states are a new format: no older node may join once a file may have them.
+        if all_read_states(&self.meta.catalog()) && !self.has_transactions().await {
+            tracing::debug!(target: LOG_TARGET, "the catalog does not refuse older nodes yet");
+        }
+        let vnode = Arc::clone(&hosted.beside.vnode);
+        let stop = Arc::clone(&self.compactions.stop);
+        let id = vnode.id();
+        let flushed = vnode.flushed().map_or(0, |flushed| flushed.applied);
+        let holds_dropped = vnode.holds_dropped_tables();
+        let is_current = holds_dropped && self.meta.catch_up().await;
+        vnode.trust_catalog_until(if is_current { flushed } else { 0 });
+        if holds_dropped && !is_current {
+            // The rows stay, so the same compaction would be due again at once.
+            self.compactions.failed.lock().insert(id, Instant::now());
+        }
+        let compacted = tokio::task::spawn_blocking(move || vnode.compact(wish, &stop)).await;
+        match compacted.map_err(Error::internal)? {
+            Ok(report) => {
+                if let Some(report) = &report {
+                    tracing::debug!(target: LOG_TARGET, vnode = %id, ?report, "compacted");
+                }
+                Ok(report.is_some())
+            }
+            Err(error) => {
+                self.compactions.failed.lock().insert(id, Instant::now());
+                Err(error.into())
+            }
+        }
+    }
+
+    /// Compacts what levels ask for, of all vnodes open; and idle vnodes to one run.
+    pub(crate) async fn compact_due(&self, cold_after: Duration) {
+        for (member, hosted) in self.vnodes.open_now() {
+            let cold = idle(&hosted) >= cold_after;
+            let wish = if cold { CompactionWish::Cold } else { CompactionWish::Due };
+            let vnode = &hosted.beside.vnode;
+            if !self.compactions.may_try(vnode.id())
+                || !vnode.compaction_is_due(wish)
+                || !self.has_room_to_compact(vnode.bytes_to_rewrite(wish))
+            {
+                continue;
+            }
+            if let Err(error) = self.compact_once(&hosted, wish).await {
+                tracing::error!(target: LOG_TARGET, vnode = member, %error, "compaction failed");
+            }
+        }
+    }
+
+    /// Flushes and compacts the vnodes of a database, or one of them, to one sorted run each, on
+    /// whatever nodes they are. Buckets of the database that are due for downsampling are downsampled.
+    ///
+    /// # Errors
+    /// A damaged file, what the disk says; a node that does not answer.
+    pub fn compact(
+        &self,
+        database: DatabaseId,
+        only: Option<VnodeId>,
+    ) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            if only.is_none() {
+                Box::pin(self.close_expired(database)).await?;
+            }
+            for bucket in self.meta.catalog().database_buckets(database) {
+                for set in &bucket.replica_sets {
+                    let wanted = |place: &&VnodePlace| only.is_none_or(|only| only == place.id);
+                    for place in set.vnodes.iter().filter(wanted) {
+                        if place.node == self.config.node {
+                            self.compact_whole(&*self.vnode(&bucket, set).await?).await?;
+                        } else if let Some(peers) = &self.peers {
+                            let request = Request::Compact { vnode: place.id };
+                            let asked =
+                                peers.ask(place.node, &request, &[], COMPACT_PATIENCE).await;
+                            done(asked.map_err(|error| not_answered(&error))?.0)?;
+                        }
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    pub(crate) async fn compact_whole(&self, hosted: &HostedVnode) -> Result<()> {
+        // Before the flush: on a full disk there is room for it once a compaction under way has removed its old files.
+        let _turn = self.compactions.turn.acquire().await.map_err(Error::internal)?;
+        let flushing = self.space.flushing.lock().await;
+        self.make_room();
+        let bytes = hosted.beside.vnode.memcache_bytes();
+        // A closed vnode becomes thin only after the flush of its `close`.
+        if bytes > 0 || hosted.beside.vnode.kept_states().is_some() {
+            self.check_room_to_flush(hosted.beside.vnode.id(), bytes)?;
+            hosted.group.snapshot(Purge::Replicated).await?;
+        }
+        drop(flushing);
+        self.compact_in_turn(hosted, CompactionWish::Whole).await.map(|_| ())
+    }
+
+    /// Returns what is known of the files of the vnodes open on all nodes. A node that does not answer
+    /// is left out.
+    pub fn vnode_files(&self) -> BoxFuture<'_, Vec<VnodeFiles>> {
+        Box::pin(async move {
+            let mut files = self.files_here().await;
+            for response in self.ask_all(&Request::Files).await {
+                if let Response::Files(more) = response {
+                    files.extend(more);
+                }
+            }
+            files.sort_by_key(|one| one.vnode);
+            files
+        })
+    }
+
+    /// Returns the bytes that a table's rows take in the vnodes open on this node.
+    pub fn table_bytes_here(&self, table: TableId) -> u64 {
+        let open = self.vnodes.open_now();
+        open.iter().map(|(_, hosted)| hosted.beside.vnode.table_bytes(table)).sum()
+    }
+
+    /// Returns the bytes that the rows of a tenant take in the vnodes open on this node.
+    pub fn tenant_bytes_here(&self, tenant: TenantId) -> u64 {
+        let catalog = self.meta.catalog();
+        let open = self.vnodes.open_now();
+        let bytes = open.iter().filter_map(|(member, hosted)| {
+            let (bucket, _) = catalog.replica_set_of(VnodeId(*member))?;
+            let database = catalog.database_by_id(bucket.database)?;
+            let size = hosted.beside.vnode.size();
+            (database.tenant == tenant).then_some(size.file_bytes + size.memcache_bytes as u64)
+        });
+        bytes.sum()
+    }
+
+    /// Returns what is known of the files of the vnodes open on this node.
+    pub fn files_here(&self) -> BoxFuture<'_, Vec<VnodeFiles>> {
+        Box::pin(async move {
+            let catalog = self.meta.catalog();
+            let open = self.vnodes.open_now();
+            let files = open.iter().filter_map(|(member, hosted)| {
+                let vnode = &hosted.beside.vnode;
+                let totals = vnode.compaction_totals();
+                let (flushed_bytes, compacted_bytes, compactions) = totals.get();
+                let (bucket, _) = catalog.replica_set_of(VnodeId(*member))?;
+                let state = if totals.running() {
+                    "running"
+                } else if vnode.compaction_is_due(CompactionWish::Due) {
+                    "due"
+                } else {
+                    "idle"
+                };
+                Some(VnodeFiles {
+                    vnode: vnode.id(),
+                    database: bucket.database,
+                    size: vnode.size(),
+                    flushed_bytes,
+                    compacted_bytes,
+                    compactions,
+                    state: state.to_owned(),
+                })
+            });
+            files.collect()
+        })
+    }
+}

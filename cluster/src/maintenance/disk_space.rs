@@ -1,0 +1,190 @@
+//! Free space on the disk. New rows are refused while there is still enough for the next segment of the log and for
+//! the rows in memory, so that reads, deletes, flushes and compactions go on.
+//!
+//! A vnode that cannot be flushed would stop its group. If other programs fill the disk, deletes and compactions use
+//! the space of a reserve file, which is created again once there is space.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use model::VnodeId;
+use tskv::disk::Disk;
+
+use crate::Cluster;
+use crate::error::{Error, Result};
+
+/// The name of these messages in `log.filter`.
+const LOG_TARGET: &str = "cluster::disk_space";
+
+/// The file in reserve.
+const RESERVE: &str = "reserve";
+/// It takes no more than this share of the disk.
+const SHARE: u64 = 100;
+/// Nor does a segment of the log take more than this share: there are two of them before the first row is written.
+const SEGMENT_SHARE: u64 = 16;
+/// The smallest segment.
+const SEGMENT_BYTES_MIN: u64 = 1 << 20;
+/// A disk is filling if less than this share of it is free, and less than [`FILLING_BYTES`].
+const FILLING_SHARE: u64 = 10;
+const FILLING_BYTES: u64 = 10 << 30;
+
+/// What a node knows of the room on its disk.
+#[derive(Debug)]
+pub(crate) struct DiskSpace {
+    folder: PathBuf,
+    disk: Arc<dyn Disk>,
+    reserve_max: u64,
+    /// Whether rows were refused last, so that each change is said once.
+    is_full: AtomicBool,
+    has_reserve: AtomicBool,
+    /// Bytes of the rows that were admitted and are not in a memcache yet.
+    arriving_bytes: AtomicUsize,
+    /// Held during a flush, whose rows count twice meanwhile: as rows in memory and as used space.
+    pub(crate) flushing: tokio::sync::Mutex<()>,
+}
+
+/// Counts rows as arriving until it is dropped.
+pub(crate) struct Arriving<'a> {
+    space: &'a DiskSpace,
+    bytes: usize,
+}
+
+impl Drop for Arriving<'_> {
+    fn drop(&mut self) {
+        self.space.arriving_bytes.fetch_sub(self.bytes, Ordering::AcqRel);
+    }
+}
+
+/// Returns the free bytes of a folder's disk, and all; nothing where it does not say.
+pub(crate) fn space(folder: &Path) -> Option<(u64, u64)> {
+    let disk = rustix::fs::statvfs(folder).ok()?;
+    Some((disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize))
+}
+
+/// Returns the size of the log's segments: the one that is wanted, or less on a small disk.
+pub(crate) fn segment_bytes(folder: &Path, wanted: u64) -> u64 {
+    let most = space(folder).map_or(u64::MAX, |(_, size)| size / SEGMENT_SHARE);
+    wanted.min(most.max(SEGMENT_BYTES_MIN))
+}
+
+impl DiskSpace {
+    pub(crate) fn new(folder: PathBuf, disk: Arc<dyn Disk>, reserve_max: u64) -> Self {
+        let has_reserve = AtomicBool::new(disk.open(&folder.join(RESERVE)).is_ok());
+        let (is_full, arriving_bytes, flushing) = Default::default();
+        Self { folder, disk, reserve_max, is_full, has_reserve, arriving_bytes, flushing }
+    }
+
+    /// Returns whether the disk is full and a flush of so many bytes can help: it frees segments of the log.
+    pub(crate) fn gains_by_flush(&self, bytes: usize) -> bool {
+        self.is_full.load(Ordering::Acquire) && bytes as u64 >= SEGMENT_BYTES_MIN
+    }
+
+    /// Returns whether the disk is full or soon may be, so that nothing is kept that is not needed.
+    pub(crate) fn is_filling(&self) -> bool {
+        let is_short = |(free, size): (u64, u64)| free < FILLING_BYTES.min(size / FILLING_SHARE);
+        self.is_full.load(Ordering::Acquire) || space(&self.folder).is_some_and(is_short)
+    }
+
+    fn reserve(&self, size: u64) -> u64 {
+        self.reserve_max.min(size / SHARE)
+    }
+
+    /// Returns the free bytes if they are fewer than these and the reserve.
+    fn lacks(&self, bytes: u64) -> Option<u64> {
+        let (free, size) = space(&self.folder)?;
+        let held = if self.has_reserve.load(Ordering::Acquire) { 0 } else { self.reserve(size) };
+        (free < held + bytes).then_some(free)
+    }
+
+    fn full(&self, free: u64) -> Error {
+        Error::DiskFull { folder: self.folder.clone(), free_mib: free >> 20 }
+    }
+
+    /// Makes the reserve again where there is space for twice as much.
+    pub(crate) fn keep_reserve(&self) {
+        let Some((free, size)) = space(&self.folder) else { return };
+        let wanted = self.reserve(size);
+        if wanted == 0 || self.has_reserve.load(Ordering::Acquire) || free < 2 * wanted {
+            return;
+        }
+        let path = self.folder.join(RESERVE);
+        let made = self.disk.create(&path).and_then(|file| file.allocate(wanted));
+        match made {
+            Ok(()) => self.has_reserve.store(true, Ordering::Release),
+            Err(error) => {
+                tracing::debug!(target: LOG_TARGET, %error, "no bytes are in reserve");
+                self.let_go();
+            }
+        }
+    }
+
+    /// Gives the bytes in reserve back.
+    fn let_go(&self) {
+        self.has_reserve.store(false, Ordering::Release);
+        if let Err(error) = self.disk.remove(&self.folder.join(RESERVE)) {
+            tracing::debug!(target: LOG_TARGET, %error, "the reserve is gone already");
+        }
+    }
+}
+
+impl Cluster {
+    /// Refuses rows if the disk has no room for them, for the rows in memory or on their way there, and for the next
+    /// segment of the log: the log may begin it with these rows, and what frees space would lack it.
+    ///
+    /// # Errors
+    /// `DiskFull`.
+    pub(crate) fn admit_rows(&self, bytes: usize) -> Result<Arriving<'_>> {
+        let arriving = Arriving { space: &self.space, bytes };
+        let bytes = self.space.arriving_bytes.fetch_add(bytes, Ordering::AcqRel) + bytes;
+        // Twice: rows that are longer than a segment make it larger, and then they are in memory.
+        let wanted = (self.gauge.bytes() + 2 * bytes) as u64 + self.config.wal.segment_bytes;
+        let lacks = self.space.lacks(wanted);
+        if self.space.is_full.swap(lacks.is_some(), Ordering::AcqRel) != lacks.is_some() {
+            match lacks {
+                Some(free) => {
+                    self.signals.flush_wanted();
+                    let free_mib = free >> 20;
+                    tracing::error!(
+                        target: LOG_TARGET,
+                        free_mib,
+                        "the disk is full: rows are refused until there is space"
+                    );
+                }
+                None => {
+                    tracing::info!(target: LOG_TARGET, "the disk has space again: rows are taken")
+                }
+            }
+        }
+        lacks.map_or(Ok(arriving), |free| Err(self.space.full(free)))
+    }
+
+    /// Returns whether a compaction can write so many bytes and leave the room that rows in memory and the log need.
+    pub(crate) fn has_room_to_compact(&self, bytes: u64) -> bool {
+        bytes == 0
+            || self
+                .space
+                .lacks(bytes + self.gauge.bytes() as u64 + self.config.wal.segment_bytes)
+                .is_none()
+    }
+
+    /// Gives the reserve to what frees space, if there is no other.
+    pub(crate) fn make_room(&self) {
+        if self.space.lacks(self.gauge.bytes() as u64).is_some() {
+            self.space.let_go();
+        }
+    }
+
+    /// Refuses to flush a vnode whose rows the disk has no room for: one that fails stops its group.
+    ///
+    /// # Errors
+    /// `DiskFull`.
+    pub(crate) fn check_room_to_flush(&self, vnode: VnodeId, bytes: usize) -> Result<()> {
+        let Some((free, _)) = space(&self.config.data_dir) else { return Ok(()) };
+        if free >= bytes as u64 {
+            return Ok(());
+        }
+        tracing::debug!(target: LOG_TARGET, %vnode, "it stays in memory: the disk is full");
+        Err(self.space.full(free))
+    }
+}

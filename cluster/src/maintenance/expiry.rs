@@ -1,0 +1,121 @@
+//! Buckets past the TTL: dropped, or downsampled in three steps that a crash may repeat.
+//!
+//! 1. The catalog notes which states the bucket keeps. From then on the decision stands.
+//! 2. Each replica set logs `close`, and takes no more rows.
+//! 3. Each replica flushes, and compacts its files to thin ones.
+
+use std::collections::HashMap;
+
+use meta::{Bucket, Command, ReplicaSet};
+use model::time::Span;
+use model::windows::KeptStates;
+use model::{DatabaseId, TimeRange, VnodeId};
+use parking_lot::Mutex;
+
+use crate::Cluster;
+use crate::error::Result;
+use crate::rpc::server::APPLY_PATIENCE;
+
+/// The name of these messages in `log.filter`.
+const LOG_TARGET: &str = "cluster::expiry";
+
+/// The vnodes of this node that were found thin since it started, with the states they keep.
+#[derive(Debug, Default)]
+pub(crate) struct ThinVnodes(Mutex<HashMap<VnodeId, KeptStates>>);
+
+impl Cluster {
+    /// Has the catalog drop or downsample the buckets of a database whose time is over. Those within the grace
+    /// period of a shortened TTL stay, unless they take space on this node and its disk is filling.
+    pub(crate) async fn expire_buckets(&self, database: DatabaseId) -> Result<()> {
+        let needs_space = |bucket: &Bucket| {
+            let mut places = bucket.replica_sets.iter().flat_map(|set| &set.vnodes);
+            places.any(|place| place.node == self.config.node) && self.space.is_filling()
+        };
+        self.expire(database, &needs_space).await
+    }
+
+    async fn expire(
+        &self,
+        database: DatabaseId,
+        ends_grace: &(dyn Fn(&Bucket) -> bool + Sync),
+    ) -> Result<()> {
+        let (catalog, now) = (self.meta.catalog(), self.old_by_ns());
+        let Some(found) = catalog.database_by_id(database) else { return Ok(()) };
+        let Span::Ns(ttl) = found.options.ttl else { return Ok(()) };
+        let old = TimeRange { min: i64::MIN, max: now.saturating_sub(ttl) };
+        for bucket in catalog.buckets(database, old) {
+            let Some(expiry) = catalog.expiry(&bucket, now) else { continue };
+            if found.is_recoverable(&bucket, now) && !ends_grace(&bucket) {
+                continue;
+            }
+            tracing::info!(target: LOG_TARGET, %database, bucket = %bucket.id, ?expiry, "bucket expired");
+            // Older nodes know only the second. Nothing is downsampled while there may be any.
+            let command = match catalog.has_transactions() {
+                true => Command::ExpireBucket { bucket: bucket.id, now },
+                false => Command::DropBucket { bucket: bucket.id },
+            };
+            self.meta.submit(&command).await?;
+        }
+        Ok(())
+    }
+
+    /// Closes all replicas of the buckets of a database that are due for downsampling, so that a compaction makes them thin.
+    /// The caller asks for space, so no grace period protects a bucket.
+    pub(crate) async fn close_expired(&self, database: DatabaseId) -> Result<()> {
+        let catalog = self.meta.catalog();
+        let is_downsampled =
+            !catalog.retained(database).is_empty() || catalog.has_thin_buckets(database);
+        let is_in_grace = catalog
+            .database_by_id(database)
+            .is_some_and(|found| found.recoverable_ttl(self.old_by_ns()) > found.options.ttl);
+        if (is_downsampled || is_in_grace) && !self.clock_in_doubt() {
+            self.expire(database, &|_| true).await?;
+        }
+        for bucket in self.meta.catalog().buckets(database, TimeRange::ALL) {
+            let Some(kept) = &bucket.thin else { continue };
+            for set in &bucket.replica_sets {
+                let index = self.close((&bucket, set), kept).await?;
+                self.wait_for_all((&bucket, set), index).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes this node's vnodes of downsampled buckets thin. After a start, each is opened once to see whether it is.
+    pub(crate) async fn thin_vnodes(&self) {
+        let catalog = self.meta.catalog();
+        self.thin.0.lock().retain(|vnode, _| catalog.replica_set_of(*vnode).is_some());
+        for (bucket, set) in catalog.replica_sets() {
+            let here = set.vnodes.iter().find(|place| place.node == self.config.node);
+            let (Some(kept), Some(place)) = (&bucket.thin, here) else { continue };
+            if !place.state.counts() || self.thin.0.lock().get(&place.id) == Some(kept) {
+                continue;
+            }
+            match Box::pin(self.thin_vnode((bucket, set), kept)).await {
+                Ok(()) => drop(self.thin.0.lock().insert(place.id, kept.clone())),
+                Err(error) => {
+                    tracing::warn!(target: LOG_TARGET, vnode = %place.id, %error, "downsampling is put off")
+                }
+            }
+        }
+    }
+
+    async fn thin_vnode(
+        &self,
+        (bucket, set): (&Bucket, &ReplicaSet),
+        kept: &KeptStates,
+    ) -> Result<()> {
+        let hosted = self.vnode(bucket, set).await?;
+        if hosted.beside.vnode.kept_states().as_deref() != Some(kept) {
+            let index = self.close((bucket, set), kept).await?;
+            hosted.group.wait_for_applied(index, APPLY_PATIENCE).await?;
+        }
+        self.compact_whole(&hosted).await
+    }
+
+    /// Returns the index of the command. Repeating it is harmless, also with states that were dropped since.
+    async fn close(&self, set: (&Bucket, &ReplicaSet), kept: &KeptStates) -> Result<u64> {
+        let id = self.vnodes.next_write(set.1.id);
+        Box::pin(self.propose(set, tskv::encode_close(id, self.clock.now_ns(), kept))).await
+    }
+}

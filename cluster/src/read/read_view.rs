@@ -1,0 +1,315 @@
+//! Keeps a statement from seeing half a transaction, although its scans are pinned at different moments.
+//!
+//! A transaction that any replica set applied before the view began was prepared in all its sets by then, and scans
+//! wait for what is prepared: they all see it. So the scans agree if none sees a transaction applied later. Otherwise
+//! they are opened again, from the third attempt on with commits to their tables paused. No clocks are compared.
+//!
+//! Within one attempt, and after the last, each replica set is read at one moment (`read::moments`).
+
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all};
+use meta::Catalog;
+use model::{DatabaseId, ErrorKind, NodeId, TableId, TimeRange};
+use parking_lot::Mutex;
+use rowstore::CONTROL_TABLE;
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tskv::SeenCommits;
+
+use crate::Cluster;
+use crate::error::{Error, Result};
+use crate::read::moments::Moments;
+use crate::read::table_snapshot::TableSnapshot;
+use crate::read::{ReadFrom, ReadOptions, without_series};
+use crate::rpc::client::{LockId, Request};
+use crate::rpc::server::SCAN_LEASE;
+use crate::transaction::commit_gate::DRAIN_PATIENCE;
+
+/// The name of these messages in `log.filter`.
+const LOG_TARGET: &str = "cluster::read_view";
+
+const ATTEMPTS_MAX: u32 = 32;
+/// A pause ends by itself after this long, plus twice the time that the last attempt took.
+const LEASE: Duration = Duration::from_secs(1);
+const LEASE_MAX: Duration = Duration::from_secs(10);
+
+/// Shared by the scans of one statement while they are opened.
+#[derive(Debug)]
+pub struct ReadView {
+    cluster: Weak<Cluster>,
+    /// `None` once it is confirmed.
+    attempt: Mutex<Option<Attempt>>,
+    shared: Mutex<Arc<Shared>>,
+}
+
+/// What the scans of one attempt share, also those that are opened after its confirmation.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    /// Buckets that it lacks hold nothing that was acknowledged before the attempt began.
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) moments: Moments,
+    pub(crate) began: Instant,
+    /// Whether a table was first read in some replica set after the confirmation.
+    pub(crate) has_late_moments: AtomicBool,
+    /// Keeps the moments of other nodes while the statement runs. It ends with the view.
+    renewal: Mutex<JoinSet<()>>,
+}
+
+impl Shared {
+    fn begin(cluster: &Cluster) -> Arc<Self> {
+        Arc::new(Self {
+            catalog: cluster.meta.catalog(),
+            moments: Moments::default(),
+            began: Instant::now(),
+            has_late_moments: AtomicBool::new(false),
+            renewal: Mutex::default(),
+        })
+    }
+
+    fn start_renewal(self: &Arc<Self>) {
+        let (mut renewal, shared) = (self.renewal.lock(), Arc::downgrade(self));
+        if renewal.is_empty() {
+            renewal.spawn(async move {
+                loop {
+                    tokio::time::sleep(SCAN_LEASE / 3).await;
+                    let Some(shared) = shared.upgrade() else { return };
+                    shared.moments.renew().await;
+                }
+            });
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Attempt {
+    number: u32,
+    began: Instant,
+    catalog_version: u64,
+    /// A table that is read twice is here twice.
+    tables: Vec<TableId>,
+    /// What the statement will scan while it runs.
+    expected: Vec<ExpectedScan>,
+    scans: usize,
+    /// One for all ordinary tables of a database, so that they agree.
+    snapshots: Vec<(DatabaseId, TableSnapshot)>,
+    saw_new_one_phase: bool,
+    saw_new_two_phase: bool,
+    /// The newest version of the catalog that a transaction in the scans names.
+    catalog_wanted: u64,
+    pause: Option<Pause>,
+}
+
+/// A scan that a statement opens while it runs, as a subquery does for each outer row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExpectedScan {
+    /// The table's database.
+    pub database: DatabaseId,
+    /// The table.
+    pub table: TableId,
+    /// The times to pin before the statement runs. Other replica sets are pinned when first read.
+    pub times: TimeRange,
+    /// Which replicas it reads.
+    pub from: ReadFrom,
+}
+
+/// Ends a pause on all nodes when dropped.
+#[derive(Debug)]
+struct Pause {
+    cluster: Arc<Cluster>,
+    id: LockId,
+    runtime: Handle,
+}
+
+impl Cluster {
+    /// Begins the view of a statement, before it looks up its tables.
+    pub fn read_view(&self) -> ReadView {
+        let attempt = Mutex::new(Some(Attempt::begin(self, 1, None)));
+        ReadView {
+            cluster: Weak::clone(&self.this),
+            attempt,
+            shared: Mutex::new(Shared::begin(self)),
+        }
+    }
+
+    async fn tell_coordinators(&self, request: &Request) {
+        let Some(peers) = &self.peers else { return };
+        let mut others: Vec<NodeId> = self.meta.catalog().nodes().map(|node| node.id).collect();
+        others.retain(|node| *node != self.config.node);
+        let told = others.into_iter().map(|node| async move {
+            if let Err(error) = peers.ask(node, request, &[], 2 * DRAIN_PATIENCE).await {
+                tracing::debug!(target: LOG_TARGET, %node, %error, "a node does not hear of a pause of commits");
+            }
+        });
+        join_all(told).await;
+    }
+}
+
+impl ReadView {
+    /// Returns whether the scans opened so far see the same transactions. If not, all must be opened again.
+    /// A later scan reads at the same moments, unless it might then see a part of a transaction.
+    ///
+    /// # Errors
+    /// Too many attempts.
+    pub fn confirm(&self) -> BoxFuture<'_, Result<bool>> {
+        let expected =
+            self.attempt.lock().as_mut().map(|attempt| std::mem::take(&mut attempt.expected));
+        if let Some(expected) = expected.filter(|expected| !expected.is_empty()) {
+            return Box::pin(async move {
+                self.pin(expected).await?;
+                self.confirm().await
+            });
+        }
+        let failed = self.attempt.lock().take().filter(Attempt::may_be_torn);
+        match failed {
+            None => Box::pin(std::future::ready(Ok(true))),
+            Some(failed) => Box::pin(async move { self.begin_again(failed).await.map(|()| false) }),
+        }
+    }
+
+    /// Makes a later scan part of the view: its replica sets are pinned before the confirmation.
+    pub fn expect(&self, scan: ExpectedScan) {
+        if self.cluster.upgrade().is_some_and(|cluster| cluster.peers.is_some()) {
+            self.shared().start_renewal();
+        }
+        if let Some(attempt) = &mut *self.attempt.lock()
+            && !scan.times.is_empty()
+            && !attempt.expected.contains(&scan)
+        {
+            attempt.expected.push(scan);
+        }
+    }
+
+    async fn pin(&self, expected: Vec<ExpectedScan>) -> Result<()> {
+        let Some(cluster) = self.cluster.upgrade() else { return Ok(()) };
+        for ExpectedScan { database, table, times, from } in expected {
+            let options = ReadOptions { from, held: &[], view: Some(self) };
+            cluster.scan_with(database, &without_series(table, times), options).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.attempt.lock().is_none()
+    }
+
+    pub(crate) fn shared(&self) -> Arc<Shared> {
+        Arc::clone(&self.shared.lock())
+    }
+
+    pub(crate) fn note_table(&self, table: TableId) {
+        if let Some(attempt) = &mut *self.attempt.lock() {
+            attempt.tables.push(table);
+        }
+    }
+
+    /// Notes a scan that was just opened. Any delay makes its transactions look newer, which is safe.
+    pub(crate) fn note_scan(&self, seen: SeenCommits) {
+        if let Some(attempt) = &mut *self.attempt.lock() {
+            let began = attempt.began;
+            let is_new = |age: Option<Duration>| age.is_some_and(|age| age <= began.elapsed());
+            attempt.scans += 1;
+            attempt.saw_new_one_phase |= is_new(seen.one_phase);
+            attempt.saw_new_two_phase |= is_new(seen.two_phase);
+            attempt.catalog_wanted = attempt.catalog_wanted.max(seen.catalog_version);
+        }
+    }
+
+    pub(crate) fn table_snapshot(&self, database: DatabaseId) -> Option<TableSnapshot> {
+        self.attempt.lock().as_ref()?.snapshot_of(database)
+    }
+
+    /// Notes a snapshot that was just pinned. Returns the one to use: another may have been pinned meanwhile.
+    pub(crate) fn note_table_snapshot(
+        &self,
+        database: DatabaseId,
+        snapshot: TableSnapshot,
+        seen: SeenCommits,
+    ) -> TableSnapshot {
+        if let Some(attempt) = &mut *self.attempt.lock() {
+            if let Some(first) = attempt.snapshot_of(database) {
+                return first;
+            }
+            attempt.snapshots.push((database, snapshot.clone()));
+            attempt.tables.push(CONTROL_TABLE);
+        }
+        // A commit in one phase changes this table set alone, which is pinned only once.
+        self.note_scan(SeenCommits { one_phase: None, ..seen });
+        snapshot
+    }
+
+    async fn begin_again(&self, failed: Attempt) -> Result<()> {
+        let Attempt { number, began, tables, mut pause, .. } = failed;
+        let Some(cluster) = self.cluster.upgrade().filter(|_| number < ATTEMPTS_MAX) else {
+            let message = format!("commits overlapped {number} attempts to read: try again");
+            return Err(Error::Remote { kind: ErrorKind::Unavailable, message });
+        };
+        if number > 1 {
+            let pause = pause.get_or_insert_with(|| Pause {
+                cluster: Arc::clone(&cluster),
+                id: cluster.held.lock_id(cluster.vnodes.session()),
+                runtime: Handle::current(),
+            });
+            let lease = (LEASE + 2 * began.elapsed()).min(LEASE_MAX);
+            let request = Request::PauseCommits { pause: pause.id, tables: tables.clone(), lease };
+            tokio::join!(
+                cluster.gate.pause(pause.id, tables, lease),
+                cluster.tell_coordinators(&request)
+            );
+        }
+        let mut known = failed.catalog_version;
+        if failed.catalog_wanted > known.max(cluster.meta.catalog().version()) {
+            if cluster.meta.wait_for_majority().await? < failed.catalog_wanted {
+                // The catalog was put back to an older state, so there is nothing to wait for.
+                known = failed.catalog_wanted;
+            }
+            cluster.meta.refresh().await;
+        }
+        let mut next = Attempt::begin(&cluster, number + 1, pause);
+        next.catalog_version = next.catalog_version.max(known);
+        *self.shared.lock() = Shared::begin(&cluster);
+        *self.attempt.lock() = Some(next);
+        Ok(())
+    }
+}
+
+impl Attempt {
+    fn begin(cluster: &Cluster, number: u32, pause: Option<Pause>) -> Self {
+        Self {
+            number,
+            began: Instant::now(),
+            catalog_version: cluster.meta.catalog().version(),
+            tables: Vec::new(),
+            expected: Vec::new(),
+            scans: 0,
+            snapshots: Vec::new(),
+            saw_new_one_phase: false,
+            saw_new_two_phase: false,
+            catalog_wanted: 0,
+            pause,
+        }
+    }
+
+    fn snapshot_of(&self, database: DatabaseId) -> Option<TableSnapshot> {
+        self.snapshots.iter().find(|(of, _)| *of == database).map(|(_, one)| one.clone())
+    }
+
+    fn may_be_torn(&self) -> bool {
+        // The rest of a transaction may be in a bucket that this node did not know yet.
+        self.catalog_wanted > self.catalog_version
+            || (self.saw_new_two_phase && self.scans > 1)
+            || (self.saw_new_one_phase && self.tables.len() > 1)
+    }
+}
+
+impl Drop for Pause {
+    fn drop(&mut self) {
+        self.cluster.gate.leave(self.id);
+        let (cluster, request) =
+            (Arc::clone(&self.cluster), Request::ResumeCommits { pause: self.id });
+        self.runtime.spawn(async move { cluster.tell_coordinators(&request).await });
+    }
+}

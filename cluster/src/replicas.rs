@@ -1,0 +1,19 @@
+//! Replica sets: their Raft groups on this node, their leaders and their members.
+//!
+//! - `vnodes`: the replica sets of this node, opened on need
+//! - `replica_set`: a Raft group driving a vnode: the WAL as its log, the vnode its machine
+//! - `leader`: finding and calling the leader of a replica set
+//! - `members`: replica sets as the catalog wants them
+//! - `balance`: vnodes and leaders spread evenly over nodes
+//! - `repair`: replicas that differ, rebuilt
+//! - `lost_entries`: vnodes that lost a part of their log so
+//! - `quiesce`: Raft groups that are idle
+
+pub(crate) mod balance;
+pub(crate) mod leader;
+pub(crate) mod lost_entries;
+pub(crate) mod members;
+pub(crate) mod quiesce;
+pub(crate) mod repair;
+pub(crate) mod replica_set;
+pub(crate) mod vnodes;

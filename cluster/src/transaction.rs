@@ -1,0 +1,17 @@
+//! Transactions: their uncommitted changes, their locks and their commit.
+//!
+//! - `commit`: one entry or two phases; recovery
+//! - `commit_gate`: commits paused for such scans
+//! - `write_set`: uncommitted changes, split by replica set
+//! - `spill`: rows of a large transaction on disk
+//! - `change_locks`: change locks
+//! - `table_swap`: a table that a transaction replaces
+//! - `table_set`: the replica set of a database's ordinary tables
+
+pub(crate) mod change_locks;
+pub(crate) mod commit;
+pub(crate) mod commit_gate;
+pub(crate) mod spill;
+pub(crate) mod table_set;
+pub(crate) mod table_swap;
+pub(crate) mod write_set;

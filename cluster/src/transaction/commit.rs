@@ -1,0 +1,279 @@
+//! Commits a transaction: with one log entry if it is small and changes one replica set, else in two phases.
+//!
+//! Transactions without locks commit side by side. One that meets a conflict is aborted and tried again, at last under
+//! the change locks. Invariant: after any error but `CommitUnknown` and `Partial`, nothing was applied.
+
+mod recovery;
+mod two_phase;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use meta::{Command, Formats, NodeLoad};
+use model::{DatabaseId, ErrorKind, ReplicaSetId, TableId, TableSchema};
+use rowstore::{CONTROL_TABLE, RowChanges};
+use tskv::{adds_rows, encode_transaction, renumber};
+
+use crate::Cluster;
+use crate::error::{Error, Result};
+use crate::transaction::change_locks::ChangeLock;
+use crate::transaction::table_set::encode_rows;
+use crate::transaction::table_swap::{bucket_guards, was_replaced};
+use crate::transaction::write_set::{HeldChange, Placed, RowChange, SetChanges, load};
+use crate::write::Consistency;
+use crate::write::schema_check::check_tables;
+pub(crate) use two_phase::Coordinator;
+
+/// The most changes to one replica set that are not spilled.
+const COMMITTED_MIB_MAX: usize = 256;
+/// Changes are packed into commands of about this size, which replicate within a heartbeat.
+pub(crate) const PART_BYTES: usize = 1 << 20;
+/// Attempts before the change locks are taken.
+const UNLOCKED_ATTEMPTS: u32 = 2;
+const ATTEMPTS_MAX: u32 = 8;
+
+/// What is committed together.
+#[derive(Debug, Default)]
+pub struct Transaction {
+    /// Changes to rows, in order.
+    pub changes: Vec<HeldChange>,
+    /// Conditions and writes of ordinary tables, once for each database. Conditions without writes are checked too.
+    pub rows: Vec<(DatabaseId, RowChanges)>,
+    /// The lock under which rows were read for them.
+    pub lock: Option<ChangeLock>,
+    /// Changes to the catalog, in order.
+    pub catalog: Vec<Command>,
+    /// The definitions that the changes were made for.
+    pub made_for: Vec<Arc<TableSchema>>,
+    /// Anything less than `All` means `Quorum`.
+    pub consistency: Consistency,
+}
+
+/// The log index at which each replica set applied a transaction; missing if it has not confirmed that yet.
+type Applied = Vec<(ReplicaSetId, u64)>;
+
+impl Cluster {
+    /// Returns whether all nodes read the formats of transactions. Once it is true, older nodes cannot join.
+    pub fn has_transactions(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            self.meta.catalog().has_transactions()
+                || (self.all_nodes_read(Formats::TRANSACTIONS).await
+                    && self.meta.submit(&Command::EnableTransactions).await.is_ok())
+        })
+    }
+
+    /// Returns whether a version of [`Formats`], from 5 on, may be used. Once it is true, older nodes cannot join.
+    pub fn enable_formats(&self, version: u32) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            self.meta.catalog().uses_formats(version)
+                || (self.all_nodes_read(version).await
+                    && self.meta.submit(&Command::EnableFormats(version)).await.is_ok())
+        })
+    }
+
+    /// Returns whether each node has said that it reads a version: lately, or else when it joined.
+    async fn all_nodes_read(&self, version: u32) -> bool {
+        let reports = self.meta.nodes().await.map(|(_, reports)| reports).unwrap_or_default();
+        self.meta.catalog().nodes().all(|node| {
+            let heard =
+                reports.iter().find(|one| one.node == node.id && one.load != NodeLoad::default());
+            let reads = heard.map_or(node.reads, |one| one.load.reads);
+            node.id == self.config.node || reads.catalog >= version
+        })
+    }
+
+    /// Applies all of a transaction or nothing, and releases its lock. It runs to its end even if the future is dropped.
+    /// Without [`Self::has_transactions`], the changes are applied one after another.
+    ///
+    /// # Errors
+    /// `LockLost`, `ConditionFailed`: read and commit again. `CommitUnknown`: it may have committed.
+    pub fn commit(self: &Arc<Self>, transaction: Transaction) -> BoxFuture<'static, Result<()>> {
+        let cluster = Arc::clone(self);
+        let task = tokio::spawn(async move {
+            Arc::clone(&cluster).run_commit(transaction).await?;
+            // Other nodes must know the buckets and columns of rows that are acknowledged.
+            cluster.meta.publish().await;
+            Ok(())
+        });
+        Box::pin(
+            async move { task.await.map_err(|error| Error::CommitUnknown(error.to_string()))? },
+        )
+    }
+
+    async fn run_commit(self: Arc<Self>, transaction: Transaction) -> Result<()> {
+        let Transaction { changes, rows, mut lock, catalog, made_for, consistency } = transaction;
+        let (mut ddl, has_read) = (flatten(catalog), lock.is_some());
+        let rows = encode_rows(rows).await?;
+        if changes.is_empty() && rows.is_empty() && ddl.is_empty() {
+            return Ok(());
+        }
+        if let Some(lock) = &lock {
+            let catalog = self.meta.catalog();
+            if !lock.covers(&catalog) {
+                return Err(Error::LockLost);
+            }
+            ddl.extend(bucket_guards(&catalog, &ddl));
+        }
+        let replaceable = replaceable_tables(&self, &changes, &ddl);
+        let mut tables: BTreeSet<TableId> = changes.iter().map(HeldChange::table).collect();
+        tables.extend(rows.first().map(|_| CONTROL_TABLE));
+        // No table set is created without the formats of transactions.
+        if rows.is_empty() && !self.has_transactions().await {
+            if !ddl.is_empty() {
+                self.meta.submit(&Command::All(ddl)).await?;
+            }
+            return self.apply_in_turn(&self.place_changes(&changes).await?.1, lock.as_ref()).await;
+        }
+        for attempt in 1..=ATTEMPTS_MAX {
+            let (catalog, mut placed) = self.place_changes(&changes).await?;
+            check_tables(&catalog, &made_for)?;
+            let checked = made_for.first().map(|_| self.checked_version(&catalog));
+            placed.values_mut().for_each(|changes| changes.checked = checked);
+            self.place_rows(&rows, &mut placed).await?;
+            if let Some(lock) = lock.as_ref().filter(|_| !ddl.is_empty()) {
+                // DDL relies on what was read until it is decided, and only a `prepare` outlasts a leader.
+                lock.add_unwritten(&catalog, &mut placed);
+            }
+            if placed.values().any(|changes| changes.memory_bytes() > COMMITTED_MIB_MAX << 20) {
+                let (action, max_mib) = ("commit", COMMITTED_MIB_MAX);
+                return Err(Error::TransactionTooLarge { action, max_mib });
+            }
+            if attempt > UNLOCKED_ATTEMPTS {
+                lock = Some(self.lock_sets(&[], &placed, None).await?);
+            }
+            // It may have waited for the transaction that replaced one of its tables.
+            if replaceable.iter().any(|table| was_replaced(&self.meta.catalog(), *table)) {
+                break;
+            }
+            match Box::pin(self.attempt(&tables, &placed, &ddl, lock.take())).await {
+                Ok(applied) if consistency == Consistency::All => {
+                    self.check_not_replaced(&replaceable).await?;
+                    return self.wait_for_replicas(&placed, applied).await;
+                }
+                Ok(_) => return self.check_not_replaced(&replaceable).await,
+                Err(Error::Ended { bucket }) => {
+                    if let Some(refused) = placed.values().find(|one| one.bucket.id == bucket) {
+                        self.wait_for_end(&refused.bucket).await?;
+                    }
+                }
+                Err(Error::Busy | Error::LockLost) => {}
+                Err(error) => return Err(error),
+            }
+            if has_read {
+                break;
+            }
+        }
+        Err(Error::LockLost)
+    }
+
+    async fn attempt(
+        &self,
+        tables: &BTreeSet<TableId>,
+        placed: &Placed,
+        ddl: &[Command],
+        lock: Option<ChangeLock>,
+    ) -> Result<Applied> {
+        if let Some(lock) = &lock {
+            lock.check_unwritten(placed).await?;
+        }
+        let _turn = self.gate.enter(self.held.lock_id(self.vnodes.session()), tables.clone()).await;
+        // Waiting for one lock while holding others could deadlock; a `prepare` does not wait.
+        let is_one_entry = |only: &SetChanges| {
+            (only.commands.len() == 1 || only.bytes() <= PART_BYTES)
+                && lock.as_ref().is_none_or(|lock| lock.holds(only.set.id))
+        };
+        match placed.values().next() {
+            None if ddl.is_empty() => Ok(Applied::new()),
+            Some(only) if ddl.is_empty() && placed.len() == 1 && is_one_entry(only) => {
+                self.commit_one_entry(only, lock.as_ref()).await
+            }
+            _ => self.commit_two_phases(placed, ddl, lock.as_ref()).await,
+        }
+    }
+
+    async fn commit_one_entry(
+        &self,
+        changes: &SetChanges,
+        lock: Option<&ChangeLock>,
+    ) -> Result<Applied> {
+        let commands = load(&changes.commands).await?;
+        let (id, version) = (self.vnodes.next_write(changes.set.id), self.meta.catalog().version());
+        let command = encode_transaction(id, self.clock.now_ns(), version, &commands);
+        match self.propose_under(lock, changes, command).await {
+            Ok(index) => Ok(vec![(changes.set.id, index)]),
+            Err(Error::Unanswered(first) | Error::Partial { first, .. }) => {
+                Err(Error::CommitUnknown(first))
+            }
+            Err(error) => Err(self.ended_if_gone(changes, error)),
+        }
+    }
+
+    /// A bucket without rows is removed when it ends.
+    fn ended_if_gone(&self, changes: &SetChanges, error: Error) -> Error {
+        let bucket = changes.bucket.id;
+        if self.meta.catalog().bucket(bucket).is_none() { Error::Ended { bucket } } else { error }
+    }
+
+    async fn wait_for_replicas(&self, placed: &Placed, applied: Applied) -> Result<()> {
+        for changes in placed.values() {
+            let Some((_, index)) = applied.iter().find(|(set, _)| *set == changes.set.id) else {
+                return Err(partial(changes, "committed, but not applied there yet".to_owned()));
+            };
+            self.wait_for_all((&changes.bucket, &changes.set), *index).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies changes as ordinary commands, which older nodes read.
+    async fn apply_in_turn(&self, placed: &Placed, lock: Option<&ChangeLock>) -> Result<()> {
+        let mut sets = Vec::new();
+        for changes in placed.values() {
+            sets.push((changes, load(&changes.commands).await?));
+        }
+        // Rows that move are written before they are deleted, as far as the order within each set allows.
+        sets.sort_by_key(|(_, commands)| !commands.iter().any(|command| adds_rows(command)));
+        let mut some_applied = false;
+        for (changes, commands) in sets {
+            for command in &commands {
+                let id = self.vnodes.next_write(changes.set.id);
+                let command =
+                    renumber(command, id, self.clock.now_ns()).map_err(Error::internal)?;
+                match self.propose_under(lock, changes, command).await {
+                    Ok(_) => some_applied = true,
+                    Err(error) if some_applied || matches!(error, Error::Unanswered(_)) => {
+                        return Err(partial(changes, error.to_string()));
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the written tables that can be replaced, except those that the transaction creates: nobody else knows them.
+fn replaceable_tables(cluster: &Cluster, changes: &[HeldChange], ddl: &[Command]) -> Vec<TableId> {
+    let is_new = |table| {
+        ddl.iter().any(|command| matches!(command, Command::WithId { id, .. } if *id == table))
+    };
+    let replaceable = changes.iter().filter(|held| match &held.change {
+        RowChange::Write(points) => cluster.is_replaceable(points.table, points.keyless),
+        RowChange::Spilled(rows) => cluster.is_replaceable(rows.table, rows.keyless),
+        RowChange::DeleteRows(_) | RowChange::DeleteMatching { .. } => false,
+    });
+    replaceable.map(HeldChange::table).filter(|table| !is_new(*table)).collect()
+}
+
+fn partial(changes: &SetChanges, first: String) -> Error {
+    let parts = format!("bucket {}", changes.bucket.id);
+    Error::Partial { parts, first, kind: ErrorKind::Unavailable }
+}
+
+fn flatten(commands: Vec<Command>) -> Vec<Command> {
+    let single = commands.into_iter().flat_map(|command| match command {
+        Command::All(commands) => flatten(commands),
+        command => vec![command],
+    });
+    single.collect()
+}

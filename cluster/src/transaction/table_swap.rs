@@ -1,0 +1,119 @@
+//! Keeps rows from being lost while a table without a key is replaced by a copy, as ADD PRIMARY KEY does, or
+//! an undecided table becomes an ordinary one.
+//!
+//! The transaction that drops the table has checked its rows under the change locks. Two kinds of writers escape that
+//! check: those that make a new bucket before it commits, and those that reach the old table afterwards.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use meta::{AlterTable, Catalog, Command};
+use model::{ErrorKind, TableId, TableSchema, TimeRange};
+use tskv::{CommitStep, commit_step, rows_written};
+
+use crate::Cluster;
+use crate::error::{Error, Result};
+use crate::rpc::client::Response;
+
+/// How long a writer whose catalog is too old waits for the newest.
+pub(crate) const CATALOG_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Returns commands that refuse a transaction if the database of such a table, or of one that comes to refuse
+/// NULL, gets a bucket that `locked` has not.
+pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
+    let guard = |command: &Command| {
+        let replaced = match command {
+            Command::DropTable { table } => locked.table_by_id(*table).filter(|one| one.keyless),
+            Command::AlterTable { table, change: AlterTable::Define(_) } => {
+                locked.table_by_id(*table).filter(|one| one.is_series())
+            }
+            Command::AlterTable {
+                table,
+                change: AlterTable::NotNull { column, not_null: true },
+            } => {
+                let takes_null =
+                    |one: &&Arc<TableSchema>| one.column(column).is_some_and(|one| !one.not_null);
+                locked.table_by_id(*table).filter(takes_null)
+            }
+            _ => None,
+        };
+        let database = replaced?.database;
+        let newest = locked.buckets(database, TimeRange::ALL).iter().map(|bucket| bucket.id).max();
+        Some(Command::ExpectBuckets { database, newest })
+    };
+    ddl.iter().filter_map(guard).collect()
+}
+
+/// Returns whether a table is gone as a series table.
+pub(crate) fn was_replaced(catalog: &Catalog, table: TableId) -> bool {
+    catalog
+        .table_by_id(table)
+        .map_or_else(|| catalog.table_was_dropped(table), |one| !one.is_series())
+}
+
+impl Cluster {
+    /// Returns whether the table of some rows can be replaced while they are written.
+    pub(crate) fn is_replaceable(&self, table: TableId, keyless: bool) -> bool {
+        keyless || self.meta.catalog().table_by_id(table).is_some_and(|one| one.relation.is_some())
+    }
+
+    /// Returns the answer to a proposal. It tells the writer whether its catalog may be too old.
+    pub(crate) fn proposed(&self, outcome: u8, index: u64) -> Response {
+        let catalog_version = self.committed_catalog.load(Ordering::Acquire);
+        Response::Proposed { outcome, index, catalog_version }
+    }
+
+    pub(crate) fn note_answer(&self, response: &Response) {
+        if let Response::Proposed { catalog_version, .. } = response {
+            self.note_catalog_version(*catalog_version);
+        }
+    }
+
+    pub(crate) fn note_catalog_version(&self, version: u64) {
+        self.committed_catalog.fetch_max(version, Ordering::AcqRel);
+    }
+
+    /// Refuses rows of a table that was dropped after their writer's catalog, of version `checked`.
+    pub(crate) fn refuse_dropped_tables(&self, command: &[u8], checked: Option<u64>) -> Result<()> {
+        let catalog = self.meta.catalog();
+        // A prepared transaction may create its tables.
+        if checked.is_none_or(|checked| checked >= catalog.version())
+            || commit_step(command) == Some(CommitStep::Prepare)
+        {
+            return Ok(());
+        }
+        let rows = rows_written(command).map_err(Error::internal)?;
+        match rows.iter().find(|rows| catalog.table_was_dropped(rows.table)) {
+            None => Ok(()),
+            Some(rows) => Err(Error::Remote {
+                kind: ErrorKind::Conflict,
+                message: format!("table {} was dropped meanwhile: send the rows again", rows.table),
+            }),
+        }
+    }
+
+    /// Fails a write that is applied if one of its replaceable tables is gone: the copy may lack its rows.
+    pub(crate) async fn check_not_replaced(&self, tables: &[TableId]) -> Result<()> {
+        if tables.is_empty() {
+            return Ok(());
+        }
+        // The replacing transaction left its version in every replica set before this write was applied.
+        let is_recent =
+            self.meta.catalog().version() >= self.committed_catalog.load(Ordering::Acquire);
+        let is_newest = is_recent
+            || Box::pin(tokio::time::timeout(CATALOG_PATIENCE, self.meta.catch_up()))
+                .await
+                .unwrap_or(false);
+        let catalog = self.meta.catalog();
+        match tables.iter().find(|table| !is_newest || was_replaced(&catalog, **table)) {
+            None => Ok(()),
+            Some(table) => Err(Error::Partial {
+                parts: format!("table {table}"),
+                first: "it may have been dropped, given a primary key or made ordinary meanwhile"
+                    .to_owned(),
+                kind: ErrorKind::Conflict,
+            }),
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Keeps NULL out of a column that has come to refuse it while rows were on their way.
+//!
+//! The statement that adds the constraint leaves its catalog version in every replica set, before it releases their change
+//! locks. A leader sends a writer with an older catalog back, which then checks its rows against the newer one.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use meta::Catalog;
+use model::{Column, ColumnKind, Points, TableSchema, series_key};
+
+use crate::Cluster;
+use crate::error::{Error, Result};
+use crate::replicas::vnodes::HostedVnode;
+use crate::transaction::table_swap::CATALOG_PATIENCE;
+
+/// The name of these messages in `log.filter`.
+const LOG_TARGET: &str = "cluster::stricter";
+
+/// In the place of an outcome's code: nothing was proposed, because the writer's catalog is too old.
+pub(crate) const OUTDATED: u8 = u8::MAX - 1;
+
+/// Refuses changes that were made for these definitions, if one of them has become stricter.
+pub(crate) fn check_tables(catalog: &Catalog, made_for: &[Arc<TableSchema>]) -> Result<()> {
+    check(catalog, made_for, |_, _| true)
+}
+
+/// Refuses rows that were made for these definitions, if they have NULL where that is refused now.
+pub(crate) fn check_rows(
+    catalog: &Catalog,
+    made_for: &[Arc<TableSchema>],
+    rows: &[Points],
+) -> Result<()> {
+    check(catalog, made_for, |table, column| {
+        column.not_null && rows.iter().any(|rows| rows.table == table.id && has_null(rows, column))
+    })
+}
+
+fn check(
+    catalog: &Catalog,
+    made_for: &[Arc<TableSchema>],
+    is_violated: impl Fn(&TableSchema, &Column) -> bool,
+) -> Result<()> {
+    for old in made_for {
+        if let Some(new) = catalog.table_by_id(old.id)
+            && let Some(column) = new.stricter_than(old).find(|column| is_violated(new, column))
+        {
+            return Err(Error::Altered { table: new.name.clone(), column: column.name.clone() });
+        }
+    }
+    Ok(())
+}
+
+fn has_null(rows: &Points, column: &Column) -> bool {
+    match column.kind {
+        ColumnKind::Time => false,
+        ColumnKind::Tag => rows.series.iter().any(|key| series_key::tag(key, column.id).is_none()),
+        ColumnKind::Field(_) => {
+            let field = rows.fields.iter().find(|field| field.id == column.id);
+            field.is_none_or(|field| field.values.null_count() > 0)
+        }
+    }
+}
+
+impl Cluster {
+    /// Returns the version that a writer names, which has checked its rows against a catalog.
+    pub(crate) fn checked_version(&self, catalog: &Catalog) -> u64 {
+        catalog.version().max(self.missed_catalog.load(Ordering::Acquire))
+    }
+
+    /// Returns whether a vnode has applied a change of the catalog that a writer has not seen.
+    pub(crate) fn is_outdated(&self, hosted: &HostedVnode, checked: Option<u64>) -> bool {
+        let applied = hosted.beside.vnode.catalog_version();
+        self.note_catalog_version(applied);
+        checked.is_some_and(|checked| checked < applied)
+    }
+
+    /// Gets the catalog that a leader asked for. If it cannot be had, writes go on without it.
+    pub(crate) async fn follow_leaders_catalog(&self) {
+        let wanted = self.committed_catalog.load(Ordering::Acquire);
+        let is_behind = || self.meta.catalog().version() < wanted;
+        if is_behind() {
+            let answered = tokio::time::timeout(CATALOG_PATIENCE, self.meta.catch_up()).await;
+            if is_behind() {
+                tracing::warn!(target: LOG_TARGET, wanted, ?answered, "writes go on with an older catalog");
+                self.missed_catalog.fetch_max(wanted, Ordering::AcqRel);
+            }
+        }
+    }
+}
