@@ -30,10 +30,10 @@ const BEFORE_DATABASES: [&str; 4] = ["DATABASE", "SCHEMA", "USE", "ON"];
 
 /// The names that the server knows, as they were when it was asked last.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Names(Arc<Mutex<Known>>);
+pub(crate) struct Names(Arc<Mutex<CachedNames>>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct CachedNames {
     databases: BTreeSet<String>,
     tables: BTreeSet<String>,
     columns: BTreeSet<String>,
@@ -53,7 +53,7 @@ impl Names {
         let functions = "SELECT DISTINCT routine_name FROM information_schema.routines";
         let functions = ask(client, functions).await;
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        *known = Known { databases, tables, columns, functions };
+        *known = CachedNames { databases, tables, columns, functions };
     }
 
     /// Returns where the word before the cursor begins, and what it may become.

@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::rpc::client::{LockId, Request, Response, not_answered};
 
 /// How long a node may take to answer a request that writes no more than a piece.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Pinned and staged files are given up after this long without a word from the node that uses them.
 const LEASE: Duration = Duration::from_secs(60);
 const RENEWAL: Duration = Duration::from_secs(10);

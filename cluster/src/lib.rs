@@ -73,15 +73,15 @@ pub use rowstore::{
 pub use rpc::client::{GroupReport, PinnedScan};
 pub use rpc::client::{HandedOff, VnodeFiles};
 use rpc::client::{Peers, ROWS};
-use rpc::server::{Held, RowsService, VnodeMembers};
+use rpc::server::{PinnedResources, RowsService, VnodeMembers};
 pub use transaction::change_locks::ChangeLock;
 pub use transaction::commit::Transaction;
 pub use transaction::spill::{SpillFile, SpilledRows};
-pub use transaction::write_set::{HeldChange, RowChange};
+pub use transaction::write_set::{RowChange, UncommittedChange};
 pub use tskv::wal::WalTotals;
 pub use tskv::{
-    Comparison, ExactCounts, KnownField, KnownGroup, Number, ScanColumn, ScanRequest, SeriesFilter,
-    StatePart, StateRequest, TagTest, ValueTest,
+    Comparison, ExactCounts, FieldStatistics, Number, RowGroupStatistics, ScanColumn, ScanRequest,
+    SeriesFilter, StatePart, StateRequest, TagTest, ValueTest,
 };
 pub use write::Consistency;
 use write::hand_off::HandOff;
@@ -144,7 +144,7 @@ pub struct Cluster {
     pub(crate) thin: maintenance::expiry::ThinVnodes,
     /// The way to the rows of other nodes; `None` where there are none.
     pub(crate) peers: Option<Peers>,
-    pub(crate) held: Held,
+    pub(crate) held: PinnedResources,
     pub(crate) coordinator: transaction::commit::Coordinator,
     pub(crate) gate: transaction::commit_gate::CommitGate,
     /// The newest version of the catalog that a transaction is known to name.
@@ -239,7 +239,7 @@ impl ClusterNode {
                 gate: transaction::commit_gate::CommitGate::default(),
                 vnodes: Vnodes::new(session, groups),
                 peers: network.as_ref().map(|network| Peers(Arc::clone(&network.transport))),
-                held: Held::new(session),
+                held: PinnedResources::new(session),
                 known_series: KnownSeries::default(),
                 compared: replicas::repair::Compared::default(),
                 open_times: Arc::default(),

@@ -32,7 +32,7 @@ use meta::{Bucket, Catalog, ReplicaSet};
 use model::wire::Write;
 use model::{ColumnId, DatabaseId, ErrorKind, NodeId, ReplicaSetId, TableId, TimeRange};
 use tskv::{
-    ExactCounts, KnownGroup, ScanCounts, ScanRequest, SeenCommits, SeriesFilter, VnodeScan,
+    ExactCounts, RowGroupStatistics, ScanCounts, ScanRequest, SeenCommits, SeriesFilter, VnodeScan,
 };
 
 use crate::Cluster;
@@ -42,7 +42,7 @@ use crate::read::read_view::ReadView;
 use crate::read::remote_scan::RemoteScan;
 use crate::replicas::leader::{Leader, Search};
 use crate::rpc::client::{PinnedScan, Request, Response, WireScan};
-use crate::transaction::write_set::HeldChange;
+use crate::transaction::write_set::UncommittedChange;
 
 /// Replica sets whose scans are opened at once.
 const OPENED_AT_ONCE: usize = 16;
@@ -145,7 +145,7 @@ impl Scan {
     }
 
     /// Returns row groups that an aggregate need not read, `most` of them at most, in the order of their rows.
-    pub fn known_groups(&self, most: usize) -> Vec<KnownGroup> {
+    pub fn known_groups(&self, most: usize) -> Vec<RowGroupStatistics> {
         match self {
             Self::Here(scan) => scan.known_groups(most),
             Self::There(_) => Vec::new(),
@@ -153,7 +153,7 @@ impl Scan {
     }
 
     /// Returns the tags asked for of row groups this scan knows, in order: a value for each group.
-    pub fn tags_of(&self, known: &[KnownGroup]) -> Vec<ArrayRef> {
+    pub fn tags_of(&self, known: &[RowGroupStatistics]) -> Vec<ArrayRef> {
         match self {
             Self::Here(scan) => scan.tags_of(known),
             Self::There(_) => Vec::new(),
@@ -161,7 +161,7 @@ impl Scan {
     }
 
     /// Has the scan leave out row groups it knows.
-    pub fn leave_out(&mut self, known: &[KnownGroup]) {
+    pub fn leave_out(&mut self, known: &[RowGroupStatistics]) {
         match self {
             Self::Here(scan) => scan.leave_out(known),
             Self::There(_) => {}
@@ -259,7 +259,7 @@ pub struct ReadOptions<'a> {
     /// Which members are read.
     pub from: ReadFrom,
     /// The uncommitted changes of its transaction, to any table.
-    pub held: &'a [HeldChange],
+    pub held: &'a [UncommittedChange],
     /// Shared by scans that must see the same transactions.
     pub view: Option<&'a ReadView>,
 }

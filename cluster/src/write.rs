@@ -27,12 +27,12 @@ use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::vnodes::HostedVnode;
 use crate::rpc::client::{Request, Response, done, not_answered};
-use crate::rpc::server::APPLY_PATIENCE;
+use crate::rpc::server::APPLY_TIMEOUT;
 use crate::write::router::{Part, missing_bucket, split};
 use crate::write::schema_check::{OUTDATED, check_rows};
 
 /// How long a writer waits for memory before it is told.
-const MEMORY_PATIENCE: Duration = Duration::from_secs(60);
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often the rows of one write may be refused because their bucket ends.
 const ENDS_MAX: u32 = 4;
@@ -363,11 +363,11 @@ impl Cluster {
     ) -> Result<()> {
         if place.node == self.config.node {
             let hosted = self.vnode(bucket, set).await?;
-            return Ok(hosted.group.wait_for_applied(index, APPLY_PATIENCE).await?);
+            return Ok(hosted.group.wait_for_applied(index, APPLY_TIMEOUT).await?);
         }
         let peers = self.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
         let request = Request::Applied { vnode: place.id, index };
-        let asked = peers.ask(place.node, &request, &[], APPLY_PATIENCE).await;
+        let asked = peers.ask(place.node, &request, &[], APPLY_TIMEOUT).await;
         done(asked.map_err(|error| not_answered(&error))?.0)
     }
 
@@ -412,7 +412,7 @@ impl Cluster {
 
     /// Wakes upkeep where a vnode, or all of them together, hold much in memory.
     pub(crate) fn flush_if_full(&self, hosted: &HostedVnode) {
-        if hosted.beside.vnode.memcache_bytes() >= self.config.flush_bytes
+        if hosted.replica.vnode.memcache_bytes() >= self.config.flush_bytes
             || self.gauge.bytes() >= self.config.memcache_bytes_max / 2
         {
             self.signals.flush_wanted();
@@ -431,8 +431,8 @@ impl Cluster {
                 flushed.await;
             }
         };
-        let waited = tokio::time::timeout(MEMORY_PATIENCE, freed).await;
-        waited.map_err(|_| Error::Overloaded { seconds: MEMORY_PATIENCE.as_secs() })
+        let waited = tokio::time::timeout(MEMORY_TIMEOUT, freed).await;
+        waited.map_err(|_| Error::Overloaded { seconds: MEMORY_TIMEOUT.as_secs() })
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header::AUTHORIZATION};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use query::{Database, PublicKey, Remembered, Session, quoting, user_of};
+use query::{PublicKey, QueryRuntime, Remembered, Session, quoting, user_of};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -84,17 +84,17 @@ impl Parameters {
 }
 
 /// Knows who proved to be whom a moment ago.
-pub(crate) struct Doorkeeper {
-    database: Arc<Database>,
+pub(crate) struct Authenticator {
+    database: Arc<QueryRuntime>,
     pub(crate) own_names: OwnNames,
     /// What `aud` of signed tokens must name, if anything.
     audience: Option<String>,
     remembered: Mutex<HashMap<Remembered, Instant>>,
 }
 
-impl Doorkeeper {
+impl Authenticator {
     pub(crate) fn new(
-        database: Arc<Database>,
+        database: Arc<QueryRuntime>,
         own_names: OwnNames,
         audience: Option<String>,
     ) -> Self {

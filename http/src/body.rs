@@ -23,7 +23,7 @@ const RATIO_MAX: usize = 200;
 /// Bytes to which a body may unpack whatever its ratio.
 const RATIO_FREE_BYTES: usize = 1 << 20;
 /// How long a body may keep one waiting before its pace counts.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The bytes that must come in a second from then on.
 const PACE: usize = 1 << 10;
 /// How long a refused body is read on, and how long it may pause.
@@ -43,12 +43,12 @@ pub(crate) struct Bodies {
 }
 
 /// A share of the budget; given back when it is dropped.
-pub(crate) struct Held {
+pub(crate) struct BodyReservation {
     free: Arc<Semaphore>,
     permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Held {
+impl BodyReservation {
     /// Takes more of the budget until it is for so many bytes, or fails: who waited for it would hold what
     /// others wait for.
     fn grow_to(&mut self, bytes: usize) -> Result<(), Failure> {
@@ -83,7 +83,7 @@ impl Bodies {
     ///
     /// # Errors
     /// 408 for one that comes too slowly, 413 for too many bytes, 503 while others hold the budget.
-    pub(crate) async fn read(&self, body: Body) -> Result<(Bytes, Held), Failure> {
+    pub(crate) async fn read(&self, body: Body) -> Result<(Bytes, BodyReservation), Failure> {
         let announced = body.size_hint().lower();
         let mut chunks = body.into_data_stream();
         let read = self.collect(&mut chunks, announced).await;
@@ -97,16 +97,16 @@ impl Bodies {
         &self,
         chunks: &mut BodyDataStream,
         announced: u64,
-    ) -> Result<(Bytes, Held), Failure> {
+    ) -> Result<(Bytes, BodyReservation), Failure> {
         if announced > BODY_BYTES_MAX as u64 {
             return Err(too_large());
         }
         let (begun, mut last) = (Instant::now(), Instant::now());
-        let mut held = Held { free: Arc::clone(&self.free), permit: None };
+        let mut held = BodyReservation { free: Arc::clone(&self.free), permit: None };
         let mut bytes = BytesMut::new();
         loop {
             let pace = Duration::from_secs((bytes.len() / PACE) as u64);
-            let until = (begun + pace).min(last) + PATIENCE;
+            let until = (begun + pace).min(last) + TIMEOUT;
             let Ok(chunk) = timeout_at(until, chunks.next()).await else {
                 let message = format!("the body comes slower than {PACE} bytes a second");
                 return Err(Failure::new(StatusCode::REQUEST_TIMEOUT, "08006", message));
@@ -144,8 +144,8 @@ pub(crate) fn discard(mut chunks: BodyDataStream) {
 pub(crate) async fn unpacked(
     headers: &HeaderMap,
     packed: Bytes,
-    mut held: Held,
-) -> Result<(Bytes, Held), Failure> {
+    mut held: BodyReservation,
+) -> Result<(Bytes, BodyReservation), Failure> {
     let Some(coding) = headers.get(CONTENT_ENCODING) else { return Ok((packed, held)) };
     let coding = coding.to_str().unwrap_or_default().to_ascii_lowercase();
     // Vector's health check names a coding, and has no body.

@@ -7,10 +7,10 @@ use axum::extract::{FromRequest, Query, Request};
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use bytes::Bytes;
-use query::{Database, Session};
+use query::{QueryRuntime, Session};
 
-use crate::auth::{Doorkeeper, Parameters};
-use crate::body::{Bodies, Held, discard, unpacked};
+use crate::auth::{Authenticator, Parameters};
+use crate::body::{Bodies, BodyReservation, discard, unpacked};
 use crate::failure::Failure;
 use crate::lines::Backslashes;
 use crate::metrics::Metrics;
@@ -19,8 +19,8 @@ use crate::route::{Purpose, Route};
 
 /// What all requests share.
 pub(crate) struct Shared {
-    pub(crate) doorkeeper: Doorkeeper,
-    pub(crate) database: Arc<Database>,
+    pub(crate) doorkeeper: Authenticator,
+    pub(crate) database: Arc<QueryRuntime>,
     pub(crate) metrics: Metrics,
     pub(crate) bodies: Bodies,
     pub(crate) described: Described,
@@ -32,7 +32,7 @@ pub(crate) struct Shared {
 pub(crate) struct PeerAddr(pub(crate) SocketAddr);
 
 /// A request of somebody who proved who they are, wholly read.
-pub(crate) struct Call {
+pub(crate) struct AuthenticatedRequest {
     pub(crate) shared: Arc<Shared>,
     pub(crate) session: Arc<Session>,
     pub(crate) peer: PeerAddr,
@@ -41,10 +41,10 @@ pub(crate) struct Call {
     /// The body, unpacked.
     pub(crate) body: Bytes,
     /// The body's share of the budget.
-    _held: Held,
+    _held: BodyReservation,
 }
 
-impl FromRequest<Arc<Shared>> for Call {
+impl FromRequest<Arc<Shared>> for AuthenticatedRequest {
     type Rejection = Failure;
 
     /// Lets nobody in before the body is read, so that strangers fill no memory.
@@ -90,7 +90,7 @@ async fn enter(
     Ok((peer, parameters, session))
 }
 
-impl Call {
+impl AuthenticatedRequest {
     /// Returns the body as text, without a byte-order mark.
     ///
     /// # Errors

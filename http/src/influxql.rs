@@ -22,7 +22,7 @@ use query::influxql::{
 };
 use query::{Error, Notice, Session};
 
-use crate::call::Call;
+use crate::call::AuthenticatedRequest;
 use crate::failure::add_influx_error;
 use crate::notices;
 use fields::Fields;
@@ -45,7 +45,11 @@ struct Run {
 }
 
 /// Serves GET and POST.
-pub(crate) async fn query(method: Method, RawQuery(url): RawQuery, call: Call) -> Response {
+pub(crate) async fn query(
+    method: Method,
+    RawQuery(url): RawQuery,
+    call: AuthenticatedRequest,
+) -> Response {
     let fields = Fields::read(url.as_deref().unwrap_or_default(), &call.headers, &call.body);
     let output = Output::new(fields.as_ref().unwrap_or(&Fields::default()), &call.headers);
     let (statements, defaults) = match fields.and_then(|fields| read(&fields, &call.session)) {

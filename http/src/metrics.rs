@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use crate::call::Call;
+use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::form::weighted;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
@@ -17,7 +17,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-use query::{Measure, MeasureKind};
+use query::{Metric, MetricKind};
 
 /// Every name begins with it.
 const PREFIX: &str = "cnosdb";
@@ -70,16 +70,16 @@ impl Metrics {
     }
 
     /// Writes all numbers as text.
-    fn text(&self, measures: Vec<Measure>) -> Result<String, std::fmt::Error> {
+    fn text(&self, measures: Vec<Metric>) -> Result<String, std::fmt::Error> {
         let mut registry = Registry::with_prefix(PREFIX);
         registry.register("http_requests", "Requests over HTTP", self.requests.clone());
         registry.register("http_request_seconds", "How long they took", self.seconds.clone());
         registry.register("http_in_bytes", "Bytes of their bodies, as sent", self.bytes.clone());
         registry.register("http_in_rows", "Rows stored over HTTP", self.rows.clone());
         let (mut gauges, mut counters) = (HashMap::new(), HashMap::new());
-        for Measure { kind, name, help, labels, value } in measures {
+        for Metric { kind, name, help, labels, value } in measures {
             match kind {
-                MeasureKind::Gauge => {
+                MetricKind::Gauge => {
                     let family: &Gauges = gauges.entry(name).or_insert_with(|| {
                         let family = Gauges::default();
                         registry.register(name, help, family.clone());
@@ -87,7 +87,7 @@ impl Metrics {
                     });
                     family.get_or_create(&labels).set(value);
                 }
-                MeasureKind::Counter => {
+                MetricKind::Counter => {
                     let family: &Counters = counters.entry(name).or_insert_with(|| {
                         let family = Counters::default();
                         registry.register(name, help, family.clone());
@@ -104,11 +104,11 @@ impl Metrics {
 }
 
 /// Answers a scrape, of administrators alone: the numbers name tenants.
-pub(crate) async fn scrape(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn scrape(call: AuthenticatedRequest) -> Result<Response, Failure> {
     call.session.check_watches()?;
     let shared = &call.shared;
     let mut measures = measures_of_process();
-    measures.push(Measure::memory("http_bodies", shared.bodies.held_bytes() as f64));
+    measures.push(Metric::memory("http_bodies", shared.bodies.held_bytes() as f64));
     measures.extend(shared.database.measures().await);
     let text = shared.metrics.text(measures);
     let text = text.map_err(|_| Failure::bad_request("the numbers could not be written"))?;
@@ -153,11 +153,11 @@ fn plain_text(open_metrics: &str) -> String {
 }
 
 /// Returns what the system knows of this process; nothing where it does not say.
-fn measures_of_process() -> Vec<Measure> {
+fn measures_of_process() -> Vec<Metric> {
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages = statm.split(' ').nth(1).and_then(|pages| pages.parse::<f64>().ok());
     // Linux gives it in pages of 4 KiB.
     let bytes = pages.map(|pages| pages * 4_096.0);
-    let measure = |bytes| Measure::gauge("process_resident_bytes", "Memory of this process", bytes);
+    let measure = |bytes| Metric::gauge("process_resident_bytes", "Memory of this process", bytes);
     bytes.map(measure).into_iter().collect()
 }

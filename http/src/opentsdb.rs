@@ -10,7 +10,7 @@ use query::RowBatch;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use crate::call::Call;
+use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::form::json_response;
 use crate::lines::Precision;
@@ -50,7 +50,7 @@ impl Bad {
 }
 
 /// Takes lines.
-pub(crate) async fn lines(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn lines(call: AuthenticatedRequest) -> Result<Response, Failure> {
     let mut points = Points { unit: call.parameters.precision()?, ..Points::default() };
     for (line, number) in call.text()?.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty())
     {
@@ -62,7 +62,7 @@ pub(crate) async fn lines(call: Call) -> Result<Response, Failure> {
 }
 
 /// Takes JSON: a point, or a list of points.
-pub(crate) async fn put(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn put(call: AuthenticatedRequest) -> Result<Response, Failure> {
     let mut points = Points { unit: call.parameters.precision()?, ..Points::default() };
     let text = call.text()?;
     let read = tokio::task::block_in_place(|| points.read_json(text));
@@ -99,7 +99,10 @@ impl Points {
 }
 
 /// Stores what could be read; names what could not.
-async fn finish(call: &Call, Points { samples, mut bad, .. }: Points) -> Result<Response, Failure> {
+async fn finish(
+    call: &AuthenticatedRequest,
+    Points { samples, mut bad, .. }: Points,
+) -> Result<Response, Failure> {
     let Stored { batches, written } = samples.store(&call.session).await?;
     let stored = written.kept;
     call.shared.metrics.rows_in("opentsdb", stored);

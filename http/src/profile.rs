@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use pprof::{ProfilerGuardBuilder, Report};
 use prost::Message;
 
-use crate::call::Call;
+use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 
 /// Samples a second; not a divisor of what runs by the clock.
@@ -87,7 +87,7 @@ struct Function {
 }
 
 /// Answers with a profile of this process, taken for `seconds` from now.
-pub(crate) async fn cpu(uri: Uri, call: Call) -> Result<Response, Failure> {
+pub(crate) async fn cpu(uri: Uri, call: AuthenticatedRequest) -> Result<Response, Failure> {
     call.session.check_watches()?;
     if !call.peer.0.ip().is_loopback() {
         let message = "profiles are given on this machine only";

@@ -16,7 +16,7 @@ use prost::Message;
 use query::promql::NAME;
 
 use crate::body::snappy_block;
-use crate::call::Call;
+use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 pub(crate) use read::read;
 pub(crate) use write::{check, is_remote_write, write};
@@ -26,7 +26,10 @@ const MS_NS: i64 = 1_000_000;
 const STALE: u64 = 0x7ff0_0000_0000_0002;
 
 /// Reads the message of a request. One that does not say how it is packed is a block of snappy.
-fn message<T: Message + Default>(call: &Call, bytes_max: usize) -> Result<T, Failure> {
+fn message<T: Message + Default>(
+    call: &AuthenticatedRequest,
+    bytes_max: usize,
+) -> Result<T, Failure> {
     let says = call.headers.contains_key(CONTENT_ENCODING);
     let bytes = if says { call.body.clone() } else { snappy_block(&call.body, bytes_max)? };
     if bytes.len() > bytes_max {

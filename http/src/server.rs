@@ -13,14 +13,14 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
-use query::Database;
+use query::QueryRuntime;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
-use crate::auth::Doorkeeper;
+use crate::auth::Authenticator;
 use crate::body::Bodies;
 use crate::call::{PeerAddr, Shared};
 use crate::failure::Dialect;
@@ -37,9 +37,9 @@ use crate::{
 };
 
 /// How long a TLS handshake may take.
-const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the headers of a request may take, and a connection may be idle before them.
-const HEADERS_PATIENCE: Duration = Duration::from_secs(60);
+const HEADERS_TIMEOUT: Duration = Duration::from_secs(60);
 /// The most bytes of the headers of a request; more is 431.
 const HEADERS_BYTES_MAX: usize = 32 << 10;
 
@@ -113,14 +113,14 @@ pub struct HttpServer(Port);
 
 impl HttpServer {
     /// Serves clients of `listener` until it is closed.
-    pub fn start(listener: TcpListener, database: Arc<Database>, config: HttpConfig) -> Self {
+    pub fn start(listener: TcpListener, database: Arc<QueryRuntime>, config: HttpConfig) -> Self {
         let routes = routes();
         let known =
             routes.iter().map(|(path, purpose, dialect, _)| (*path, *purpose, *dialect)).collect();
         let metrics = Metrics::default();
         let own_names = OwnNames::new(config.own_names.clone(), config.cors_origins.clone());
         let doorkeeper =
-            Doorkeeper::new(Arc::clone(&database), own_names, config.token_audience.clone());
+            Authenticator::new(Arc::clone(&database), own_names, config.token_audience.clone());
         let counted = Routes { known, metrics: metrics.clone() };
         let bodies = Bodies::new(config.bodies_bytes_max);
         let described = Described::default();
@@ -156,7 +156,7 @@ async fn serve(listener: TcpListener, routes: Router, config: HttpConfig, stop: 
         let (routes, tls, watcher) = (routes.clone(), config.tls.clone(), graceful.watcher());
         async move {
             let Some(tls) = tls else { return connection(tcp, peer, routes, watcher).await };
-            let shaken = tokio::time::timeout(HANDSHAKE_PATIENCE, tls.accept(tcp)).await;
+            let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(tcp)).await;
             if let Ok(Ok(stream)) = shaken {
                 connection(stream, peer, routes, watcher).await;
             }
@@ -178,7 +178,7 @@ where
     });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEADERS_PATIENCE)
+        .header_read_timeout(HEADERS_TIMEOUT)
         .max_buf_size(HEADERS_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
     if let Err(error) = watcher.watch(served).await {

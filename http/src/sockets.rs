@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 /// How long what was begun may take to end when a port is closed.
-const STOP_PATIENCE: Duration = Duration::from_secs(3);
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait when the system gives no socket.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -35,7 +35,7 @@ impl Port {
     pub(crate) async fn close(self) {
         self.stop.cancel();
         let mut serving = self.serving;
-        if tokio::time::timeout(STOP_PATIENCE, &mut serving).await.is_err() {
+        if tokio::time::timeout(STOP_TIMEOUT, &mut serving).await.is_err() {
             serving.abort();
         }
     }

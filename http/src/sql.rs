@@ -13,7 +13,7 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use query::{Error, Fragment, Output, RowWriter, Session, Statement};
 
-use crate::call::Call;
+use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::form::{accepted, content_type, json_response};
 
@@ -21,7 +21,7 @@ use crate::form::{accepted, content_type, json_response};
 type Rows = BoxStream<'static, Result<RecordBatch, Error>>;
 
 /// Runs the statement of a body.
-pub(crate) async fn run(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn run(call: AuthenticatedRequest) -> Result<Response, Failure> {
     let Some(format) = accepted(&call.headers) else {
         let message = "rows are given as text/csv, text/tab-separated-values, text/plain, \
                        application/json, application/x-ndjson, application/vnd.apache.arrow.stream \
@@ -54,7 +54,7 @@ pub(crate) async fn run(call: Call) -> Result<Response, Failure> {
 }
 
 /// Gives the statements that make everything, or the tenant that is named, one a line.
-pub(crate) async fn dump_ddl(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn dump_ddl(call: AuthenticatedRequest) -> Result<Response, Failure> {
     let tenant = call.parameters.tenant.as_deref().map(Fragment::name).unwrap_or_default();
     let shown = Fragment::fill("SHOW DDL{0}", &[&tenant.clause(" FOR TENANT {0}")]).statement()?;
     let Output::Rows(mut rows) = query::execute(&call.session, &shown, &[]).await? else {

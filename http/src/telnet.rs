@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use query::{Database, Session};
+use query::{QueryRuntime, Session};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -25,11 +25,11 @@ const LINE_BYTES_MAX: usize = 16 << 10;
 /// The most bytes that are read, and the lines among them stored, at once.
 const READ_BYTES: usize = 256 << 10;
 /// How long a connection may say nothing.
-const IDLE_PATIENCE: Duration = Duration::from_secs(600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// While so many bytes of answers wait for the sender, further ones are dropped.
 const UNSENT_BYTES_MAX: usize = 256 << 10;
 /// How long the last answers of a connection wait for the sender.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the refusals of one connection are logged.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// How requests of HTTP begin: a page in somebody's browser must not write here.
@@ -53,7 +53,7 @@ pub struct TelnetServer(Port);
 
 impl TelnetServer {
     /// Serves senders of `listener` until it is closed.
-    pub fn start(listener: TcpListener, database: Arc<Database>, config: TelnetConfig) -> Self {
+    pub fn start(listener: TcpListener, database: Arc<QueryRuntime>, config: TelnetConfig) -> Self {
         Self(Port::open(|stop| serve(listener, database, Arc::new(config), stop)))
     }
 
@@ -65,7 +65,7 @@ impl TelnetServer {
 
 async fn serve(
     listener: TcpListener,
-    database: Arc<Database>,
+    database: Arc<QueryRuntime>,
     config: Arc<TelnetConfig>,
     stop: CancellationToken,
 ) {
@@ -87,7 +87,7 @@ async fn serve(
 async fn connection(
     mut tcp: TcpStream,
     peer: SocketAddr,
-    database: &Arc<Database>,
+    database: &Arc<QueryRuntime>,
     config: &TelnetConfig,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
@@ -118,7 +118,7 @@ async fn connection(
                 }
                 continue;
             }
-            read = timeout_at(last_read + IDLE_PATIENCE, reader.read_buf(&mut buffer)) => read,
+            read = timeout_at(last_read + IDLE_TIMEOUT, reader.read_buf(&mut buffer)) => read,
         };
         if !matches!(read, Ok(Ok(bytes)) if bytes > 0) {
             break;
@@ -149,7 +149,7 @@ async fn connection(
     }
     tokio::select! {
         () = stop.cancelled() => Ok(()),
-        written = timeout(CLOSE_PATIENCE, writer.write_all(&unsent)) => written?,
+        written = timeout(CLOSE_TIMEOUT, writer.write_all(&unsent)) => written?,
     }
 }
 

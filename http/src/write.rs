@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use query::{RowBatch, Written};
 use serde_json::json;
 
-use crate::call::Call;
+use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::form::json_response;
 use crate::lines::{BadLine, Parsed, Precision, parse};
@@ -19,17 +19,17 @@ const REPORTED_MAX: usize = 100;
 const YEAR_1970_NS: std::ops::Range<i64> = 0..365 * 86_400 * 1_000_000_000;
 
 /// Takes lines as InfluxDB 1 and 2 do.
-pub(crate) async fn influx(call: Call) -> Result<StatusCode, Failure> {
+pub(crate) async fn influx(call: AuthenticatedRequest) -> Result<StatusCode, Failure> {
     write(&call, Precision::Ns).await.map(|_| StatusCode::NO_CONTENT)
 }
 
 /// Takes lines as InfluxDB 3 does.
-pub(crate) async fn influx3(call: Call) -> Result<StatusCode, Failure> {
+pub(crate) async fn influx3(call: AuthenticatedRequest) -> Result<StatusCode, Failure> {
     write(&call, Precision::Auto).await.map(|_| StatusCode::NO_CONTENT)
 }
 
 /// Serves `/api/v1/write`, which is our path for lines and Prometheus' for remote write.
-pub(crate) async fn own(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn own(call: AuthenticatedRequest) -> Result<Response, Failure> {
     if prometheus::is_remote_write(&call.headers) {
         return prometheus::write(call).await;
     }
@@ -44,7 +44,7 @@ pub(crate) async fn own(call: Call) -> Result<Response, Failure> {
 }
 
 /// Stores the lines of a request, and returns their rows if all are stored.
-async fn write(call: &Call, default: Precision) -> Result<Vec<RowBatch>, Failure> {
+async fn write(call: &AuthenticatedRequest, default: Precision) -> Result<Vec<RowBatch>, Failure> {
     let precision = call.parameters.precision()?.unwrap_or(default);
     let (body, now) = (call.body.clone(), call.session.now_ns());
     let backslashes = call.shared.backslashes;

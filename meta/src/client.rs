@@ -18,13 +18,13 @@ use crate::lease::Lease;
 use crate::limits::RateGroup;
 use crate::placement::NodeLoad;
 use crate::service::{
-    COMMAND_PATIENCE, META, MetaService, NodeReport, Request, Response, decode, encode,
+    COMMAND_TIMEOUT, META, MetaService, NodeReport, Request, Response, decode, encode,
 };
 
 /// How long a change of the catalog may take.
 const DEADLINE: Duration = Duration::from_secs(30);
 /// How long one waits for another leader before asking again.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How often a caller that waits for a silent leader asks whether another one leads.
 const LEADER_POLL: Duration = Duration::from_millis(400);
 /// Asks for the version of the leader's catalog.
@@ -87,10 +87,10 @@ impl MetaClient {
                     Ok(_) => return Err(Error::Corrupt("another answer was asked for".to_owned())),
                     Err(error) => error,
                 };
-                if Instant::now() + PAUSE >= deadline {
+                if Instant::now() + RETRY_DELAY >= deadline {
                     return Err(Error::Unavailable(failed));
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         })
     }
@@ -127,10 +127,10 @@ impl MetaClient {
                     if let Ok(Response::Version(version)) = self.ask(VERSION).await {
                         return version;
                     }
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             };
-            let led = tokio::time::timeout(COMMAND_PATIENCE, led).await;
+            let led = tokio::time::timeout(COMMAND_TIMEOUT, led).await;
             led.map_err(|_| Error::Unavailable("no meta member leads".to_owned()))
         })
     }
@@ -242,7 +242,7 @@ impl MetaClient {
         let first = self.first_asked.load(Ordering::Relaxed) % members.len().max(1);
         members.rotate_left(first);
         for node in members {
-            let asked = transport.call(node.id, META, request.clone(), COMMAND_PATIENCE).await;
+            let asked = transport.call(node.id, META, request.clone(), COMMAND_TIMEOUT).await;
             match asked.and_then(|answer| decode(&answer)) {
                 Ok(Response::NoLeader) => failed = format!("node {} knows no leader", node.id),
                 Ok(response) => return Ok(response),

@@ -21,7 +21,7 @@ use crate::error::{Error, Result};
 use crate::lease::{CACHE, CacheService};
 use crate::machine::{MetaMachine, catalog_of, changed};
 use crate::service::{
-    COMMAND_PATIENCE, Event, META, MetaService, Request, Response, decode, encode,
+    COMMAND_TIMEOUT, Event, META, MetaService, Request, Response, decode, encode,
 };
 use crate::store::MetaStore;
 
@@ -34,15 +34,15 @@ const ROUND: Duration = Duration::from_millis(500);
 /// The log of a member is purged when it has so many entries that a snapshot does not cover.
 const LOG_ENTRIES: u64 = 1_000;
 /// How long a new member may take to have the catalog.
-const JOIN_PATIENCE: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a new member waits for its vote before it serves clients without one.
-const VOTE_PATIENCE: Duration = Duration::from_secs(10);
+const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the leader waits for a new member's log before it leaves the promotion to a later round.
-const CATCH_UP_PATIENCE: Duration = Duration::from_millis(400);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(400);
 /// A member sends an event each second. After this long without one, another member is followed.
 const EVENT_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// A pause before another member is asked.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A node's part in the catalog.
 #[derive(Debug)]
@@ -138,12 +138,12 @@ impl MetaNode {
         Box::pin(async move {
             let mut catalog = self.client.watch();
             let known = catalog.wait_for(|catalog| catalog.node(node).is_some());
-            let known = tokio::time::timeout(JOIN_PATIENCE, known)
+            let known = tokio::time::timeout(JOIN_TIMEOUT, known)
                 .map(|known| known.ok()?.ok().map(|catalog| keepers(&catalog).contains(&node.0)));
             let late = || Error::Unavailable("no meta member sent the catalog in time".to_owned());
             let is_keeper = known.await.ok_or_else(late)?;
             if let Some(group) = self.group.as_ref().filter(|_| is_keeper)
-                && let Err(error) = group.wait_for_vote(VOTE_PATIENCE).await
+                && let Err(error) = group.wait_for_vote(VOTE_TIMEOUT).await
             {
                 tracing::warn!(%error, "this node has no vote in the catalog's group yet");
             }
@@ -264,7 +264,7 @@ async fn change_members(group: &Group, catalog: &Catalog) -> replication::Result
         if status.members.iter().all(|one| one.member != *node) {
             tracing::info!(node, "a node begins to keep the catalog");
             group.add_learner(*node, NodeId(*node)).await?;
-            if let Err(error) = group.wait_for_member(*node, CATCH_UP_PATIENCE).await {
+            if let Err(error) = group.wait_for_member(*node, CATCH_UP_TIMEOUT).await {
                 tracing::debug!(node, %error, "the node gets its vote later");
             }
         }
@@ -305,7 +305,7 @@ async fn follow_members(transport: Arc<dyn Transport>, cache: watch::Sender<Arc<
                 return;
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
@@ -352,7 +352,7 @@ pub fn register<'a>(
         let request = encode(&Request::Submit { command, passed_on: false });
         let mut failed = "no address to join was given".to_owned();
         for addr in addresses {
-            let asked = transport.call_address(addr, META, request.clone(), COMMAND_PATIENCE).await;
+            let asked = transport.call_address(addr, META, request.clone(), COMMAND_TIMEOUT).await;
             match asked.and_then(|answer| decode(&answer)) {
                 Ok(Response::Answer(answer)) => match answer.outcome? {
                     Reply::Node(id) => return Ok(id),
@@ -381,7 +381,7 @@ pub fn fetch_catalog<'a>(
         let mut failed = "no address to join was given".to_owned();
         let request = encode(&Request::Rows);
         for addr in addresses {
-            let asked = transport.call_address(addr, META, request.clone(), COMMAND_PATIENCE).await;
+            let asked = transport.call_address(addr, META, request.clone(), COMMAND_TIMEOUT).await;
             match asked.and_then(|answer| decode(&answer)) {
                 Ok(Response::Rows(rows)) => {
                     let rows: Vec<Bytes> = rows.into_iter().map(Bytes::from).collect();

@@ -268,7 +268,7 @@ pub fn cut(folder: &Path, aside: &Path) -> Result<Vec<PathBuf>> {
         let damage = examine(&bytes, is_synced);
         if damage.is_some() && !is_log {
             return Err(Error::Corrupt(format!(
-                "{} is damaged: restore the catalog of a dump, or have the node join anew",
+                "{} is damaged: restore the catalog of a dump, or have the node join again",
                 path.display()
             )));
         }

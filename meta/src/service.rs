@@ -27,13 +27,13 @@ use crate::rates::Buckets;
 /// The service's name.
 pub(crate) const META: &str = "meta";
 /// How long a command may take at the member that leads.
-pub(crate) const COMMAND_PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node that gave no sign of life for so long is taken for dead.
 pub(crate) const SILENCE: Duration = Duration::from_secs(5);
 /// A member without a leader for so long lets no one follow it: what it knows may be old.
 const LEADERLESS_MAX: u32 = 3;
 /// After so long without an answer one looks whether somebody else leads.
-const DOUBT: Duration = Duration::from_secs(1);
+const SUSPECT_AFTER: Duration = Duration::from_secs(1);
 
 /// What a meta member is asked.
 #[derive(Debug, Serialize, Deserialize)]
@@ -193,7 +193,7 @@ impl MetaService {
         let (Some(leader), Some(transport)) = (leader, &self.transport) else {
             return Response::NoLeader;
         };
-        let asked = transport.call(leader, META, encode(&request), COMMAND_PATIENCE);
+        let asked = transport.call(leader, META, encode(&request), COMMAND_TIMEOUT);
         let asked = tokio::select! {
             asked = asked => asked,
             // The one that was asked may be cut off, or stand still.
@@ -210,7 +210,7 @@ impl MetaService {
 
     /// Waits until another member leads. Not at once: this one may not have heard of the newest yet.
     async fn other_leader(&self, than: NodeId) {
-        tokio::time::sleep(DOUBT).await;
+        tokio::time::sleep(SUSPECT_AFTER).await;
         if self.group.wait_for_other_leader(than).await.is_err() {
             std::future::pending().await
         }
@@ -320,7 +320,7 @@ impl MetaService {
             Ok(bytes) => bytes,
             Err(error) => return Response::Answer(Answer { outcome: Err(error), version: 0 }),
         };
-        let proposed = tokio::time::timeout(COMMAND_PATIENCE, self.group.propose(bytes)).await;
+        let proposed = tokio::time::timeout(COMMAND_TIMEOUT, self.group.propose(bytes)).await;
         match proposed {
             Err(_) => Response::Unknown("no answer in time".to_owned()),
             Ok(Err(replication::Error::NotLeader { .. })) => Response::NoLeader,

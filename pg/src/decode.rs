@@ -4,7 +4,7 @@ use arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use pgwire::api::Type;
 use query::{
     ELEMENTS_MAX, Encoding, Error, NUMERIC, Result, ScalarValue, Zone, numeric_text, parse_array,
-    parse_date, parse_instant, parse_wall, spell_interval, time_bound, uuid,
+    parse_date, parse_wall, parse_zoned_timestamp, spell_interval, time_bound, uuid,
 };
 
 const EPOCH_2000_US: i64 = 946_684_800_000_000;
@@ -103,7 +103,7 @@ fn from_text(text: &str, wanted: &DataType, clock: &Clock) -> Result<ScalarValue
     match wanted {
         DataType::Utf8 => Ok(ScalarValue::Utf8(Some(text.to_owned()))),
         DataType::Timestamp(TimeUnit::Nanosecond, zone @ Some(_)) => {
-            let ns = parse_instant(text, &clock.zone, clock.now_ns).ok_or_else(|| {
+            let ns = parse_zoned_timestamp(text, &clock.zone, clock.now_ns).ok_or_else(|| {
                 let message =
                     format!("invalid input syntax for type timestamp with time zone: \"{text}\"");
                 Error::new("22007", message)

@@ -18,7 +18,7 @@ use crate::connection::Socket;
 /// The least room for what is read at once.
 const READ_BYTES: usize = 8 << 10;
 /// How long a Sync may take that was sent with its Execute but did not arrive with it.
-const SYNC_PATIENCE: Duration = Duration::from_millis(5);
+const SYNC_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// What came.
 pub(crate) enum Incoming {
@@ -44,7 +44,7 @@ impl Inbox {
             self.buffer.reserve(READ_BYTES);
             // The next read meets an error again.
             drop(
-                tokio::time::timeout(SYNC_PATIENCE, socket.get_mut().read_buf(&mut self.buffer))
+                tokio::time::timeout(SYNC_TIMEOUT, socket.get_mut().read_buf(&mut self.buffer))
                     .await,
             );
         }

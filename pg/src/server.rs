@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pgwire::api::RandomPidSecretKeyGenerator;
 use pgwire::tokio::TlsAcceptor;
-use query::{CancelHandle, Database};
+use query::{CancelHandle, QueryRuntime};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use socket2::{SockRef, TcpKeepalive};
@@ -22,7 +22,7 @@ use crate::connection::{Connection, serve};
 /// Sockets that are open at once, logged in or not.
 const SOCKETS_OVER_SESSIONS: usize = 64;
 /// How long connections may take to end when the server stops.
-const STOP_PATIENCE: Duration = Duration::from_secs(3);
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait when the system gives no socket.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A client that has vanished loses its session and locks after two minutes.
@@ -46,7 +46,7 @@ pub struct PgConfig {
 
 /// What all connections share.
 pub(crate) struct Shared {
-    pub(crate) database: Arc<Database>,
+    pub(crate) database: Arc<QueryRuntime>,
     pub(crate) cancels: Mutex<HashMap<(i32, Vec<u8>), CancelHandle>>,
     pub(crate) pids: RandomPidSecretKeyGenerator,
     pub(crate) mock_secret: [u8; 32],
@@ -63,7 +63,7 @@ pub struct PgServer {
 
 impl PgServer {
     /// Serves clients of `listener` until it is closed.
-    pub fn start(listener: TcpListener, database: Arc<Database>, config: PgConfig) -> Self {
+    pub fn start(listener: TcpListener, database: Arc<QueryRuntime>, config: PgConfig) -> Self {
         let shared = Arc::new(Shared {
             database,
             cancels: Mutex::default(),
@@ -131,7 +131,7 @@ async fn accept(
         }
     }
     let ended = async { while connections.join_next().await.is_some() {} };
-    if tokio::time::timeout(STOP_PATIENCE, ended).await.is_err() {
+    if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {
         connections.abort_all();
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use meta::{Catalog, Command, Outcome, Run, Timetable};
 use model::{DatabaseId, ScheduleId};
-use runtime::database::Database;
+use runtime::database::QueryRuntime;
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -30,7 +30,7 @@ pub struct Scheduler {
 
 impl Scheduler {
     /// Starts the task.
-    pub fn start(database: Arc<Database>) -> Self {
+    pub fn start(database: Arc<QueryRuntime>) -> Self {
         let stop = CancellationToken::new();
         Self { task: tokio::spawn(watch(database, stop.clone())), stop }
     }
@@ -44,7 +44,7 @@ impl Scheduler {
     }
 }
 
-async fn watch(database: Arc<Database>, stop: CancellationToken) {
+async fn watch(database: Arc<QueryRuntime>, stop: CancellationToken) {
     while let Some(Some(term)) = stop.run_until_cancelled(next_term(&database)).await {
         let mut leader = Leader {
             database: Arc::clone(&database),
@@ -65,7 +65,7 @@ async fn watch(database: Arc<Database>, stop: CancellationToken) {
 }
 
 /// Waits until there are schedules and this node leads. Returns its term; `None` if the catalog is closed.
-async fn next_term(database: &Database) -> Option<u64> {
+async fn next_term(database: &QueryRuntime) -> Option<u64> {
     let meta = database.meta();
     loop {
         meta.watch().wait_for(|catalog| catalog.schedules().next().is_some()).await.ok()?;
@@ -81,7 +81,7 @@ async fn next_term(database: &Database) -> Option<u64> {
 
 /// What runs in one term.
 struct Leader {
-    database: Arc<Database>,
+    database: Arc<QueryRuntime>,
     timetable: Timetable,
     runs: JoinSet<(Run, Outcome)>,
     handles: HashMap<ScheduleId, AbortHandle>,
@@ -159,7 +159,7 @@ impl Leader {
     }
 }
 
-async fn record(database: &Database, command: &Command) {
+async fn record(database: &QueryRuntime, command: &Command) {
     if let Err(error) = database.meta().submit(command).await {
         tracing::debug!(%error, "the progress of schedules is recorded later");
     }

@@ -64,7 +64,7 @@ impl Elections {
     }
 
     /// Keeps the member from standing, or lets it again.
-    pub(crate) fn keep_still(&self, still: bool) {
+    pub(crate) fn quiesce(&self, still: bool) {
         self.0.lock().is_still = still;
     }
 

@@ -32,16 +32,16 @@ const ENTRY_BYTES: usize = 8 << 20;
 /// The same where entries travel: the commands of one entry wait until all of it has arrived.
 const ENTRY_BYTES_SENT: usize = 1 << 20;
 /// How long a group may take to open, to flush and to close.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a leader may take to begin its term.
-const TERM_PATIENCE: Duration = Duration::from_secs(5);
+const TERM_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a member that hears of a leader refuses its vote to others: openraft takes the longest timeout of
 /// an election for it, milliseconds.
 pub(crate) const LEASE_MS: u64 = 550;
 /// Up to so many voters, an entry that one member removes from its log can never be committed by another.
 const VOTERS_WITHOUT_RETURN: usize = 4;
 /// How long an image may take to reach another member, milliseconds.
-const IMAGE_PATIENCE_MS: u64 = 3_600_000;
+const IMAGE_TIMEOUT_MS: u64 = 3_600_000;
 
 pub(crate) type Metrics = openraft::RaftMetrics<u64, BasicNode>;
 
@@ -57,7 +57,7 @@ fn raft_config() -> Config {
         cluster_name: "cnosdb".to_owned(),
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        install_snapshot_timeout: IMAGE_PATIENCE_MS,
+        install_snapshot_timeout: IMAGE_TIMEOUT_MS,
         // Entries that are there are sent, however many: an image costs more.
         replication_lag_threshold: u64::MAX,
         ..Config::default()
@@ -306,7 +306,7 @@ impl Group {
                 let _leads = self.lead.read().await;
                 self.raft.ensure_linearizable().await
             };
-            match tokio::time::timeout(TERM_PATIENCE, barrier).await {
+            match tokio::time::timeout(TERM_TIMEOUT, barrier).await {
                 Ok(Ok(_)) => match resumed {
                     Some(resumed) => self.wait_for_resumed(resumed).await,
                     None => Ok(()),
@@ -330,7 +330,7 @@ impl Group {
         let reached = move |metrics: &Metrics| {
             metrics.current_term != term || metrics.last_applied.index() >= Some(last)
         };
-        let waited = self.wait(reached, TERM_PATIENCE).await;
+        let waited = self.wait(reached, TERM_TIMEOUT).await;
         match waited {
             Ok(metrics) if metrics.last_applied.index() >= Some(last) => Ok(()),
             Ok(_) | Err(Error::NotReady(_)) => Err(Error::NotLeader { leader: None }),
@@ -371,7 +371,7 @@ impl Group {
                 self.raft.trigger().snapshot().await.map_err(fatal)?;
                 let made =
                     move |metrics: &Metrics| metrics.snapshot >= wanted || metrics.snapshot > seen;
-                let snapshot = self.wait(made, PATIENCE).await?.snapshot;
+                let snapshot = self.wait(made, TIMEOUT).await?.snapshot;
                 if snapshot >= wanted {
                     break snapshot;
                 }
@@ -385,7 +385,7 @@ impl Group {
             };
             if let Some(upto) = upto {
                 self.raft.trigger().purge_log(upto).await.map_err(fatal)?;
-                self.wait(move |metrics| metrics.purged.index() >= Some(upto), PATIENCE).await?;
+                self.wait(move |metrics| metrics.purged.index() >= Some(upto), TIMEOUT).await?;
             }
             Ok(())
         })
@@ -437,7 +437,7 @@ impl Group {
                 candidate.abort();
             }
             // A leader that has lost its quorum would answer never.
-            match tokio::time::timeout(TERM_PATIENCE, &mut proposer).await {
+            match tokio::time::timeout(TERM_TIMEOUT, &mut proposer).await {
                 Ok(Err(error)) => tracing::error!(%error, "the proposer of a raft group panicked"),
                 Ok(Ok(())) => {}
                 Err(_) => proposer.abort(),
@@ -445,7 +445,7 @@ impl Group {
             if let Err(error) = self.raft.shutdown().await {
                 tracing::debug!(%error, "raft did not stop cleanly");
             }
-            if tokio::time::timeout(PATIENCE, machine_in_use.recv()).await.is_err() {
+            if tokio::time::timeout(TIMEOUT, machine_in_use.recv()).await.is_err() {
                 tracing::warn!("a raft group still works on its last entries");
             }
         })
@@ -470,14 +470,14 @@ async fn begin(raft: &Raft<TypeConfig>, member: u64, origin: &Origin) -> Result<
         raft.initialize(entries(members)).await.map_err(|error| stopped(&error))?;
     }
     let leads = |metrics: &Metrics| metrics.state.is_leader() || metrics.running_state.is_err();
-    let metrics = raft.wait(Some(PATIENCE)).metrics(leads, "lead").await;
+    let metrics = raft.wait(Some(TIMEOUT)).metrics(leads, "lead").await;
     let metrics = metrics.map_err(|error| Error::NotReady(error.to_string()))?;
     metrics.running_state.map_err(|error| stopped(&error))?;
     raft.ensure_linearizable().await.map_err(|error| stopped(&error))?;
     let all = |metrics: &Metrics| {
         metrics.last_applied.index() >= metrics.last_log_index || metrics.running_state.is_err()
     };
-    let metrics = raft.wait(Some(PATIENCE)).metrics(all, "all applied").await;
+    let metrics = raft.wait(Some(TIMEOUT)).metrics(all, "all applied").await;
     let metrics = metrics.map_err(|error| Error::NotReady(error.to_string()))?;
     metrics.running_state.map_err(|error| stopped(&error))?;
     Ok(())
@@ -657,7 +657,7 @@ async fn answer_later(
     replies: Vec<oneshot::Sender<Result<(Bytes, u64)>>>,
     held: impl Send,
 ) {
-    let written = tokio::time::timeout(TERM_PATIENCE, writing).await;
+    let written = tokio::time::timeout(TERM_TIMEOUT, writing).await;
     if written.is_err() {
         outlived(&raft).await;
     }
@@ -676,7 +676,7 @@ async fn outlived(raft: &Raft<TypeConfig>) {
     let over = |now: &Metrics| {
         now.current_term != term || now.last_applied.index() >= last || now.running_state.is_err()
     };
-    if tokio::time::timeout(PATIENCE, metrics.wait_for(over)).await.is_err() {
+    if tokio::time::timeout(TIMEOUT, metrics.wait_for(over)).await.is_err() {
         tracing::warn!("a proposal stayed open for a minute");
     }
 }

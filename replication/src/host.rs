@@ -38,7 +38,7 @@ pub struct Hosted<T> {
     /// The group.
     pub group: Group,
     /// The owner's.
-    pub beside: T,
+    pub replica: T,
 }
 
 impl<T: Send + Sync> HoldsGroup for Hosted<T> {

@@ -13,14 +13,14 @@ use crate::group::{Group, LEASE_MS, Metrics, translate};
 use crate::network::{node_entry, node_of};
 
 /// How long who takes over the lead may take to have it.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(3);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a change of members may take; it goes on without anybody waiting for it.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits for a change of members: without a quorum it would never return.
 async fn agreed<T>(change: impl Future<Output = Result<T>>) -> Result<()> {
-    let changed = tokio::time::timeout(CHANGE_PATIENCE, change).await;
+    let changed = tokio::time::timeout(CHANGE_TIMEOUT, change).await;
     let late = |_| Error::NotReady("no quorum agreed to the change of members".to_owned());
     changed.map_err(late)?.map(|_| ())
 }
@@ -30,9 +30,9 @@ const HAND_OVER_TRIES: usize = 3;
 /// After this time members that hear of no leader give their votes, and none stands for election yet.
 const LEASE: Duration = Duration::from_millis(LEASE_MS + 50);
 /// How long a member that was asked to may take to be elected.
-const ELECTION_PATIENCE: Duration = Duration::from_millis(1_000);
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// How long who is to take over the lead may take for the last entries, while proposals wait: it may be gone.
-const LAST_ENTRIES_PATIENCE: Duration = Duration::from_millis(500);
+const LAST_ENTRIES_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What a member knows of its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,14 +84,14 @@ struct Silent<'a>(&'a Group);
 
 impl<'a> Silent<'a> {
     fn new(group: &'a Group) -> Self {
-        group.keep_still(true);
+        group.quiesce(true);
         Self(group)
     }
 }
 
 impl Drop for Silent<'_> {
     fn drop(&mut self) {
-        self.0.keep_still(false);
+        self.0.quiesce(false);
     }
 }
 
@@ -143,9 +143,9 @@ impl Group {
 
     /// Keeps the member from sending heartbeats and from standing for election, or lets it again: who is
     /// about to be closed wakes nobody.
-    pub fn keep_still(&self, still: bool) {
+    pub fn quiesce(&self, still: bool) {
         self.raft.runtime_config().heartbeat(!still);
-        self.elections.keep_still(still);
+        self.elections.quiesce(still);
     }
 
     /// Waits until a leader is known and returns it.
@@ -281,8 +281,8 @@ impl Group {
             let node = voter.map(|voter| voter.node).ok_or_else(|| {
                 Error::Refused(format!("member {target} is no voter of the group"))
             })?;
-            self.wait_for_member(target, HAND_OVER_PATIENCE).await?;
-            let held = tokio::time::timeout(HAND_OVER_PATIENCE, self.lead.write()).await;
+            self.wait_for_member(target, HAND_OVER_TIMEOUT).await?;
+            let held = tokio::time::timeout(HAND_OVER_TIMEOUT, self.lead.write()).await;
             let busy = |_| Error::NotReady("proposals under way do not end".to_owned());
             let _held = held.map_err(busy)?;
             if !self.leads() {
@@ -296,7 +296,7 @@ impl Group {
                     others.and_then(|others| others.get(&target)).and_then(|id| id.index());
                 matched == metrics.last_log_index
             };
-            self.wait(caught_up, LAST_ENTRIES_PATIENCE).await?;
+            self.wait(caught_up, LAST_ENTRIES_TIMEOUT).await?;
             let voters = self.status().members.iter().filter(|one| one.votes).count();
             let silent = (voters > 3).then(|| Silent::new(self));
             // A leader that is new refuses its vote for the time of a lease; then once more is enough.
@@ -306,10 +306,10 @@ impl Group {
                 }
                 network.elect((node, target)).await?;
                 let took = move |metrics: &Metrics| metrics.current_leader == Some(target);
-                match self.wait(took, ELECTION_PATIENCE).await {
+                match self.wait(took, ELECTION_TIMEOUT).await {
                     Err(Error::NotReady(_)) if self.leads() => {}
                     Err(Error::NotReady(_)) => {
-                        self.wait(|metrics| metrics.current_leader.is_some(), HAND_OVER_PATIENCE)
+                        self.wait(|metrics| metrics.current_leader.is_some(), HAND_OVER_TIMEOUT)
                             .await?;
                         if !self.leads() {
                             break;

@@ -24,9 +24,9 @@ use crate::transport::{Answer, CallError, Service, Transport, copy_in_place};
 use crate::types::{TypeConfig, Vote};
 
 /// How long a short message between members may take.
-const MESSAGE_PATIENCE: Duration = Duration::from_secs(5);
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a member may take to begin an election: proposals wait for it.
-const ELECT_PATIENCE: Duration = Duration::from_secs(1);
+const ELECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The way to the other members of some groups: those whose messages one service takes.
 #[derive(Clone, Debug)]
@@ -68,13 +68,13 @@ impl Network {
 
     /// Has a member stand for election now.
     pub(crate) async fn elect(&self, target: (NodeId, u64)) -> Result<()> {
-        let asked = self.ask(target, &Message::Elect, ELECT_PATIENCE).await;
+        let asked = self.ask(target, &Message::Elect, ELECT_TIMEOUT).await;
         asked.map(|_| ()).map_err(|error| Error::NotReady(error.to_string()))
     }
 
     /// Asks a member whether it hears of a leader; `None` where it does not answer.
     pub(crate) async fn hears_leader(&self, target: (NodeId, u64)) -> Option<bool> {
-        match self.ask(target, &Message::HearsLeader, ELECT_PATIENCE).await {
+        match self.ask(target, &Message::HearsLeader, ELECT_TIMEOUT).await {
             Ok(reply) => Some(matches!(reply, Reply::Hears)),
             // One that does not know the question has nothing against an election.
             Err(CallError::Refused(_)) => Some(false),
@@ -103,7 +103,7 @@ impl Pieces {
     ) -> BoxFuture<'a, io::Result<Bytes>> {
         Box::pin(async move {
             let message = Message::Piece { part: part.to_owned(), offset, len };
-            match self.network.ask(self.source, &message, MESSAGE_PATIENCE).await {
+            match self.network.ask(self.source, &message, MESSAGE_TIMEOUT).await {
                 Ok(Reply::Piece(piece)) => Ok(piece),
                 Ok(_) => Err(io::Error::other("a piece of a file was asked for")),
                 Err(error) => Err(io::Error::other(error)),

@@ -17,7 +17,7 @@ use config::{Config, Flags};
 use tokio::runtime::{Handle, Runtime};
 
 /// How long what runs off the async threads may take once everything else has stopped.
-const STOP_PATIENCE: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Threads that plan and run queries need room for deep plans.
 const STACK_BYTES: usize = 16 << 20;
 /// A lower limit of open files gets a warning: the default numbers of connections take 1,100.
@@ -116,7 +116,7 @@ fn run(config: Config) -> Result<(), String> {
     let outcome = runtime.block_on(serve(config, queries.handle().clone()));
     queries.shutdown_background();
     // What RocksDB still does must end before the process does: its own end would pull the ground away.
-    runtime.shutdown_timeout(STOP_PATIENCE);
+    runtime.shutdown_timeout(STOP_TIMEOUT);
     outcome
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use meta::{Command, Formats, MetaClient, MetaNode, NewNode, NodeRoles, Reply};
 use model::NodeId;
 use model::series_key::hash_bytes;
-use query::{Database, StageNetwork};
+use query::{QueryRuntime, StageNetwork};
 use replication::grpc::{GrpcTransport, Mounts, RpcServer, SECRET_BYTES_MIN, Secret};
 use replication::transport::{NodeNetwork, Services, Transport};
 use ring::rand::SecureRandom;
@@ -154,7 +154,7 @@ impl Membership {
     }
 
     /// Lets other nodes send stages of queries here.
-    pub(crate) fn mount_stages(&self, database: &Database) {
+    pub(crate) fn mount_stages(&self, database: &QueryRuntime) {
         if let Some((rpc, service)) = self.rpc.as_ref().zip(database.stage_service()) {
             rpc.mounts.mount(query::STAGE_SERVICE, service);
         }

@@ -10,7 +10,7 @@ use cluster::{ClusterConfig, ClusterNode};
 use http::{HttpConfig, HttpServer, TelnetConfig, TelnetServer};
 use model::{ErrorKind, NodeId, SystemClock};
 use pg::{PgConfig, PgServer, tls_acceptor};
-use query::{Database, DatabaseConfig, FilesConfig, Scheduler, UsageKeeper};
+use query::{DatabaseConfig, FilesConfig, QueryRuntime, Scheduler, UsageKeeper};
 use ring::rand::SecureRandom;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -91,7 +91,7 @@ impl Node {
         );
         let cluster = cluster.await.map_err(|error| not_opened(&error, &config.data_dir))?;
         // Where no clients are served, too: stages of other nodes' queries run here.
-        let database = Database::new(
+        let database = QueryRuntime::new(
             (membership.client(), cluster.cluster()),
             clock,
             &DatabaseConfig {
@@ -164,7 +164,7 @@ impl FrontEnds {
     fn start(
         config: &Config,
         bodies_bytes_max: usize,
-        (database, usage): (Arc<Database>, UsageKeeper),
+        (database, usage): (Arc<QueryRuntime>, UsageKeeper),
         listeners: Listeners,
         (pg_tls, http_tls): (Option<pg::TlsAcceptor>, Option<pg::TlsAcceptor>),
     ) -> Result<Self, String> {
@@ -217,7 +217,11 @@ fn own_names(config: &Config) -> Vec<String> {
     names
 }
 
-fn start_telnet(config: &Config, listener: TcpListener, database: &Arc<Database>) -> TelnetServer {
+fn start_telnet(
+    config: &Config,
+    listener: TcpListener,
+    database: &Arc<QueryRuntime>,
+) -> TelnetServer {
     let settings = config.opentsdb.clone();
     let telnet = TelnetConfig {
         user: settings.user,

@@ -25,8 +25,8 @@ use runs::{PackedColumn, RunColumn};
 use tskv::disk::OsDisk;
 use tskv::wal::{Wal, WalConfig, WalWriter};
 use tskv::{
-    CompactionWish, DecodedCache, MemcacheGauge, Progress, ScanColumn, ScanRequest, Schemas,
-    SeriesCache, SeriesFilter, TableFate, Vnode, VnodeConfig, WriteId, encode_write,
+    CompactionRequest, DecodedCache, MemcacheGauge, Progress, ScanColumn, ScanRequest, Schemas,
+    SeriesCache, SeriesFilter, TableStatus, Vnode, VnodeConfig, WriteId, encode_write,
 };
 
 const TABLE: TableId = TableId(1);
@@ -57,7 +57,7 @@ impl Bench {
             gauge: Arc::new(MemcacheGauge::default()),
             cache: Arc::new(SeriesCache::default()),
             decoded: Arc::new(DecodedCache::default()),
-            schemas: Schemas::new(move |_| TableFate::Live(Arc::clone(&schema)))
+            schemas: Schemas::new(move |_| TableStatus::Live(Arc::clone(&schema)))
                 .with_windows(move |_| Some(WindowWishes { automatic, ..WindowWishes::default() })),
             partitions: 1,
             readers_max: None,
@@ -78,7 +78,7 @@ impl Bench {
     }
 
     fn compact(&self) {
-        self.vnode.compact(CompactionWish::Whole, &AtomicBool::new(false)).unwrap();
+        self.vnode.compact(CompactionRequest::Whole, &AtomicBool::new(false)).unwrap();
     }
 
     /// Reads all rows; returns how many.

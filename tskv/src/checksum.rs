@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use crate::error::Result;
 use crate::index::{SeriesFilter, SeriesIndex};
 use crate::reader::{RowReader, RowRequest};
-use crate::schemas::TableFate;
+use crate::schemas::TableStatus;
 use crate::snapshot::Sources;
 use crate::vnode::{State, Vnode};
 
@@ -65,7 +65,7 @@ impl Vnode {
         let mut sum = VnodeChecksum { index, rows: 0, hash: 0 };
         for table in sources.tables() {
             let pinned = sources.pin(table);
-            let TableFate::Live(schema) = self.schemas.table(table) else { continue };
+            let TableStatus::Live(schema) = self.schemas.table(table) else { continue };
             let fields = schema.fields().map(|(column, value_type)| (column.id, value_type));
             let fields: Vec<(ColumnId, ValueType)> = fields.collect();
             if let Some(kept) = &pinned.closed {
@@ -87,7 +87,7 @@ impl Vnode {
     /// Adds each entry of the map that the catalog still wants.
     fn add_ordinary(&self, sum: &mut VnodeChecksum, map: &Snapshot) -> Result<()> {
         let is_wanted = |KeySpace { table, space }| match self.schemas.table(table) {
-            TableFate::Live(schema) => schema.ordinary().is_some_and(|table| table.keeps(space)),
+            TableStatus::Live(schema) => schema.ordinary().is_some_and(|table| table.keeps(space)),
             _ => table == CONTROL_TABLE,
         };
         let mut wanted = HashMap::new();

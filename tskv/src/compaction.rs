@@ -15,7 +15,7 @@ use model::{ColumnId, TableId, ValueType};
 use crate::error::{Context, Result};
 use crate::index::{Segment, SeriesFilter, merge, segment_path, segments_due};
 use crate::reader::{RowReader, RowRequest};
-use crate::schemas::TableFate;
+use crate::schemas::TableStatus;
 use crate::summary::{FileEntry, VersionEdit};
 use crate::tsm::{Effort, Layer, TableStates, TsmFile, TsmWriter};
 use crate::version::{SuperVersion, Version, VersionFile, file_path, tombstone_path};
@@ -39,7 +39,7 @@ const TOMBSTONES_MAX: usize = 64;
 
 /// What is to be compacted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CompactionWish {
+pub enum CompactionRequest {
     /// What the levels ask for, if anything.
     Due,
     /// Everything to one sorted run, where that costs little for what is new: for a vnode that nobody
@@ -98,7 +98,7 @@ impl Vnode {
     }
 
     /// Returns whether a wish would find work.
-    pub fn compaction_is_due(&self, wish: CompactionWish) -> bool {
+    pub fn compaction_is_due(&self, wish: CompactionRequest) -> bool {
         let version = Arc::clone(&self.state.lock().version);
         self.pick(&version, wish).is_some()
             || self.pick_segments(wish).is_some()
@@ -106,7 +106,7 @@ impl Vnode {
     }
 
     /// Returns about how many bytes a compaction would write; 0 if it removes rows, and so may make room.
-    pub fn bytes_to_rewrite(&self, wish: CompactionWish) -> u64 {
+    pub fn bytes_to_rewrite(&self, wish: CompactionRequest) -> u64 {
         let version = Arc::clone(&self.state.lock().version);
         let keeps_all = version.closed.is_none()
             && version.tombstones.is_empty()
@@ -135,7 +135,7 @@ impl Vnode {
     /// A damaged file, what the disk says: the version is then as it was.
     pub fn compact(
         &self,
-        wish: CompactionWish,
+        wish: CompactionRequest,
         stop: &AtomicBool,
     ) -> Result<Option<CompactionReport>> {
         let Some(_only) = self.compacting.try_lock() else { return Ok(None) };
@@ -163,16 +163,16 @@ impl Vnode {
     }
 
     /// Returns the segments of the index that are to become one.
-    fn pick_segments(&self, wish: CompactionWish) -> Option<Vec<Arc<Segment>>> {
+    fn pick_segments(&self, wish: CompactionRequest) -> Option<Vec<Arc<Segment>>> {
         let segments = self.series.segments();
         let sizes: Vec<usize> = segments.iter().map(|one| one.ids().len()).collect();
         let all: usize = sizes.iter().sum();
         let largest = sizes.iter().max().copied().unwrap_or(0);
         let little_is_new = (all - largest) * (COLD_SHARE as usize) < all;
         let due = match wish {
-            CompactionWish::Due => segments_due(&sizes)?,
-            CompactionWish::Cold if little_is_new => segments_due(&sizes)?,
-            CompactionWish::Cold | CompactionWish::Whole => 0..segments.len(),
+            CompactionRequest::Due => segments_due(&sizes)?,
+            CompactionRequest::Cold if little_is_new => segments_due(&sizes)?,
+            CompactionRequest::Cold | CompactionRequest::Whole => 0..segments.len(),
         };
         (due.len() > 1).then(|| segments[due].to_vec())
     }
@@ -231,7 +231,7 @@ impl Vnode {
         }
     }
 
-    fn pick(&self, version: &Version, wish: CompactionWish) -> Option<Range<usize>> {
+    fn pick(&self, version: &Version, wish: CompactionRequest) -> Option<Range<usize>> {
         let all = 0..version.files.len();
         let entries: Vec<(u8, u64)> =
             version.files.iter().map(|one| (one.entry.level, one.file.bytes())).collect();
@@ -245,19 +245,19 @@ impl Vnode {
             largest.is_some_and(|one| self.has_other_states(&one.file))
         };
         match wish {
-            CompactionWish::Cold => {
+            CompactionRequest::Cold => {
                 let bytes: u64 = entries.iter().map(|(_, bytes)| bytes).sum();
                 let largest = entries.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
                 let worth = bytes <= COLD_BYTES || (bytes - largest) * COLD_SHARE >= bytes;
                 let worth = worth || largest_has_other_states();
-                if worth { self.pick(version, CompactionWish::Whole) } else { None }
+                if worth { self.pick(version, CompactionRequest::Whole) } else { None }
             }
-            CompactionWish::Whole => {
+            CompactionRequest::Whole => {
                 let is_one_run = matches!(entries.as_slice(), [] | [(LEVEL_MAX.., _)]);
                 let is_done = is_one_run && is_clean() && !largest_has_other_states();
                 (!all.is_empty() && !is_done).then_some(all)
             }
-            CompactionWish::Due => {
+            CompactionRequest::Due => {
                 let touched = |one: &VersionFile| {
                     version.masks(&one.entry).any(|tombstone| one.file.touched_by(tombstone))
                 };
@@ -287,7 +287,7 @@ impl Vnode {
         for one in &version.files {
             for (table, count) in one.file.tables() {
                 rows += count;
-                if matches!(self.schemas.table(table), TableFate::Dropped { .. }) {
+                if matches!(self.schemas.table(table), TableStatus::Dropped { .. }) {
                     dropped += count;
                 }
             }
@@ -347,7 +347,7 @@ impl Vnode {
             SuperVersion { version: Arc::new(pinned), runs: vec![], tombstones: vec![], closed };
         for table in tables {
             let fate = self.schemas.table_until(table, entry.seen);
-            if matches!(fate, TableFate::Dropped { .. }) {
+            if matches!(fate, TableStatus::Dropped { .. }) {
                 continue;
             }
             let mut fields = columns(&pinned.version, table);

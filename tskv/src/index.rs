@@ -9,10 +9,10 @@
 //! Invariants: segments hold the ids from 0 on without a gap, oldest first; what is fresh follows them. An
 //! id means the same key for ever, whatever is flushed, merged or taken from another replica meanwhile.
 
+mod bloom_filter;
 mod cache;
 mod filter;
 mod fresh;
-mod membership;
 mod merge;
 mod postings;
 mod segment;

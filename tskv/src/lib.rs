@@ -80,19 +80,19 @@ pub use command::{
     renumber, row_commit, rows_written,
 };
 pub use commit_times::SeenCommits;
-pub use compaction::{CompactionReport, CompactionTotals, CompactionWish};
+pub use compaction::{CompactionReport, CompactionRequest, CompactionTotals};
 pub use decoded::DecodedCache;
 pub use disk;
 pub use error::{Error, Result};
 pub use image::backup::{PinnedFiles, StagedImage, TableIds, image_files};
 pub use image::{MissingPiece, PIECE_BYTES_MAX};
 pub use index::{SeriesCache, SeriesCacheTotals, SeriesFilter, TagTest};
-pub use reader::known::{KnownField, KnownGroup, KnownNumbers};
+pub use reader::known::{FieldStatistics, NumberStatistics, RowGroupStatistics};
 pub use reader::{ExactCounts, ScanCounts};
 pub use rows::RowSnapshot;
 pub use runs::{Comparison, Number, ValueTest};
 pub use scan::{ScanColumn, ScanRequest, VnodeScan};
-pub use schemas::{Schemas, TableFate};
+pub use schemas::{Schemas, TableStatus};
 pub use sessions::{SESSION_WINDOW, WriteId};
 pub use snapshot::Snapshot;
 pub use vnode::{MemcacheGauge, Progress, Vnode, VnodeConfig, VnodeSize};

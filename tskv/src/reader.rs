@@ -3,11 +3,11 @@
 //!
 //! Memory: one unit of rows, bounded by [`UNIT_ROWS`] and [`UNIT_BYTES`], and the pages it is made of.
 
-mod at_hand;
 mod expected;
 pub(crate) mod known;
 mod last;
 mod packed;
+mod recent_groups;
 pub(crate) mod states;
 
 use std::collections::{HashMap, VecDeque};
@@ -19,8 +19,8 @@ use model::{ColumnId, TableId, TimeRange, ValueType};
 use runs::{Piece, Place, Run, RunColumn, ValueTest, merge_pieces};
 use serde::{Deserialize, Serialize};
 
-use self::at_hand::AtHand;
 use self::expected::Estimate;
+use self::recent_groups::RecentGroups;
 use crate::decoded::{DecodedCache, GroupPart};
 use crate::error::Result;
 use crate::memcache::{Extent, MemoryRun};
@@ -146,7 +146,7 @@ pub(crate) struct RowReader {
     units: VecDeque<Unit>,
     /// What is left of the last unit.
     ready: VecDeque<Run>,
-    at_hand: AtHand,
+    recent_groups: RecentGroups,
     counts: ScanCounts,
     /// Where series are many: the mean of their rows in memory.
     in_memory: Option<Estimate>,
@@ -241,7 +241,7 @@ impl RowReader {
             rank,
             units: VecDeque::new(),
             ready: VecDeque::new(),
-            at_hand: AtHand::default(),
+            recent_groups: RecentGroups::default(),
             counts,
         }
     }
@@ -252,7 +252,7 @@ impl RowReader {
         let groups = files.flat_map(|file| &file.groups()[file.groups_of(self.table)]);
         let bytes =
             |group: &RowGroup| group.rows as usize * (12 + 8 * group.column_types().count());
-        Self { at_hand: AtHand::with_cache(cache, groups.map(bytes).sum()), ..self }
+        Self { recent_groups: RecentGroups::with_cache(cache, groups.map(bytes).sum()), ..self }
     }
 
     /// Returns the series, in visiting order.
@@ -270,8 +270,8 @@ impl RowReader {
 
     /// Returns what was read so far.
     pub(crate) fn counts(&self) -> ScanCounts {
-        let groups = self.counts.groups + self.at_hand.groups;
-        ScanCounts { groups, vectors: self.at_hand.vectors, ..self.counts }
+        let groups = self.counts.groups + self.recent_groups.groups;
+        ScanCounts { groups, vectors: self.recent_groups.vectors, ..self.counts }
     }
 
     /// Returns what row groups and runs say of all rows, where that is exact: they lie wholly within
@@ -497,7 +497,7 @@ impl RowReader {
                 continue;
             }
             if let Some(packed) = self.packed_rows((file, number), (&ids, unit.times), are_tested) {
-                self.at_hand.groups += usize::from(!packed.is_empty());
+                self.recent_groups.groups += usize::from(!packed.is_empty());
                 found.extend(packed);
                 continue;
             }
@@ -624,7 +624,7 @@ impl RowReader {
             Wanted::Fields => self.fields.clone(),
             Wanted::Tested => self.fields.iter().filter(is_tested).copied().collect(),
         };
-        self.at_hand.read((file, &self.files[file].file), part, &fields)
+        self.recent_groups.read((file, &self.files[file].file), part, &fields)
     }
 
     /// Finds the rows of some series and times in a run.

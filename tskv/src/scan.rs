@@ -18,7 +18,7 @@ use crate::decoded::DecodedCache;
 use crate::error::{Error, Result};
 use crate::index::{SeriesFilter, SeriesView};
 use crate::ordered::{OrderedSeries, SeriesAsked};
-use crate::reader::known::KnownGroup;
+use crate::reader::known::RowGroupStatistics;
 use crate::reader::states::{StateQuery, StateReader, rows_in_states};
 use crate::reader::{ExactCounts, RowReader, RowRequest, ScanCounts};
 use crate::snapshot::Snapshot;
@@ -275,19 +275,19 @@ impl VnodeScan {
     }
 
     /// Returns row groups that an aggregate need not read, `most` of them at most, in the order of their rows.
-    pub fn known_groups(&self, most: usize) -> Vec<KnownGroup> {
+    pub fn known_groups(&self, most: usize) -> Vec<RowGroupStatistics> {
         if self.knows_groups() { self.reader.known_groups(most) } else { Vec::new() }
     }
 
     /// Returns the tags asked for of row groups this scan knows, in order: a value for each group.
-    pub fn tags_of(&self, known: &[KnownGroup]) -> Vec<ArrayRef> {
+    pub fn tags_of(&self, known: &[RowGroupStatistics]) -> Vec<ArrayRef> {
         let Tags::Known(series) = &self.tags else { return Vec::new() };
         let places: Vec<u32> = known.iter().map(|group| group.series).collect();
         (0..self.request.tags().len()).map(|number| series.texts(number, &places)).collect()
     }
 
     /// Has the scan leave out row groups it knows.
-    pub fn leave_out(&mut self, known: &[KnownGroup]) {
+    pub fn leave_out(&mut self, known: &[RowGroupStatistics]) {
         self.reader.leave_out(known);
         self.rows_about -= known.iter().map(|group| group.rows).sum::<usize>();
     }

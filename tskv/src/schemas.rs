@@ -12,7 +12,7 @@ use model::{Codec, ColumnId, TableId, TableSchema};
 
 /// What the catalog knows of a table.
 #[derive(Clone, Debug)]
-pub enum TableFate {
+pub enum TableStatus {
     /// It is there.
     Live(Arc<TableSchema>),
     /// Its id was handed out, and the catalog does not have it: its rows are not wanted.
@@ -24,7 +24,7 @@ pub enum TableFate {
     Unknown,
 }
 
-type Lookup = dyn Fn(TableId) -> TableFate + Send + Sync;
+type Lookup = dyn Fn(TableId) -> TableStatus + Send + Sync;
 type WindowLookup = dyn Fn(TableId) -> Option<WindowWishes> + Send + Sync;
 
 /// Asks the catalog about tables.
@@ -40,7 +40,7 @@ pub struct Schemas {
 
 impl Schemas {
     /// Asks through `lookup`.
-    pub fn new(lookup: impl Fn(TableId) -> TableFate + Send + Sync + 'static) -> Self {
+    pub fn new(lookup: impl Fn(TableId) -> TableStatus + Send + Sync + 'static) -> Self {
         Self {
             lookup: Arc::new(lookup),
             windows: Arc::new(|_| None),
@@ -65,26 +65,26 @@ impl Schemas {
 
     /// Knows nothing, so that everything is kept.
     pub fn unknown() -> Self {
-        Self::new(|_| TableFate::Unknown)
+        Self::new(|_| TableStatus::Unknown)
     }
 
-    pub(crate) fn table(&self, table: TableId) -> TableFate {
+    pub(crate) fn table(&self, table: TableId) -> TableStatus {
         match (self.lookup)(table) {
             // A transaction reserves the id before it creates the table, and its rows may arrive before the catalog does.
-            TableFate::Dropped { catalog_version }
+            TableStatus::Dropped { catalog_version }
                 if catalog_version < self.committed_version() =>
             {
-                TableFate::Unknown
+                TableStatus::Unknown
             }
             fate => fate,
         }
     }
 
     /// Returns what the catalog knows of a table whose rows were written up to a log index.
-    pub(crate) fn table_until(&self, table: TableId, index: u64) -> TableFate {
+    pub(crate) fn table_until(&self, table: TableId, index: u64) -> TableStatus {
         match self.table(table) {
-            TableFate::Dropped { .. } if index > self.current_until.load(Ordering::Acquire) => {
-                TableFate::Unknown
+            TableStatus::Dropped { .. } if index > self.current_until.load(Ordering::Acquire) => {
+                TableStatus::Unknown
             }
             fate => fate,
         }
@@ -104,7 +104,7 @@ impl Schemas {
     }
 }
 
-impl TableFate {
+impl TableStatus {
     /// Returns whether values of a column are still wanted.
     pub(crate) fn keeps(&self, column: ColumnId) -> bool {
         match self {

@@ -32,7 +32,7 @@ const ATTEMPTS_MAX: u32 = 10;
 /// From this attempt on, all replica sets are pinned together.
 const ATTEMPT_OF_ALL: u32 = 6;
 /// How long attempts that send nothing may take together.
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 /// Between attempts, so that writers catch up and leaders are elected.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Writers wait one second longer at each attempt, up to this.
@@ -173,7 +173,7 @@ impl Taking<'_> {
             // A replica set that is dropped meanwhile fails in many ways.
             let may_pass = error.kind() == ErrorKind::Unavailable
                 || self.job.meta.catalog().version() != version;
-            if !may_pass || attempt == ATTEMPTS_MAX || wasted > PATIENCE {
+            if !may_pass || attempt == ATTEMPTS_MAX || wasted > TIMEOUT {
                 return Err(error.into());
             }
             tracing::info!(attempt, %error, "a backup goes on");

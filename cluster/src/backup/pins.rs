@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tskv::PinnedFiles;
 
-use super::{BackupRequest, LEASE, PATIENCE, RENEWAL, blocking, unavailable};
+use super::{BackupRequest, LEASE, RENEWAL, TIMEOUT, blocking, unavailable};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::vnodes::{HostedVnode, backdate_use};
@@ -27,9 +27,9 @@ const PINS_MAX: usize = 10_000;
 /// The most vnodes that stay open because a backup has opened them. Each holds several files.
 const OPENED_MAX: usize = 64;
 /// How long a replica that does not lead may take; then the leader is pinned.
-const FOLLOWER_PATIENCE: Duration = Duration::from_secs(2);
+const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a flush may take.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(600);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Files that are written by now, or will be.
 type Flush = Shared<BoxFuture<'static, std::result::Result<Arc<PinnedFiles>, (ErrorKind, String)>>>;
@@ -119,7 +119,7 @@ impl Cluster {
             let is_wanted = |place: &&VnodePlace| Some(place.id) == preferred && **place != leader;
             if let Some(follower) = set.vnodes.iter().find(is_wanted) {
                 let pinned = self.pin_vnode(id, *follower, index);
-                match tokio::time::timeout(FOLLOWER_PATIENCE, pinned).await {
+                match tokio::time::timeout(FOLLOWER_TIMEOUT, pinned).await {
                     Ok(Ok(pinned)) => return Ok(pinned),
                     _ => tracing::debug!(replica_set = %id, "the leader is backed up instead"),
                 }
@@ -168,7 +168,7 @@ impl Cluster {
         for vnode in oldest {
             let hosted = self.vnodes.open_one(vnode).await;
             // One that has rows in memory has got writers since.
-            if let Some(hosted) = hosted.filter(|one| one.beside.vnode.memcache_bytes() == 0) {
+            if let Some(hosted) = hosted.filter(|one| one.replica.vnode.memcache_bytes() == 0) {
                 backdate_use(&hosted, self.config.idle_after);
             }
         }
@@ -178,7 +178,7 @@ impl Cluster {
     /// Asks the vnode itself: what Raft reports may lag behind an acknowledgement.
     pub(super) async fn index_here(&self, hosted: &HostedVnode) -> Result<(Response, Bytes)> {
         hosted.group.read_barrier().await?;
-        let index = hosted.beside.vnode.progress().map_or(0, |progress| progress.applied);
+        let index = hosted.replica.vnode.progress().map_or(0, |progress| progress.applied);
         Ok((self.proposed(0, index), Bytes::new()))
     }
 
@@ -197,7 +197,7 @@ impl Cluster {
             }
         });
         let pinned = PinnedSet { set, place, cluster: Arc::clone(self), pin, renewal };
-        pinned.ask(BackupRequest::Pin { vnode: place.id, index, pin }, PATIENCE).await?;
+        pinned.ask(BackupRequest::Pin { vnode: place.id, index, pin }, TIMEOUT).await?;
         Ok(pinned)
     }
 
@@ -207,8 +207,8 @@ impl Cluster {
             return Err(Error::Remote { kind: ErrorKind::LimitReached, message });
         }
         let hosted = self.vnode_by_id(vnode).await?;
-        hosted.group.wait_for_applied(index, FOLLOWER_PATIENCE).await?;
-        self.check_room_to_flush(vnode, hosted.beside.vnode.memcache_bytes())?;
+        hosted.group.wait_for_applied(index, FOLLOWER_TIMEOUT).await?;
+        self.check_room_to_flush(vnode, hosted.replica.vnode.memcache_bytes())?;
         let (tell, frozen) = oneshot::channel();
         let flush = tokio::spawn(flush_and_pin(hosted, tell)).map(|flushed| {
             let flushed = flushed.map_err(Error::internal).and_then(|flushed| flushed);
@@ -226,14 +226,14 @@ async fn flush_and_pin(
     hosted: Arc<HostedVnode>,
     frozen: oneshot::Sender<()>,
 ) -> Result<PinnedFiles> {
-    let vnode = Arc::clone(&hosted.beside.vnode);
+    let vnode = Arc::clone(&hosted.replica.vnode);
     let pinned =
         blocking(move || vnode.flush_and_pin(|| frozen.send(()).unwrap_or_default())).await;
     // A failed flush must stop the group, which then starts again from its log.
     if pinned.is_err()
         && let Err(error) = hosted.group.snapshot(Purge::Replicated).await
     {
-        tracing::error!(vnode = %hosted.beside.vnode.id(), %error, "flush failed");
+        tracing::error!(vnode = %hosted.replica.vnode.id(), %error, "flush failed");
     }
     pinned
 }
@@ -244,7 +244,7 @@ impl PinnedSet {
     /// # Errors
     /// The flush failed, or the node was lost.
     pub async fn image(&self) -> Result<PinnedImage> {
-        match self.ask(BackupRequest::Describe { pin: self.pin }, FLUSH_PATIENCE).await? {
+        match self.ask(BackupRequest::Describe { pin: self.pin }, FLUSH_TIMEOUT).await? {
             (Response::Pinned { index, has_prepared }, manifest) => {
                 Ok(PinnedImage { manifest, index, has_prepared })
             }
@@ -262,7 +262,7 @@ impl PinnedSet {
             let (offset, left) = (offset + done as u64, len - done);
             let len = u32::try_from(left).unwrap_or(u32::MAX);
             let read = BackupRequest::Read { pin: self.pin, file, offset, len };
-            bytes.extend_from_slice(&self.ask(read, PATIENCE).await?.1);
+            bytes.extend_from_slice(&self.ask(read, TIMEOUT).await?.1);
         }
         if bytes.len() != len {
             return Err(Error::internal(format!("{} of {len} bytes were read", bytes.len())));

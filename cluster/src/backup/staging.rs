@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use tskv::disk::{Disk, parent, read_file, replace_file};
 use tskv::{DecodedCache, Schemas, StagedImage, TableIds, Vnode, VnodeConfig};
 
-use super::{BackupRequest, LEASE, PATIENCE, RENEWAL, blocking, unavailable};
+use super::{BackupRequest, LEASE, RENEWAL, TIMEOUT, blocking, unavailable};
 use crate::error::{Error, Result};
 use crate::{Cluster, Transaction};
 
@@ -33,7 +33,7 @@ const TABLE_FILE: &str = "table";
 /// The most restores that a node stages files for.
 const RESTORES_MAX: usize = 64;
 /// How long a node may take to sync and renumber the files of a vnode.
-const FINISH_PATIENCE: Duration = Duration::from_secs(3_600);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The restores that have staged something on this node.
 #[derive(Debug)]
@@ -272,7 +272,7 @@ impl Staging {
         let piece_bytes = tskv::PIECE_BYTES_MAX as usize;
         for (piece, offset) in bytes.chunks(piece_bytes).zip((offset..).step_by(piece_bytes)) {
             let stage = |vnode| BackupRequest::Stage { restore: self.session, vnode, file, offset };
-            self.ask_each(set, stage, bytes.slice_ref(piece), PATIENCE).await?;
+            self.ask_each(set, stage, bytes.slice_ref(piece), TIMEOUT).await?;
         }
         Ok(())
     }
@@ -293,7 +293,7 @@ impl Staging {
             founders: set.vnodes.iter().map(|place| (place.id, place.node)).collect(),
             ids: ids.map(|ids| ids.clone().into_iter().collect()),
         };
-        self.ask_each(set, finish, manifest, FINISH_PATIENCE).await
+        self.ask_each(set, finish, manifest, FINISH_TIMEOUT).await
     }
 
     /// Returns a replica set that is staged on this node only to be read by [`Self::open_scratch`].

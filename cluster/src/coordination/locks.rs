@@ -22,10 +22,10 @@ use crate::error::{Error, Result};
 use crate::rpc::client::{decode, encode};
 
 /// How long one request to the keeper may take.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a statement waits for a keeper, and the pause between its attempts.
 const DEADLINE: Duration = Duration::from_secs(30);
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Is called when a lock is lost with its lease.
 pub type OnLockLost = Arc<dyn Fn() + Send + Sync>;
@@ -134,7 +134,7 @@ impl AdvisoryLocks {
     pub fn flush(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if !self.state.lock().released.is_empty()
-                && timeout(PATIENCE, self.send_renewal(None)).await.is_err()
+                && timeout(TIMEOUT, self.send_renewal(None)).await.is_err()
             {
                 tracing::debug!("advisory locks are released later");
             }
@@ -220,7 +220,7 @@ impl AdvisoryLocks {
 
     /// Asks the keeper once. Returns `None` if none answers.
     async fn ask(&self, request: &Request) -> Option<Response> {
-        let answered = timeout(PATIENCE, self.ask_leader(request)).await.ok().flatten();
+        let answered = timeout(TIMEOUT, self.ask_leader(request)).await.ok().flatten();
         let answered = answered.filter(|(_, response)| !matches!(response, Response::NotLeader));
         let (keeper, response) = answered.unzip();
         self.state.lock().keeper = keeper;
@@ -237,7 +237,7 @@ impl AdvisoryLocks {
             return Some((leader, self.here.answer(request).await));
         };
         let answer = tokio::select! {
-            answer = transport.call(leader, LOCKS, encode(request, &[]), PATIENCE) => answer,
+            answer = transport.call(leader, LOCKS, encode(request, &[]), TIMEOUT) => answer,
             // The keeper may be cut off, or stand still.
             () = Box::pin(self.here.meta.wait_for_other_leader(leader)) => return None,
         };
@@ -252,7 +252,7 @@ async fn until_answered<T, F: Future<Output = Option<T>>>(attempt: impl Fn() -> 
         loop {
             match attempt().await {
                 Some(answer) => return answer,
-                None => sleep(PAUSE).await,
+                None => sleep(RETRY_DELAY).await,
             }
         }
     };

@@ -31,8 +31,8 @@ const OUTBOX_AGE_MAX: Duration = Duration::from_secs(60);
 /// The most broadcasts of one request.
 const BATCH_MAX: usize = 256;
 /// How long a request may take, and the pause after one that failed.
-const PATIENCE: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Takes a message and returns the answer.
 type Receiver = Box<dyn Fn(&str) -> String + Send + Sync>;
@@ -151,7 +151,7 @@ impl Relay {
         let Some(transport) = self.transport.as_ref().filter(|_| node != self.node) else {
             return self.answer(request);
         };
-        Ok(decode(&transport.call(node, RELAY, encode(&request, &[]), PATIENCE).await?)?.0)
+        Ok(decode(&transport.call(node, RELAY, encode(&request, &[]), TIMEOUT).await?)?.0)
     }
 
     /// Empties the outboxes side by side.
@@ -178,7 +178,7 @@ impl Relay {
                 Ok(_) => delivered = last,
                 Err(error) => {
                     tracing::debug!(%error, "notifications are sent again");
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
             }
         }

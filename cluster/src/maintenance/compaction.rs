@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use replication::Purge;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use tskv::CompactionWish;
+use tskv::CompactionRequest;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -26,7 +26,7 @@ const LOG_TARGET: &str = "cluster::compaction";
 const FAILURE_PAUSE: Duration = Duration::from_secs(300);
 
 /// How long the compaction of a vnode on another node may take.
-const COMPACT_PATIENCE: Duration = Duration::from_secs(3_600);
+const COMPACT_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// What holds compactions together.
 #[derive(Debug)]
@@ -63,17 +63,17 @@ pub(crate) fn all_read_states(catalog: &Catalog) -> bool {
 
 impl Cluster {
     /// Compacts a vnode once. Returns whether there was something to do.
-    async fn compact_once(&self, hosted: &HostedVnode, wish: CompactionWish) -> Result<bool> {
+    async fn compact_once(&self, hosted: &HostedVnode, wish: CompactionRequest) -> Result<bool> {
         let _turn = self.compactions.turn.acquire().await.map_err(Error::internal)?;
         self.compact_in_turn(hosted, wish).await
     }
 
-    async fn compact_in_turn(&self, hosted: &HostedVnode, wish: CompactionWish) -> Result<bool> {
+    async fn compact_in_turn(&self, hosted: &HostedVnode, wish: CompactionRequest) -> Result<bool> {
         // Window states are a new format: no older node may join once a file may have them.
         if all_read_states(&self.meta.catalog()) && !self.has_transactions().await {
             tracing::debug!(target: LOG_TARGET, "the catalog does not refuse older nodes yet");
         }
-        let vnode = Arc::clone(&hosted.beside.vnode);
+        let vnode = Arc::clone(&hosted.replica.vnode);
         let stop = Arc::clone(&self.compactions.stop);
         let id = vnode.id();
         let flushed = vnode.flushed().map_or(0, |flushed| flushed.applied);
@@ -103,8 +103,8 @@ impl Cluster {
     pub(crate) async fn compact_due(&self, cold_after: Duration) {
         for (member, hosted) in self.vnodes.open_now() {
             let cold = idle(&hosted) >= cold_after;
-            let wish = if cold { CompactionWish::Cold } else { CompactionWish::Due };
-            let vnode = &hosted.beside.vnode;
+            let wish = if cold { CompactionRequest::Cold } else { CompactionRequest::Due };
+            let vnode = &hosted.replica.vnode;
             if !self.compactions.may_try(vnode.id())
                 || !vnode.compaction_is_due(wish)
                 || !self.has_room_to_compact(vnode.bytes_to_rewrite(wish))
@@ -139,8 +139,7 @@ impl Cluster {
                             self.compact_whole(&*self.vnode(&bucket, set).await?).await?;
                         } else if let Some(peers) = &self.peers {
                             let request = Request::Compact { vnode: place.id };
-                            let asked =
-                                peers.ask(place.node, &request, &[], COMPACT_PATIENCE).await;
+                            let asked = peers.ask(place.node, &request, &[], COMPACT_TIMEOUT).await;
                             done(asked.map_err(|error| not_answered(&error))?.0)?;
                         }
                     }
@@ -155,14 +154,14 @@ impl Cluster {
         let _turn = self.compactions.turn.acquire().await.map_err(Error::internal)?;
         let flushing = self.space.flushing.lock().await;
         self.make_room();
-        let bytes = hosted.beside.vnode.memcache_bytes();
+        let bytes = hosted.replica.vnode.memcache_bytes();
         // A closed vnode becomes thin only after the flush of its `close`.
-        if bytes > 0 || hosted.beside.vnode.kept_states().is_some() {
-            self.check_room_to_flush(hosted.beside.vnode.id(), bytes)?;
+        if bytes > 0 || hosted.replica.vnode.kept_states().is_some() {
+            self.check_room_to_flush(hosted.replica.vnode.id(), bytes)?;
             hosted.group.snapshot(Purge::Replicated).await?;
         }
         drop(flushing);
-        self.compact_in_turn(hosted, CompactionWish::Whole).await.map(|_| ())
+        self.compact_in_turn(hosted, CompactionRequest::Whole).await.map(|_| ())
     }
 
     /// Returns what is known of the files of the vnodes open on all nodes. A node that does not answer
@@ -183,7 +182,7 @@ impl Cluster {
     /// Returns the bytes that a table's rows take in the vnodes open on this node.
     pub fn table_bytes_here(&self, table: TableId) -> u64 {
         let open = self.vnodes.open_now();
-        open.iter().map(|(_, hosted)| hosted.beside.vnode.table_bytes(table)).sum()
+        open.iter().map(|(_, hosted)| hosted.replica.vnode.table_bytes(table)).sum()
     }
 
     /// Returns the bytes that the rows of a tenant take in the vnodes open on this node.
@@ -193,7 +192,7 @@ impl Cluster {
         let bytes = open.iter().filter_map(|(member, hosted)| {
             let (bucket, _) = catalog.replica_set_of(VnodeId(*member))?;
             let database = catalog.database_by_id(bucket.database)?;
-            let size = hosted.beside.vnode.size();
+            let size = hosted.replica.vnode.size();
             (database.tenant == tenant).then_some(size.file_bytes + size.memcache_bytes as u64)
         });
         bytes.sum()
@@ -205,13 +204,13 @@ impl Cluster {
             let catalog = self.meta.catalog();
             let open = self.vnodes.open_now();
             let files = open.iter().filter_map(|(member, hosted)| {
-                let vnode = &hosted.beside.vnode;
+                let vnode = &hosted.replica.vnode;
                 let totals = vnode.compaction_totals();
                 let (flushed_bytes, compacted_bytes, compactions) = totals.get();
                 let (bucket, _) = catalog.replica_set_of(VnodeId(*member))?;
                 let state = if totals.running() {
                     "running"
-                } else if vnode.compaction_is_due(CompactionWish::Due) {
+                } else if vnode.compaction_is_due(CompactionRequest::Due) {
                     "due"
                 } else {
                     "idle"

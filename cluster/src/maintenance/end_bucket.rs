@@ -26,7 +26,7 @@ use crate::rpc::client::{Request, Response};
 /// How often the last time of a bucket may move on.
 const ROUNDS_MAX: u32 = 8;
 /// How long writers wait before they carry on what others began.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What became of a bucket that was to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +123,7 @@ impl Cluster {
         let ended = catalogs.wait_for(|catalog| {
             catalog.bucket(refused.id).is_none_or(|bucket| bucket.times != refused.times)
         });
-        if tokio::time::timeout(PATIENCE, ended).await.is_ok() {
+        if tokio::time::timeout(TIMEOUT, ended).await.is_ok() {
             return Ok(());
         }
         self.meta.refresh().await;
@@ -137,5 +137,5 @@ impl Cluster {
 /// Returns the time of the last row of a vnode that leads.
 pub(crate) async fn last_time(hosted: &HostedVnode) -> Result<Option<i64>> {
     hosted.group.read_barrier().await?;
-    Ok(hosted.beside.vnode.last_time())
+    Ok(hosted.replica.vnode.last_time())
 }

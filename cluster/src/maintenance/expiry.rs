@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use crate::Cluster;
 use crate::error::Result;
-use crate::rpc::server::APPLY_PATIENCE;
+use crate::rpc::server::APPLY_TIMEOUT;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::expiry";
@@ -106,9 +106,9 @@ impl Cluster {
         kept: &KeptStates,
     ) -> Result<()> {
         let hosted = self.vnode(bucket, set).await?;
-        if hosted.beside.vnode.kept_states().as_deref() != Some(kept) {
+        if hosted.replica.vnode.kept_states().as_deref() != Some(kept) {
             let index = self.close((bucket, set), kept).await?;
-            hosted.group.wait_for_applied(index, APPLY_PATIENCE).await?;
+            hosted.group.wait_for_applied(index, APPLY_TIMEOUT).await?;
         }
         self.compact_whole(&hosted).await
     }

@@ -183,7 +183,7 @@ impl Cluster {
         }
         let mut due: Vec<_> = self.vnodes.open_now();
         let short = self.gauge.bytes() >= self.config.memcache_bytes_max / 2;
-        let size = |hosted: &HostedVnode| hosted.beside.vnode.memcache_bytes();
+        let size = |hosted: &HostedVnode| hosted.replica.vnode.memcache_bytes();
         let largest = due.iter().map(|(_, hosted)| size(hosted)).max().unwrap_or(0);
         let short = short || self.space.gains_by_flush(largest);
         due.retain(|(member, hosted)| {
@@ -349,7 +349,7 @@ impl Cluster {
         Box::pin(async move {
             let mut total = LocalSize::default();
             for (_, hosted) in self.vnodes.open_now() {
-                let size = hosted.beside.vnode.size();
+                let size = hosted.replica.vnode.size();
                 total.vnodes += 1;
                 total.file_bytes += size.file_bytes;
                 total.memcache_bytes += size.memcache_bytes;
@@ -366,8 +366,8 @@ impl Cluster {
         Box::pin(async move {
             for (_, hosted) in self.vnodes.open_now() {
                 self.check_room_to_flush(
-                    hosted.beside.vnode.id(),
-                    hosted.beside.vnode.memcache_bytes(),
+                    hosted.replica.vnode.id(),
+                    hosted.replica.vnode.memcache_bytes(),
                 )?;
                 hosted.group.snapshot(Purge::Covered).await?;
             }

@@ -22,7 +22,7 @@ use crate::rpc::client::{Request, Response};
 const LOG_TARGET: &str = "cluster::read_any";
 
 /// How long members that follow may take to open a scan, before who leads is asked.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Answers of a node from which it is told what is usual.
 const ANSWERS: usize = 64;
 /// What is usual of a node that gave fewer answers than [`ANSWERS_MIN`].
@@ -84,8 +84,8 @@ impl Cluster {
         let leader = self.vnodes.leader_hint(set.id).filter(|_| stale != UNCONFIRMED);
         let mut places: Vec<&VnodePlace> = set.vnodes.iter().filter(fit).collect();
         places.retain(|place| Some(place.node) != leader);
-        places.sort_by_key(|place| self.vnodes.is_doubted(place.node));
-        let first = tokio::time::timeout(PATIENCE, self.first_to_open(&places, request, stale));
+        places.sort_by_key(|place| self.vnodes.is_suspected(place.node));
+        let first = tokio::time::timeout(TIMEOUT, self.first_to_open(&places, request, stale));
         first.await.unwrap_or(Ok(None))
     }
 
@@ -130,7 +130,7 @@ impl Cluster {
         let open = Request::OpenScan { vnode: place.id, scan, stale_ms };
         Ok(tokio::spawn(async move {
             let (peers, begun) = (peers?, Instant::now());
-            let answer = peers.ask(node, &open, &schema, PATIENCE).await;
+            let answer = peers.ask(node, &open, &schema, TIMEOUT).await;
             let Ok((Response::Scan(info), _)) = answer else { return None };
             times.note(node, begun.elapsed());
             Some(Scan::There(Box::new(RemoteScan::new(peers, node, info))))

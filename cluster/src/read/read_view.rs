@@ -27,7 +27,7 @@ use crate::read::table_snapshot::TableSnapshot;
 use crate::read::{ReadFrom, ReadOptions, without_series};
 use crate::rpc::client::{LockId, Request};
 use crate::rpc::server::SCAN_LEASE;
-use crate::transaction::commit_gate::DRAIN_PATIENCE;
+use crate::transaction::commit_gate::DRAIN_TIMEOUT;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::read_view";
@@ -140,7 +140,7 @@ impl Cluster {
         let mut others: Vec<NodeId> = self.meta.catalog().nodes().map(|node| node.id).collect();
         others.retain(|node| *node != self.config.node);
         let told = others.into_iter().map(|node| async move {
-            if let Err(error) = peers.ask(node, request, &[], 2 * DRAIN_PATIENCE).await {
+            if let Err(error) = peers.ask(node, request, &[], 2 * DRAIN_TIMEOUT).await {
                 tracing::debug!(target: LOG_TARGET, %node, %error, "a node does not hear of a pause of commits");
             }
         });

@@ -21,7 +21,7 @@ use crate::rpc::client::{Peers, PinnedScan, Request, ScanInfo, not_answered};
 const LOG_TARGET: &str = "cluster::remote_scan";
 
 /// How long it may take to let go of a scan.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A scan under way on another node, or a part of it. A clone begins anew.
 pub struct RemoteScan {
@@ -54,7 +54,7 @@ impl Drop for Pinned {
         let (peers, node) = (self.peers.clone(), self.node);
         let close = Request::CloseScan { scan: self.info.scan };
         self.runtime.spawn(async move {
-            if let Err(error) = peers.ask(node, &close, &[], CLOSE_PATIENCE).await {
+            if let Err(error) = peers.ask(node, &close, &[], CLOSE_TIMEOUT).await {
                 tracing::debug!(target: LOG_TARGET, %error, "a scan of another node ends by itself later");
             }
         });

@@ -29,7 +29,7 @@ const LOG_TARGET: &str = "cluster::table_snapshot";
 /// How often a lease is renewed.
 const RENEWAL: Duration = Duration::from_secs(15);
 /// How long another node may take for one read.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// One request to another node names keys of about this size.
 const KEYS_BYTES: usize = 1 << 20;
 
@@ -199,7 +199,7 @@ impl Remote {
         request: TablesRequest,
         payload: &[u8],
     ) -> Result<(bool, Vec<Option<Bytes>>)> {
-        let asked = self.peers.ask(self.node, &Request::Tables(request), payload, PATIENCE).await;
+        let asked = self.peers.ask(self.node, &Request::Tables(request), payload, TIMEOUT).await;
         match asked.map_err(|error| not_answered(&error))? {
             (Response::List { is_last }, list) => {
                 Ok((is_last, decode_list(&list).map_err(Error::internal)?))

@@ -12,13 +12,13 @@ use tokio::time::Instant;
 
 use crate::Cluster;
 use crate::error::Result;
-use crate::replicas::members::{BALANCE_PATIENCE, LAG_MAX, Seen};
+use crate::replicas::members::{BALANCE_TIMEOUT, LAG_MAX, Seen};
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::balance";
 
 /// A node that gave a sign of life within this time may be given the lead.
-const LATELY: Duration = Duration::from_millis(1_500);
+const HEARTBEAT_AGE_MAX: Duration = Duration::from_millis(1_500);
 /// What differs by less than this is even.
 const UNEVEN: usize = 2;
 
@@ -41,7 +41,7 @@ impl Cluster {
         let Ok((_, reports)) = self.meta.nodes().await else { return };
         let answers = |node: NodeId| {
             let mut reports = reports.iter().filter(|one| one.node == node);
-            reports.any(|one| one.was_heard_within(LATELY) && !one.load.is_full())
+            reports.any(|one| one.was_heard_within(HEARTBEAT_AGE_MAX) && !one.load.is_full())
         };
         let full = self.wal.admit().is_err();
         let catalog = self.meta.catalog();
@@ -64,7 +64,7 @@ impl Cluster {
             let mut stay = set.vnodes.iter().filter(|place| !place.state.leaves());
             let heir = if full { stay.find(fit) } else { stay.next().filter(fit) };
             let Some(heir) = heir else { continue };
-            match self.hand_over_here(&hosted, heir.id, BALANCE_PATIENCE).await {
+            match self.hand_over_here(&hosted, heir.id, BALANCE_TIMEOUT).await {
                 Ok(()) => {
                     tracing::debug!(target: LOG_TARGET, replica_set = %set.id, full, "the lead was given away")
                 }

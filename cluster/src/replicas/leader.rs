@@ -21,11 +21,11 @@ use crate::rpc::client::{Peers, Request, Response, not_answered};
 /// How long a request may look for a leader.
 const DEADLINE: Duration = Duration::from_secs(15);
 /// How long one node may take to answer; a write may wait for memory there.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(15);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// After so long without an answer others are asked whether somebody else leads.
-const DOUBT: Duration = Duration::from_secs(1);
+const SUSPECT_AFTER: Duration = Duration::from_secs(1);
 /// A pause while nobody leads.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Who leads a replica set.
 pub(crate) enum Leader {
@@ -92,7 +92,7 @@ impl<'a> Search<'a> {
             drop(hosted);
             // Such a hint would lead straight back here, without a pause.
             let is_useful =
-                |node: &NodeId| *node != place.node && !self.cluster.vnodes.is_doubted(*node);
+                |node: &NodeId| *node != place.node && !self.cluster.vnodes.is_suspected(*node);
             let leader = leader.map(|(_, node)| node).filter(is_useful);
             self.not_leader(leader).await;
         }
@@ -128,7 +128,7 @@ impl<'a> Search<'a> {
     fn place(&mut self) -> Result<VnodePlace> {
         let places = &self.set.vnodes;
         if let Some(hint) = self.hint.take()
-            && !self.cluster.vnodes.is_doubted(hint)
+            && !self.cluster.vnodes.is_suspected(hint)
             && let Some(place) = places.iter().find(|place| place.node == hint)
         {
             return Ok(*place);
@@ -136,7 +136,7 @@ impl<'a> Search<'a> {
         let turn = |at: usize| places.get((self.next + at) % places.len().max(1));
         let trusted = (0..places.len())
             .filter_map(turn)
-            .find(|place| !self.cluster.vnodes.is_doubted(place.node));
+            .find(|place| !self.cluster.vnodes.is_suspected(place.node));
         let place = trusted.or_else(|| turn(0));
         self.next += 1;
         place.copied().ok_or_else(|| Error::internal("a replica set without vnodes"))
@@ -148,7 +148,7 @@ impl<'a> Search<'a> {
         self.cluster.vnodes.forget_leader(self.set.id);
         self.hint = leader;
         if leader.is_none() {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
@@ -156,13 +156,13 @@ impl<'a> Search<'a> {
     pub(crate) async fn no_answer(&mut self, error: Error) {
         self.failed = Some(error);
         self.cluster.vnodes.forget_leader(self.set.id);
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 
     /// Returns the node that leads, once one other than `than` does. Not at once: the member here may
     /// be the one that has not heard of the newest leader yet.
     pub(crate) async fn other_leader(&self, peers: &Peers, than: NodeId) -> NodeId {
-        tokio::time::sleep(DOUBT).await;
+        tokio::time::sleep(SUSPECT_AFTER).await;
         let places = &self.set.vnodes;
         if places.iter().any(|place| place.node == self.cluster.config.node)
             && let Ok(hosted) = self.cluster.called_vnode(self.bucket, self.set).await
@@ -172,9 +172,9 @@ impl<'a> Search<'a> {
         }
         let others = places.iter().filter(|place| place.node != than);
         for place in others.cycle() {
-            tokio::time::sleep(DOUBT).await;
+            tokio::time::sleep(SUSPECT_AFTER).await;
             let request = Request::Leader { vnode: place.id };
-            let asked = peers.ask(place.node, &request, &[], DOUBT).await;
+            let asked = peers.ask(place.node, &request, &[], SUSPECT_AFTER).await;
             if let Ok((Response::NotLeader { leader: Some(leader) }, _)) = asked
                 && leader != than
             {
@@ -199,7 +199,7 @@ impl<'a> Search<'a> {
             return Err(Error::internal(format!("node {} is another one", place.node)));
         };
         // A command travels twice: to the leader, and on to its followers.
-        let patience = ANSWER_PATIENCE + 2 * transfer_time(payload.len());
+        let patience = ANSWER_TIMEOUT + 2 * transfer_time(payload.len());
         let asked = peers.ask(place.node, request, payload, patience);
         let answer = tokio::select! {
             answer = asked => answer,

@@ -22,7 +22,7 @@ use crate::maintenance::disk_space::space;
 use crate::replicas::balance::target;
 use crate::replicas::vnodes::HostedVnode;
 use crate::rpc::client::{GroupReport, Request, Response, done, not_answered};
-use crate::rpc::server::LOCK_PATIENCE;
+use crate::rpc::server::LOCK_TIMEOUT;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::members";
@@ -30,12 +30,12 @@ const LOG_TARGET: &str = "cluster::members";
 /// A learner that lacks no more entries than this may vote.
 pub(crate) const LAG_MAX: u64 = 64;
 /// How long one node may take to answer a question of people.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a lead that is to go elsewhere by itself waits for changes of rows to end.
-pub(crate) const BALANCE_PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const BALANCE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long the checksum of a replica may take.
-const CHECKSUM_PATIENCE: Duration = Duration::from_secs(600);
+const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Since when nodes are silent, as the node of the leading meta member saw it.
 pub(crate) type Silent = BTreeMap<NodeId, Instant>;
@@ -77,7 +77,7 @@ impl Cluster {
         to: VnodeId,
         patience: Duration,
     ) -> Result<()> {
-        let changes = Arc::clone(&hosted.beside.changes).write_owned();
+        let changes = Arc::clone(&hosted.replica.changes).write_owned();
         let seconds = patience.as_secs();
         let _no_change =
             tokio::time::timeout(patience, changes).await.map_err(|_| Error::Locked { seconds })?;
@@ -109,12 +109,12 @@ impl Cluster {
         let now: BTreeSet<u64> =
             status.members.iter().filter(|one| one.votes).map(|one| one.member).collect();
         if !voters.is_empty() && (voters != now || !status.settled) {
-            if !voters.contains(&hosted.beside.vnode.id().0) {
+            if !voters.contains(&hosted.replica.vnode.id().0) {
                 // Whoever is to go does not lead the others out.
                 let heir = voters.iter().find(|one| now.contains(one));
                 return match heir {
                     Some(heir) => {
-                        self.hand_over_here(hosted, VnodeId(*heir), BALANCE_PATIENCE).await
+                        self.hand_over_here(hosted, VnodeId(*heir), BALANCE_TIMEOUT).await
                     }
                     None => Ok(()),
                 };
@@ -321,7 +321,7 @@ impl Cluster {
             .nodes()
             .filter(|node| (node.roles.data || node.roles.query) && node.id != self.config.node);
         let asked = others.map(|node| async move {
-            peers.ask(node.id, request, &[], PATIENCE).await.map(|(response, _)| response)
+            peers.ask(node.id, request, &[], TIMEOUT).await.map(|(response, _)| response)
         });
         let answers = futures::future::join_all(asked).await;
         let mut responses = Vec::with_capacity(answers.len());
@@ -350,7 +350,7 @@ impl Cluster {
             }
             self.meta.submit(&Command::PreferVnode { vnode }).await?;
             let hand_over = |hosted: Arc<HostedVnode>| async move {
-                self.hand_over_here(&hosted, vnode, LOCK_PATIENCE).await?;
+                self.hand_over_here(&hosted, vnode, LOCK_TIMEOUT).await?;
                 Ok((Response::Done, bytes::Bytes::new()))
             };
             let request = |leader| Request::HandOver { vnode: leader, to: vnode };
@@ -401,7 +401,7 @@ impl Cluster {
     async fn checksum_there(&self, place: &VnodePlace, index: u64) -> Result<VnodeChecksum> {
         let peers = self.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
         let request = Request::Checksum { vnode: place.id, index };
-        let asked = peers.ask(place.node, &request, &[], CHECKSUM_PATIENCE).await;
+        let asked = peers.ask(place.node, &request, &[], CHECKSUM_TIMEOUT).await;
         match asked.map_err(|error| not_answered(&error))?.0 {
             Response::Checksum(checksum) => Ok(checksum),
             other => Err(other.into_error()),
@@ -411,8 +411,8 @@ impl Cluster {
     /// Returns the checksum a vnode here kept the rows for, once it has applied so much.
     pub(crate) async fn checksum_here(&self, vnode: VnodeId, index: u64) -> Result<VnodeChecksum> {
         let hosted = self.vnode_by_id(vnode).await?;
-        hosted.group.wait_for_applied(index, PATIENCE).await?;
-        let vnode = Arc::clone(&hosted.beside.vnode);
+        hosted.group.wait_for_applied(index, TIMEOUT).await?;
+        let vnode = Arc::clone(&hosted.replica.vnode);
         let summed = tokio::task::spawn_blocking(move || vnode.checksum()).await;
         let summed = summed.map_err(Error::internal)??;
         summed.ok_or_else(|| Error::internal("another checksum was asked for meanwhile"))
@@ -432,7 +432,7 @@ fn no_replica_set(id: ReplicaSetId) -> Error {
 
 fn report(node: NodeId, bucket: &Bucket, hosted: &HostedVnode) -> GroupReport {
     let status = hosted.group.status();
-    let vnode = hosted.beside.vnode.id();
+    let vnode = hosted.replica.vnode.id();
     GroupReport {
         vnode,
         node,

@@ -23,19 +23,19 @@ use crate::rpc::client::{Request, done, not_answered};
 const LOG_TARGET: &str = "cluster::sleep";
 
 /// How long the others may take to sleep: after this they would look for another leader.
-const SLEEP_PATIENCE: Duration = Duration::from_millis(300);
+const QUIESCE_TIMEOUT: Duration = Duration::from_millis(300);
 /// The most groups that are put to sleep in one round, and at once.
 const SLEEPERS_MAX: usize = 512;
 const SLEEPING_AT_ONCE: usize = 16;
 /// A node that gave no sign of life for so long is not there.
-const LATELY: Duration = Duration::from_secs(3);
+const HEARTBEAT_AGE_MAX: Duration = Duration::from_secs(3);
 
 impl Cluster {
     /// Flushes and closes vnodes that nobody used for long.
     pub(crate) async fn close_idle(&self) {
         let mut idle_now = Vec::new();
         for (member, hosted) in self.vnodes.open_now() {
-            hosted.beside.vnode.release_pins();
+            hosted.replica.vnode.release_pins();
             if idle(&hosted) >= self.config.idle_after && idle_now.len() < SLEEPERS_MAX {
                 idle_now.push(VnodeId(member));
             }
@@ -47,7 +47,7 @@ impl Cluster {
         // Where a node is not there its groups would be woken as often as they are put to sleep.
         let reports = self.meta.nodes().await.map(|(_, reports)| reports).unwrap_or_default();
         let answers = |node: NodeId| {
-            reports.iter().any(|one| one.node == node && one.was_heard_within(LATELY))
+            reports.iter().any(|one| one.node == node && one.was_heard_within(HEARTBEAT_AGE_MAX))
         };
         let (catalog, answers) = (&catalog, &answers);
         let slept = idle_now.into_iter().map(|vnode| async move {
@@ -60,7 +60,7 @@ impl Cluster {
                 tracing::debug!(target: LOG_TARGET, %vnode, %error, "a vnode stays awake");
                 self.vnodes.discard_failed(vnode.0).await;
                 if let Some(hosted) = self.vnodes.open_one(vnode).await {
-                    hosted.group.keep_still(false);
+                    hosted.group.quiesce(false);
                     // Again later: each try wakes those that slept.
                     use_now(&hosted);
                 }
@@ -71,10 +71,10 @@ impl Cluster {
 
     async fn sleep_now(&self, vnode: VnodeId, several: Option<&ReplicaSet>) -> Result<()> {
         let Some(hosted) = self.vnodes.open_one(vnode).await else { return Ok(()) };
-        if !hosted.beside.vnode.prepared(Duration::ZERO).is_empty() {
+        if !hosted.replica.vnode.prepared(Duration::ZERO).is_empty() {
             return Err(busy(vnode, "has prepared transactions").into());
         }
-        let bytes = hosted.beside.vnode.memcache_bytes();
+        let bytes = hosted.replica.vnode.memcache_bytes();
         self.check_room_to_flush(vnode, bytes)?;
         let flush = bytes > 0;
         match several {
@@ -88,11 +88,11 @@ impl Cluster {
                 if flush {
                     hosted.group.snapshot(Purge::Replicated).await?;
                 }
-                hosted.group.keep_still(true);
+                hosted.group.quiesce(true);
                 self.put_others_to_sleep(&hosted, set).await?;
             }
         }
-        self.known_series.note(vnode, hosted.beside.vnode.series());
+        self.known_series.note(vnode, hosted.replica.vnode.series());
         drop(hosted);
         if self.vnodes.close(vnode).await { Ok(()) } else { Err(busy(vnode, "is in use").into()) }
     }
@@ -105,7 +105,7 @@ impl Cluster {
         let others = set.vnodes.iter().filter(|place| place.node != self.config.node);
         let asked = others.map(|place| async move {
             let request = Request::Sleep { vnode: place.id, term: status.term, index };
-            let asked = peers.ask(place.node, &request, &[], SLEEP_PATIENCE).await;
+            let asked = peers.ask(place.node, &request, &[], QUIESCE_TIMEOUT).await;
             done(asked.map_err(|error| not_answered(&error))?.0)
         });
         join_all(asked).await.into_iter().collect()
@@ -131,7 +131,7 @@ impl Cluster {
         if hosted.group.leads() || end != at || status.unapplied() > 0 {
             return Err(busy(vnode, "is not at the end").into());
         }
-        let bytes = hosted.beside.vnode.memcache_bytes();
+        let bytes = hosted.replica.vnode.memcache_bytes();
         if bytes > 0 {
             self.check_room_to_flush(vnode, bytes)?;
             let flushed = Arc::clone(&hosted);
@@ -142,13 +142,13 @@ impl Cluster {
             });
             return Err(busy(vnode, "flushes first").into());
         }
-        hosted.group.keep_still(true);
+        hosted.group.quiesce(true);
         drop(hosted);
         if self.vnodes.close(vnode).await {
             return Ok(());
         }
         if let Some(hosted) = self.vnodes.open_one(vnode).await {
-            hosted.group.keep_still(false);
+            hosted.group.quiesce(false);
         }
         Err(busy(vnode, "is in use").into())
     }

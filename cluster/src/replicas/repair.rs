@@ -21,7 +21,7 @@ use crate::replicas::members::ReplicaChecksum;
 const LOG_TARGET: &str = "cluster::repair";
 
 /// A set with a damaged file is compared again after so long at the soonest.
-const PAUSE: Duration = Duration::from_secs(600);
+const RETRY_DELAY: Duration = Duration::from_secs(600);
 
 /// When replica sets were compared last.
 #[derive(Debug, Default)]
@@ -41,7 +41,7 @@ impl Compared {
     /// Returns whether a set with a damaged file is to be compared now.
     fn begin_damaged(&self, set: ReplicaSetId) -> bool {
         let mut damaged = self.damaged.lock();
-        let due = damaged.get(&set).is_none_or(|at| at.elapsed() >= PAUSE);
+        let due = damaged.get(&set).is_none_or(|at| at.elapsed() >= RETRY_DELAY);
         if due {
             damaged.insert(set, Instant::now());
         }
@@ -71,7 +71,7 @@ impl Cluster {
                 tracing::debug!(target: LOG_TARGET, replica_set = %set, "replicas were compared")
             }
             Ok(Some(vnode)) => {
-                tracing::warn!(target: LOG_TARGET, replica_set = %set, %vnode, "a replica is made anew")
+                tracing::warn!(target: LOG_TARGET, replica_set = %set, %vnode, "a replica is rebuilt")
             }
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, replica_set = %set, %error, "replicas are not compared")
@@ -81,7 +81,7 @@ impl Cluster {
 
     async fn due(&self, catalog: &Catalog) -> Option<ReplicaSetId> {
         let open = self.vnodes.open_now();
-        let in_use = open.iter().filter(|(_, hosted)| hosted.beside.vnode.is_damaged());
+        let in_use = open.iter().filter(|(_, hosted)| hosted.replica.vnode.is_damaged());
         let in_use = in_use.map(|(member, _)| *member);
         for member in in_use.chain(self.vnodes.damaged()) {
             let set = catalog.replica_set_of(VnodeId(member)).map(|(_, set)| set);

@@ -14,7 +14,7 @@ use replication::{Group, GroupConfig, Origin};
 use tokio::sync::RwLock;
 use tokio::time::Instant;
 use tskv::wal::VnodeLog;
-use tskv::{Schemas, TableFate, Vnode, VnodeConfig, WriteId};
+use tskv::{Schemas, TableStatus, Vnode, VnodeConfig, WriteId};
 
 use crate::backup::staging::Staged;
 use crate::error::{Error, Result};
@@ -83,7 +83,7 @@ impl Vnodes {
         self.doubted.lock().insert(node, Instant::now());
     }
 
-    pub(crate) fn is_doubted(&self, node: NodeId) -> bool {
+    pub(crate) fn is_suspected(&self, node: NodeId) -> bool {
         let mut doubted = self.doubted.lock();
         doubted.retain(|_, since| since.elapsed() < DOUBT_TIME);
         doubted.contains_key(&node)
@@ -148,7 +148,7 @@ impl Vnodes {
 /// Returns how long nobody used a vnode: nobody of this node, and nobody wrote to it. Heartbeats are no use.
 pub(crate) fn idle(hosted: &HostedVnode) -> Duration {
     let applied = hosted.group.status().applied;
-    let mut last = hosted.beside.last_use.lock();
+    let mut last = hosted.replica.last_use.lock();
     if last.applied != applied {
         *last = LastUse { at: Instant::now(), applied };
     }
@@ -157,13 +157,13 @@ pub(crate) fn idle(hosted: &HostedVnode) -> Duration {
 
 /// Notes that a vnode is used.
 pub(crate) fn use_now(hosted: &HostedVnode) {
-    hosted.beside.last_use.lock().at = Instant::now();
+    hosted.replica.last_use.lock().at = Instant::now();
 }
 
 /// Lets a vnode count as unused for `idle`, until it is used again.
 pub(crate) fn backdate_use(hosted: &HostedVnode, idle: Duration) {
     if let Some(at) = Instant::now().checked_sub(idle) {
-        *hosted.beside.last_use.lock() = LastUse { at, applied: hosted.group.status().applied };
+        *hosted.replica.last_use.lock() = LastUse { at, applied: hosted.group.status().applied };
     }
 }
 
@@ -177,7 +177,7 @@ impl Cluster {
     ) -> Result<Arc<HostedVnode>> {
         let hosted = self.called_vnode(bucket, replica_set).await?;
         use_now(&hosted);
-        hosted.group.found(&origin(replica_set, hosted.beside.vnode.id())).await?;
+        hosted.group.found(&origin(replica_set, hosted.replica.vnode.id())).await?;
         Ok(hosted)
     }
 
@@ -274,11 +274,11 @@ impl Cluster {
         let schemas = Schemas::new(move |table| {
             let catalog = meta.catalog();
             match catalog.table_by_id(table) {
-                Some(schema) => TableFate::Live(Arc::clone(schema)),
+                Some(schema) => TableStatus::Live(Arc::clone(schema)),
                 None if catalog.table_was_dropped(table) => {
-                    TableFate::Dropped { catalog_version: catalog.version() }
+                    TableStatus::Dropped { catalog_version: catalog.version() }
                 }
-                None => TableFate::Unknown,
+                None => TableStatus::Unknown,
             }
         });
         schemas.with_windows(move |table| {
@@ -317,9 +317,9 @@ impl Opening {
         let store = VnodeLogStore(log);
         let group = Group::open(&config, (id.0, &origin), store, Arc::new(machine)).await?;
         let last_use = Mutex::new(LastUse { at: Instant::now(), applied: None });
-        let beside =
+        let replica =
             OpenVnode { vnode, changes: Arc::default(), fresh: Mutex::default(), last_use };
-        Ok(HostedVnode { group, beside })
+        Ok(HostedVnode { group, replica })
     }
 }
 

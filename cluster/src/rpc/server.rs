@@ -38,23 +38,23 @@ use crate::write::schema_check::OUTDATED;
 const LOG_TARGET: &str = "cluster::service";
 
 /// How long one waits for writes and other changes to end.
-pub(crate) const LOCK_PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a `prepare` waits for a lock. Not long: the holder may be waiting for it in another replica set.
-const PREPARE_PATIENCE: Duration = Duration::from_millis(20);
+const PREPARE_TIMEOUT: Duration = Duration::from_millis(20);
 /// A scan nobody reads is let go of after so long.
 pub(crate) const SCAN_LEASE: Duration = Duration::from_secs(120);
 /// The most scans pinned for others.
 const SCANS_MAX: usize = 10_000;
 /// How long a group may take to answer a proposal, apart from the time for its bytes.
-const PROPOSAL_PATIENCE: Duration = Duration::from_secs(10);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a member may take to apply what others have.
-pub(crate) const APPLY_PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Batches a reader may lag behind.
 const BATCHES_AHEAD: usize = 4;
 
 /// What is held for others, and for statements of this node.
 #[derive(Debug, Default)]
-pub(crate) struct Held {
+pub(crate) struct PinnedResources {
     next: AtomicU64,
     pub(crate) locks: HeldLocks,
     scans: Mutex<HashMap<u64, HeldScan>>,
@@ -91,7 +91,7 @@ impl Drop for BrokenOff {
     }
 }
 
-impl Held {
+impl PinnedResources {
     /// Numbers differ by session: after a restart, an old scan's number must not name a new scan.
     pub(crate) fn new(session: u64) -> Self {
         Self { next: AtomicU64::new(session << 40), ..Self::default() }
@@ -154,7 +154,7 @@ impl Cluster {
         let step = commit_step(&command);
         // Readers and writers wait for a `resolve`, so it waits for no lock, and for memory only if it has much to apply.
         if step == Some(CommitStep::Resolve) {
-            let _turn = match hosted.beside.vnode.resolves_much(&command) {
+            let _turn = match hosted.replica.vnode.resolves_much(&command) {
                 true => Some(Box::pin(self.turn_to_resolve()).await?),
                 false => None,
             };
@@ -165,7 +165,7 @@ impl Cluster {
         let series = Box::pin(self.reserve_series(hosted, &command)).await?;
         if let Some(lock) = lock {
             let HeldLock { hosted: locked, term, guard, .. } = self.held.locks.renewed(lock)?;
-            if locked.beside.vnode.id() != hosted.beside.vnode.id() {
+            if locked.replica.vnode.id() != hosted.replica.vnode.id() {
                 return Err(Error::LockLost);
             }
             let bounds =
@@ -182,10 +182,10 @@ impl Cluster {
             return Box::pin(self.propose_past_lock(hosted, bucket, command)).await;
         }
         // Kept until the command is applied, even where the writer waits no longer: who changes rows must see it.
-        let shared = Arc::clone(&hosted.beside.changes).read_owned();
+        let shared = Arc::clone(&hosted.replica.changes).read_owned();
         let is_prepare = step == Some(CommitStep::Prepare);
         let shared = if is_prepare {
-            tokio::time::timeout(PREPARE_PATIENCE, shared).await.ok()
+            tokio::time::timeout(PREPARE_TIMEOUT, shared).await.ok()
         } else {
             Some(shared.await)
         };
@@ -201,7 +201,7 @@ impl Cluster {
             return Ok(proposed);
         }
         // Without the lock, so that a transaction that is stuck does not stop other writers.
-        let prepared = hosted.beside.vnode.prepared(Duration::ZERO);
+        let prepared = hosted.replica.vnode.prepared(Duration::ZERO);
         Box::pin(wait_for_resolved(hosted, &prepared)).await?;
         if row_commit.is_some() {
             // Its coordinator repeats it under a new id: other commits may have pushed this one out of the session's window.
@@ -232,7 +232,7 @@ impl Cluster {
         bucket: BucketId,
         command: Bytes,
     ) -> Result<(u8, u64)> {
-        let deadline = Instant::now() + LOCK_PATIENCE;
+        let deadline = Instant::now() + LOCK_TIMEOUT;
         loop {
             let proposed = self
                 .propose_bounded(hosted, (bucket, false), Bounds::default(), command.clone())
@@ -240,7 +240,7 @@ impl Cluster {
             if proposed.0 != Outcome::Busy.code() || Instant::now() >= deadline {
                 return Ok(proposed);
             }
-            wait_for_resolved(hosted, &hosted.beside.vnode.prepared(Duration::ZERO)).await?;
+            wait_for_resolved(hosted, &hosted.replica.vnode.prepared(Duration::ZERO)).await?;
         }
     }
 
@@ -254,8 +254,8 @@ impl Cluster {
         // Where its bucket is ending nobody knows yet whether it will be taken.
         let is_ending =
             || self.meta.catalog().bucket(bucket).is_some_and(|bucket| bucket.ending.is_some());
-        let may_be_busy = || !hosted.beside.vnode.prepared(Duration::ZERO).is_empty();
-        let patience = PROPOSAL_PATIENCE + transfer_time(command.len());
+        let may_be_busy = || !hosted.replica.vnode.prepared(Duration::ZERO).is_empty();
+        let patience = PROPOSAL_TIMEOUT + transfer_time(command.len());
         let proposed = if only_durable && !is_ending() && !may_be_busy() {
             let (told_durable, durable) = oneshot::channel();
             bounds.durable = Some(told_durable);
@@ -265,7 +265,7 @@ impl Cluster {
                 proposed = tokio::time::timeout(patience, &mut proposed) => proposed,
                 () = told(Some(durable)) => {
                     self.flush_if_full(hosted);
-                    self.note_catalog_version(hosted.beside.vnode.catalog_version());
+                    self.note_catalog_version(hosted.replica.vnode.catalog_version());
                     broken_off.go_on();
                     proposed.close();
                     match proposed.try_recv() {
@@ -286,7 +286,7 @@ impl Cluster {
             replication::Error::NotReady(message)
         };
         let (reply, index) = proposed.map_err(late)??;
-        self.note_catalog_version(hosted.beside.vnode.catalog_version());
+        self.note_catalog_version(hosted.replica.vnode.catalog_version());
         self.flush_if_full(hosted);
         Ok((reply.first().copied().unwrap_or(u8::MAX), index))
     }
@@ -299,7 +299,7 @@ impl Cluster {
         let (hosted, queue) = (Arc::clone(hosted), Arc::clone(&self.hand_off));
         let now = self.clock.now_ns();
         let catalog = self.meta.catalog();
-        let set = catalog.replica_set_of(hosted.beside.vnode.id()).map(|(_, set)| set.id);
+        let set = catalog.replica_set_of(hosted.replica.vnode.id()).map(|(_, set)| set.id);
         let task = tokio::spawn(async move {
             let outcome = hosted.group.propose_within(command.clone(), bounds).await;
             // Who waits for it is told; whoever was told before hears no more.
@@ -308,7 +308,7 @@ impl Cluster {
             if !matches!(outcome, Some(Outcome::Ended | Outcome::Busy)) {
                 return;
             }
-            let vnode = hosted.beside.vnode.id();
+            let vnode = hosted.replica.vnode.id();
             let Some(set) = set else { return };
             if let Err(error) = queue.keep_for(set, now, command).await {
                 tracing::error!(target: LOG_TARGET, %vnode, %error, "a write that was only durable is lost");
@@ -324,7 +324,7 @@ impl Cluster {
         request: SetScan<'_>,
     ) -> Result<VnodeScan> {
         hosted.group.read_barrier().await?;
-        let vnode = &hosted.beside.vnode;
+        let vnode = &hosted.replica.vnode;
         wait_for_commits(hosted, request).await?;
         if request.opens_quickly(vnode.series()) {
             return Ok(vnode.scan_with(request.request.clone(), request.held)?);
@@ -344,18 +344,18 @@ impl Cluster {
             return Self::pin(&*self.called_vnode(bucket, set).await?, request).await;
         }
         let hosted = self.vnode(bucket, set).await?;
-        let known = *hosted.beside.fresh.lock();
+        let known = *hosted.replica.fresh.lock();
         let index = match known.filter(|(at, _)| at.elapsed() <= stale) {
             Some((_, index)) => index,
             None => {
                 // Before it is asked: what is acknowledged meanwhile may be missing.
                 let at = Instant::now();
                 let index = self.read_index(bucket, set).await?;
-                *hosted.beside.fresh.lock() = Some((at, index));
+                *hosted.replica.fresh.lock() = Some((at, index));
                 index
             }
         };
-        hosted.group.wait_for_applied(index, APPLY_PATIENCE).await?;
+        hosted.group.wait_for_applied(index, APPLY_TIMEOUT).await?;
         if stale.is_zero() {
             wait_for_commits(&hosted, request).await?;
         }
@@ -411,7 +411,7 @@ impl Cluster {
     }
 
     async fn pin(hosted: &HostedVnode, request: SetScan<'_>) -> Result<VnodeScan> {
-        let vnode = Arc::clone(&hosted.beside.vnode);
+        let vnode = Arc::clone(&hosted.replica.vnode);
         let (request, held) = (request.request.clone(), request.held.to_vec());
         let scan = tokio::task::spawn_blocking(move || vnode.scan_with(request, &held));
         Ok(scan.await.map_err(Error::internal)??)
@@ -473,7 +473,7 @@ impl Cluster {
     }
 
     async fn applied_here(&self, vnode: VnodeId, index: u64) -> Result<()> {
-        Ok(self.vnode_by_id(vnode).await?.group.wait_for_applied(index, APPLY_PATIENCE).await?)
+        Ok(self.vnode_by_id(vnode).await?.group.wait_for_applied(index, APPLY_TIMEOUT).await?)
     }
 
     fn commit_state(&self, transaction: TransactionId) -> Response {
@@ -548,9 +548,9 @@ impl Cluster {
             Request::Sleep { vnode, term, index } => {
                 done(self.sleep_apart(vnode, (term, index)).await)?
             }
-            Request::HandOver { vnode, to } => done(
-                self.hand_over_here(&*self.vnode_by_id(vnode).await?, to, LOCK_PATIENCE).await,
-            )?,
+            Request::HandOver { vnode, to } => {
+                done(self.hand_over_here(&*self.vnode_by_id(vnode).await?, to, LOCK_TIMEOUT).await)?
+            }
         };
         Ok((response, Bytes::new()))
     }
@@ -604,7 +604,7 @@ async fn read_index(hosted: &HostedVnode) -> Result<u64> {
 
 /// Waits for the transactions that may have committed before a scan arrived.
 async fn wait_for_commits(hosted: &HostedVnode, scan: SetScan<'_>) -> Result<()> {
-    wait_for_resolved(hosted, &hosted.beside.vnode.in_doubt(scan.request.table)).await
+    wait_for_resolved(hosted, &hosted.replica.vnode.in_doubt(scan.request.table)).await
 }
 
 pub(crate) async fn wait_for_resolved(
@@ -614,10 +614,10 @@ pub(crate) async fn wait_for_resolved(
     if transactions.is_empty() {
         return Ok(());
     }
-    let vnode = &hosted.beside.vnode;
+    let vnode = &hosted.replica.vnode;
     loop {
         let applied = vnode.applied_parts(transactions);
-        match tokio::time::timeout(LOCK_PATIENCE, vnode.wait_for_resolved(transactions)).await {
+        match tokio::time::timeout(LOCK_TIMEOUT, vnode.wait_for_resolved(transactions)).await {
             Ok(()) => return Ok(()),
             // A large transaction is being applied.
             Err(_) if vnode.applied_parts(transactions) > applied => {}

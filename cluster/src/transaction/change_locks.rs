@@ -23,8 +23,8 @@ use crate::error::{Error, Result};
 use crate::replicas::leader::Search;
 use crate::replicas::vnodes::HostedVnode;
 use crate::rpc::client::{LockId, Request, Response, done, failed, not_answered};
-use crate::rpc::server::LOCK_PATIENCE;
-use crate::transaction::write_set::{HeldChange, Placed, SetChanges, changes_of};
+use crate::rpc::server::LOCK_TIMEOUT;
+use crate::transaction::write_set::{Placed, SetChanges, UncommittedChange, changes_of};
 use crate::write::{applied, fits_an_entry};
 
 /// The name of these messages in `log.filter`.
@@ -35,9 +35,9 @@ const LEASE: Duration = Duration::from_secs(4);
 /// How often a lock is renewed.
 const RENEWAL: Duration = Duration::from_secs(1);
 /// How long the node that leads may take to apply a change.
-const PROPOSE_PATIENCE: Duration = Duration::from_secs(20);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a node may take to say that it keeps a lock, or lets go of it.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The right to change rows of some replica sets; writers wait until it is dropped.
 #[derive(Debug)]
@@ -83,7 +83,7 @@ impl Cluster {
     pub fn lock_for_commit<'a>(
         self: &'a Arc<Self>,
         read: &'a [(DatabaseId, TimeRange)],
-        held: &'a [HeldChange],
+        held: &'a [UncommittedChange],
         timeout: Duration,
     ) -> BoxFuture<'a, Result<ChangeLock>> {
         Box::pin(async move {
@@ -143,7 +143,7 @@ impl Cluster {
             never = Box::pin(self.renew_request(lock, &asked)) => match never {},
         };
         if matches!(response, Response::Busy) {
-            return Err(Error::Locked { seconds: LOCK_PATIENCE.as_secs() });
+            return Err(Error::Locked { seconds: LOCK_TIMEOUT.as_secs() });
         }
         done(response)?;
         let place = set.vnodes.iter().find(|place| place.node == node);
@@ -199,7 +199,7 @@ impl Cluster {
             };
             let search = Search::new(self, bucket, set);
             let answer = tokio::select! {
-                answer = peers.ask(holder.node, &request, &command, PROPOSE_PATIENCE + 2 * transfer_time(command.len())) => answer,
+                answer = peers.ask(holder.node, &request, &command, PROPOSE_TIMEOUT + 2 * transfer_time(command.len())) => answer,
                 // Readers of the transaction's other replica sets must not wait for a node that is cut off.
                 leader = Box::pin(search.other_leader(peers, holder.node)) => {
                     return Err(Error::Unanswered(format!("node {leader} took over the lead")));
@@ -254,7 +254,7 @@ impl Holder {
 
     async fn ask(&self, request: Request) -> Result<()> {
         let peers = self.cluster.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
-        let asked = peers.ask(self.node, &request, &[], PATIENCE).await;
+        let asked = peers.ask(self.node, &request, &[], TIMEOUT).await;
         done(asked.map_err(|error| not_answered(&error))?.0)
     }
 

@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::transaction::change_locks::ChangeLock;
 use crate::transaction::table_set::encode_rows;
 use crate::transaction::table_swap::{bucket_guards, was_replaced};
-use crate::transaction::write_set::{HeldChange, Placed, RowChange, SetChanges, load};
+use crate::transaction::write_set::{Placed, RowChange, SetChanges, UncommittedChange, load};
 use crate::write::Consistency;
 use crate::write::schema_check::check_tables;
 pub(crate) use two_phase::Coordinator;
@@ -37,7 +37,7 @@ const ATTEMPTS_MAX: u32 = 8;
 #[derive(Debug, Default)]
 pub struct Transaction {
     /// Changes to rows, in order.
-    pub changes: Vec<HeldChange>,
+    pub changes: Vec<UncommittedChange>,
     /// Conditions and writes of ordinary tables, once for each database. Conditions without writes are checked too.
     pub rows: Vec<(DatabaseId, RowChanges)>,
     /// The lock under which rows were read for them.
@@ -116,7 +116,7 @@ impl Cluster {
             ddl.extend(bucket_guards(&catalog, &ddl));
         }
         let replaceable = replaceable_tables(&self, &changes, &ddl);
-        let mut tables: BTreeSet<TableId> = changes.iter().map(HeldChange::table).collect();
+        let mut tables: BTreeSet<TableId> = changes.iter().map(UncommittedChange::table).collect();
         tables.extend(rows.first().map(|_| CONTROL_TABLE));
         // No table set is created without the formats of transactions.
         if rows.is_empty() && !self.has_transactions().await {
@@ -253,7 +253,11 @@ impl Cluster {
 }
 
 /// Returns the written tables that can be replaced, except those that the transaction creates: nobody else knows them.
-fn replaceable_tables(cluster: &Cluster, changes: &[HeldChange], ddl: &[Command]) -> Vec<TableId> {
+fn replaceable_tables(
+    cluster: &Cluster,
+    changes: &[UncommittedChange],
+    ddl: &[Command],
+) -> Vec<TableId> {
     let is_new = |table| {
         ddl.iter().any(|command| matches!(command, Command::WithId { id, .. } if *id == table))
     };
@@ -262,7 +266,7 @@ fn replaceable_tables(cluster: &Cluster, changes: &[HeldChange], ddl: &[Command]
         RowChange::Spilled(rows) => cluster.is_replaceable(rows.table, rows.keyless),
         RowChange::DeleteRows(_) | RowChange::DeleteMatching { .. } => false,
     });
-    replaceable.map(HeldChange::table).filter(|table| !is_new(*table)).collect()
+    replaceable.map(UncommittedChange::table).filter(|table| !is_new(*table)).collect()
 }
 
 fn partial(changes: &SetChanges, first: String) -> Error {

@@ -17,7 +17,7 @@ use crate::rpc::client::LockId;
 const LOG_TARGET: &str = "cluster::commit_gate";
 
 /// How long a pause waits for earlier commits; they may be waiting for a lock that the reader holds.
-pub(crate) const DRAIN_PATIENCE: Duration = Duration::from_millis(250);
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
 /// With this many places taken, further pauses are ignored.
 const PLACES_MAX: usize = 10_000;
 
@@ -65,7 +65,7 @@ impl CommitGate {
                 None => {}
             }
         }
-        if tokio::time::timeout(DRAIN_PATIENCE, self.wait(id)).await.is_err() {
+        if tokio::time::timeout(DRAIN_TIMEOUT, self.wait(id)).await.is_err() {
             tracing::debug!(target: LOG_TARGET, "a reader goes on beside a slow commit");
         }
     }

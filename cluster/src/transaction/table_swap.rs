@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::rpc::client::Response;
 
 /// How long a writer whose catalog is too old waits for the newest.
-pub(crate) const CATALOG_PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const CATALOG_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns commands that refuse a transaction if the database of such a table, or of one that comes to refuse
 /// NULL, gets a bucket that `locked` has not.
@@ -102,7 +102,7 @@ impl Cluster {
         let is_recent =
             self.meta.catalog().version() >= self.committed_catalog.load(Ordering::Acquire);
         let is_newest = is_recent
-            || Box::pin(tokio::time::timeout(CATALOG_PATIENCE, self.meta.catch_up()))
+            || Box::pin(tokio::time::timeout(CATALOG_TIMEOUT, self.meta.catch_up()))
                 .await
                 .unwrap_or(false);
         let catalog = self.meta.catalog();

@@ -28,7 +28,7 @@ pub(crate) const NO_ID: WriteId = WriteId { session: 0, sequence: 0 };
 
 /// An uncommitted change.
 #[derive(Clone, Debug)]
-pub struct HeldChange {
+pub struct UncommittedChange {
     /// The database of its table.
     pub database: DatabaseId,
     /// What it does.
@@ -98,7 +98,7 @@ pub(crate) async fn load(commands: &[Encoded]) -> Result<Vec<Bytes>> {
     Ok(loaded)
 }
 
-impl HeldChange {
+impl UncommittedChange {
     /// Returns the table that it changes.
     pub fn table(&self) -> TableId {
         match &self.change {
@@ -155,7 +155,7 @@ impl Cluster {
     /// Splits and encodes changes, creating the buckets that they need. Also returns the catalog that it went by.
     pub(crate) async fn place_changes(
         &self,
-        changes: &[HeldChange],
+        changes: &[UncommittedChange],
     ) -> Result<(Arc<Catalog>, Placed)> {
         let mut changes = Cow::Borrowed(changes);
         let (catalog, mut placed) = (self.make_buckets_of(&mut changes).await?, Placed::new());
@@ -169,7 +169,10 @@ impl Cluster {
     }
 
     /// Returns one catalog that has all the buckets, although some may end while others are created.
-    async fn make_buckets_of(&self, changes: &mut Cow<'_, [HeldChange]>) -> Result<Arc<Catalog>> {
+    async fn make_buckets_of(
+        &self,
+        changes: &mut Cow<'_, [UncommittedChange]>,
+    ) -> Result<Arc<Catalog>> {
         loop {
             let (catalog, mut has_all) = (self.meta.catalog(), true);
             for at in 0..changes.len() {
@@ -197,11 +200,12 @@ impl Cluster {
     /// Like [`Self::place_changes`], for those that a scan may see.
     pub(crate) async fn place_for_scan(
         &self,
-        held: &[HeldChange],
+        held: &[UncommittedChange],
         request: &ScanRequest,
     ) -> Result<(Arc<Catalog>, BTreeMap<ReplicaSetId, Vec<Bytes>>)> {
-        let is_seen = |held: &&HeldChange| held.table() == request.table && held.touches(request);
-        let seen: Vec<HeldChange> = held.iter().filter(is_seen).cloned().collect();
+        let is_seen =
+            |held: &&UncommittedChange| held.table() == request.table && held.touches(request);
+        let seen: Vec<UncommittedChange> = held.iter().filter(is_seen).cloned().collect();
         let (catalog, placed) = self.place_changes(&seen).await?;
         let (mut loaded, mut spilled_bytes) = (BTreeMap::new(), 0);
         for (set, mut changes) in placed {
@@ -226,7 +230,7 @@ impl Cluster {
     }
 }
 
-fn place(catalog: &Catalog, held: &HeldChange, placed: &mut Placed) -> Result<()> {
+fn place(catalog: &Catalog, held: &UncommittedChange, placed: &mut Placed) -> Result<()> {
     match &held.change {
         RowChange::Write(points) | RowChange::DeleteRows(points) if points.rows() == 0 => {}
         RowChange::Write(points) => {

@@ -35,7 +35,7 @@ const VERSION: u32 = 1;
 /// What a file takes at least.
 const BLOCK: u64 = 4096;
 /// How long a majority may take before a write is kept.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// A replica set that had no majority is not asked again for so long.
 const AWAY_TIME: Duration = Duration::from_secs(1);
 
@@ -232,7 +232,7 @@ impl Cluster {
                     None => self.propose((bucket, set), command.clone()).await,
                 }
             });
-            match tokio::time::timeout(PATIENCE, proposed).await {
+            match tokio::time::timeout(TIMEOUT, proposed).await {
                 Ok(Ok(_)) => return Ok(()),
                 Ok(Err(error @ Error::Ended { .. })) => return Err(error),
                 Ok(Err(error)) if error.kind() != ErrorKind::Unavailable => return Err(error),
@@ -285,7 +285,7 @@ impl Cluster {
         // Under its first id it might be taken for one so old that nobody knows whether it was applied.
         let id = self.vnodes.next_write(set.1.id);
         let command = renumber(&command, id, self.clock.now_ns()).map_err(Error::internal)?;
-        let proposed = tokio::time::timeout(PATIENCE, self.propose(set, command)).await;
+        let proposed = tokio::time::timeout(TIMEOUT, self.propose(set, command)).await;
         let late = |_| Error::Remote {
             kind: ErrorKind::Unavailable,
             message: "no majority answers".to_owned(),

@@ -12,7 +12,7 @@ use model::{Column, ColumnKind, Points, TableSchema, series_key};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::vnodes::HostedVnode;
-use crate::transaction::table_swap::CATALOG_PATIENCE;
+use crate::transaction::table_swap::CATALOG_TIMEOUT;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::stricter";
@@ -70,7 +70,7 @@ impl Cluster {
 
     /// Returns whether a vnode has applied a change of the catalog that a writer has not seen.
     pub(crate) fn is_outdated(&self, hosted: &HostedVnode, checked: Option<u64>) -> bool {
-        let applied = hosted.beside.vnode.catalog_version();
+        let applied = hosted.replica.vnode.catalog_version();
         self.note_catalog_version(applied);
         checked.is_some_and(|checked| checked < applied)
     }
@@ -80,7 +80,7 @@ impl Cluster {
         let wanted = self.committed_catalog.load(Ordering::Acquire);
         let is_behind = || self.meta.catalog().version() < wanted;
         if is_behind() {
-            let answered = tokio::time::timeout(CATALOG_PATIENCE, self.meta.catch_up()).await;
+            let answered = tokio::time::timeout(CATALOG_TIMEOUT, self.meta.catch_up()).await;
             if is_behind() {
                 tracing::warn!(target: LOG_TARGET, wanted, ?answered, "writes go on with an older catalog");
                 self.missed_catalog.fetch_max(wanted, Ordering::AcqRel);

@@ -70,13 +70,13 @@ impl Cluster {
         command: &Bytes,
     ) -> Result<Option<Reserved>> {
         let catalog = self.meta.catalog();
-        let vnode = hosted.beside.vnode.id();
+        let vnode = hosted.replica.vnode.id();
         let Some((bucket, _)) = catalog.replica_set_of(vnode) else { return Ok(None) };
         let (bucket, database) = (bucket.id, catalog.database_by_id(bucket.database));
         let tenant = database.and_then(|database| catalog.tenant_by_id(database.tenant));
         let Some(tenant) = tenant else { return Ok(None) };
         let Some(max) = tenant.limits.series else { return Ok(None) };
-        let (storage, command) = (Arc::clone(&hosted.beside.vnode), command.clone());
+        let (storage, command) = (Arc::clone(&hosted.replica.vnode), command.clone());
         let counted = tokio::task::spawn_blocking(move || storage.new_series(&command));
         let fresh = counted.await.map_err(Error::internal)??;
         if fresh == 0 {
@@ -101,7 +101,7 @@ impl Cluster {
             .open_now()
             .into_iter()
             .map(|(member, hosted)| {
-                let vnode = &hosted.beside.vnode;
+                let vnode = &hosted.replica.vnode;
                 (VnodeId(member), vnode.prepared_series() + vnode.series())
             })
             .collect();
@@ -118,7 +118,7 @@ impl Cluster {
                 let closed = self.known_series.closed.lock().get(&place.id).copied();
                 count += match open.get(&place.id).copied().or(closed) {
                     Some(count) => count,
-                    None => self.vnode_by_id(place.id).await?.beside.vnode.series(),
+                    None => self.vnode_by_id(place.id).await?.replica.vnode.series(),
                 };
             }
             if bucket.id == written {

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use cluster::{HeldChange, RowChange, Transaction};
+use cluster::{RowChange, Transaction, UncommittedChange};
 use meta::{Command, NewColumn};
 use model::{Codec, ColumnKind, TimeRange, ValueType};
 use rand::rngs::StdRng;
@@ -19,7 +19,7 @@ use rand::{Rng, SeedableRng};
 use crate::node::{TestNode, points};
 
 /// A damaged node has so long to say so.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().and_then(|n| n.parse().ok()).unwrap_or(default)
@@ -62,7 +62,7 @@ async fn fill(folder: &Path) -> (Vec<String>, Rows) {
             let lock = node.cluster().lock_for_change(database, within).await.unwrap();
             let deleted = points(&[(1, 106, 0), (2, 107, 0)]);
             let change = RowChange::DeleteRows(without_fields(deleted).into());
-            let changes = vec![HeldChange { database: node.database(), change }];
+            let changes = vec![UncommittedChange { database: node.database(), change }];
             let transaction = Transaction { changes, lock: Some(lock), ..Transaction::default() };
             node.cluster().commit(transaction).await.unwrap();
         }
@@ -100,7 +100,7 @@ async fn a_flipped_bit_anywhere_is_noticed_or_harmless() {
         let what = flipped::flip(hurt.path(), |below| random.random_range(0..below));
         let path = hurt.path().to_path_buf();
         let read = tokio::spawn(async move { read(&path).await });
-        let found = tokio::time::timeout(PATIENCE, read).await;
+        let found = tokio::time::timeout(TIMEOUT, read).await;
         match found.unwrap_or_else(|_| panic!("flip {number} of seed {seed}: {what}: a hang")) {
             Ok(None) => noticed += 1,
             Ok(Some(found)) => {

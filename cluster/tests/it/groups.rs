@@ -19,16 +19,16 @@ use replication::{
 use tskv::disk::SimDisk;
 use tskv::wal::{Wal, WalConfig, WalWriter};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A machine that keeps every command.
 #[derive(Default)]
-struct Kept {
+struct CommandRecorder {
     state: Mutex<Option<Bytes>>,
     commands: Mutex<Vec<Bytes>>,
 }
 
-impl Machine for Kept {
+impl Machine for CommandRecorder {
     fn applied(&self) -> io::Result<Option<Bytes>> {
         Ok(self.state.lock().unwrap().clone())
     }
@@ -117,7 +117,7 @@ impl Members for OneMember {
 struct Member {
     node: NodeId,
     group: Arc<Group>,
-    machine: Arc<Kept>,
+    machine: Arc<CommandRecorder>,
     disk: SimDisk,
 }
 
@@ -147,7 +147,7 @@ impl Few {
             };
             let wal = Wal::open(Arc::new(disk.clone()), Path::new("wal"), &config).unwrap();
             let log = VnodeLogStore(wal.log(VnodeId(id)));
-            let machine = Arc::new(Kept::default());
+            let machine = Arc::new(CommandRecorder::default());
             let config = GroupConfig::networked(network.clone());
             let group = Group::open(&config, (id, &origin), log, Arc::clone(&machine)).await;
             let group = Arc::new(group.unwrap());
@@ -163,7 +163,7 @@ impl Few {
 
     /// Returns the member that leads, as one who is not cut off sees it.
     async fn leader(&self, seen_from: usize) -> usize {
-        let (leader, _) = self.members[seen_from].group.wait_for_leader(PATIENCE).await.unwrap();
+        let (leader, _) = self.members[seen_from].group.wait_for_leader(TIMEOUT).await.unwrap();
         usize::try_from(leader).unwrap() - 1
     }
 
@@ -172,7 +172,7 @@ impl Few {
         loop {
             let leader = self.leader(from).await;
             let proposed = self.members[leader].group.propose(Bytes::from_static(command));
-            match tokio::time::timeout(PATIENCE, proposed).await.unwrap() {
+            match tokio::time::timeout(TIMEOUT, proposed).await.unwrap() {
                 Ok(_) => return,
                 Err(replication::Error::NotLeader { .. }) => tokio::task::yield_now().await,
                 Err(error) => panic!("{error}"),
@@ -182,7 +182,7 @@ impl Few {
 
     async fn wait_until_all_hold(&self, commands: &[&'static [u8]]) {
         for member in &self.members {
-            let deadline = tokio::time::Instant::now() + PATIENCE;
+            let deadline = tokio::time::Instant::now() + TIMEOUT;
             while *member.machine.commands.lock().unwrap() != commands {
                 assert!(tokio::time::Instant::now() < deadline, "node {} lags", member.node);
                 tokio::task::yield_now().await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster::{Error, HeldChange, ReadOptions, RowChange, Transaction};
+use cluster::{Error, ReadOptions, RowChange, Transaction, UncommittedChange};
 use meta::{
     AlterTable, Command, Commit, DatabaseChange, Formats, NewColumn, NewNode, NodeLoad, Reply,
 };
@@ -22,7 +22,7 @@ pub(crate) async fn start() -> (TempDir, TestNode) {
 /// Writes a value to 20 series.
 pub(crate) fn writing(node: &TestNode, times: std::ops::Range<i64>, value: i64) -> Transaction {
     let rows: Vec<_> = times.map(|time| (time as u32 % 20, time, value)).collect();
-    let changes = rows.chunks(10_000).map(|rows| HeldChange {
+    let changes = rows.chunks(10_000).map(|rows| UncommittedChange {
         database: node.database(),
         change: RowChange::Write(points(rows).into()),
     });
@@ -227,7 +227,7 @@ async fn spilled_rows_are_read_and_committed_in_order_also_after_their_bucket_ha
     for (times, value) in [([5, i64::MAX / 2], 2), ([7, i64::MAX / 2], 3)] {
         let rows = points(&times.map(|time| (time as u32 % 20, time, value)));
         let rows = cluster.spill(&file, database, rows).await.unwrap();
-        changes.push(HeldChange { database, change: RowChange::Spilled(rows.into()) });
+        changes.push(UncommittedChange { database, change: RowChange::Spilled(rows.into()) });
     }
     changes.extend(writing(&node, 7..8, 4).changes);
     let own = node.scans(ReadOptions { held: &changes, ..ReadOptions::default() }).await.unwrap();

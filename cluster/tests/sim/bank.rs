@@ -15,7 +15,8 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use cluster::{
-    Cluster, Error, HeldChange, ReadFrom, ReadMark, ReadOptions, RowChange, Scan, Transaction,
+    Cluster, Error, ReadFrom, ReadMark, ReadOptions, RowChange, Scan, Transaction,
+    UncommittedChange,
 };
 use futures::future::join_all;
 use meta::{Command, DatabaseChange, NewColumn};
@@ -67,8 +68,8 @@ fn create(name: String) -> Command {
     Command::CreateTable { database: DATABASE, name, columns, keyless: false, key_name: None }
 }
 
-fn write(keys: &[(&str, i64)], value: i64) -> HeldChange {
-    HeldChange {
+fn write(keys: &[(&str, i64)], value: i64) -> UncommittedChange {
+    UncommittedChange {
         database: DATABASE,
         change: RowChange::Write(rows::points(keys, Some(value)).into()),
     }

@@ -21,7 +21,7 @@ const ENDS_ARE_ONE_OF: u32 = 8;
 const AHEAD_MAX: u64 = 60;
 /// How often a client asks before it gives up.
 const TRIES: usize = 8;
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(150);
 
 /// A client: a session of writers.
@@ -111,14 +111,14 @@ impl Client {
         let world = Arc::clone(&self.world);
         let floor = world.around.invariants.read_begins(set);
         let Some((node, hosting)) = world.leader(set, &mut self.random).await else { return };
-        let barrier = tokio::time::timeout(PATIENCE, hosting.group.read_barrier()).await;
+        let barrier = tokio::time::timeout(TIMEOUT, hosting.group.read_barrier()).await;
         let is_answered = world.sabotage.reads_without_barrier || matches!(barrier, Ok(Ok(())));
         if !is_answered || !node.power.is_on() {
             return;
         }
-        match rows::read(&hosting.beside.vnode) {
+        match rows::read(&hosting.replica.vnode) {
             Ok(rows) => {
-                let applied = hosting.beside.stands().applied;
+                let applied = hosting.replica.stands().applied;
                 world.trace.step((set, applied, rows.len()));
                 world.around.invariants.reads(set, floor, (applied, &rows));
             }
@@ -137,7 +137,7 @@ enum Answer {
 }
 
 async fn propose(node: &Node, hosting: &Hosting, command: Bytes) -> Answer {
-    let proposed = tokio::time::timeout(PATIENCE, hosting.group.propose(command)).await;
+    let proposed = tokio::time::timeout(TIMEOUT, hosting.group.propose(command)).await;
     match proposed {
         Ok(Ok(reply)) if node.power.is_on() => Answer::Done(reply[0]),
         Ok(Err(replication::Error::NotLeader { .. })) => Answer::Refused,

@@ -22,7 +22,9 @@ use replication::{
 use tokio::task::JoinHandle;
 use tskv::disk::{Disk, SimDisk};
 use tskv::wal::{VnodeLog, Wal, WalConfig, WalWriter};
-use tskv::{CompactionWish, DecodedCache, MemcacheGauge, Schemas, SeriesCache, Vnode, VnodeConfig};
+use tskv::{
+    CompactionRequest, DecodedCache, MemcacheGauge, Schemas, SeriesCache, Vnode, VnodeConfig,
+};
 
 use crate::invariants::{Invariants, Member, Stand};
 use crate::wire::{Power, Wire, Wires};
@@ -166,7 +168,7 @@ impl Node {
         };
         let store = VnodeLogStore(log.clone());
         let group = Group::open(config, (member, &place.origin), store, Arc::new(machine)).await?;
-        Ok(Hosted { group, beside: Replica { vnode, log } })
+        Ok(Hosted { group, replica: Replica { vnode, log } })
     }
 
     /// Returns the replicas that are open.
@@ -233,8 +235,9 @@ async fn keep_up(node: Arc<Node>, mut random: StdRng) {
                 drop(hosted.group.snapshot(Purge::Replicated).await);
             }
             if random.random_bool(0.2) {
-                let wish = [CompactionWish::Due, CompactionWish::Whole][random.random_range(0..2)];
-                let compacted = hosted.beside.vnode.compact(wish, &false.into());
+                let wish =
+                    [CompactionRequest::Due, CompactionRequest::Whole][random.random_range(0..2)];
+                let compacted = hosted.replica.vnode.compact(wish, &false.into());
                 assert!(compacted.is_ok() || node.disk.lost_power(), "{compacted:?}");
             }
         }

@@ -195,7 +195,7 @@ impl World {
     fn look(&self, node: &Node, member: Member, hosting: &Hosting) {
         if node.power.is_on() && !self.sabotage.disks_are_lost {
             let term = hosting.group.status().term;
-            let stand = Stand { term, ..hosting.beside.stands() };
+            let stand = Stand { term, ..hosting.replica.stands() };
             self.around.invariants.stands(member, stand);
         }
     }
@@ -272,7 +272,7 @@ impl World {
                 continue;
             }
             for (member, hosting) in same {
-                match rows::read(&hosting.beside.vnode) {
+                match rows::read(&hosting.replica.vnode) {
                     Ok(rows) => self.around.invariants.ends(set, member, &rows),
                     Err(error) => self.around.invariants.broken(format!("{member}: {error}")),
                 }
@@ -289,7 +289,7 @@ impl World {
                 let place = self.around.places.get(member);
                 if place.is_none_or(|place| place.set == set) {
                     let failure = hosting.group.failure();
-                    let stands = hosting.beside.stands();
+                    let stands = hosting.replica.stands();
                     let status = hosting.group.status();
                     told.push(format!("{member}, {failure:?}, {stands:?}: {status:?}"));
                 }

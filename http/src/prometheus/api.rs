@@ -9,7 +9,7 @@ use axum::response::Response;
 use query::promql::{self, Listed, Options, Steps};
 use serde_json::json;
 
-use crate::call::Call;
+use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::notices;
 use crate::prometheus::{MS_NS, metadata};
@@ -22,14 +22,14 @@ const PROMETHEUS_VERSION: &str = "3.14.0";
 type Answered = Result<Response, Failure>;
 
 /// Evaluates a query at one time.
-pub(crate) async fn query(RawQuery(url): RawQuery, call: Call) -> Answered {
+pub(crate) async fn query(RawQuery(url): RawQuery, call: AuthenticatedRequest) -> Answered {
     let parameters = Parameters::new(url.as_deref(), &call)?;
     let time_ms = parameters.time_ms("time")?.unwrap_or(call.session.now_ns().div_euclid(MS_NS));
     evaluate(&call, &parameters, Steps::instant(time_ms)).await
 }
 
 /// Evaluates a query at evenly spaced times.
-pub(crate) async fn query_range(RawQuery(url): RawQuery, call: Call) -> Answered {
+pub(crate) async fn query_range(RawQuery(url): RawQuery, call: AuthenticatedRequest) -> Answered {
     let parameters = Parameters::new(url.as_deref(), &call)?;
     let missing = |name, what| invalid(name, format!("cannot parse \"\" to a valid {what}"));
     let start_ms = parameters.time_ms("start")?.ok_or_else(|| missing("start", "timestamp"))?;
@@ -39,7 +39,7 @@ pub(crate) async fn query_range(RawQuery(url): RawQuery, call: Call) -> Answered
     evaluate(&call, &parameters, steps).await
 }
 
-async fn evaluate(call: &Call, parameters: &Parameters, steps: Steps) -> Answered {
+async fn evaluate(call: &AuthenticatedRequest, parameters: &Parameters, steps: Steps) -> Answered {
     let mut options = Options::default();
     if let Some(lookback_ms) = parameters.duration_ms("lookback_delta")?.filter(|ms| *ms > 0) {
         options.lookback_ms = lookback_ms;
@@ -64,7 +64,7 @@ async fn evaluate(call: &Call, parameters: &Parameters, steps: Steps) -> Answere
 }
 
 /// Lists the series that match selectors.
-pub(crate) async fn series(RawQuery(url): RawQuery, call: Call) -> Answered {
+pub(crate) async fn series(RawQuery(url): RawQuery, call: AuthenticatedRequest) -> Answered {
     let parameters = Parameters::new(url.as_deref(), &call)?;
     if parameters.all("match[]").next().is_none() {
         return Err(Failure::bad_request("no match[] parameter provided"));
@@ -78,7 +78,7 @@ pub(crate) async fn series(RawQuery(url): RawQuery, call: Call) -> Answered {
 }
 
 /// Lists the names of labels.
-pub(crate) async fn labels(RawQuery(url): RawQuery, call: Call) -> Answered {
+pub(crate) async fn labels(RawQuery(url): RawQuery, call: AuthenticatedRequest) -> Answered {
     texts(&call, None, url.as_deref()).await
 }
 
@@ -86,13 +86,13 @@ pub(crate) async fn labels(RawQuery(url): RawQuery, call: Call) -> Answered {
 pub(crate) async fn label_values(
     Path(label): Path<String>,
     RawQuery(url): RawQuery,
-    call: Call,
+    call: AuthenticatedRequest,
 ) -> Answered {
     let label = parameters::unescaped_name(&label).unwrap_or(label);
     texts(&call, Some(&label), url.as_deref()).await
 }
 
-async fn texts(call: &Call, label: Option<&str>, url: Option<&str>) -> Answered {
+async fn texts(call: &AuthenticatedRequest, label: Option<&str>, url: Option<&str>) -> Answered {
     let listed = listed(&Parameters::new(url, call)?)?;
     let found = promql::labels(&call.session, label, &listed).await?;
     let notices = notices::take(&call.session);
@@ -123,7 +123,7 @@ fn listed(parameters: &Parameters) -> Result<Listed, Failure> {
 }
 
 /// Gives the types, help texts and units that remote write has sent.
-pub(crate) async fn metadata(RawQuery(url): RawQuery, call: Call) -> Answered {
+pub(crate) async fn metadata(RawQuery(url): RawQuery, call: AuthenticatedRequest) -> Answered {
     let parameters = Parameters::new(url.as_deref(), &call)?;
     let limit = match parameters.get("limit").map(str::parse::<i64>) {
         Some(Err(_)) => return Err(Failure::bad_request("limit must be a number")),
@@ -138,7 +138,7 @@ pub(crate) async fn metadata(RawQuery(url): RawQuery, call: Call) -> Answered {
 }
 
 /// Gives a query in its standard layout.
-pub(crate) async fn format_query(RawQuery(url): RawQuery, call: Call) -> Answered {
+pub(crate) async fn format_query(RawQuery(url): RawQuery, call: AuthenticatedRequest) -> Answered {
     let parameters = Parameters::new(url.as_deref(), &call)?;
     let text = parameters.get("query").unwrap_or_default();
     let formatted = tokio::task::block_in_place(|| promql::format(text));
@@ -146,7 +146,7 @@ pub(crate) async fn format_query(RawQuery(url): RawQuery, call: Call) -> Answere
 }
 
 /// Says which version of the API this is. A member `features` would make Grafana take the server for Mimir.
-pub(crate) async fn build_info(_: Call) -> Response {
+pub(crate) async fn build_info(_: AuthenticatedRequest) -> Response {
     success(json!({
         "version": PROMETHEUS_VERSION,
         "revision": crate::VERSION,
@@ -158,16 +158,16 @@ pub(crate) async fn build_info(_: Call) -> Response {
 }
 
 /// Says that there are no alerting rules. Recording rules are listed by SQL.
-pub(crate) async fn rules(_: Call) -> Response {
+pub(crate) async fn rules(_: AuthenticatedRequest) -> Response {
     success(json!({ "groups": [] }))
 }
 
 /// Says that there are no alerts.
-pub(crate) async fn alerts(_: Call) -> Response {
+pub(crate) async fn alerts(_: AuthenticatedRequest) -> Response {
     success(json!({ "alerts": [] }))
 }
 
 /// Says that there are no exemplars: they are not stored.
-pub(crate) async fn exemplars(_: Call) -> Response {
+pub(crate) async fn exemplars(_: AuthenticatedRequest) -> Response {
     success(json!([]))
 }

@@ -16,7 +16,7 @@ use super::messages::{
     Label, QueryResult, ReadQuery, ReadRequest, ReadResponse, Sample, TimeSeries,
 };
 use super::{MS_NS, NAME, STALE, chunks, message};
-use crate::call::Call;
+use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::sql::{rows, texts};
 
@@ -33,7 +33,7 @@ const SAMPLES: i32 = 0;
 const STREAMED_CHUNKS: i32 = 1;
 
 /// Answers a remote read.
-pub(crate) async fn read(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn read(call: AuthenticatedRequest) -> Result<Response, Failure> {
     let request: ReadRequest = message(&call, READ_BYTES_MAX)?;
     let accepted = &request.accepted_response_types;
     let in_chunks = !accepted.is_empty() && !accepted.contains(&SAMPLES);

@@ -12,7 +12,7 @@ use query::promql::tag_of;
 use super::messages::{Metadata, Sample, SentLabel, SentSeries, WriteRequest, WriteRequest2};
 use super::metadata::Description;
 use super::{MS_NS, NAME, STALE, malformed, message};
-use crate::call::Call;
+use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::samples::Samples;
 
@@ -39,7 +39,7 @@ fn content_type(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 }
 
 /// Takes a remote write.
-pub(crate) async fn write(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn write(call: AuthenticatedRequest) -> Result<Response, Failure> {
     // Large messages take a while: other requests of this thread go elsewhere meanwhile.
     let (samples, refused, descriptions) = tokio::task::block_in_place(|| samples_of(&call))?;
     let written = samples.store(&call.session).await?.written;
@@ -59,7 +59,7 @@ pub(crate) async fn write(call: Call) -> Result<Response, Failure> {
 }
 
 /// Answers Vector's health check, a GET without a body: 200 if the login and the database are right.
-pub(crate) async fn check(call: Call) -> Result<StatusCode, Failure> {
+pub(crate) async fn check(call: AuthenticatedRequest) -> Result<StatusCode, Failure> {
     if !call.body.is_empty() {
         return Err(Failure::bad_request("a remote write needs the method POST"));
     }
@@ -71,7 +71,7 @@ pub(crate) async fn check(call: Call) -> Result<StatusCode, Failure> {
 type Decoded = (Samples, Refused, Vec<Description>);
 
 /// Decodes the message that the content type names.
-fn samples_of(call: &Call) -> Result<Decoded, Failure> {
+fn samples_of(call: &AuthenticatedRequest) -> Result<Decoded, Failure> {
     let mut parameters = content_type(&call.headers).filter_map(|pair| pair.split_once('='));
     let proto = parameters.find(|(name, _)| name.eq_ignore_ascii_case("proto"));
     match proto.map_or(VERSION_1, |(_, name)| name.trim_matches('"')) {

@@ -72,7 +72,7 @@ pub(super) fn register_node(
         None if known_as.is_some_and(|id| id.0 <= catalog.counters.node) => {
             let id = known_as.unwrap_or_default();
             let message = format!(
-                "node {id} was removed from the cluster; with an empty data directory it joins anew"
+                "node {id} was removed from the cluster; with an empty data directory it joins as a new node"
             );
             return refuse(ErrorKind::Conflict, message);
         }

@@ -15,7 +15,7 @@ use values::error::{Error, Result};
 
 use crate::views::view_schema;
 use runtime::access::Identity;
-use runtime::database::Database;
+use runtime::database::QueryRuntime;
 use runtime::files::format::FileForm;
 use runtime::files::listing::Listing;
 use runtime::files::location::locate;
@@ -26,7 +26,7 @@ pub(crate) struct ExternalTable {
     schema: SchemaRef,
     /// The name its store is registered by.
     name: String,
-    database: Arc<Database>,
+    database: Arc<QueryRuntime>,
     who: Identity,
     parts: ExternalParts,
 }
@@ -60,7 +60,7 @@ pub fn external_parts(view: &View) -> Result<ExternalParts> {
 
 impl ExternalTable {
     /// Makes a table of what the catalog holds.
-    pub(crate) fn of(database: &Arc<Database>, who: Identity, view: &View) -> Result<Self> {
+    pub(crate) fn of(database: &Arc<QueryRuntime>, who: Identity, view: &View) -> Result<Self> {
         Ok(Self {
             schema: view_schema(view),
             name: format!("table{}", view.id),

@@ -25,7 +25,7 @@ use values::time_zone::Zone;
 
 use crate::temporary::{TEMPORARY_SCHEMA, TemporarySchema, TemporaryTables};
 use runtime::access::Identity;
-use runtime::database::Database;
+use runtime::database::QueryRuntime;
 use system_schemas::{CLUSTER_SCHEMA, USAGE_SCHEMA};
 
 pub use pg_catalog::SystemCatalog;
@@ -39,7 +39,7 @@ pub const SYSTEM_SCHEMAS: [&str; 4] =
 /// The catalogs a session sees: its tenant, under the name it connected by and its own.
 #[derive(Clone, Debug)]
 pub struct SessionCatalogs {
-    pub database: Arc<Database>,
+    pub database: Arc<QueryRuntime>,
     pub identity: Identity,
     /// The names the tenant answers to, the one of the connection first.
     pub names: Vec<String>,

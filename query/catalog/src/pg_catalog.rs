@@ -55,7 +55,7 @@ use crate::pg_catalog::objects::{Objects, user_oid};
 use crate::pg_catalog::rows::Rows;
 use crate::temporary::TemporaryTables;
 use runtime::access::{Identity, may_enter};
-use runtime::database::Database;
+use runtime::database::QueryRuntime;
 
 /// The settings of a session, for `pg_settings`.
 pub trait ShownSettings: Debug + Send + Sync {
@@ -69,7 +69,7 @@ pub trait ShownSettings: Debug + Send + Sync {
 /// pg_catalog of one tenant, as one session sees it.
 #[derive(Debug)]
 pub struct SystemCatalog {
-    pub database: Arc<Database>,
+    pub database: Arc<QueryRuntime>,
     pub identity: Identity,
     /// The name the tenant was entered by.
     pub name: String,
@@ -77,13 +77,13 @@ pub struct SystemCatalog {
     pub alias: OnceLock<String>,
     pub temporary: Arc<TemporaryTables>,
     settings: Arc<dyn ShownSettings>,
-    kept: Mutex<Kept>,
+    kept: Mutex<CachedCatalog>,
     deferred: Mutex<Option<Arc<Deferred>>>,
 }
 
 /// What was made of the catalog at one version.
 #[derive(Debug, Default)]
-struct Kept {
+struct CachedCatalog {
     version: Option<u64>,
     /// The ids of the temporary tables among the objects.
     temporary: Vec<u32>,
@@ -95,7 +95,7 @@ struct Kept {
 impl SystemCatalog {
     /// Makes the catalog of a tenant that is known under `name`.
     pub fn new(
-        database: Arc<Database>,
+        database: Arc<QueryRuntime>,
         identity: Identity,
         name: String,
         settings: Arc<dyn ShownSettings>,
@@ -132,7 +132,7 @@ impl SystemCatalog {
         let old = std::mem::replace(&mut *self.deferred.lock(), deferred);
         if old.as_ref().map(Arc::as_ptr) != new {
             // A private catalog has the version of the shared one.
-            *self.kept.lock() = Kept::default();
+            *self.kept.lock() = CachedCatalog::default();
         }
     }
 
@@ -143,7 +143,11 @@ impl SystemCatalog {
         let temporary: Vec<u32> = tables.iter().map(|table| table.id).collect();
         let mut kept = self.kept.lock();
         if kept.version != Some(catalog.version()) || kept.temporary != temporary {
-            *kept = Kept { version: Some(catalog.version()), temporary, ..Kept::default() };
+            *kept = CachedCatalog {
+                version: Some(catalog.version()),
+                temporary,
+                ..CachedCatalog::default()
+            };
         }
         let made = || Arc::new(Objects::of(&catalog, self.identity, &tables));
         Arc::clone(kept.objects.get_or_insert_with(made))
@@ -199,8 +203,9 @@ impl SystemCatalog {
             return batches(None, rows.finish()?).map(Some);
         }
         let objects = self.objects();
-        let of_version =
-            |kept: &Kept| kept.objects.as_ref().is_some_and(|own| Arc::ptr_eq(own, &objects));
+        let of_version = |kept: &CachedCatalog| {
+            kept.objects.as_ref().is_some_and(|own| Arc::ptr_eq(own, &objects))
+        };
         let kept = self.kept.lock();
         if let Some(kept) = kept.tables.get(name).filter(|_| of_version(&kept)) {
             return Ok(Some(Arc::clone(kept)));

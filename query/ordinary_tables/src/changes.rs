@@ -30,7 +30,7 @@ pub struct Changes(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    databases: BTreeMap<DatabaseId, Held>,
+    databases: BTreeMap<DatabaseId, WriteSet>,
     /// The way back, from the first savepoint on that had changes before it.
     undo: Option<Vec<(DatabaseId, Undo)>>,
     bytes: usize,
@@ -38,7 +38,7 @@ struct State {
 }
 
 #[derive(Debug, Default)]
-struct Held {
+struct WriteSet {
     writes: BTreeMap<Bytes, Option<Bytes>>,
     conditions: BTreeMap<KeyRange, Digest>,
 }
@@ -93,7 +93,7 @@ impl Changes {
             .databases
             .iter()
             .filter(|(_, held)| !held.writes.is_empty() || !held.conditions.is_empty());
-        let changes = |(database, held): (&DatabaseId, &Held)| {
+        let changes = |(database, held): (&DatabaseId, &WriteSet)| {
             let conditions = held
                 .conditions
                 .iter()

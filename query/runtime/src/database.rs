@@ -94,9 +94,9 @@ impl Template for SessionState {
     }
 }
 
-/// The database, as front ends see it.
+/// What all sessions of a node share, as front ends see it.
 #[derive(Debug)]
-pub struct Database {
+pub struct QueryRuntime {
     meta: MetaClient,
     cluster: Arc<Cluster>,
     clock: Arc<dyn Clock>,
@@ -119,7 +119,7 @@ pub struct Database {
     sequences: Arc<Sequences>,
 }
 
-impl Database {
+impl QueryRuntime {
     /// Joins catalog and data. `threads` run the queries; they should be none that serve clients.
     /// `network` leads to the nodes that do part of them, where there are others.
     ///

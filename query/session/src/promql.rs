@@ -25,7 +25,7 @@ use datafusion::execution::memory_pool::MemoryPool;
 use execution::table::context::ScanNotices;
 use meta::Catalog;
 use runtime::access::Identity;
-use runtime::database::Database;
+use runtime::database::QueryRuntime;
 use values::error::Error;
 
 pub use listing::Listed;
@@ -36,7 +36,7 @@ pub(crate) use table_function::register;
 /// What one request may read, and within which limits.
 #[derive(Clone, Debug)]
 pub struct Scope {
-    pub(crate) instance: Arc<Database>,
+    pub(crate) instance: Arc<QueryRuntime>,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) identity: Identity,
     pub(crate) database_name: String,

@@ -35,7 +35,7 @@ use values::time_zone::Zone;
 use crate::promql::Scope;
 use crate::state::advisory::Actor;
 use crate::state::notice::Notice;
-use crate::state::prepared::Kept;
+use crate::state::prepared::PreparedStatements;
 use crate::state::transaction::Transaction;
 use catalog::SessionCatalogs;
 use catalog::functions::sequences::SessionSequences;
@@ -45,7 +45,7 @@ use catalog::pg_catalog::names::CatalogNames;
 use catalog::settings::Settings;
 use catalog::temporary::TemporaryTables;
 use runtime::access::{Identity, Need, check};
-use runtime::database::Database;
+use runtime::database::QueryRuntime;
 use runtime::database::advisory_locks::Until;
 use runtime::database::notifications::Notification;
 use runtime::database::quotas::Admission;
@@ -54,7 +54,7 @@ use runtime::database::usage::{Counters, RouteUsage, UsageKey};
 
 /// A connected client.
 pub struct Session {
-    pub database: Arc<Database>,
+    pub database: Arc<QueryRuntime>,
     identity: Identity,
     pub user: String,
     /// The name the tenant was entered by.
@@ -67,7 +67,7 @@ pub struct Session {
     notices: Mutex<Vec<Notice>>,
     pub transaction: Mutex<Transaction>,
     was_told_of_1970: AtomicBool,
-    pub kept: Kept,
+    pub kept: PreparedStatements,
     /// What it agrees on with other sessions.
     pub actor: Actor,
     pub sequences: Arc<SessionSequences>,
@@ -100,7 +100,7 @@ pub(crate) struct Entry {
 }
 
 impl Session {
-    pub(crate) fn new(database: Arc<Database>, entry: Entry) -> Result<Self> {
+    pub(crate) fn new(database: Arc<QueryRuntime>, entry: Entry) -> Result<Self> {
         let Entry { identity, user, tenant, database: schema } = entry;
         let is_admin = database.catalog().user_by_id(identity.user).is_some_and(|user| user.admin);
         let mut settings = Settings::of(&user, is_admin);
@@ -127,7 +127,7 @@ impl Session {
             notices: Mutex::default(),
             transaction: Mutex::default(),
             was_told_of_1970: AtomicBool::new(false),
-            kept: Kept::default(),
+            kept: PreparedStatements::default(),
             compiled: Compiled::default(),
             actor,
         })
@@ -286,7 +286,7 @@ impl Session {
         Weak::clone(&self.running_now.lock())
     }
 
-    pub fn database(&self) -> &Arc<Database> {
+    pub fn database(&self) -> &Arc<QueryRuntime> {
         &self.database
     }
 

@@ -76,7 +76,7 @@ use expressions::rules::timestamps::INSTANT_OF;
 use values::error::{Error, Result};
 use values::interval;
 use values::regex::of_similar;
-use values::time_zone::{Zone, parse_instant};
+use values::time_zone::{Zone, parse_zoned_timestamp};
 
 use crate::ast::cast_to;
 use crate::column_names::each_select;
@@ -279,7 +279,7 @@ fn zone_of_gap_fill(function: &mut ast::Function) {
     let (DATE_BIN_GAPFILL, [_, _, third]) = (name.as_str(), args.as_slice()) else { return };
     let is_zone = |text: &str| {
         let is_name = text.starts_with(char::is_alphabetic) && !text.contains(' ');
-        parse_instant(text, &Zone::default(), 0).is_none()
+        parse_zoned_timestamp(text, &Zone::default(), 0).is_none()
             && (is_name || Zone::named(text).is_some())
     };
     if literal_text(third).is_some_and(is_zone)

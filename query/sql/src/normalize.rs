@@ -10,7 +10,7 @@ use datafusion::common::ScalarValue;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Visitor, VisitorMut};
 use values::parameter::{PARAMETERS_MAX, placeholder};
-use values::time_zone::{Zone, parse_instant};
+use values::time_zone::{Zone, parse_zoned_timestamp};
 
 use crate::ast::cast_to;
 use crate::visit::{visit, visit_mut};
@@ -48,7 +48,7 @@ impl Constant {
             }
             (Self::Text(text), DataType::Utf8) => Some(text.as_str().into()),
             (Self::Text(text), DataType::Timestamp(TimeUnit::Nanosecond, Some(of))) => {
-                Some(instant(parse_instant(text, zone, now_ns)?, of))
+                Some(instant(parse_zoned_timestamp(text, zone, now_ns)?, of))
             }
             (Self::Now, DataType::Timestamp(TimeUnit::Nanosecond, Some(of))) => {
                 Some(instant(now_ns, of))

@@ -11,7 +11,7 @@ use expressions::functions::json::gives_json;
 use values::pg_type::{JSON, JSONB, type_oid};
 
 use crate::column_names::column_name;
-use crate::desugar::using::{Kept, either, name_of, parts};
+use crate::desugar::using::{PreservedSide, either, name_of, parts};
 use crate::desugar::{call, literal_text};
 use crate::parser::fold;
 
@@ -205,7 +205,7 @@ impl<'a> Scope<'a> {
         for join in &from.joins {
             let mut right = self.joined_relation(&join.relation)?;
             let (constraint, kept) = match &join.join_operator {
-                ast::JoinOperator::CrossJoin(constraint) => (constraint, Kept::Left),
+                ast::JoinOperator::CrossJoin(constraint) => (constraint, PreservedSide::Left),
                 operator => parts(operator)?,
             };
             let names: Vec<String> = match constraint {
@@ -228,9 +228,9 @@ impl<'a> Scope<'a> {
                 all.push((
                     column,
                     match kept {
-                        Kept::Left => of_left,
-                        Kept::Right => of_right,
-                        Kept::Either => either(of_left, of_right),
+                        PreservedSide::Left => of_left,
+                        PreservedSide::Right => of_right,
+                        PreservedSide::Either => either(of_left, of_right),
                     },
                 ));
             }

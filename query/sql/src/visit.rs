@@ -47,7 +47,7 @@ macro_rules! shared_walk {
 shared_walk!(
     Visitor,
     Shared,
-    Kept,
+    PreservedSide,
     pre_visit_query(&Query),
     post_visit_query(&Query),
     pre_visit_select(&Select),
@@ -86,7 +86,7 @@ shared_walk!(
 
 /// Shows a visitor a node and all below it.
 pub fn visit<V: Visitor>(node: &impl Visit, visitor: &mut V) -> ControlFlow<V::Break> {
-    let mut kept = Kept { visitor, broke: None };
+    let mut kept = PreservedSide { visitor, broke: None };
     match node.visit(&mut Shared(&mut kept)) {
         ControlFlow::Continue(()) => ControlFlow::Continue(()),
         ControlFlow::Break(()) => kept.broke.map_or(ControlFlow::Continue(()), ControlFlow::Break),

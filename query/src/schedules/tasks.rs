@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meta::{Outcome, Run, ScheduleDefinition, ScheduleKind};
-use runtime::database::Database;
+use runtime::database::QueryRuntime;
 use runtime::database::threads::caught;
 use runtime::database::usage::Counted;
 use session::Session;
@@ -27,7 +27,7 @@ fn task<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>
     }
 }
 
-pub(super) async fn outcome_of(database: &Arc<Database>, run: &Run) -> Outcome {
+pub(super) async fn outcome_of(database: &Arc<QueryRuntime>, run: &Run) -> Outcome {
     let Err(error) = caught(supervised(database, run)).await else { return Outcome::Done };
     let message = format!("{}: {}", error.sqlstate, error.message);
     // Nodes, stores and room on disks come back; a limit that a run exceeds does not pass.
@@ -38,7 +38,7 @@ pub(super) async fn outcome_of(database: &Arc<Database>, run: &Run) -> Outcome {
     }
 }
 
-async fn supervised(database: &Arc<Database>, run: &Run) -> Result<()> {
+async fn supervised(database: &Arc<QueryRuntime>, run: &Run) -> Result<()> {
     let definition = &run.schedule.definition;
     let session = Arc::new(owner_session(database, definition)?);
     let timeout = if definition.kind == ScheduleKind::Backup { "0" } else { RUN_TIMEOUT };
@@ -48,7 +48,7 @@ async fn supervised(database: &Arc<Database>, run: &Run) -> Result<()> {
     supervision.run(Some(Counted::Queries), task(&session, run)).await
 }
 
-fn owner_session(database: &Arc<Database>, definition: &ScheduleDefinition) -> Result<Session> {
+fn owner_session(database: &Arc<QueryRuntime>, definition: &ScheduleDefinition) -> Result<Session> {
     let catalog = database.catalog();
     let owner = catalog.user_by_id(definition.owner);
     let owner =

@@ -17,7 +17,7 @@ use sql::pg_types::PgTypes;
 use sql::statement::{FetchCount, Statement};
 use tokio::sync::Mutex;
 use values::error::{Error, Result};
-use values::time_zone::{parse_instant, parse_wall};
+use values::time_zone::{parse_wall, parse_zoned_timestamp};
 use values::types::sql_type;
 
 use crate::statements::output::Output;
@@ -204,7 +204,9 @@ fn instant(value: &ScalarValue, zoned: bool, intake: &WriteContext) -> Result<Sc
     let shown = |ns: i64| ns.checked_add(i64::from(intake.zone.offset_at(ns)) * SECOND_NS);
     let ns = match value {
         value if value.is_null() => return Ok(ScalarValue::TimestampNanosecond(None, zone)),
-        ScalarValue::Utf8(Some(text)) if zoned => parse_instant(text, &intake.zone, intake.now_ns),
+        ScalarValue::Utf8(Some(text)) if zoned => {
+            parse_zoned_timestamp(text, &intake.zone, intake.now_ns)
+        }
         ScalarValue::Utf8(Some(text)) => parse_wall(text, &intake.zone, intake.now_ns),
         ScalarValue::TimestampNanosecond(Some(ns), Some(_)) if zoned => Some(*ns),
         ScalarValue::TimestampNanosecond(Some(ns), Some(_)) => shown(*ns),

@@ -189,7 +189,10 @@ impl Zone {
 
     /// Returns a calendar that reads texts in this zone, and numbers in a unit.
     pub fn calendar(self, now_ns: i64, unit_ns: i64) -> Calendar {
-        Calendar { parse: Arc::new(move |text| parse_instant(text, &self, now_ns)), unit_ns }
+        Calendar {
+            parse: Arc::new(move |text| parse_zoned_timestamp(text, &self, now_ns)),
+            unit_ns,
+        }
     }
 
     /// Returns the name.
@@ -241,7 +244,7 @@ fn at_offset(wall: &NaiveDateTime, offset: FixedOffset) -> Option<i64> {
 }
 
 /// Reads an instant, nanoseconds since the epoch. `now_ns` is what `now`, `today` and the like count from.
-pub fn parse_instant(text: &str, zone: &Zone, now_ns: i64) -> Option<i64> {
+pub fn parse_zoned_timestamp(text: &str, zone: &Zone, now_ns: i64) -> Option<i64> {
     let text = text.trim();
     // What nearly all rows have. Arrow would give `CET` a summer time.
     if zone.is_utc()
@@ -448,7 +451,7 @@ mod tests {
     const HOUR_NS: i64 = 3_600_000_000_000;
 
     fn read(text: &str, zone: &str) -> Option<i64> {
-        parse_instant(text, &Zone::named(zone).unwrap(), DAY_NS + HOUR_NS)
+        parse_zoned_timestamp(text, &Zone::named(zone).unwrap(), DAY_NS + HOUR_NS)
     }
 
     #[test]

@@ -25,7 +25,7 @@ use super::{BytesCodec, CONNECTION_WINDOW, STREAM_WINDOW};
 use crate::transport::{Answer, Answers, CallError, MESSAGE_BYTES_MAX, Transport};
 
 /// How long a connection may take to come about.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A silent connection is asked for a sign of life this often, and given up as long after.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// From this size on a request takes the connection for large messages.
@@ -77,7 +77,7 @@ impl GrpcTransport {
                     handshake::connect(&mut stream, &secret).await?;
                     Ok(TokioIo::new(stream))
                 };
-                let in_time = tokio::time::timeout(CONNECT_PATIENCE, connected).await;
+                let in_time = tokio::time::timeout(CONNECT_TIMEOUT, connected).await;
                 let late = |_| Err(io::Error::from(io::ErrorKind::TimedOut));
                 in_time.unwrap_or_else(late).map_err(|error| NotConnected { addr, error })
             }

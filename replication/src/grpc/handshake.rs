@@ -23,7 +23,7 @@ const NONCE: usize = 32;
 const PROOF: usize = 32;
 const CLUSTER: usize = 8;
 /// How long an unproven connection may take.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What the nodes of a cluster know and nobody else does, and which cluster it is.
 #[derive(Clone)]
@@ -85,7 +85,7 @@ fn nonce() -> io::Result<[u8; NONCE]> {
 
 async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the handshake takes too long");
-    tokio::time::timeout(PATIENCE, step).await.map_err(timed_out)?
+    tokio::time::timeout(TIMEOUT, step).await.map_err(timed_out)?
 }
 
 /// The end that connects.

@@ -33,7 +33,7 @@ use crate::transport::{CallError, MESSAGE_BYTES_MAX, Services};
 /// Connections that may be proving themselves at once.
 const UNPROVEN_MAX: usize = 64;
 /// How long requests under way may take once the server is told to stop.
-const STOP_PATIENCE: Duration = Duration::from_secs(3);
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Requests given up by who asked before this node saw them: many, where it stood still for a while.
 const RESET_STREAMS_MAX: usize = 4_096;
 /// A pause where no connection can be taken: out of file descriptors, say.
@@ -121,7 +121,7 @@ impl RpcServer {
         Box::pin(async move {
             self.stop.cancel();
             self.accepting.abort();
-            if tokio::time::timeout(STOP_PATIENCE, &mut self.serving).await.is_err() {
+            if tokio::time::timeout(STOP_TIMEOUT, &mut self.serving).await.is_err() {
                 self.serving.abort();
             }
         })

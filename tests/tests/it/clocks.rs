@@ -15,7 +15,7 @@ const CLOCK: &str = "#define _GNU_SOURCE\n#include <stdlib.h>\n#include <sys/sys
     if (!failed && clock == CLOCK_REALTIME && !access(getenv(\"FLAG\"), F_OK)) time->tv_sec += 800 * 86400L;\n\
     return failed; }\n";
 /// Old things are looked for once a minute.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Makes a table of a year's rows, one a day.
 async fn fill(client: &Client, replicas: u32) {
@@ -45,7 +45,7 @@ async fn a_wrong_clock_among_three_removes_nothing() {
     lines(&client, "CREATE DATABASE soon").await;
     lines(&client, "DROP DATABASE soon AFTER '1s'").await;
     let waiting = "SELECT count(*) FROM information_schema.resource_status WHERE name = 'soon'";
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     // What was really to go goes once old things were looked for.
     while lines(&client, waiting).await[0][0] != "0" {
         for node in 0..3 {
@@ -64,7 +64,7 @@ async fn a_single_wrong_clock_is_told_and_believed_once_it_is_confirmed() {
     fill(&client, 1).await;
     std::fs::write(nodes.flag(0), "").unwrap();
     let shown = "SHOW NODES";
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !lines(&client, shown).await[0].iter().any(|column| column == "in doubt") {
         assert_eq!(rows(&client).await, "364");
         assert!(Instant::now() < deadline, "{:?}", lines(&client, shown).await);

@@ -9,7 +9,7 @@ use tokio_postgres::{AsyncMessage, Client, Error, NoTls};
 
 use crate::nodes::{Nodes, lines};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A connection, with what the server sends unasked.
 struct Peer {
@@ -41,7 +41,7 @@ impl Peer {
 
     /// Returns the values of a query, separated by blanks, or its SQLSTATE.
     async fn ask(&self, sql: &str) -> String {
-        let messages = match timeout(PATIENCE, self.client.simple_query(sql)).await.expect(sql) {
+        let messages = match timeout(TIMEOUT, self.client.simple_query(sql)).await.expect(sql) {
             Ok(messages) => messages,
             Err(error) => return sqlstate(&error),
         };
@@ -57,7 +57,7 @@ impl Peer {
     /// Returns the sender and payload of the next notification, or the SQLSTATE that ends the connection.
     async fn next(&mut self) -> String {
         loop {
-            match timeout(PATIENCE, self.unasked.recv()).await.unwrap().unwrap() {
+            match timeout(TIMEOUT, self.unasked.recv()).await.unwrap().unwrap() {
                 Ok(AsyncMessage::Notification(one)) => {
                     return format!("{} {}", one.process_id(), one.payload());
                 }
@@ -70,7 +70,7 @@ impl Peer {
     /// Runs a statement once another session waits for a lock.
     async fn ask_when_blocked(&self, other: &Self, sql: &str) -> String {
         let waiting = "SELECT pid FROM pg_locks WHERE NOT granted";
-        timeout(PATIENCE, async { while self.ask(waiting).await != other.pid {} }).await.unwrap();
+        timeout(TIMEOUT, async { while self.ask(waiting).await != other.pid {} }).await.unwrap();
         self.ask(sql).await
     }
 }
@@ -181,7 +181,7 @@ async fn signals_cancel_and_terminate_sessions_on_another_node() {
     for (function, expected) in [("pg_cancel_backend", "57014"), ("pg_terminate_backend", "57P01")]
     {
         let waits = "SELECT count(*) FROM pg_locks WHERE NOT granted";
-        timeout(PATIENCE, async { while admin.ask(waits).await != "0" {} }).await.unwrap();
+        timeout(TIMEOUT, async { while admin.ask(waits).await != "0" {} }).await.unwrap();
         let signal = format!("SELECT {function}({})", busy.pid);
         let answers = tokio::join!(
             busy.ask("SELECT pg_advisory_lock(1)"),

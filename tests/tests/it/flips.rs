@@ -12,7 +12,7 @@ use tests::{Server, flips};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 /// A damaged server has so long to start, or to end, and to answer.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The status of a Rust program that panicked.
 const PANICKED: i32 = 101;
 
@@ -108,7 +108,7 @@ async fn a_server_with_a_flipped_bit_answers_rightly_or_not_at_all() {
         flips::copy(folder.path(), hurt.path());
         let what = flips::flip(hurt.path(), |below| random.random_range(0..below));
         let what = format!("flip {flip} of seed {seed}: {what}");
-        let answers = tokio::time::timeout(PATIENCE, answers_of(hurt.path(), &what)).await;
+        let answers = tokio::time::timeout(TIMEOUT, answers_of(hurt.path(), &what)).await;
         let Some(answers) = answers.unwrap_or_else(|_| panic!("{what}: a hang")) else {
             refused += 1;
             continue;

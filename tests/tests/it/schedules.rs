@@ -12,7 +12,7 @@ const CLOCK: &str = "#define _GNU_SOURCE\n#include <stdlib.h>\n#include <sys/sta
     struct stat flag; int failed = syscall(SYS_clock_gettime, clock, time);\n\
     if (!failed && clock == CLOCK_REALTIME && !stat(getenv(\"FLAG\"), &flag)) time->tv_sec += 60 * flag.st_size;\n\
     return failed; }\n";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn set_ahead(nodes: &Nodes, count: usize, minutes: u64) {
     for node in 0..count {
@@ -23,7 +23,7 @@ fn set_ahead(nodes: &Nodes, count: usize, minutes: u64) {
 
 /// Asks until an answer has a cell that begins with `wanted`.
 async fn wait_for(client: &Client, sql: &str, wanted: &str) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let answer = client.simple_query(sql).await;
         let is_there = answer.iter().flatten().any(|message| match message {

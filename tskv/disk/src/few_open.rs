@@ -23,11 +23,11 @@ pub struct FewOpen {
 
 struct Pool {
     max: usize,
-    known: Mutex<Known>,
+    known: Mutex<OpenFiles>,
 }
 
 #[derive(Default)]
-struct Known {
+struct OpenFiles {
     /// A file may be opened more than once.
     by_path: HashMap<PathBuf, Vec<Weak<Slot>>>,
     /// Those that are open, the one opened longest ago first.

@@ -3,7 +3,7 @@
 use model::wire::{Decoded, Reader, Write, malformed};
 
 use super::integers::{pack, unpack, unpack_even};
-use super::{Effort, press, unpress};
+use super::{Effort, compress, decompress};
 
 /// Packed integers.
 const PACKED: u8 = 0;
@@ -44,11 +44,11 @@ pub fn encode_keys(keys: &[i64], stretches: &[usize], effort: Effort) -> Vec<u8>
         runs.put_i64(run.first().copied().unwrap_or_default());
         runs.put_varint(run.len() as u64);
     }
-    let pressed = match effort {
+    let compressed = match effort {
         Effort::Light => None,
-        Effort::Dense => press(keys).map(|pressed| [&[PCO], pressed.as_slice()].concat()),
+        Effort::Dense => compress(keys).map(|compressed| [&[PCO], compressed.as_slice()].concat()),
     };
-    for candidate in [Some(by_stretch), Some(runs), pressed].into_iter().flatten() {
+    for candidate in [Some(by_stretch), Some(runs), compressed].into_iter().flatten() {
         if candidate.len() < best.len() {
             best = candidate;
         }
@@ -72,7 +72,7 @@ pub fn decode_keys(bytes: &[u8], rows: usize) -> Decoded<Vec<i64>> {
             }
             keys
         }
-        PCO => unpress(reader.take(reader.remaining())?, rows)?,
+        PCO => decompress(reader.take(reader.remaining())?, rows)?,
         RUNS => {
             let mut keys = Vec::with_capacity(rows);
             while reader.remaining() > 0 {

@@ -150,14 +150,14 @@ fn best_known(
 ) -> [Option<Vec<u8>>; 2] {
     let packed = integers(values, value_type);
     let is_number = packed.is_some() || value_type == ValueType::F64;
-    let pressed = match effort {
+    let compressed = match effort {
         Effort::Dense if is_number => numbers(values, value_type),
         Effort::Dense => Squeeze::Zstd.encode(body),
         // Numbers that pack are not worth the time that LZ4 takes.
         Effort::Light if packed.is_some() => None,
         Effort::Light => Squeeze::Lz4.encode(body),
     };
-    [pressed, packed]
+    [compressed, packed]
 }
 
 /// Encodes the differences of whole numbers as packed integers, which are differences themselves.
@@ -215,15 +215,15 @@ fn xors(values: &ArrayRef, value_type: ValueType) -> Option<Vec<u8>> {
 fn numbers(values: &ArrayRef, value_type: ValueType) -> Option<Vec<u8>> {
     let dense = without_nulls(values);
     match value_type {
-        ValueType::I64 => press_page(values, dense.as_primitive::<Int64Type>().values()),
-        ValueType::U64 => press_page(values, dense.as_primitive::<UInt64Type>().values()),
+        ValueType::I64 => compress_page(values, dense.as_primitive::<Int64Type>().values()),
+        ValueType::U64 => compress_page(values, dense.as_primitive::<UInt64Type>().values()),
         ValueType::F64 => {
             let floats = dense.as_primitive::<Float64Type>().values();
             match decimals(floats) {
                 Some((exponent, numbers)) if !numbers.is_empty() => {
-                    press_decimals(values, exponent, &numbers)
+                    compress_decimals(values, exponent, &numbers)
                 }
-                _ => press_page(values, floats),
+                _ => compress_page(values, floats),
             }
         }
         ValueType::Bool | ValueType::Str => None,
@@ -231,34 +231,34 @@ fn numbers(values: &ArrayRef, value_type: ValueType) -> Option<Vec<u8>> {
 }
 
 /// Makes a page of floats, those of which are not NULL are whole numbers but for an exponent.
-fn press_decimals(values: &ArrayRef, exponent: u8, numbers: &[i64]) -> Option<Vec<u8>> {
+fn compress_decimals(values: &ArrayRef, exponent: u8, numbers: &[i64]) -> Option<Vec<u8>> {
     let mut out = vec![DECIMAL_VECTORS, exponent];
     put_validity(values, &mut out);
     let counts = vectors::value_counts(values.nulls(), values.len());
-    vectors::press(numbers, &counts, &mut out)?;
+    vectors::compress(numbers, &counts, &mut out)?;
     Some(out)
 }
 
 /// Makes a page of those of its values that are not NULL.
-fn press_page<T: Number>(values: &ArrayRef, dense: &[T]) -> Option<Vec<u8>> {
+fn compress_page<T: Number>(values: &ArrayRef, dense: &[T]) -> Option<Vec<u8>> {
     let is_one_vector = values.len() <= VECTOR_ROWS || dense.is_empty();
     let mut out = vec![if is_one_vector { PCO } else { VECTORS }];
     put_validity(values, &mut out);
     if is_one_vector {
-        out.extend_from_slice(&press(dense)?);
+        out.extend_from_slice(&compress(dense)?);
     } else {
         let counts = vectors::value_counts(values.nulls(), values.len());
-        vectors::press(dense, &counts, &mut out)?;
+        vectors::compress(dense, &counts, &mut out)?;
     }
     Some(out)
 }
 
-fn press<T: Number>(values: &[T]) -> Option<Vec<u8>> {
+fn compress<T: Number>(values: &[T]) -> Option<Vec<u8>> {
     let config = ChunkConfig::default().with_compression_level(PCO_LEVEL);
     simple_compress(values, &config).ok()
 }
 
-fn unpress<T: Number + Default>(bytes: &[u8], count: usize) -> Decoded<Vec<T>> {
+fn decompress<T: Number + Default>(bytes: &[u8], count: usize) -> Decoded<Vec<T>> {
     if count > PAGE_ROWS_MAX {
         return malformed("too many numbers");
     }
@@ -279,7 +279,7 @@ fn integers(values: &ArrayRef, value_type: ValueType) -> Option<Vec<u8>> {
 
 fn as_steps(values: &ArrayRef, value_type: ValueType) -> Option<Vec<u8>> {
     let (mut out, numbers) = start_integers(values, value_type, (STEPS, DECIMAL_STEPS))?;
-    steps::press(&numbers, &vectors::value_counts(values.nulls(), values.len()), &mut out)?;
+    steps::compress(&numbers, &vectors::value_counts(values.nulls(), values.len()), &mut out)?;
     Some(out)
 }
 
@@ -374,7 +374,7 @@ pub fn decode(bytes: &[u8], value_type: ValueType, rows: usize) -> Decoded<Array
     let kind = reader.u8()?;
     let values = match kind {
         RAW => decode_array(&mut reader, value_type, rows)?,
-        PCO => unpress_numbers(&mut reader, value_type, rows, None)?,
+        PCO => decompress_numbers(&mut reader, value_type, rows, None)?,
         VECTORS | DECIMAL_VECTORS | STEPS | DECIMAL_STEPS => {
             read_vectors(kind, &mut reader, (value_type, rows), 0..vectors(rows))?
         }
@@ -434,10 +434,10 @@ fn read_vectors(
     wanted: Range<usize>,
 ) -> Decoded<ArrayRef> {
     if kind == VECTORS {
-        return unpress_numbers(reader, value_type, rows, Some(wanted));
+        return decompress_numbers(reader, value_type, rows, Some(wanted));
     }
     if kind == STEPS {
-        let (numbers, nulls) = some_vectors(reader, rows, wanted, steps::unpress)?;
+        let (numbers, nulls) = some_vectors(reader, rows, wanted, steps::decompress)?;
         return whole_array(numbers, nulls, value_type);
     }
     if value_type != ValueType::F64 {
@@ -445,14 +445,14 @@ fn read_vectors(
     }
     let power = take_power(reader)?;
     let (numbers, nulls) = match kind {
-        DECIMAL_STEPS => some_vectors(reader, rows, wanted, steps::unpress)?,
-        _ => some_vectors(reader, rows, wanted, vectors::unpress)?,
+        DECIMAL_STEPS => some_vectors(reader, rows, wanted, steps::decompress)?,
+        _ => some_vectors(reader, rows, wanted, vectors::decompress)?,
     };
     Ok(Arc::new(Float64Array::new(shifted(numbers, power).into(), nulls)))
 }
 
 /// Reads numbers as pco has them: the vectors wanted, or all of a page that has none.
-fn unpress_numbers(
+fn decompress_numbers(
     reader: &mut Reader<'_>,
     value_type: ValueType,
     rows: usize,
@@ -460,15 +460,15 @@ fn unpress_numbers(
 ) -> Decoded<ArrayRef> {
     Ok(match value_type {
         ValueType::I64 => {
-            let (values, nulls) = unpress_page::<i64>(reader, rows, wanted)?;
+            let (values, nulls) = decompress_page::<i64>(reader, rows, wanted)?;
             Arc::new(Int64Array::new(values.into(), nulls))
         }
         ValueType::U64 => {
-            let (values, nulls) = unpress_page::<u64>(reader, rows, wanted)?;
+            let (values, nulls) = decompress_page::<u64>(reader, rows, wanted)?;
             Arc::new(UInt64Array::new(values.into(), nulls))
         }
         ValueType::F64 => {
-            let (values, nulls) = unpress_page::<f64>(reader, rows, wanted)?;
+            let (values, nulls) = decompress_page::<f64>(reader, rows, wanted)?;
             Arc::new(Float64Array::new(values.into(), nulls))
         }
         other @ (ValueType::Bool | ValueType::Str) => {
@@ -477,26 +477,26 @@ fn unpress_numbers(
     })
 }
 
-fn unpress_page<T: Number + Default>(
+fn decompress_page<T: Number + Default>(
     reader: &mut Reader<'_>,
     rows: usize,
     wanted: Option<Range<usize>>,
 ) -> Decoded<(Vec<T>, Option<NullBuffer>)> {
     if let Some(wanted) = wanted {
-        return some_vectors(reader, rows, wanted, vectors::unpress);
+        return some_vectors(reader, rows, wanted, vectors::decompress);
     }
     let nulls = take_validity(reader, rows)?;
     let count = rows - nulls.as_ref().map_or(0, NullBuffer::null_count);
-    let dense = unpress(reader.take(reader.remaining())?, count)?;
+    let dense = decompress(reader.take(reader.remaining())?, count)?;
     Ok((scatter(dense, rows, nulls.as_ref()), nulls))
 }
 
-/// Reads the validity, and with `unpress` the values of some vectors.
+/// Reads the validity, and with `decompress` the values of some vectors.
 fn some_vectors<T: Copy + Default>(
     reader: &mut Reader<'_>,
     rows: usize,
     wanted: Range<usize>,
-    unpress: impl Fn(&mut Reader<'_>, &[usize], Range<usize>) -> Decoded<Vec<T>>,
+    decompress: impl Fn(&mut Reader<'_>, &[usize], Range<usize>) -> Decoded<Vec<T>>,
 ) -> Decoded<(Vec<T>, Option<NullBuffer>)> {
     if rows > PAGE_ROWS_MAX {
         return malformed("too many numbers");
@@ -505,7 +505,7 @@ fn some_vectors<T: Copy + Default>(
     let counts = vectors::value_counts(nulls.as_ref(), rows);
     let first = vector_rows(wanted.start, rows).start;
     let len = vector_rows(wanted.end, rows).start - first;
-    let dense = unpress(reader, &counts, wanted)?;
+    let dense = decompress(reader, &counts, wanted)?;
     let nulls = nulls.map(|nulls| nulls.slice(first, len));
     Ok((scatter(dense, len, nulls.as_ref()), nulls))
 }
@@ -629,7 +629,7 @@ mod tests {
     fn long_pages_of_version_3_are_read_whole_and_by_vectors() {
         let values = Float64Array::from_iter_values((0..5_000).map(|row| f64::from(row).sin()));
         let mut bytes = vec![PCO, 0];
-        bytes.extend(press(values.values()).unwrap());
+        bytes.extend(compress(values.values()).unwrap());
         let values: ArrayRef = Arc::new(values);
         let back = decode(&bytes, ValueType::F64, 5_000).unwrap();
         assert_eq!(plain(&back, ValueType::F64), plain(&values, ValueType::F64));

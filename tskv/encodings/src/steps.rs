@@ -81,7 +81,7 @@ impl Split {
 
 /// Appends numbers, so many of each vector; `None` if they are too few or their steps too wide.
 // FORMAT: docs/formats/tsm.md, v5
-pub(crate) fn press(numbers: &[i64], counts: &[usize], out: &mut Vec<u8>) -> Option<()> {
+pub(crate) fn compress(numbers: &[i64], counts: &[usize], out: &mut Vec<u8>) -> Option<()> {
     let (page, weights) = PageEncoder::of(numbers)?;
     let (mut body, mut rest) = (Vec::new(), numbers);
     for count in counts {
@@ -144,7 +144,7 @@ impl PageEncoder {
 }
 
 /// Reads the numbers of some vectors; `counts` says how many each vector has.
-pub(crate) fn unpress(
+pub(crate) fn decompress(
     reader: &mut Reader<'_>,
     counts: &[usize],
     wanted: Range<usize>,
@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn walks_of_any_width_come_back_whole_and_by_vectors() {
-        let (mut random, mut pressed) = (StdRng::seed_from_u64(1), 0);
+        let (mut random, mut compressed) = (StdRng::seed_from_u64(1), 0);
         for round in 0..300 {
             let counts = (0..random.random_range(1..5))
                 .map(|at| [1_024, 0, 1, 7, 500][(round + at * at) % 5]);
@@ -238,14 +238,14 @@ mod tests {
                 number
             });
             let (numbers, mut bytes): (Vec<i64>, _) = (walk.collect(), Vec::new());
-            if press(&numbers, &counts, &mut bytes).is_none() {
+            if compress(&numbers, &counts, &mut bytes).is_none() {
                 continue;
             }
-            pressed += 1;
-            let read = |wanted| unpress(&mut Reader::new(&bytes), &counts, wanted).unwrap();
+            compressed += 1;
+            let read = |wanted| decompress(&mut Reader::new(&bytes), &counts, wanted).unwrap();
             assert_eq!(read(0..counts.len()), numbers, "round {round}");
             assert_eq!(read(1..counts.len()), numbers[counts[0]..], "round {round}");
         }
-        assert!(pressed > 180, "{pressed}");
+        assert!(compressed > 180, "{compressed}");
     }
 }

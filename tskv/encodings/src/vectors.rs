@@ -39,7 +39,7 @@ pub(crate) fn value_counts(nulls: Option<&NullBuffer>, rows: usize) -> Vec<usize
 }
 
 /// Appends values, so many of each vector; nothing where pco has no use for them.
-pub(crate) fn press<T: Number>(values: &[T], counts: &[usize], out: &mut Vec<u8>) -> Option<()> {
+pub(crate) fn compress<T: Number>(values: &[T], counts: &[usize], out: &mut Vec<u8>) -> Option<()> {
     let pages: Vec<usize> = counts.iter().copied().filter(|count| *count > 0).collect();
     let config = ChunkConfig::default().with_compression_level(PCO_LEVEL);
     let config = config.with_paging_spec(PagingSpec::Exact(pages.clone()));
@@ -75,7 +75,7 @@ pub(crate) fn take_lens(reader: &mut Reader<'_>, counts: &[usize]) -> Decoded<Ve
 }
 
 /// Reads the values of some vectors; `counts` says how many each vector has.
-pub(crate) fn unpress<T: Number + Default>(
+pub(crate) fn decompress<T: Number + Default>(
     reader: &mut Reader<'_>,
     counts: &[usize],
     wanted: Range<usize>,

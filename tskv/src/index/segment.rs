@@ -14,8 +14,8 @@ use std::sync::Arc;
 use model::wire::{Decoded, Malformed, Reader, malformed};
 use model::{ColumnId, TableId, series_key};
 
+use super::bloom_filter::BloomFilter;
 use super::filter::SeriesFilter;
-use super::membership::Membership;
 use super::postings::Postings;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Context, Error, Result};
@@ -56,7 +56,7 @@ pub(crate) struct Segment {
     keys: Vec<Block>,
     /// Beside each block its first hash.
     hashes: Vec<(u64, Block)>,
-    filter: Membership,
+    filter: BloomFilter,
     /// Beside each block its first entry.
     entries: Vec<(Box<[u8]>, Block)>,
 }
@@ -90,7 +90,7 @@ impl Segment {
     pub(crate) fn open(disk: &dyn Disk, path: &Path, number: u64) -> Result<Self> {
         let (mut segment, filter) = Self::without_filter(disk, path, number)?;
         let bits = segment.block(filter)?;
-        segment.filter = Membership::decode(&bits)
+        segment.filter = BloomFilter::decode(&bits)
             .ok_or_else(|| segment.corrupt(filter, Malformed("filter".to_owned())))?;
         Ok(segment)
     }
@@ -122,7 +122,7 @@ impl Segment {
             ids,
             keys,
             hashes,
-            filter: Membership::new(0),
+            filter: BloomFilter::new(0),
             entries,
         };
         Ok((segment, filter))
@@ -575,5 +575,5 @@ pub(super) fn decode_anything(bytes: &[u8]) {
     drop(decode_keys(bytes, 3));
     drop(decode_hashes(bytes, &ids));
     drop(decode_entries(bytes, &ids));
-    drop(Membership::decode(bytes));
+    drop(BloomFilter::decode(bytes));
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use model::series_key;
 use model::wire::Write;
 
-use super::membership::Membership;
+use super::bloom_filter::BloomFilter;
 use super::postings::Postings;
 use super::segment::{
     ALL, BLOCK_KEYS, CRC_BYTES, HASH_BYTES, HEADER_BYTES, MAGIC, TRAILER_BYTES, VERSION, entry_key,
@@ -78,7 +78,7 @@ pub(super) struct SegmentWriter {
     first_hash: u64,
     first_entry: Box<[u8]>,
     last_entry: Vec<u8>,
-    filter: Option<Membership>,
+    filter: Option<BloomFilter>,
     keys: Vec<usize>,
     hashes: Vec<(u64, usize)>,
     filter_len: usize,
@@ -148,7 +148,7 @@ impl SegmentWriter {
             self.end_keys()?;
         }
         let count = self.count as usize;
-        self.filter.get_or_insert_with(|| Membership::new(count)).insert(hash);
+        self.filter.get_or_insert_with(|| BloomFilter::new(count)).insert(hash);
         if self.block.is_empty() {
             self.first_hash = hash;
         }
@@ -173,7 +173,7 @@ impl SegmentWriter {
         }
         self.end_keys()?;
         self.end_hashes()?;
-        let filter = self.filter.get_or_insert_with(|| Membership::new(0)).encode();
+        let filter = self.filter.get_or_insert_with(|| BloomFilter::new(0)).encode();
         self.filter_len = filter.len();
         self.put_block(&filter)
     }

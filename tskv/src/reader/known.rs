@@ -11,7 +11,7 @@ use crate::tsm::{ColumnStatistics, Ends, Extremes, RowGroup};
 
 /// A row group, and what is known of its rows.
 #[derive(Clone, Debug, PartialEq)]
-pub struct KnownGroup {
+pub struct RowGroupStatistics {
     /// The file, and its row group.
     place: (usize, usize),
     /// The series, by its place in the scan.
@@ -21,23 +21,23 @@ pub struct KnownGroup {
     /// The first and the last time.
     pub times: TimeRange,
     /// Each field asked for, in order.
-    pub fields: Vec<KnownField>,
+    pub fields: Vec<FieldStatistics>,
 }
 
 /// What is known of a field's values in a row group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KnownField {
+pub struct FieldStatistics {
     /// How many are not NULL.
     pub values: usize,
     /// What is known of them; `None` where they are no numbers, or a NaN is among them.
-    pub numbers: Option<KnownNumbers>,
+    pub numbers: Option<NumberStatistics>,
     /// The first and the last as bits of their type; `None` where one of them is NULL or a text.
     pub ends: Option<(u64, u64)>,
 }
 
 /// What is known of numbers, as bits of their type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KnownNumbers {
+pub struct NumberStatistics {
     /// The lowest.
     pub min: u64,
     /// The highest.
@@ -62,7 +62,7 @@ impl RowReader {
     }
 
     /// Returns the row groups that need not be read, `most` of them at most, by series and time.
-    pub(crate) fn known_groups(&self, most: usize) -> Vec<KnownGroup> {
+    pub(crate) fn known_groups(&self, most: usize) -> Vec<RowGroupStatistics> {
         let mut asked: Vec<(u32, u32)> = (self.next_series..self.end_series)
             .map(|place| (self.series[place], place as u32))
             .collect();
@@ -83,7 +83,7 @@ impl RowReader {
                 }
                 let fields = self.fields.iter().map(|field| group.known_field(*field));
                 let Some(fields) = fields.collect() else { continue };
-                known.push(KnownGroup {
+                known.push(RowGroupStatistics {
                     place: (file, *number),
                     series: asked[at].1,
                     rows: group.rows as usize,
@@ -109,7 +109,7 @@ impl RowReader {
     }
 
     /// Has the reading leave out row groups that it knows.
-    pub(crate) fn leave_out(&mut self, known: &[KnownGroup]) {
+    pub(crate) fn leave_out(&mut self, known: &[RowGroupStatistics]) {
         let mut places: Vec<(usize, usize)> = known.iter().map(|one| one.place).collect();
         places.sort_unstable();
         for (file, source) in self.files.iter_mut().enumerate() {
@@ -131,19 +131,19 @@ fn may_hold(source: &FileSource, id: u32, times: &TimeRange) -> bool {
 
 impl RowGroup {
     /// Returns what is known of a field, nothing of one that no row has; `None` where it was of another type.
-    fn known_field(&self, (id, value_type): (ColumnId, ValueType)) -> Option<KnownField> {
+    fn known_field(&self, (id, value_type): (ColumnId, ValueType)) -> Option<FieldStatistics> {
         let Some(ColumnStatistics { value_type: of_type, nulls, extremes, ends }) =
             self.statistics(id)
         else {
-            return Some(KnownField { values: 0, numbers: None, ends: None });
+            return Some(FieldStatistics { values: 0, numbers: None, ends: None });
         };
         let values = self.rows as usize - nulls;
         let ends = ends.map(|Ends { first, last }| (first, last));
         let numbers = extremes.map(|Extremes { min, max, sum }| {
             let sum = has_room(value_type, (min, max), values).then_some(sum);
-            KnownNumbers { min, max, sum }
+            NumberStatistics { min, max, sum }
         });
-        (of_type == value_type).then_some(KnownField { values, numbers, ends })
+        (of_type == value_type).then_some(FieldStatistics { values, numbers, ends })
     }
 }
 

@@ -64,7 +64,7 @@ impl RowReader {
         if !masks.is_empty() || !within {
             return Ok(None);
         }
-        let Some(cache) = self.at_hand.cache() else { return Ok(None) };
+        let Some(cache) = self.recent_groups.cache() else { return Ok(None) };
         let part = Part::LastRows(self.table);
         let kept = match cache.get(file.mark(), part) {
             Some(Cached::Run(kept)) => kept,

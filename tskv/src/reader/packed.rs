@@ -44,7 +44,7 @@ impl RowReader {
         if masks.iter().any(|one| one.touches(bounds.series, &bounds.times)) {
             return None;
         }
-        let keys = self.at_hand.packed_keys(file, group)?;
+        let keys = self.recent_groups.packed_keys(file, group)?;
         let mut places = keys.places(ids, times);
         places.iter_mut().for_each(|(series, ..)| *series = self.rank(*series));
         let packed = Packed { reader: self, file, group, keys };
@@ -105,16 +105,17 @@ impl Packed<'_> {
         fields: &[(ColumnId, ValueType)],
     ) -> Option<PackedRows> {
         let group = &self.file.groups()[self.group];
-        let at_hand = &self.reader.at_hand;
+        let recent_groups = &self.reader.recent_groups;
         let part = |vector| GroupPart { group: self.group, vector };
         let first = vector.map_or(0, |vector| vector * VECTOR_ROWS);
         // A column, and the first row that it has.
         let column = |field: &(ColumnId, ValueType)| {
-            let cached = |vector| at_hand.packed_column(self.file, part(vector), field.0);
+            let cached = |vector| recent_groups.packed_column(self.file, part(vector), field.0);
             let of_vector = vector.and_then(|_| Some((cached(vector)?, first)));
             of_vector.or_else(|| Some((cached(None)?, 0))).or_else(|| {
                 Some((
-                    decodes.then(|| at_hand.pack_column(self.file, part(vector), *field))??,
+                    decodes
+                        .then(|| recent_groups.pack_column(self.file, part(vector), *field))??,
                     first,
                 ))
             })

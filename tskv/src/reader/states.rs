@@ -60,7 +60,7 @@ pub(crate) struct StateReader {
     in_files: TimeRange,
     /// The mean number of rows that a series has in memory.
     in_memory: usize,
-    at_hand: VecDeque<(GroupPlace, Arc<States>)>,
+    recent_groups: VecDeque<(GroupPlace, Arc<States>)>,
     states_read: usize,
     state_rows: usize,
 }
@@ -154,7 +154,7 @@ impl StateReader {
             rows,
             in_files: in_files.intersect(&times),
             in_memory: mean.rows,
-            at_hand: VecDeque::new(),
+            recent_groups: VecDeque::new(),
             states_read: 0,
             state_rows: 0,
         }
@@ -165,7 +165,7 @@ impl StateReader {
         let series = Arc::clone(&reader.series);
         let mut states = Self::new(pinned, (reader.table, reader.times), series, query);
         states.restrict(reader.next_series, reader.end_series);
-        states.rows.at_hand = reader.at_hand.emptied();
+        states.rows.recent_groups = reader.recent_groups.emptied();
         states
     }
 
@@ -364,14 +364,14 @@ impl StateReader {
     }
 
     fn group(&mut self, place: GroupPlace) -> Result<Arc<States>> {
-        if let Some((_, states)) = self.at_hand.iter().find(|(other, _)| *other == place) {
+        if let Some((_, states)) = self.recent_groups.iter().find(|(other, _)| *other == place) {
             return Ok(Arc::clone(states));
         }
         let states = self.decoded(place)?;
-        if self.at_hand.len() == GROUPS_AT_HAND {
-            self.at_hand.pop_front();
+        if self.recent_groups.len() == GROUPS_AT_HAND {
+            self.recent_groups.pop_front();
         }
-        self.at_hand.push_back((place, Arc::clone(&states)));
+        self.recent_groups.push_back((place, Arc::clone(&states)));
         Ok(states)
     }
 
@@ -381,7 +381,8 @@ impl StateReader {
         let layout = BuildHasherDefault::<DefaultHasher>::default().hash_one(wanted);
         let part =
             Part::States { table: self.rows.table, layer: stored.layers[layer], group, layout };
-        if let Some(Cached::States(has, states)) = self.rows.at_hand.cached(&stored.file, part)
+        if let Some(Cached::States(has, states)) =
+            self.rows.recent_groups.cached(&stored.file, part)
             && *has == *wanted
         {
             return Ok(states);
@@ -390,7 +391,7 @@ impl StateReader {
         let states = Arc::new(stored.file.read_states(layer, &layer.groups()[group], wanted)?);
         if wanted.iter().all(|field| field.sketches().next().is_none()) {
             let cached = Cached::States(wanted.into(), Arc::clone(&states));
-            self.rows.at_hand.offer(&stored.file, part, cached, 0);
+            self.rows.recent_groups.offer(&stored.file, part, cached, 0);
         }
         Ok(states)
     }

@@ -13,10 +13,10 @@ use rowstore::{
     fence_value,
 };
 
-use crate::compaction::{BYTES_MAX, COLD_BYTES, COLD_SHARE, CompactionReport, CompactionWish};
+use crate::compaction::{BYTES_MAX, COLD_BYTES, COLD_SHARE, CompactionReport, CompactionRequest};
 use crate::disk::Disk;
 use crate::error::Result;
-use crate::schemas::TableFate;
+use crate::schemas::TableStatus;
 use crate::summary::VersionEdit;
 use crate::version::{Version, row_file_path};
 use crate::vnode::Vnode;
@@ -69,7 +69,7 @@ impl Vnode {
     pub(crate) fn pick_row_files(
         &self,
         version: &Version,
-        wish: CompactionWish,
+        wish: CompactionRequest,
     ) -> Option<RowMerge> {
         let files = &version.row_files;
         let sizes: Vec<u64> = files.iter().map(|(_, file)| file.bytes()).collect();
@@ -82,9 +82,9 @@ impl Vnode {
         let is_mostly_dead = dead * DEAD_SHARE >= spaces(files).map(|size| size.entries).sum();
         let is_cheap = bytes <= COLD_BYTES || (bytes - oldest) * COLD_SHARE >= bytes;
         let merges_all = match wish {
-            CompactionWish::Whole => true,
-            CompactionWish::Cold => is_mostly_dead || is_cheap,
-            CompactionWish::Due => is_mostly_dead,
+            CompactionRequest::Whole => true,
+            CompactionRequest::Cold => is_mostly_dead || is_cheap,
+            CompactionRequest::Due => is_mostly_dead,
         };
         let first = if merges_all {
             (files.len() > 1 || dead > 0).then_some(0)?
@@ -103,12 +103,12 @@ impl Vnode {
         let mut all: HashSet<KeySpace> = spaces(files).map(|size| size.space).collect();
         all.retain(|space| match self.schemas.table(space.table) {
             _ if space.table == CONTROL_TABLE => false,
-            TableFate::Dropped { .. } => fence(space) == Some(None),
-            TableFate::Live(schema) => schema.ordinary().is_some_and(|table| {
+            TableStatus::Dropped { .. } => fence(space) == Some(None),
+            TableStatus::Live(schema) => schema.ordinary().is_some_and(|table| {
                 !table.keeps(space.space)
                     && fence(space).flatten() >= Some(fence_value(table.epoch))
             }),
-            TableFate::Unknown => false,
+            TableStatus::Unknown => false,
         });
         all
     }

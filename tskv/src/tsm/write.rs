@@ -19,7 +19,7 @@ use super::last_rows;
 use super::layers::{StateGroup, TableStates};
 use crate::disk::{Disk, DiskFile, parent};
 use crate::error::{Context, Result};
-use crate::schemas::{Schemas, TableFate};
+use crate::schemas::{Schemas, TableStatus};
 
 /// A row group may end at the end of a series once it has so many rows.
 const GROUP_ROWS_FEW: usize = PAGE_ROWS_MAX / 2;
@@ -44,7 +44,7 @@ pub(crate) struct TsmWriter {
     schemas: Schemas,
     table: Option<TableId>,
     /// What the catalog says of the present table.
-    fate: TableFate,
+    fate: TableStatus,
     /// For its columns; `None` for light pages, and while some node cannot read version 5.
     encoders: Option<HashMap<ColumnId, ColumnEncoder>>,
     /// Rows of the present table that wait for more, in order.
@@ -77,7 +77,7 @@ impl TsmWriter {
             effort,
             schemas: schemas.clone(),
             table: None,
-            fate: TableFate::Unknown,
+            fate: TableStatus::Unknown,
             encoders: None,
             pending: Vec::new(),
             pending_rows: 0,

@@ -6,7 +6,7 @@
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tskv::disk::{SimDisk, SimEvent, SimState};
-use tskv::{CompactionWish, WriteId};
+use tskv::{CompactionRequest, WriteId};
 
 use crate::store::{Rows, TestDelete, TestVnode, TestWrite};
 
@@ -36,7 +36,7 @@ fn run(seed: u64) -> Workload {
         match random.random_range(0..11) {
             0 | 1 => store.flush().unwrap(),
             2 => store = TestVnode::open(&disk).unwrap(),
-            3 => store.compact(CompactionWish::Whole).unwrap(),
+            3 => store.compact(CompactionRequest::Whole).unwrap(),
             4 => {
                 let delete = TestDelete::random(&mut random);
                 changes.push(Change::Delete(delete.clone()));

@@ -1,7 +1,7 @@
 //! A vnode that was ended refuses later rows, on every replica and after every restart.
 
 use tskv::disk::SimDisk;
-use tskv::{CompactionWish, Outcome, WriteId, encode_write, rows_written};
+use tskv::{CompactionRequest, Outcome, WriteId, encode_write, rows_written};
 
 use crate::store::{TestVnode, TestWrite};
 
@@ -43,7 +43,7 @@ fn the_end_outlives_flush_compaction_restart_and_goes_with_an_image() {
     store.flush().unwrap();
     store.write(id(4), &rows(&[6])).unwrap();
     store.flush().unwrap();
-    store.compact(CompactionWish::Whole).unwrap();
+    store.compact(CompactionRequest::Whole).unwrap();
     let mut behind = TestVnode::open(&other).unwrap();
     behind.take_image(&store).unwrap();
     drop((store, behind));

@@ -3,7 +3,7 @@
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tskv::disk::{SimDisk, SimState};
-use tskv::{CompactionWish, Error, Outcome, WriteId};
+use tskv::{CompactionRequest, Error, Outcome, WriteId};
 
 use crate::store::{Rows, TestDelete, TestVnode, TestWrite};
 
@@ -37,7 +37,7 @@ impl Pair {
         let stores = std::iter::once(&mut self.ahead).chain(both.then_some(&mut self.behind));
         match random.random_range(0..8) {
             0 => stores.for_each(|store| store.flush().unwrap()),
-            1 => stores.for_each(|store| store.compact(CompactionWish::Whole).unwrap()),
+            1 => stores.for_each(|store| store.compact(CompactionRequest::Whole).unwrap()),
             2 => {
                 let delete = TestDelete::random(random);
                 stores.for_each(|store| {

@@ -5,7 +5,7 @@ use model::{Points, TimeRange};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tskv::disk::SimDisk;
-use tskv::{CompactionWish, Move, WriteId, encode_move, encode_write};
+use tskv::{CompactionRequest, Move, WriteId, encode_move, encode_write};
 
 use crate::store::{FIELDS, Listed, TestDelete, TestVnode, TestWrite};
 
@@ -49,8 +49,8 @@ fn check(seed: u64, steps: u64) {
         let id = WriteId { session: 1, sequence: step };
         match random.random_range(0..20) {
             0..=1 => store.flush().unwrap(),
-            2 => store.compact(CompactionWish::Due).unwrap(),
-            3 => store.compact(CompactionWish::Whole).unwrap(),
+            2 => store.compact(CompactionRequest::Due).unwrap(),
+            3 => store.compact(CompactionRequest::Whole).unwrap(),
             4 => {
                 drop(store);
                 store = TestVnode::open(&disk).unwrap();
@@ -101,7 +101,7 @@ fn check(seed: u64, steps: u64) {
     let expected = in_order(&rows, TimeRange::ALL);
     assert_eq!(store.listed(TimeRange::ALL).unwrap(), expected, "seed {seed}");
     store.flush().unwrap();
-    store.compact(CompactionWish::Whole).unwrap();
+    store.compact(CompactionRequest::Whole).unwrap();
     store.vnode().verify().unwrap();
     assert_eq!(store.listed(TimeRange::ALL).unwrap(), expected, "seed {seed}, compacted");
     assert_eq!(store.exact_rows(), Some(rows.len()), "seed {seed}: one run tells its rows");
@@ -144,7 +144,7 @@ fn many_rows_of_one_instant_are_read_by_and_by() {
     let expected = in_order(&rows, TimeRange::ALL);
     assert!(store.listed(TimeRange::ALL).unwrap() == expected, "of files and of memory");
     store.flush().unwrap();
-    store.compact(CompactionWish::Whole).unwrap();
+    store.compact(CompactionRequest::Whole).unwrap();
     assert!(store.listed(TimeRange::ALL).unwrap() == expected, "as one run");
     let one = TimeRange { min: 5, max: 5 };
     assert!(store.listed(one).unwrap() == in_order(&rows, one), "one instant");

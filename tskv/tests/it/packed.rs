@@ -15,7 +15,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tskv::disk::{Disk, SimDisk};
 use tskv::{
-    CompactionWish, Comparison, DecodedCache, Number, ScanColumn, ScanRequest, Schemas,
+    CompactionRequest, Comparison, DecodedCache, Number, ScanColumn, ScanRequest, Schemas,
     SeriesFilter, ValueTest, WriteId, encode_write,
 };
 
@@ -73,7 +73,7 @@ fn stored(
     let points = Points { fields: fields.to_vec(), ..keys };
     store.propose(encode_write(WriteId { session: 1, sequence: 1 }, 0, &[points])).unwrap();
     store.flush().unwrap();
-    store.compact(CompactionWish::Whole).unwrap();
+    store.compact(CompactionRequest::Whole).unwrap();
     (store, cache)
 }
 

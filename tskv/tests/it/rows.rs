@@ -14,9 +14,9 @@ use rowstore::{Condition, Digest, KeyRange, RowChanges, fence_key, fence_value};
 use tskv::disk::{Disk, SimDisk, SimEvent, SimState, write_new_file};
 use tskv::repair::{Action, repair};
 use tskv::{
-    CompactionWish, Outcome, Prepare, Resolve, RowCommit, Schemas, TableFate, WriteId, adds_rows,
-    encode_checksum, encode_prepare, encode_resolve, encode_rows, encode_transaction, inspect,
-    row_commit,
+    CompactionRequest, Outcome, Prepare, Resolve, RowCommit, Schemas, TableStatus, WriteId,
+    adds_rows, encode_checksum, encode_prepare, encode_resolve, encode_rows, encode_transaction,
+    inspect, row_commit,
 };
 
 use crate::store::TestVnode;
@@ -157,8 +157,8 @@ impl Model {
 fn disturb(store: &mut TestVnode, disk: &SimDisk, random: &mut StdRng) {
     match random.random_range(0..12) {
         0..4 => store.flush().unwrap(),
-        4 | 5 => store.compact(CompactionWish::Due).unwrap(),
-        6 if random.random_bool(0.5) => store.compact(CompactionWish::Whole).unwrap(),
+        4 | 5 => store.compact(CompactionRequest::Due).unwrap(),
+        6 if random.random_bool(0.5) => store.compact(CompactionRequest::Whole).unwrap(),
         7 => *store = TestVnode::open(disk).unwrap(),
         _ => {}
     }
@@ -274,10 +274,10 @@ fn rows_count_as_memory_until_they_are_flushed() {
 }
 
 /// The table at an epoch; each epoch has its rows in the space of that number.
-fn defined(epoch: u32) -> TableFate {
+fn defined(epoch: u32) -> TableStatus {
     let (rows, next_space) = (SpaceId(epoch), epoch + 1);
     let table = OrdinaryTable { epoch, rows, next_space, ..OrdinaryTable::default() };
-    TableFate::Live(Arc::new(TableSchema {
+    TableStatus::Live(Arc::new(TableSchema {
         id: TABLE,
         database: DatabaseId(1),
         name: "t".to_owned(),
@@ -294,7 +294,7 @@ fn defined(epoch: u32) -> TableFate {
 
 #[test]
 fn keys_are_dropped_only_once_the_flushed_fence_has_left_them() {
-    let dropped = TableFate::Dropped { catalog_version: 9 };
+    let dropped = TableStatus::Dropped { catalog_version: 9 };
     for (later, later_fence) in [(defined(2), fence(2)), (dropped, (fence_key(TABLE), None))] {
         let (disk, catalog) = (SimDisk::default(), Arc::new(Mutex::new(defined(1))));
         let seen = Arc::clone(&catalog);
@@ -304,14 +304,14 @@ fn keys_are_dropped_only_once_the_flushed_fence_has_left_them() {
         store.flush().unwrap();
         // The catalog is ahead of this replica's log.
         *catalog.lock() = later;
-        store.compact(CompactionWish::Whole).unwrap();
+        store.compact(CompactionRequest::Whole).unwrap();
         let other = (Bytes::from_static(b"\0\0\0\0other"), Some("witness".into()));
         let conditions = vec![expect(fence(1)), expect(put(key(1, 1), "x"))];
         let reader = commit(2, conditions, vec![other.clone()]);
         assert_eq!(store.propose(reader).unwrap(), Outcome::Applied);
         // The new fence is only in memory, and a replay tests the reader again.
         store.propose(commit(3, vec![expect(fence(1))], vec![later_fence])).unwrap();
-        store.compact(CompactionWish::Whole).unwrap();
+        store.compact(CompactionRequest::Whole).unwrap();
         store = TestVnode::open_with(&disk, 1, schemas).unwrap();
         assert!(read(&store).contains_key(&other.0) && read(&store).contains_key(&key(1, 1)));
         let checksum = |store: &mut TestVnode, sequence| {
@@ -320,10 +320,10 @@ fn keys_are_dropped_only_once_the_flushed_fence_has_left_them() {
         };
         let before = checksum(&mut store, 4);
         store.flush().unwrap();
-        assert!(store.vnode().compaction_is_due(CompactionWish::Whole));
-        store.compact(CompactionWish::Whole).unwrap();
+        assert!(store.vnode().compaction_is_due(CompactionRequest::Whole));
+        store.compact(CompactionRequest::Whole).unwrap();
         assert!(read(&store).contains_key(&other.0) && !read(&store).contains_key(&key(1, 1)));
-        assert!(!store.vnode().compaction_is_due(CompactionWish::Whole));
+        assert!(!store.vnode().compaction_is_due(CompactionRequest::Whole));
         assert_eq!(checksum(&mut store, 5), before);
         store.propose(commit(6, Vec::new(), vec![put(other.0, "changed")])).unwrap();
         assert_ne!(checksum(&mut store, 7), before);
@@ -343,12 +343,12 @@ fn a_merge_of_row_files_asks_for_room_unless_it_removes_keys() {
         store.flush().unwrap();
     }
     let vnode = store.vnode();
-    assert_eq!(vnode.bytes_to_rewrite(CompactionWish::Whole), vnode.size().file_bytes);
+    assert_eq!(vnode.bytes_to_rewrite(CompactionRequest::Whole), vnode.size().file_bytes);
     *catalog.lock() = defined(2);
     store.propose(commit(4, Vec::new(), vec![fence(2)])).unwrap();
     store.flush().unwrap();
-    assert!(store.vnode().compaction_is_due(CompactionWish::Whole));
-    assert_eq!(store.vnode().bytes_to_rewrite(CompactionWish::Whole), 0);
+    assert!(store.vnode().compaction_is_due(CompactionRequest::Whole));
+    assert_eq!(store.vnode().bytes_to_rewrite(CompactionRequest::Whole), 0);
 }
 
 #[test]
@@ -359,7 +359,7 @@ fn files_stay_few_and_deleted_rows_free_their_space() {
         let writes = (0..20).map(|number| (key(0, round % 64 * 20 + number), value.clone()));
         store.propose(commit(u64::from(round) + 1, Vec::new(), writes.collect())).unwrap();
         store.flush().unwrap();
-        store.compact(CompactionWish::Due).unwrap();
+        store.compact(CompactionRequest::Due).unwrap();
         assert!(store.vnode().size().files <= 9, "round {round}");
     }
     assert!(read(&store).is_empty());

@@ -15,9 +15,9 @@ use rand::rngs::StdRng;
 use tskv::disk::SimDisk;
 use tskv::wal::{VnodeLog, Wal, WalConfig, WalWriter};
 use tskv::{
-    CompactionWish, DecodedCache, Error, MemcacheGauge, Outcome, Progress, ScanColumn, ScanRequest,
-    Schemas, SeriesCache, SeriesFilter, ValueTest, Vnode, VnodeConfig, VnodeScan, WriteId,
-    encode_delete_matching, encode_delete_rows, encode_end, encode_write,
+    CompactionRequest, DecodedCache, Error, MemcacheGauge, Outcome, Progress, ScanColumn,
+    ScanRequest, Schemas, SeriesCache, SeriesFilter, ValueTest, Vnode, VnodeConfig, VnodeScan,
+    WriteId, encode_delete_matching, encode_delete_rows, encode_end, encode_write,
 };
 
 pub(crate) const TABLE: TableId = TableId(9);
@@ -134,7 +134,7 @@ impl TestVnode {
     }
 
     /// Compacts everything to one sorted run, or what is due.
-    pub(crate) fn compact(&self, wish: CompactionWish) -> Result<(), Error> {
+    pub(crate) fn compact(&self, wish: CompactionRequest) -> Result<(), Error> {
         self.vnode.compact(wish, &AtomicBool::new(false)).map(|_| ())
     }
 

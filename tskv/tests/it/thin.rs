@@ -11,7 +11,7 @@ use rand::{Rng, SeedableRng};
 use tskv::disk::{Disk, SimEvent, SimState};
 use tskv::repair::Action;
 use tskv::{
-    CompactionWish, Error, Outcome, Prepare, Resolve, StatePart, VnodeChecksum, encode_checksum,
+    CompactionRequest, Error, Outcome, Prepare, Resolve, StatePart, VnodeChecksum, encode_checksum,
     encode_close, encode_prepare, encode_resolve,
 };
 
@@ -194,7 +194,7 @@ fn closed_replicas_answer_alike_whenever_each_becomes_thin() {
         }
         replicas[0].compact();
         assert!(replicas[0].store.vnode().is_thin());
-        assert!(!replicas[0].store.vnode().compaction_is_due(CompactionWish::Whole));
+        assert!(!replicas[0].store.vnode().compaction_is_due(CompactionRequest::Whole));
     }
     assert!(answered > 100, "{answered}");
     assert!(outcomes.contains(&Outcome::Applied) && outcomes.contains(&Outcome::Closed));
@@ -277,7 +277,7 @@ fn rows_then_finer_steps_then_dropped_tables_leave_the_disk() {
         replica.close(&kept(steps, &[]));
         assert!(!replica.store.vnode().is_thin());
         replica.store.flush().unwrap();
-        replica.store.compact(CompactionWish::Due).unwrap();
+        replica.store.compact(CompactionRequest::Due).unwrap();
         let before = std::mem::replace(&mut bytes, replica.store.vnode().size().file_bytes);
         assert!(bytes < before && replica.store.vnode().is_thin(), "{bytes} of {before}");
     }
@@ -285,7 +285,7 @@ fn rows_then_finer_steps_then_dropped_tables_leave_the_disk() {
     assert!(rows.next_batch().unwrap().is_none());
     assert_eq!(replica.store.vnode().last_time(), Some(SPAN - 1));
     replica.drop_table();
-    replica.store.compact(CompactionWish::Due).unwrap();
+    replica.store.compact(CompactionRequest::Due).unwrap();
     assert_eq!(replica.store.vnode().size().files, 0);
 }
 

@@ -10,8 +10,9 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tskv::disk::{Disk, SimDisk, SimEvent, SimState, read_file};
 use tskv::{
-    CompactionWish, Move, Outcome, Prepare, Resolve, Schemas, SeriesFilter, TableFate, WriteId,
-    encode_move, encode_prepare, encode_resolve, encode_transaction, encode_write, renumber,
+    CompactionRequest, Move, Outcome, Prepare, Resolve, Schemas, SeriesFilter, TableStatus,
+    WriteId, encode_move, encode_prepare, encode_resolve, encode_transaction, encode_write,
+    renumber,
 };
 
 use crate::store::{Listed, TABLE, TAG, TestDelete, TestVnode, TestWrite};
@@ -102,7 +103,7 @@ fn a_scan_with_held_changes_equals_a_scan_after_their_commit() {
             assert_eq!(all(&plain), seen[0], "seed {seed}, step {step}");
             match random.random_range(0..6) {
                 0 | 1 => store.flush().unwrap(),
-                2 => store.compact(CompactionWish::Whole).unwrap(),
+                2 => store.compact(CompactionRequest::Whole).unwrap(),
                 _ => {}
             }
         }
@@ -170,7 +171,7 @@ fn an_image_replaces_the_prepared_transactions() {
     from.propose(resolve(2, 1, true)).unwrap();
     from.propose(prepare(3, 2, &[row(2, "b", 2)])).unwrap();
     from.flush().unwrap();
-    from.compact(CompactionWish::Whole).unwrap();
+    from.compact(CompactionRequest::Whole).unwrap();
     to.take_image(&from).unwrap();
     assert_eq!(to.vnode().in_doubt(TABLE), [part(2).transaction]);
     assert_eq!((all(&to).len(), prepared_files(&disk).len()), (1, 1));
@@ -187,7 +188,7 @@ fn rows_of_a_new_table_survive_compaction_under_an_older_catalog() {
         TestVnode::open_with(
             &disk,
             1,
-            Schemas::new(move |_| TableFate::Dropped { catalog_version }),
+            Schemas::new(move |_| TableStatus::Dropped { catalog_version }),
         )
         .unwrap()
     };
@@ -197,21 +198,21 @@ fn rows_of_a_new_table_survive_compaction_under_an_older_catalog() {
     store.flush().unwrap();
     for (version, rows) in [(CATALOG_VERSION - 1, 1), (CATALOG_VERSION + 1, 0)] {
         store = open(version);
-        store.compact(CompactionWish::Whole).unwrap();
+        store.compact(CompactionRequest::Whole).unwrap();
         assert_eq!(all(&store).len(), rows);
     }
 }
 
 #[test]
 fn plain_writes_survive_compaction_until_the_catalog_is_known_to_be_newer() {
-    let schemas = Schemas::new(|_| TableFate::Dropped { catalog_version: CATALOG_VERSION });
+    let schemas = Schemas::new(|_| TableStatus::Dropped { catalog_version: CATALOG_VERSION });
     let mut store = TestVnode::open_with(&SimDisk::default(), 1, schemas).unwrap();
     store.propose(row(1, "a", 1)).unwrap();
     store.flush().unwrap();
     let flushed = store.vnode().flushed().unwrap().applied;
     for (index, rows) in [(flushed - 1, 1), (flushed, 0)] {
         store.vnode().trust_catalog_until(index);
-        store.compact(CompactionWish::Whole).unwrap();
+        store.compact(CompactionRequest::Whole).unwrap();
         assert_eq!(all(&store).len(), rows);
     }
 }
@@ -253,7 +254,7 @@ fn no_crash_loses_a_prepared_transaction_or_applies_a_part_of_one() {
             disk.mark(count);
             if random.random_bool(0.7) {
                 store.flush().unwrap();
-                store.compact(CompactionWish::Whole).unwrap();
+                store.compact(CompactionRequest::Whole).unwrap();
             }
         }
         let (mut state, mut acknowledged) = (SimState::default(), 0);

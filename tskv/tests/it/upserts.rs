@@ -5,7 +5,7 @@ use model::TimeRange;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tskv::disk::SimDisk;
-use tskv::{CompactionWish, Outcome, SeriesFilter, WriteId};
+use tskv::{CompactionRequest, Outcome, SeriesFilter, WriteId};
 
 use crate::store::{Rows, TAG, TestDelete, TestVnode, TestWrite};
 
@@ -61,7 +61,7 @@ fn check(seed: u64, steps: usize) -> usize {
                 assert_eq!(store.scan(times, filter).unwrap(), expected, "seed {seed}");
             }
             21 => {
-                let wish = [CompactionWish::Due, CompactionWish::Whole];
+                let wish = [CompactionRequest::Due, CompactionRequest::Whole];
                 store.compact(wish[random.random_range(0..2)]).unwrap();
             }
             22 | 23 => {
@@ -82,7 +82,7 @@ fn check(seed: u64, steps: usize) -> usize {
     assert_eq!(store.rows().unwrap(), rows, "seed {seed}");
     store.flush().unwrap();
     store.vnode().verify().unwrap();
-    store.compact(CompactionWish::Whole).unwrap();
+    store.compact(CompactionRequest::Whole).unwrap();
     assert_eq!(store.rows().unwrap(), rows, "seed {seed}, compacted");
     let size = store.vnode().size();
     assert!(size.files <= 1 && size.tombstones == 0, "one run without deletes: {size:?}");
@@ -129,9 +129,9 @@ fn long_series_over_many_row_groups_equal_a_plain_map() {
     assert!(rows.len() > 130_000, "{} rows", rows.len());
     assert!(store.rows().unwrap() == rows, "before compaction");
     assert!(store.last_rows(TimeRange::ALL).unwrap() == last(&rows, TimeRange::ALL));
-    store.compact(CompactionWish::Due).unwrap();
+    store.compact(CompactionRequest::Due).unwrap();
     assert!(store.rows().unwrap() == rows, "after one compaction");
-    store.compact(CompactionWish::Whole).unwrap();
+    store.compact(CompactionRequest::Whole).unwrap();
     let store = TestVnode::open_partitioned(&disk, 3).unwrap();
     assert!(store.rows().unwrap() == rows, "as one run, after a restart");
     assert!(store.last_rows(TimeRange::ALL).unwrap() == last(&rows, TimeRange::ALL));

@@ -6,7 +6,7 @@ use model::{ColumnId, TimeRange};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tskv::disk::SimDisk;
-use tskv::{CompactionWish, Comparison, Number, SeriesFilter, ValueTest, WriteId};
+use tskv::{CompactionRequest, Comparison, Number, SeriesFilter, ValueTest, WriteId};
 
 use crate::store::{Rows, TAG, TestDelete, TestVnode, TestWrite};
 
@@ -89,7 +89,7 @@ fn few_rows_of_long_series_are_what_was_written() {
         }
     }
     store.flush().unwrap();
-    store.compact(CompactionWish::Whole).unwrap();
+    store.compact(CompactionRequest::Whole).unwrap();
     let often =
         ValueTest { column: ColumnId(4), comparison: Comparison::GtEq, number: Number::I64(0) };
     let seldom = ValueTest { column: ColumnId(3), ..often };
@@ -119,7 +119,7 @@ fn few_rows_of_long_series_are_what_was_written() {
     compare(&mut random, &store, &rows);
     store.flush().unwrap();
     compare(&mut random, &store, &rows);
-    store.compact(CompactionWish::Whole).unwrap();
+    store.compact(CompactionRequest::Whole).unwrap();
     compare(&mut random, &store, &rows);
 }
 
@@ -133,7 +133,7 @@ fn the_last_row_of_a_long_series_is_found_without_its_earlier_row_groups() {
         write.apply_to(&mut rows);
     }
     store.flush().unwrap();
-    store.compact(CompactionWish::Whole).unwrap();
+    store.compact(CompactionRequest::Whole).unwrap();
     let check = |store: &TestVnode, rows: &Rows, (max, groups_max)| {
         let times = TimeRange { min: 0, max };
         let mut scan = store

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tskv::disk::SimDisk;
-use tskv::{CompactionWish, Outcome, Schemas, StatePart, TableFate, WriteId};
+use tskv::{CompactionRequest, Outcome, Schemas, StatePart, TableStatus, WriteId};
 
 use crate::store::{TABLE, TestVnode};
 use crate::window_model::{
@@ -38,9 +38,9 @@ struct Catalog {
 }
 
 impl Catalog {
-    fn fate(&self) -> TableFate {
+    fn fate(&self) -> TableStatus {
         if self.is_dropped {
-            return TableFate::Dropped { catalog_version: 1 };
+            return TableStatus::Dropped { catalog_version: 1 };
         }
         let fields = FIELDS.iter().filter(|(id, _)| Some(*id) != self.dropped_field);
         let columns = fields.map(|(id, of)| Column {
@@ -53,7 +53,7 @@ impl Catalog {
             declared: None,
             default: None,
         });
-        TableFate::Live(Arc::new(TableSchema {
+        TableStatus::Live(Arc::new(TableSchema {
             id: TABLE,
             database: DatabaseId(1),
             name: "t".to_owned(),
@@ -127,7 +127,7 @@ impl Replica {
 
     pub(crate) fn compact(&self) {
         self.store.flush().unwrap();
-        self.store.compact(CompactionWish::Whole).unwrap();
+        self.store.compact(CompactionRequest::Whole).unwrap();
     }
 
     /// Now and then flushes, compacts or restarts.
@@ -135,7 +135,7 @@ impl Replica {
         match random.random_range(0..10) {
             0..=4 => {
                 self.store.flush().unwrap();
-                self.store.compact(CompactionWish::Due).unwrap();
+                self.store.compact(CompactionRequest::Due).unwrap();
             }
             5 => self.compact(),
             6 => self.restart(),
@@ -156,7 +156,7 @@ impl Replica {
         scan.counts().states
     }
 
-    fn is_due(&self, wish: CompactionWish) -> bool {
+    fn is_due(&self, wish: CompactionRequest) -> bool {
         self.store.vnode().compaction_is_due(wish)
     }
 }
@@ -302,7 +302,7 @@ fn steps_follow_the_density_of_the_rows() {
             let is_stored = replica.states_read(&Query::all(Some(step))) > 0;
             assert_eq!(is_stored, finest.is_some_and(|finest| finest <= step), "{distance} {step}");
         }
-        assert!(!replica.is_due(CompactionWish::Whole), "also without a step the file is done");
+        assert!(!replica.is_due(CompactionRequest::Whole), "also without a step the file is done");
     }
 }
 
@@ -328,7 +328,7 @@ fn a_quiet_vnode_is_compacted_once_for_each_change_of_the_wishes() {
     replica.write(regular(2, (0..720).map(|row| row * 10 * SECOND)));
     replica.compact();
     let query = Query::all(Some(HOUR));
-    assert!(!replica.is_due(CompactionWish::Cold), "as long as some node cannot read states");
+    assert!(!replica.is_due(CompactionRequest::Cold), "as long as some node cannot read states");
     let set = WindowSet { step_ns: HOUR, tags: vec![], fields: FIELDS.into(), sketches: vec![] };
     let on = WindowWishes { automatic: true, ..WindowWishes::default() };
     let with_set = WindowWishes { sets: vec![set], ..on.clone() };
@@ -336,9 +336,9 @@ fn a_quiet_vnode_is_compacted_once_for_each_change_of_the_wishes() {
     assert_eq!(replica.states_read(&query), 0);
     for (wishes, states) in [(on, 4), (with_set, 2), (WindowWishes::default(), 0)] {
         replica.catalog.lock().wishes = Some(wishes);
-        assert!(replica.is_due(CompactionWish::Cold) && !replica.is_due(CompactionWish::Due));
-        replica.store.compact(CompactionWish::Cold).unwrap();
-        assert!(!replica.is_due(CompactionWish::Whole));
+        assert!(replica.is_due(CompactionRequest::Cold) && !replica.is_due(CompactionRequest::Due));
+        replica.store.compact(CompactionRequest::Cold).unwrap();
+        assert!(!replica.is_due(CompactionRequest::Whole));
         assert_eq!(replica.states_read(&query), states);
         let scan = query.scan(replica.store.vnode(), &[]).unwrap();
         assert_eq!(scan.rows_in_states(&query.request), 1_440 - replica.rows_read(&query));

@@ -9,7 +9,7 @@ use arrow::array::{AsArray, Int64Array};
 use arrow::datatypes::{Int64Type, TimestampNanosecondType};
 use backup::{Backup, Job, List, NewTable, Restore, Store, Wanted};
 use blob_store::NamedStore;
-use cluster::{ClusterConfig, ClusterNode, Consistency, HeldChange, RowChange, Transaction};
+use cluster::{ClusterConfig, ClusterNode, Consistency, RowChange, Transaction, UncommittedChange};
 use meta::{Command, Database, Formats, MetaNode, NewColumn, NewNode, NodeRoles, Table};
 use model::points::{PointsColumn, SeriesDictionary};
 use model::{Codec, ColumnKind, NodeId, Points, SeriesKey, SystemClock, TimeRange, ValueType};
@@ -168,7 +168,7 @@ impl TestNode {
         change: impl FnOnce(&Table) -> RowChange,
     ) {
         let table = self.table(table);
-        let changes = vec![HeldChange { database: table.database, change: change(&table) }];
+        let changes = vec![UncommittedChange { database: table.database, change: change(&table) }];
         self.job.cluster.commit(Transaction { changes, ..Transaction::default() }).await.unwrap();
     }
 

@@ -103,8 +103,8 @@ impl Cluster {
 /// Pins the map of a vnode that leads, once it has all that may have been acknowledged.
 pub(super) async fn pin(hosted: &HostedVnode) -> Result<(RowSnapshot, SeenCommits)> {
     hosted.group.read_barrier().await?;
-    wait_for_resolved(hosted, &hosted.beside.vnode.rows_in_doubt()).await?;
-    Ok(hosted.beside.vnode.row_snapshot())
+    wait_for_resolved(hosted, &hosted.replica.vnode.rows_in_doubt()).await?;
+    Ok(hosted.replica.vnode.row_snapshot())
 }
 
 /// Returns the values of the first keys, at least of one.

@@ -13,7 +13,7 @@ use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::vnodes::HostedVnode;
 use crate::rpc::client::{LockId, Response};
-use crate::rpc::server::LOCK_PATIENCE;
+use crate::rpc::server::LOCK_TIMEOUT;
 
 /// The lease of a lock whose request names none.
 const LOCK_LEASE: Duration = Duration::from_secs(30);
@@ -58,7 +58,7 @@ impl HeldLocks {
 
     /// Releases the locks on a vnode that is to be removed.
     pub(crate) fn unlock_vnode(&self, vnode: VnodeId) {
-        self.granted.lock().retain(|_, lock| lock.hosted.beside.vnode.id() != vnode);
+        self.granted.lock().retain(|_, lock| lock.hosted.replica.vnode.id() != vnode);
     }
 
     pub(crate) fn unlock(&self, lock: LockId) {
@@ -134,14 +134,14 @@ pub(crate) async fn exclude_writers(
     hosted: &HostedVnode,
 ) -> Result<(OwnedRwLockWriteGuard<()>, u64)> {
     let excluded = async {
-        let guard = Arc::clone(&hosted.beside.changes).write_owned().await;
+        let guard = Arc::clone(&hosted.replica.changes).write_owned().await;
         // Before the barrier: a term that begins later is another one.
         let term = hosted.group.status().term;
         hosted.group.read_barrier().await?;
-        let vnode = &hosted.beside.vnode;
+        let vnode = &hosted.replica.vnode;
         vnode.wait_for_resolved(&vnode.prepared(Duration::ZERO)).await;
         Ok((guard, term))
     };
-    let excluded = tokio::time::timeout(LOCK_PATIENCE, excluded).await;
-    excluded.map_err(|_| Error::Locked { seconds: LOCK_PATIENCE.as_secs() })?
+    let excluded = tokio::time::timeout(LOCK_TIMEOUT, excluded).await;
+    excluded.map_err(|_| Error::Locked { seconds: LOCK_TIMEOUT.as_secs() })?
 }

@@ -20,7 +20,7 @@ const LOG_TARGET: &str = "cluster::commit::recovery";
 /// Transactions that are prepared for this long are looked into.
 const OVERDUE: Duration = Duration::from_millis(500);
 /// How long a coordinator may take to say that it is still committing.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Cluster {
     /// Resolves overdue transactions in the replica sets that this node leads.
@@ -30,7 +30,7 @@ impl Cluster {
             if hosted.group.leads()
                 && let Some((_, set)) = catalog.replica_set_of(VnodeId(member))
             {
-                let prepared = hosted.beside.vnode.prepared(OVERDUE);
+                let prepared = hosted.replica.vnode.prepared(OVERDUE);
                 overdue.extend(prepared.into_iter().map(|transaction| (transaction, set.id)));
             }
         }
@@ -54,7 +54,7 @@ impl Cluster {
         match &self.peers {
             Some(peers) if transaction.node != self.config.node => {
                 let request = Request::Committing { transaction };
-                let answer = peers.ask(transaction.node, &request, &[], PATIENCE).await;
+                let answer = peers.ask(transaction.node, &request, &[], TIMEOUT).await;
                 matches!(answer, Ok((Response::Busy, _)))
             }
             _ => self.is_committing(transaction),

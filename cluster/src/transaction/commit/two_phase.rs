@@ -29,7 +29,7 @@ pub(super) const ASKED_AT_ONCE: usize = 32;
 /// For this long after a decision, the catalog is assumed to be available.
 const CATALOG_TRUST: Duration = Duration::from_millis(200);
 /// How long an abort is tried before it is left to recovery.
-const ABORT_PATIENCE: Duration = Duration::from_secs(1);
+const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The two-phase commits of this node.
 #[derive(Debug, Default)]
@@ -141,7 +141,7 @@ impl Cluster {
             Err(error) => {
                 self.coordinator.0.lock().unfinished.remove(&running.number);
                 let aborted = self.resolve(transaction, Reply::Aborted, &sets);
-                if tokio::time::timeout(ABORT_PATIENCE, aborted).await.is_err() {
+                if tokio::time::timeout(ABORT_TIMEOUT, aborted).await.is_err() {
                     tracing::debug!(target: LOG_TARGET, ?transaction, "an abort is left to recovery");
                 }
                 Err(error)

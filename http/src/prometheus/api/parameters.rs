@@ -4,7 +4,7 @@ use axum::http::header::CONTENT_TYPE;
 use chrono::DateTime;
 use query::promql::parse_duration;
 
-use crate::call::Call;
+use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 
 /// The most bytes of a form.
@@ -21,7 +21,7 @@ pub(super) fn invalid(name: &str, problem: impl std::fmt::Display) -> Failure {
 }
 
 impl Parameters {
-    pub(super) fn new(url: Option<&str>, call: &Call) -> Result<Self, Failure> {
+    pub(super) fn new(url: Option<&str>, call: &AuthenticatedRequest) -> Result<Self, Failure> {
         let content_type = call.headers.get(CONTENT_TYPE).and_then(|text| text.to_str().ok());
         let media_type = content_type.unwrap_or_default().split(';').next().unwrap_or_default();
         let is_form = media_type.trim().eq_ignore_ascii_case("application/x-www-form-urlencoded");

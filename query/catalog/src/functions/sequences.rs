@@ -25,12 +25,12 @@ use crate::functions::SessionContext;
 use crate::pg_catalog::objects::relation_oid;
 use crate::settings::Settings;
 use runtime::access::{Identity, Need, Object, check};
-use runtime::database::Database;
+use runtime::database::QueryRuntime;
 
 /// The sequences of one session.
 #[derive(Debug)]
 pub struct SessionSequences {
-    database: Arc<Database>,
+    database: Arc<QueryRuntime>,
     identity: Identity,
     settings: Arc<Mutex<Settings>>,
     given: Mutex<Given>,
@@ -53,7 +53,7 @@ enum Action {
 impl SessionSequences {
     /// Starts without numbers.
     pub fn new(
-        database: Arc<Database>,
+        database: Arc<QueryRuntime>,
         identity: Identity,
         settings: Arc<Mutex<Settings>>,
     ) -> Arc<Self> {

@@ -134,20 +134,20 @@ impl ExecutionPlan for FirstRowsExec {
             self.order.iter().take(self.keys).map(|sort| Arc::clone(&sort.expr)).collect();
         let types = keys.iter().map(|key| key.data_type(&schema).map(SortField::new));
         let converter = RowConverter::new(types.collect::<Result<_>>()?)?;
-        let mut kept = Kept { keys, converter, last: None };
+        let mut kept = SeenKeys { keys, converter, last: None };
         let firsts = input.map(move |batch| kept.firsts(&batch?));
         Ok(Box::pin(RecordBatchStreamAdapter::new(schema, firsts)))
     }
 }
 
 /// The keys seen so far: the last of them.
-struct Kept {
+struct SeenKeys {
     keys: Vec<Arc<dyn PhysicalExpr>>,
     converter: RowConverter,
     last: Option<OwnedRow>,
 }
 
-impl Kept {
+impl SeenKeys {
     /// Returns the rows of a batch that begin a key.
     fn firsts(&mut self, batch: &RecordBatch) -> Result<RecordBatch> {
         let columns = self.keys.iter().map(|key| key.evaluate(batch)?.into_array(batch.num_rows()));

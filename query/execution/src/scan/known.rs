@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster::{KnownGroup, Scan, ScanColumn};
+use cluster::{RowGroupStatistics, Scan, ScanColumn};
 use datafusion::arrow::array::{ArrayRef, BooleanArray};
 use datafusion::arrow::compute::filter;
 use datafusion::common::stats::Precision;
@@ -21,7 +21,7 @@ const KNOWN_GROUPS_MAX: usize = 1 << 16;
 pub struct KnownRows {
     /// The partition, and the scan of it.
     place: (usize, usize),
-    pub groups: Vec<KnownGroup>,
+    pub groups: Vec<RowGroupStatistics>,
     /// For each tag that is read the values, one for each row group.
     pub tags: Vec<ArrayRef>,
 }

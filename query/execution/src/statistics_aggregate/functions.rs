@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster::{KnownField, KnownGroup};
+use cluster::{FieldStatistics, RowGroupStatistics};
 use datafusion::arrow::array::{
     ArrayRef, BooleanArray, Decimal128Array, Float64Array, Int64Array, TimestampNanosecondArray,
     UInt64Array,
@@ -105,7 +105,7 @@ impl StatisticsFunction {
     }
 
     /// Returns whether a row group's statistics tell what is asked for.
-    pub(super) fn is_told_by(self, group: &KnownGroup) -> bool {
+    pub(super) fn is_told_by(self, group: &RowGroupStatistics) -> bool {
         match self {
             Self::Rows | Self::Count(_) | Self::Time(_) => true,
             Self::Extreme(number, _) => number.is_known(&group.fields[number.at]),
@@ -124,7 +124,7 @@ impl StatisticsFunction {
     /// Returns the partial results of row groups that tell them: the columns that `fields` begins with.
     pub(super) fn states(
         self,
-        groups: &[KnownGroup],
+        groups: &[RowGroupStatistics],
         fields: &[FieldRef],
     ) -> Result<Vec<ArrayRef>> {
         let field = |at: usize| groups.iter().map(move |group| &group.fields[at]);
@@ -157,7 +157,7 @@ impl StatisticsFunction {
 }
 
 /// Returns the first or the last times of row groups.
-fn times(groups: &[KnownGroup], end: End, field: &FieldRef) -> Result<ArrayRef> {
+fn times(groups: &[RowGroupStatistics], end: End, field: &FieldRef) -> Result<ArrayRef> {
     let times = groups.iter().map(|group| end.of((group.times.min, group.times.max)));
     let DataType::Timestamp(_, zone) = field.data_type() else {
         return Err(Error::internal("times are kept as such").into());
@@ -206,7 +206,7 @@ fn counts(counts: impl Iterator<Item = usize>) -> ArrayRef {
     Arc::new(Int64Array::from_iter_values(counts.map(|count| count as i64)))
 }
 
-fn sum_of(field: &KnownField) -> Option<u64> {
+fn sum_of(field: &FieldStatistics) -> Option<u64> {
     field.numbers.and_then(|numbers| numbers.sum)
 }
 
@@ -221,7 +221,7 @@ impl Field {
         }
     }
 
-    fn is_known(self, field: &KnownField) -> bool {
+    fn is_known(self, field: &FieldStatistics) -> bool {
         field.values == 0 || field.numbers.is_some()
     }
 
@@ -233,7 +233,7 @@ impl Field {
         }
     }
 
-    fn sums<'a>(self, fields: impl Iterator<Item = &'a KnownField>) -> ArrayRef {
+    fn sums<'a>(self, fields: impl Iterator<Item = &'a FieldStatistics>) -> ArrayRef {
         let sums = fields.map(sum_of);
         let whole = |number: fn(u64) -> i128, sums: Vec<Option<u64>>| {
             let sums: Decimal128Array = sums.into_iter().map(|sum| sum.map(number)).collect();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use cluster::{HeldChange, ReadMark, ReadView};
+use cluster::{ReadMark, ReadView, UncommittedChange};
 use model::{DatabaseId, TableId, TimeRange};
 use parking_lot::Mutex;
 
@@ -71,7 +71,7 @@ impl ScanNotices {
 #[derive(Clone, Debug)]
 pub struct TransactionScans {
     /// Its changes up to the start of the query.
-    pub held: Arc<Vec<HeldChange>>,
+    pub held: Arc<Vec<UncommittedChange>>,
     /// Is told of each scan.
     pub observer: Arc<dyn ScanObserver>,
 }

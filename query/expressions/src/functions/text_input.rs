@@ -23,7 +23,7 @@ use values::date_time::{self, Fault, Wanted};
 use values::error::{self, Error};
 use values::infinity::{infinity, misplaced_bound};
 use values::interval;
-use values::time_zone::{Zone, parse_date, parse_instant, parse_time_of_day, parse_wall};
+use values::time_zone::{Zone, parse_date, parse_time_of_day, parse_wall, parse_zoned_timestamp};
 
 /// Returns what a text that is cast to a type is planned as; `None` where Arrow reads it as PostgreSQL does.
 ///
@@ -125,7 +125,7 @@ pub fn read(texts: &StringArray, wanted: &DataType, zone: &Zone) -> Result<Array
         })?),
         DataType::Timestamp(_, Some(of)) => {
             let times = each::<TimestampNanosecondType>(texts, |text| {
-                let found = parse_instant(text, zone, now_ns());
+                let found = parse_zoned_timestamp(text, zone, now_ns());
                 found.ok_or_else(|| no_time(text, zone, "timestamp with time zone"))
             })?;
             Arc::new(times.with_timezone(Arc::clone(of)))

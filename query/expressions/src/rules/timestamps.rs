@@ -31,7 +31,7 @@ use crate::rules::untyped_literals::CHOOSING;
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use values::error::Error;
 use values::infinity::{bound, infinity};
-use values::time_zone::{Zone, parse_date, parse_instant, parse_wall};
+use values::time_zone::{Zone, parse_date, parse_wall, parse_zoned_timestamp};
 
 /// What `to_timestamp` of one argument is: seconds since the epoch, or a text.
 pub const INSTANT_OF: &str = "instant_of_time";
@@ -179,7 +179,7 @@ fn read(expr: Expr, zone: &Zone, now_ns: i64, is_filter: bool) -> Result<Transfo
     };
     let Some(text) = literal.try_as_str().flatten() else { return Ok(Transformed::no(expr)) };
     let ns = match of {
-        Some(_) => parse_instant(text, zone, now_ns),
+        Some(_) => parse_zoned_timestamp(text, zone, now_ns),
         None => parse_wall(text, zone, now_ns),
     };
     let ns = ns.or_else(|| bound(text).filter(|_| is_filter));
@@ -311,7 +311,7 @@ impl ScalarUDFImpl for InstantOf {
             unit_ns.and_then(|ns| (seconds as i64).checked_mul(ns)).ok_or_else(out_of_range)
         };
         let text = |text: &str| {
-            parse_instant(text, &Zone::default(), 0).ok_or_else(|| {
+            parse_zoned_timestamp(text, &Zone::default(), 0).ok_or_else(|| {
                 Error::new("22007", format!("Error parsing timestamp from '{text}'"))
             })
         };

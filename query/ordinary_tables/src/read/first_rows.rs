@@ -23,7 +23,7 @@ use crate::access::{Access, PAGE_ENTRIES};
 use crate::key::{NULL, index_prefixes, space_prefix};
 use crate::read::OrdinaryRows;
 use crate::read::lookup::{
-    self, BYTES_MAX, Found, Known, ROWS_AT_ONCE, ROWS_MAX, joined, key_part,
+    self, BYTES_MAX, ColumnBounds, Found, ROWS_AT_ONCE, ROWS_MAX, joined, key_part,
 };
 use crate::row::{RowId, StoredRow, decode_columns};
 use crate::types::arrow_type;
@@ -187,7 +187,7 @@ impl OrdinaryRows {
         &self,
         index: &'a Index,
         first: &FirstRows,
-        known: &HashMap<ColumnId, Known>,
+        known: &HashMap<ColumnId, ColumnBounds>,
     ) -> Option<Walk<'a>> {
         let one_value = |column: ColumnId| match known.get(&column)?.values.as_deref()? {
             [value] => key_part(value),
@@ -205,7 +205,7 @@ impl OrdinaryRows {
         };
         let pairs = index.leading_columns().skip(values.len()).zip(&keys);
         let sorted = pairs.enumerate().take_while(follows).count();
-        let unbounded = Known::default();
+        let unbounded = ColumnBounds::default();
         let bounds = known.get(&leading.column);
         let mut ranges = vec![lookup::within(&prefix, bounds.unwrap_or(&unbounded))?];
         if bounds.is_none() {

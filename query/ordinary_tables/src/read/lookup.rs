@@ -29,7 +29,7 @@ pub(super) const ROWS_AT_ONCE: usize = 1_024;
 
 /// What filters say of one column. Bounds are inclusive.
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(super) struct ColumnBounds {
     pub(super) values: Option<Vec<ScalarValue>>,
     pub(super) lower: Option<ScalarValue>,
     pub(super) upper: Option<ScalarValue>,
@@ -151,8 +151,8 @@ async fn row_ids(access: &Access, entries: Entries) -> Result<Option<Vec<RowId>>
 }
 
 /// Returns what filters say of each column.
-pub(super) fn known(table: &OrdinaryTable, filters: &[Expr]) -> HashMap<ColumnId, Known> {
-    let mut known: HashMap<ColumnId, Known> = HashMap::new();
+pub(super) fn known(table: &OrdinaryTable, filters: &[Expr]) -> HashMap<ColumnId, ColumnBounds> {
+    let mut known: HashMap<ColumnId, ColumnBounds> = HashMap::new();
     for filter in filters {
         if let Some((column, values)) = equal_values(table, filter) {
             known.entry(column).or_default().values = Some(values);
@@ -193,7 +193,7 @@ pub(super) fn key_part(value: &ScalarValue) -> Option<Bytes> {
 }
 
 /// Returns the keys that begin with a prefix and go on with a value, not NULL, within the bounds of a column.
-pub(super) fn within(prefix: &[u8], column: &Known) -> Option<KeyRange> {
+pub(super) fn within(prefix: &[u8], column: &ColumnBounds) -> Option<KeyRange> {
     let start = match &column.lower {
         Some(lower) => joined(prefix, &key_part(lower)?),
         None => joined(prefix, &[VALUE]),
@@ -213,7 +213,7 @@ pub(super) fn joined(prefix: &[u8], rest: &[u8]) -> Bytes {
 fn entries_of(
     table: TableId,
     index: &Index,
-    known: &HashMap<ColumnId, Known>,
+    known: &HashMap<ColumnId, ColumnBounds>,
 ) -> Option<(usize, Entries)> {
     let (mut prefixes, mut equal, mut range) = (vec![space_prefix(table, index.space)], 0, None);
     for column in index.leading_columns().map_while(|column| known.get(&column)) {

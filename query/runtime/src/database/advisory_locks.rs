@@ -20,8 +20,8 @@ use crate::database::backends::Backend;
 const ROW_LOCKS_MAX: usize = 1_000;
 /// How long a statement waits for the keeper of locks before it goes on without those of rows: one that starts again
 /// after a conflict, and one whose transaction would fail. The latter outlasts a change of keepers.
-const KEEPER_PATIENCE: Duration = Duration::from_secs(1);
-const KEEPER_PATIENCE_IN_BLOCK: Duration = Duration::from_secs(10);
+const KEEPER_TIMEOUT: Duration = Duration::from_secs(1);
+const KEEPER_TIMEOUT_IN_BLOCK: Duration = Duration::from_secs(10);
 /// The shortest wait for a row: the release of a commit that was acknowledged on another node may be on its way.
 const ROW_WAIT_MIN: Duration = Duration::from_millis(20);
 
@@ -134,8 +134,8 @@ impl Owner {
         limit: Option<Duration>,
         is_alone: bool,
     ) -> Result<()> {
-        let patience = if is_alone { KEEPER_PATIENCE } else { KEEPER_PATIENCE_IN_BLOCK };
-        let patience = limit.map_or(patience, |limit| limit.clamp(KEEPER_PATIENCE, patience));
+        let patience = if is_alone { KEEPER_TIMEOUT } else { KEEPER_TIMEOUT_IN_BLOCK };
+        let patience = limit.map_or(patience, |limit| limit.clamp(KEEPER_TIMEOUT, patience));
         let limit = limit.map(|limit| limit.max(ROW_WAIT_MIN));
         let mut hashes: Vec<u64> = keys.iter().map(|key| row_hash(key.as_ref())).collect();
         hashes.sort_unstable();

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use values::error::{Error, Result};
 
 use crate::access::Identity;
-use crate::database::Database;
+use crate::database::QueryRuntime;
 use crate::database::backends::{Backends, Signal, Signalled, is_of_node};
 use crate::database::notifications::{Listeners, Notification};
 
@@ -66,7 +66,12 @@ pub(super) fn broadcast(relay: &Relay, tenant: TenantId, notification: Notificat
 ///
 /// # Errors
 /// 42501 if the sender may not, 57P03 if the connection's node does not answer.
-pub async fn signal(database: &Database, from: Identity, pid: i32, signal: Signal) -> Result<bool> {
+pub async fn signal(
+    database: &QueryRuntime,
+    from: Identity,
+    pid: i32,
+    signal: Signal,
+) -> Result<bool> {
     let node = database.catalog().nodes().map(|node| node.id).find(|node| is_of_node(pid, *node));
     let Some(node) = node else { return Ok(false) };
     let message = encode(&Message::Signal { tenant: from.tenant, user: from.user, pid, signal });

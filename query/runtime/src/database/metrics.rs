@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;
 
-use crate::database::Database;
+use crate::database::QueryRuntime;
 
 /// How a number changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MeasureKind {
+pub enum MetricKind {
     /// Up and down.
     Gauge,
     /// Up only, from the start of the process or of what is counted.
@@ -17,9 +17,9 @@ pub enum MeasureKind {
 
 /// A number, what it is called and of what it is.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Measure {
+pub struct Metric {
     /// How it changes.
-    pub kind: MeasureKind,
+    pub kind: MetricKind,
     /// Its name, unit last.
     pub name: &'static str,
     /// One sentence on it.
@@ -30,15 +30,15 @@ pub struct Measure {
     pub value: f64,
 }
 
-impl Measure {
+impl Metric {
     /// A number that goes up and down.
     pub fn gauge(name: &'static str, help: &'static str, value: f64) -> Self {
-        Self { kind: MeasureKind::Gauge, name, help, labels: Vec::new(), value }
+        Self { kind: MetricKind::Gauge, name, help, labels: Vec::new(), value }
     }
 
     /// A number that goes up only.
     pub fn counter(name: &'static str, help: &'static str, value: f64) -> Self {
-        Self { kind: MeasureKind::Counter, name, help, labels: Vec::new(), value }
+        Self { kind: MetricKind::Counter, name, help, labels: Vec::new(), value }
     }
 
     /// Bytes of memory, and who takes them.
@@ -68,13 +68,13 @@ struct Files {
     compactions: f64,
 }
 
-impl Database {
+impl QueryRuntime {
     /// Measures this node.
-    pub fn measures(&self) -> BoxFuture<'_, Vec<Measure>> {
+    pub fn measures(&self) -> BoxFuture<'_, Vec<Metric>> {
         Box::pin(async move {
             let catalog = self.catalog();
             let count = |kind: &str, count: usize| {
-                Measure::gauge("catalog_objects", "Objects of the catalog", count as f64)
+                Metric::gauge("catalog_objects", "Objects of the catalog", count as f64)
                     .with("kind", kind)
             };
             let databases: Vec<_> = catalog.all_databases().cloned().collect();
@@ -88,12 +88,12 @@ impl Database {
                 count("table", tables),
                 count("bucket", catalog.all_buckets().count()),
                 count("node", catalog.nodes().count()),
-                Measure::gauge(
+                Metric::gauge(
                     "clock_in_doubt",
                     "Whether the clock took a step that nobody confirmed: what seems old is kept",
                     f64::from(u8::from(self.cluster().clock_in_doubt())),
                 ),
-                Measure::gauge(
+                Metric::gauge(
                     "running_statements",
                     "Statements that run now",
                     self.running().count() as f64,
@@ -108,7 +108,7 @@ impl Database {
                     ("series_cache", storage.series_cache),
                     ("decoded_cache", storage.decoded_cache),
                 ]
-                .map(|(consumer, bytes)| Measure::memory(consumer, bytes as f64)),
+                .map(|(consumer, bytes)| Metric::memory(consumer, bytes as f64)),
             );
             measures.extend(self.catalog_measures());
             measures.extend(self.cache_measures());
@@ -117,8 +117,8 @@ impl Database {
                 let (count, seconds) = (ended.count as f64, ended.seconds);
                 measures.extend(
                     [
-                        Measure::counter("statements", "Statements that have ended", count),
-                        Measure::counter("statement_seconds", "How long they took", seconds),
+                        Metric::counter("statements", "Statements that have ended", count),
+                        Metric::counter("statement_seconds", "How long they took", seconds),
                     ]
                     .map(|measure| measure.with("kind", kind)),
                 );
@@ -130,12 +130,12 @@ impl Database {
     }
 
     /// Measures this node's part in the catalog, where it has one.
-    fn catalog_measures(&self) -> Vec<Measure> {
+    fn catalog_measures(&self) -> Vec<Metric> {
         let Some((status, bytes)) = self.meta().member() else { return Vec::new() };
         let leads = status.leader.is_some_and(|(_, node)| node == self.cluster().node());
-        let of = |name, help, value| Measure::gauge(name, help, value);
+        let of = |name, help, value| Metric::gauge(name, help, value);
         vec![
-            Measure::memory("catalog", bytes as f64),
+            Metric::memory("catalog", bytes as f64),
             of("meta_leads", "Whether this node leads the catalog", f64::from(u8::from(leads))),
             of("meta_term", "The term of the catalog's group", status.term as f64),
             of(
@@ -151,7 +151,7 @@ impl Database {
         ]
     }
 
-    fn cache_measures(&self) -> impl Iterator<Item = Measure> {
+    fn cache_measures(&self) -> impl Iterator<Item = Metric> {
         let series = self.cluster().series_cache_totals();
         let plans = self.plans().totals();
         let caches = [
@@ -160,22 +160,22 @@ impl Database {
         ];
         caches.into_iter().flat_map(|(cache, keys, hits, misses)| {
             [
-                Measure::gauge("cache_keys", "What a cache holds", keys),
-                Measure::counter("cache_hits", "Questions a cache answered", hits),
-                Measure::counter("cache_misses", "Questions it did not", misses),
+                Metric::gauge("cache_keys", "What a cache holds", keys),
+                Metric::counter("cache_hits", "Questions a cache answered", hits),
+                Metric::counter("cache_misses", "Questions it did not", misses),
             ]
             .map(|measure| measure.with("cache", cache))
         })
     }
 
-    async fn group_measures(&self) -> Vec<Measure> {
+    async fn group_measures(&self) -> Vec<Metric> {
         let catalog = self.catalog();
         let mut measures = Vec::new();
         for (database, totals) in self.cluster().group_totals().await {
             let Some(database) = catalog.database_by_id(database) else { continue };
             let tenant = catalog.tenant_by_id(database.tenant).map_or("", |tenant| &tenant.name);
             let labeled =
-                |measure: Measure| measure.with("tenant", tenant).with("database", &database.name);
+                |measure: Metric| measure.with("tenant", tenant).with("database", &database.name);
             let roles = [
                 ("leader", totals.led),
                 ("follower", totals.followed),
@@ -183,9 +183,9 @@ impl Database {
             ];
             measures.extend(roles.map(|(role, count)| {
                 let help = "Raft groups open on this node, by its part in them";
-                labeled(Measure::gauge("raft_groups", help, count as f64)).with("role", role)
+                labeled(Metric::gauge("raft_groups", help, count as f64)).with("role", role)
             }));
-            let of = |name, help, value: u64| labeled(Measure::gauge(name, help, value as f64));
+            let of = |name, help, value: u64| labeled(Metric::gauge(name, help, value as f64));
             measures.extend([
                 of("raft_terms", "Terms of the groups added up: elections", totals.terms),
                 of("raft_unapplied_entries", "Entries not applied here", totals.unapplied),
@@ -199,18 +199,18 @@ impl Database {
         measures
     }
 
-    fn wal_measures(&self) -> [Measure; 4] {
+    fn wal_measures(&self) -> [Metric; 4] {
         let totals = self.cluster().wal_totals();
         let seconds = totals.sync_ns as f64 / 1e9;
         [
-            Measure::counter("wal_syncs", "Groups made durable by one fsync", totals.syncs as f64),
-            Measure::counter("wal_sync_seconds", "How long they took", seconds),
-            Measure::counter("wal_requests", "Requests that were in them", totals.requests as f64),
-            Measure::counter("wal_bytes", "Bytes that were in them", totals.bytes as f64),
+            Metric::counter("wal_syncs", "Groups made durable by one fsync", totals.syncs as f64),
+            Metric::counter("wal_sync_seconds", "How long they took", seconds),
+            Metric::counter("wal_requests", "Requests that were in them", totals.requests as f64),
+            Metric::counter("wal_bytes", "Bytes that were in them", totals.bytes as f64),
         ]
     }
 
-    async fn vnode_measures(&self) -> Vec<Measure> {
+    async fn vnode_measures(&self) -> Vec<Metric> {
         let catalog = self.catalog();
         let mut sums: BTreeMap<(String, String), Files> = BTreeMap::new();
         for one in self.cluster().files_here().await {
@@ -231,9 +231,9 @@ impl Database {
         let mut measures = Vec::new();
         for ((tenant, database), sum) in sums {
             let labeled =
-                |measure: Measure| measure.with("tenant", &tenant).with("database", &database);
-            let of = |name, help, value| labeled(Measure::gauge(name, help, value));
-            let since = |name, help, value| labeled(Measure::counter(name, help, value));
+                |measure: Metric| measure.with("tenant", &tenant).with("database", &database);
+            let of = |name, help, value| labeled(Metric::gauge(name, help, value));
+            let since = |name, help, value| labeled(Metric::counter(name, help, value));
             measures.extend([
                 of("vnodes_open", "Vnodes open on this node", sum.vnodes),
                 of("tsm_files", "TSM files of open vnodes", sum.files),

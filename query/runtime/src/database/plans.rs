@@ -24,7 +24,7 @@ pub type Description = (Vec<DataType>, SchemaRef);
 /// The plans of a node's sessions.
 #[derive(Debug)]
 pub struct PlanCache {
-    pub kinds: Mutex<Generations<Arc<QueryKind>, Known>>,
+    pub kinds: Mutex<Generations<Arc<QueryKind>, CacheEntry>>,
     pub hits: AtomicU64,
     pub misses: AtomicU64,
 }
@@ -39,7 +39,7 @@ impl PlanCache {
         }
     }
 
-    pub fn put(&self, kind: &Arc<QueryKind>, known: Known) {
+    pub fn put(&self, kind: &Arc<QueryKind>, known: CacheEntry) {
         self.kinds.lock().put(Arc::clone(kind), known, 1);
     }
 }
@@ -83,14 +83,14 @@ pub struct QueryKind {
 
 /// What is known of a kind of query.
 #[derive(Clone, Debug)]
-pub enum Known {
+pub enum CacheEntry {
     /// It came so often.
     Seen(u32),
-    Kept(Arc<KeptQuery>),
+    Cached(Arc<CachedQuery>),
 }
 
 #[derive(Debug)]
-pub struct KeptQuery {
+pub struct CachedQuery {
     pub tables: Vec<NamedTable>,
     /// The type of each parameter and constant.
     pub types: Vec<DataType>,
@@ -98,16 +98,16 @@ pub struct KeptQuery {
     pub modifiers: Vec<Option<i32>>,
     /// What a client that asks is told.
     pub described: OnceLock<Description>,
-    pub plans: Mutex<Vec<Arc<KeptPlan>>>,
+    pub plans: Mutex<Vec<Arc<CachedPlan>>>,
 }
 
-impl KeptQuery {
-    pub fn plan_for(&self, layouts: &[ScanLayout]) -> Option<Arc<KeptPlan>> {
+impl CachedQuery {
+    pub fn plan_for(&self, layouts: &[ScanLayout]) -> Option<Arc<CachedPlan>> {
         let plans = self.plans.lock();
         plans.iter().find(|kept| kept.layouts == layouts).map(Arc::clone)
     }
 
-    pub fn any_plan(&self) -> Option<Arc<KeptPlan>> {
+    pub fn any_plan(&self) -> Option<Arc<CachedPlan>> {
         self.plans.lock().first().map(Arc::clone)
     }
 
@@ -118,7 +118,7 @@ impl KeptQuery {
     /// Adds the plans of another that ask the same of storage: for one's scans the other's can be taken.
     pub fn add(&self, other: Self) {
         let mut plans = self.plans.lock();
-        let ask_the_same = |one: &KeptPlan, other: &KeptPlan| {
+        let ask_the_same = |one: &CachedPlan, other: &CachedPlan| {
             let (one, other) = (plan_template::scans(&one.plan), plan_template::scans(&other.plan));
             let mut both = one.iter().zip(&other);
             one.len() == other.len()
@@ -143,7 +143,7 @@ pub struct NamedTable {
 }
 
 #[derive(Debug)]
-pub struct KeptPlan {
+pub struct CachedPlan {
     pub plan: Arc<dyn ExecutionPlan>,
     pub layouts: Vec<ScanLayout>,
     /// Whether it read few rows when it was made.

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use values::error::{Error, Result};
 
-use crate::database::Database;
+use crate::database::QueryRuntime;
 use crate::database::running::Running;
 
 /// The buckets and the memory of the tenants of this node.
@@ -33,7 +33,7 @@ pub struct Quotas {
 }
 
 /// How long a statement waits for tokens of the shared bucket before it passes without.
-const PATIENCE: Duration = Duration::from_millis(300);
+const TIMEOUT: Duration = Duration::from_millis(300);
 /// How long nobody asks again after that.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -74,12 +74,12 @@ fn whole(count: u64) -> i64 {
 /// Asks in the name of a tenant.
 #[derive(Clone, Debug)]
 pub struct Admission {
-    database: Arc<Database>,
+    database: Arc<QueryRuntime>,
     tenant: TenantId,
 }
 
 impl Admission {
-    pub fn new(database: &Arc<Database>, tenant: TenantId) -> Self {
+    pub fn new(database: &Arc<QueryRuntime>, tenant: TenantId) -> Self {
         Self { database: Arc::clone(database), tenant }
     }
 
@@ -107,7 +107,7 @@ impl Admission {
         let most = rate.remote_max.saturating_add(rate.local_max);
         if wanted <= most.saturating_add(rate.local_max) {
             let meta = self.database.meta();
-            let drawn = tokio::time::timeout(PATIENCE, meta.draw(self.tenant, group, wanted)).await;
+            let drawn = tokio::time::timeout(TIMEOUT, meta.draw(self.tenant, group, wanted)).await;
             let mut tokens = bucket.lock();
             let Ok(Ok(given)) = drawn else {
                 tokens.unanswered = Some(Instant::now());

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use values::error::{Error, Result};
 
 use crate::access::{Identity, Need, check};
-use crate::database::Database;
+use crate::database::QueryRuntime;
 
 /// A statement that took so long is kept in the history.
 const SLOW: Duration = Duration::from_secs(10);
@@ -206,19 +206,19 @@ impl Running {
 }
 
 /// Returns the statements of the tenant that a user may see and stop: an owner all, others their own.
-pub fn visible(database: &Database, who: Identity) -> Vec<Arc<Running>> {
+pub fn visible(database: &QueryRuntime, who: Identity) -> Vec<Arc<Running>> {
     let governs = check(&database.catalog(), who, Need::Govern).is_ok();
     database.running().of(who.tenant, (!governs).then_some(who.user))
 }
 
 /// Lists the copies a user may see: the numbers of their connections, and how far they are.
-pub fn copies(database: &Database, who: Identity) -> Vec<(i32, Arc<CopyProgress>)> {
+pub fn copies(database: &QueryRuntime, who: Identity) -> Vec<(i32, Arc<CopyProgress>)> {
     let copy = |one: &Arc<Running>| Some((one.pid, Arc::clone(one.copy.get()?)));
     visible(database, who).iter().filter_map(copy).collect()
 }
 
 /// Lists the statements a user may see.
-pub fn lines(database: &Database, who: Identity) -> Vec<Vec<String>> {
+pub fn lines(database: &QueryRuntime, who: Identity) -> Vec<Vec<String>> {
     let state = |one: &Running| {
         if one.token.is_cancelled() {
             "canceled".to_owned()

@@ -6,7 +6,7 @@ use sql::statement::FileOptions;
 use values::error::{Error, Result};
 
 use crate::access::Identity;
-use crate::database::Database;
+use crate::database::QueryRuntime;
 
 /// Returns the error of a statement that a store refused.
 pub fn files_error(error: impl Into<blob_store::Error>) -> Error {
@@ -34,7 +34,7 @@ pub fn files_error(error: impl Into<blob_store::Error>) -> Error {
 
 /// Returns the place that a URL means to somebody.
 pub async fn locate(
-    database: &Database,
+    database: &QueryRuntime,
     who: Identity,
     url: &str,
     connection: &FileOptions,

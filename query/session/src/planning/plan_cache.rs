@@ -36,7 +36,9 @@ use values::types::sql_type;
 use crate::planning::origins;
 use crate::state::Session;
 use runtime::access::{Need, Object, check};
-use runtime::database::plans::{Description, KeptPlan, KeptQuery, Known, NamedTable, QueryKind};
+use runtime::database::plans::{
+    CacheEntry, CachedPlan, CachedQuery, Description, NamedTable, QueryKind,
+};
 use runtime::database::threads::leave_connection_thread;
 
 /// A longer text is not kept.
@@ -48,7 +50,7 @@ const COLUMNS_MAX: usize = 512;
 type Ready = (Arc<dyn ExecutionPlan>, Vec<Option<i32>>);
 
 /// Returns whether the tables of a kept query are what they were, and may still be read.
-fn holds(kept: &KeptQuery, session: &Session) -> bool {
+fn holds(kept: &CachedQuery, session: &Session) -> bool {
     let catalog = session.catalog();
     let identity = session.identity();
     kept.tables.iter().all(|NamedTable { database, table }| {
@@ -109,7 +111,7 @@ impl CacheLookup<'_> {
 }
 
 /// A query that was planned with slots, and its plan for the constants it came with.
-type Planned = (KeptQuery, Arc<dyn ExecutionPlan>);
+type Planned = (CachedQuery, Arc<dyn ExecutionPlan>);
 
 /// Returns what is known of a kind of query whose plan is kept, or else what `describe` finds out. Where the
 /// text does not tell all that a client declared of the parameters, nothing is known.
@@ -123,7 +125,7 @@ pub async fn description(
     let are_in_text = declared.iter().flatten().all(in_text);
     let asked = session.asked(query, &[]);
     let asked = asked.filter(|asked| are_in_text && declared.len() <= asked.parameters);
-    let Some(Known::Kept(kept)) = asked.and_then(|asked| session.known(&asked.kind)) else {
+    let Some(CacheEntry::Cached(kept)) = asked.and_then(|asked| session.known(&asked.kind)) else {
         return describe.await;
     };
     if let Some(described) = kept.described.get() {
@@ -144,7 +146,7 @@ impl Session {
         let asked = CacheLookup { scans: Some(Arc::clone(scans)), ..self.asked(query, params)? };
         let cache = self.database().plans();
         let known = self.known(&asked.kind);
-        if let Some(Known::Kept(kept)) = &known
+        if let Some(CacheEntry::Cached(kept)) = &known
             && let Some(plan) = self.plan_again(&asked, kept).await
         {
             cache.hits.fetch_add(1, Ordering::Relaxed);
@@ -156,11 +158,11 @@ impl Session {
     }
 
     /// Returns what is known of a kind of query; nothing where its tables are no more what they were.
-    fn known(&self, kind: &QueryKind) -> Option<Known> {
+    fn known(&self, kind: &QueryKind) -> Option<CacheEntry> {
         let known = self.database().plans().kinds.lock().get(kind)?;
         let holds = match &known {
-            Known::Kept(kept) => holds(kept, self),
-            Known::Seen(_) => true,
+            CacheEntry::Cached(kept) => holds(kept, self),
+            CacheEntry::Seen(_) => true,
         };
         holds.then_some(known)
     }
@@ -210,12 +212,16 @@ impl Session {
 
     /// Plans a query with slots, where that is worth a try, and keeps its plan where that can be. What cannot
     /// be kept now may be another time: it is tried the second, third, fifth, ninth … time.
-    async fn plan_newly(&self, asked: &CacheLookup<'_>, known: Option<Known>) -> Option<Ready> {
+    async fn plan_newly(
+        &self,
+        asked: &CacheLookup<'_>,
+        known: Option<CacheEntry>,
+    ) -> Option<Ready> {
         let cache = self.database().plans();
         let (times, kept) = match known {
             None => (0, None),
-            Some(Known::Seen(times)) => (times, None),
-            Some(Known::Kept(kept)) => {
+            Some(CacheEntry::Seen(times)) => (times, None),
+            Some(CacheEntry::Cached(kept)) => {
                 // Another layout is worth another plan; other types of constants are not.
                 if !kept.has_room()
                     || has_ordinary(&kept.tables)
@@ -233,9 +239,9 @@ impl Session {
         let plan = planned.as_ref().map(|(kept, plan)| (Arc::clone(plan), kept.modifiers.clone()));
         let planned = planned.map(|(kept, _)| kept);
         match (planned, kept) {
-            (None, None) => cache.put(&asked.kind, Known::Seen(times.saturating_add(1))),
+            (None, None) => cache.put(&asked.kind, CacheEntry::Seen(times.saturating_add(1))),
             (None, Some(_)) => {}
-            (Some(planned), None) => cache.put(&asked.kind, Known::Kept(Arc::new(planned))),
+            (Some(planned), None) => cache.put(&asked.kind, CacheEntry::Cached(Arc::new(planned))),
             (Some(planned), Some(kept)) => kept.add(planned),
         }
         plan
@@ -245,7 +251,7 @@ impl Session {
     async fn plan_again(
         &self,
         asked: &CacheLookup<'_>,
-        kept: &KeptQuery,
+        kept: &CachedQuery,
     ) -> Option<Arc<dyn ExecutionPlan>> {
         let values = asked.values(&kept.types, self)?;
         let any = kept.any_plan()?;
@@ -290,7 +296,7 @@ impl Session {
     /// them, or other nodes had better do a part.
     async fn open_again(
         &self,
-        kept: &KeptPlan,
+        kept: &CachedPlan,
         values: &[ScalarValue],
         context: Option<Arc<ScanContext>>,
     ) -> Result<Option<Vec<TskvScanExec>>> {
@@ -381,9 +387,9 @@ impl Session {
             && rows.iter().all(|scan| scan.reads_little());
         let empty =
             RowScanExec::replace_all(empty, rows.into_iter().map(RowScanExec::emptied).collect())?;
-        let kept = KeptPlan { plan: empty, layouts, is_small };
+        let kept = CachedPlan { plan: empty, layouts, is_small };
         let plans = Mutex::new(vec![Arc::new(kept)]);
-        let kept = KeptQuery { tables, types, modifiers, described: OnceLock::new(), plans };
+        let kept = CachedQuery { tables, types, modifiers, described: OnceLock::new(), plans };
         let plan = plan_template::filled(&plan, &mut scans.into_iter(), Some(&values))?;
         Ok(Some((kept, plan)))
     }

@@ -22,7 +22,7 @@ use execution::table::context::{ScanContext, ScanNotices};
 use futures::{StreamExt, TryStreamExt, stream};
 use promql::{Labels, Options, Query, Steps, Value, ValueType, parse_duration};
 use values::error::{Error, Result};
-use values::time_zone::{Zone, parse_instant};
+use values::time_zone::{Zone, parse_zoned_timestamp};
 
 use crate::promql::metrics::Selected;
 use crate::promql::scans::{MS_NS, Opened};
@@ -106,7 +106,7 @@ impl PromqlFunction {
 
     fn time_ms(&self, time: &ScalarValue, now_ns: i64) -> Result<i64> {
         let time_ns = match (time.try_as_str().flatten(), time.data_type()) {
-            (Some(text), _) => parse_instant(text, &self.zone, now_ns),
+            (Some(text), _) => parse_zoned_timestamp(text, &self.zone, now_ns),
             (_, DataType::Timestamp(..) | DataType::Date32) => {
                 match time.cast_to(&self.time_type())? {
                     ScalarValue::TimestampNanosecond(time_ns, _) => time_ns,

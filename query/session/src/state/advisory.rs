@@ -24,7 +24,7 @@ use runtime::access::Identity;
 use runtime::database::advisory_locks::{IfBusy, Owner, Until};
 use runtime::database::backends::{Backend, Signal};
 use runtime::database::notifications::Mailbox;
-use runtime::database::{Database, messages};
+use runtime::database::{QueryRuntime, messages};
 
 /// How often `pg_terminate_backend` with a timeout asks whether the connection has ended.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
@@ -82,12 +82,12 @@ pub struct Actor {
     pub mailbox: Arc<Mailbox>,
     pub settings: Arc<Mutex<Settings>>,
     pub(crate) backend: Arc<Backend>,
-    database: Arc<Database>,
+    database: Arc<QueryRuntime>,
 }
 
 impl Actor {
     pub(super) fn new(
-        database: &Arc<Database>,
+        database: &Arc<QueryRuntime>,
         who: Identity,
         settings: &Arc<Mutex<Settings>>,
     ) -> Self {

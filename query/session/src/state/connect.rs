@@ -7,7 +7,7 @@ use values::error::{Error, Result};
 
 use crate::state::{Entry, Session};
 use runtime::access::{Identity, may_enter};
-use runtime::database::Database;
+use runtime::database::QueryRuntime;
 
 /// The tenant and the database that everyone starts with.
 const DEFAULT_TENANT: &str = "cnosdb";
@@ -20,7 +20,7 @@ impl Session {
     /// # Errors
     /// 3D000 where the name resolves to nothing the user may enter.
     pub fn connect(
-        shared: &Arc<Database>,
+        shared: &Arc<QueryRuntime>,
         user: &str,
         name: &str,
         tenant: Option<&str>,

@@ -20,7 +20,7 @@ pub const CURSORS_MAX: usize = 64;
 
 /// What a session keeps by name.
 #[derive(Default)]
-pub struct Kept {
+pub struct PreparedStatements {
     pub prepared: SyncMutex<HashMap<String, Arc<Prepared>>>,
     pub cursors: SyncMutex<HashMap<String, Cursor>>,
 }
@@ -42,7 +42,7 @@ pub struct CursorRows {
 #[derive(Clone, Debug)]
 pub(crate) struct SavedCursors(Vec<Weak<Mutex<CursorRows>>>);
 
-impl Kept {
+impl PreparedStatements {
     /// Returns the columns an EXECUTE or FETCH gives.
     pub fn columns(&self, statement: &Statement) -> Result<Option<SchemaRef>> {
         match statement {

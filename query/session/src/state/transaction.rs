@@ -30,7 +30,7 @@ use crate::state::notice::Notice;
 use crate::state::prepared::SavedCursors;
 use crate::state::transaction::checks::Checks;
 use crate::state::transaction::definitions::Created;
-use crate::state::transaction::held::{Held, Holder, Position};
+use crate::state::transaction::held::{Holder, Position, WriteSet};
 use catalog::deferred::{Deferred, catalog_conflict};
 use catalog::settings::SavedSettings;
 use catalog::temporary::SavedTables;
@@ -58,7 +58,7 @@ pub enum TransactionState {
 pub struct Transaction {
     pub state: TransactionState,
     /// `None` until the first statement that writes.
-    pub(crate) held: Option<Arc<Held>>,
+    pub(crate) held: Option<Arc<WriteSet>>,
     /// The same for ordinary tables, or until a query whose rows COMMIT checks.
     rows: Option<Arc<Changes>>,
     /// The snapshots of ordinary tables that a serializable transaction reads until it writes.
@@ -157,7 +157,7 @@ impl Session {
         self.transaction_state() != TransactionState::Idle
     }
 
-    pub fn held(&self) -> Option<Arc<Held>> {
+    pub fn held(&self) -> Option<Arc<WriteSet>> {
         self.transaction.lock().held.clone()
     }
 
@@ -206,7 +206,7 @@ impl Session {
             return Ok(());
         }
         if self.database.cluster().has_transactions().await {
-            let held = Held::new(&self.runtime().memory_pool);
+            let held = WriteSet::new(&self.runtime().memory_pool);
             self.transaction.lock().held = Some(Arc::new(held));
             self.start_row_changes();
             return Ok(());

@@ -15,7 +15,7 @@ mod whole;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use cluster::{ChangeLock, HeldChange, RowChange, ScanRequest, SeriesFilter};
+use cluster::{ChangeLock, RowChange, ScanRequest, SeriesFilter, UncommittedChange};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -51,7 +51,7 @@ const NAMED_ROWS_MAX: u64 = 100_000;
 
 /// What a statement is going to do.
 pub(super) struct Computed {
-    pub(super) changes: Vec<HeldChange>,
+    pub(super) changes: Vec<UncommittedChange>,
     pub(super) rows: ChangedRows,
     pub(super) matched: Matched,
 }
@@ -115,7 +115,7 @@ pub(super) fn compute_unlocked<'a>(
 }
 
 impl Computed {
-    fn of_tombstone(tombstone: HeldChange, count: u64) -> Self {
+    fn of_tombstone(tombstone: UncommittedChange, count: u64) -> Self {
         let changes = if count > 0 { vec![tombstone] } else { Vec::new() };
         Self { changes, rows: ChangedRows::counted(count), matched: Matched::Count(count) }
     }
@@ -338,7 +338,7 @@ impl Session {
             self.check(Need::Write(Object::table(database.id, table.id)))?;
             let (filter, times) = (SeriesFilter::default(), TimeRange::ALL);
             let change = RowChange::DeleteMatching { table: table.id, filter, times };
-            changes.push(HeldChange { database: database.id, change });
+            changes.push(UncommittedChange { database: database.id, change });
         }
         if let Some(holder) = self.holder() {
             holder.add(changes, &self.database().catalog(), self.consistency())?;
@@ -431,12 +431,12 @@ fn times_read(plan: &Arc<dyn ExecutionPlan>, changed: &Changed<'_>) -> Result<Ti
 }
 
 /// Returns the one change that deletes the rows of a plan, if there is one.
-fn tombstone(plan: &Arc<dyn ExecutionPlan>, changed: &Changed<'_>) -> Option<HeldChange> {
+fn tombstone(plan: &Arc<dyn ExecutionPlan>, changed: &Changed<'_>) -> Option<UncommittedChange> {
     // A command names the values of tags, and tests none.
     let request = storage_answers(plan)
         .filter(|request| request.filter.tests.is_empty() && !changed.needs_whole_rows())?;
     let (table, filter, times) = (changed.table.id, request.filter.clone(), request.times);
-    Some(HeldChange {
+    Some(UncommittedChange {
         database: changed.database.id,
         change: RowChange::DeleteMatching { table, filter, times },
     })

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{ChangeLock, Consistency, HeldChange, RowChange, Transaction};
+use cluster::{ChangeLock, Consistency, RowChange, Transaction, UncommittedChange};
 use execution::storage_error::{LOCK_LOST, storage_error};
 use futures::future::BoxFuture;
 use model::{DatabaseId, ErrorKind, TableId, TimeRange};
@@ -16,7 +16,7 @@ use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::state::transaction::TransactionState;
-use crate::state::transaction::held::{Held, is_write, merged, points_of};
+use crate::state::transaction::held::{WriteSet, is_write, merged, points_of};
 use crate::write::ordinary::check_deferred;
 use catalog::deferred::catalog_conflict;
 
@@ -71,7 +71,7 @@ impl Session {
     pub async fn lock_sets(
         &self,
         read: &[(DatabaseId, TimeRange)],
-        changes: &[HeldChange],
+        changes: &[UncommittedChange],
     ) -> Result<ChangeLock> {
         let locked = self.database().cluster().lock_for_commit(read, changes, self.lock_timeout());
         locked.await.map_err(storage_error)
@@ -84,7 +84,7 @@ impl Session {
     /// Commits the changes of one statement, computed under a lock.
     pub(super) async fn commit_statement(
         &self,
-        changes: Vec<HeldChange>,
+        changes: Vec<UncommittedChange>,
         lock: ChangeLock,
     ) -> Result<()> {
         if changes.is_empty() {
@@ -100,7 +100,7 @@ impl Session {
         self.running_now().upgrade().map_or(Ok(()), |running| running.begin_to_apply())
     }
 
-    async fn checked_transaction(self: &Arc<Self>, held: &Held) -> Result<Transaction> {
+    async fn checked_transaction(self: &Arc<Self>, held: &WriteSet) -> Result<Transaction> {
         let read = self.ranges_read();
         let (mut changes, mut lock) =
             (self.of_live_tables(Vec::clone(&held.changes()), held)?, None);
@@ -136,9 +136,13 @@ impl Session {
     ///
     /// # Errors
     /// 40001 if another session has dropped a changed table, or has added a constraint that the rows may not meet.
-    fn of_live_tables(&self, mut changes: Vec<HeldChange>, held: &Held) -> Result<Vec<HeldChange>> {
+    fn of_live_tables(
+        &self,
+        mut changes: Vec<UncommittedChange>,
+        held: &WriteSet,
+    ) -> Result<Vec<UncommittedChange>> {
         let shared = self.database().catalog();
-        let changed: HashSet<TableId> = changes.iter().map(HeldChange::table).collect();
+        let changed: HashSet<TableId> = changes.iter().map(UncommittedChange::table).collect();
         for old in held.tables().iter().filter(|table| changed.contains(&table.id)) {
             let Some(new) = shared.table_by_id(old.id).filter(|new| new.is_series()) else {
                 return Err(catalog_conflict(format!("table \"{}\" was dropped", old.name)));
@@ -172,7 +176,7 @@ impl Session {
                 && changes.iter().all(is_keyed_write);
             if only_inserts && self.transaction_state() == TransactionState::Implicit {
                 // The client wants its batches taken without a majority, which no atomic commit can do.
-                for HeldChange { database, change } in std::mem::take(changes) {
+                for UncommittedChange { database, change } in std::mem::take(changes) {
                     if let RowChange::Write(points) = change {
                         cluster.write(database, Arc::unwrap_or_clone(points), *consistency).await?;
                     }

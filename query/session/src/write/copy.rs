@@ -21,7 +21,7 @@ use crate::state::notice::Remarks;
 use crate::write::new_buckets::make_buckets;
 use crate::write::ordinary::load::OrdinaryCopy;
 use crate::write::points::{RowsBuilder, Target, store};
-use runtime::database::Database;
+use runtime::database::QueryRuntime;
 use runtime::database::running::{CopyProgress, Running};
 
 /// Rows are stored each time they take so many bytes.
@@ -68,7 +68,7 @@ pub enum Destination {
 
 /// Rows on their way into a series table.
 pub struct SeriesCopy {
-    database: Arc<Database>,
+    database: Arc<QueryRuntime>,
     decoder: Decoder,
     /// `None` for a file, whose statement reports on all its files.
     remarks: Option<Remarks>,
@@ -147,7 +147,7 @@ impl CopyIn {
 
 impl SeriesCopy {
     /// Begins rows of a target.
-    pub fn new(database: Arc<Database>, target: Target, mut decoder: Decoder) -> Self {
+    pub fn new(database: Arc<QueryRuntime>, target: Target, mut decoder: Decoder) -> Self {
         // Without a key no row is lost, and local times mean what they do in PostgreSQL.
         if !target.table.keyless {
             decoder.watch_clock(local_clock(&target));

@@ -22,7 +22,7 @@ use sql::ast::{cast_to, quoted};
 use values::declared;
 use values::error::{Error, Result};
 use values::interval::DAY_NS;
-use values::time_zone::parse_instant;
+use values::time_zone::parse_zoned_timestamp;
 use values::types::sql_type;
 
 use crate::planning;
@@ -383,8 +383,9 @@ fn time_array(array: &ArrayRef, clock: &WriteContext) -> Result<ArrayRef> {
         Error::new("22007", message)
     };
     let read = |text: Option<&str>| {
-        let instant =
-            |text| parse_instant(text, &clock.zone, clock.now_ns).ok_or_else(|| invalid(text));
+        let instant = |text| {
+            parse_zoned_timestamp(text, &clock.zone, clock.now_ns).ok_or_else(|| invalid(text))
+        };
         text.map(instant).transpose()
     };
     let times: TimestampNanosecondArray = match array.as_string_opt::<i32>() {

@@ -9,7 +9,7 @@ use model::Points;
 use values::error::Result;
 
 use crate::write::points::Target;
-use runtime::database::Database;
+use runtime::database::QueryRuntime;
 use runtime::database::running::Running;
 
 /// Makes the buckets that rows need, before any of them is stored.
@@ -17,7 +17,7 @@ use runtime::database::running::Running;
 /// # Errors
 /// 57014 if somebody stops the statement while it waits.
 pub(crate) async fn make_buckets(
-    database: &Database,
+    database: &QueryRuntime,
     target: &Target,
     points: &[Points],
 ) -> Result<()> {
@@ -29,7 +29,7 @@ pub(crate) async fn make_buckets(
 
 /// Makes the buckets of some times in one database.
 pub(crate) async fn wait_for_buckets(
-    database: &Database,
+    database: &QueryRuntime,
     of: &meta::Database,
     times: &[i64],
     running: &Weak<Running>,

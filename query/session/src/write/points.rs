@@ -31,7 +31,7 @@ use crate::write::defaults::Defaults;
 use crate::write::insert::in_column;
 use catalog::deferred::catalog_conflict;
 use runtime::access::Object;
-use runtime::database::Database;
+use runtime::database::QueryRuntime;
 use runtime::database::quotas::Admission;
 use runtime::database::running::Running;
 use runtime::database::threads::beside_the_network;
@@ -467,7 +467,7 @@ impl RowsBuilder {
 
 /// Stores points; every row is durable and visible when this returns. Where a later batch fails, the
 /// error says that earlier ones are kept. In a transaction they are held instead.
-pub async fn store(database: &Database, target: &Target, points: Vec<Points>) -> Result<()> {
+pub async fn store(database: &QueryRuntime, target: &Target, points: Vec<Points>) -> Result<()> {
     if target.intake.holder.is_some() || needs_commit(database, target, &points) {
         return store_atomically(database, target, points).await;
     }
@@ -491,7 +491,7 @@ pub async fn store(database: &Database, target: &Target, points: Vec<Points>) ->
 }
 
 /// Returns whether rows without a key take several commands. A client that repeated a part would store it twice.
-fn needs_commit(database: &Database, target: &Target, points: &[Points]) -> bool {
+fn needs_commit(database: &QueryRuntime, target: &Target, points: &[Points]) -> bool {
     match points {
         _ if !target.table.keyless => false,
         [] => false,
@@ -506,7 +506,7 @@ fn needs_commit(database: &Database, target: &Target, points: &[Points]) -> bool
 }
 
 fn store_atomically<'a>(
-    database: &'a Database,
+    database: &'a QueryRuntime,
     target: &'a Target,
     points: Vec<Points>,
 ) -> BoxFuture<'a, Result<()>> {
@@ -548,7 +548,7 @@ pub(crate) fn consistency_of(table: &TableSchema, wanted: Consistency) -> Result
 }
 
 async fn store_one(
-    database: &Database,
+    database: &QueryRuntime,
     target: &Target,
     points: Points,
     (_, bytes): (u64, u64),

@@ -137,9 +137,9 @@ fn needed(select: &ast::Select) -> Result<Option<Kinds>> {
         match constraint {
             JoinConstraint::Using(_) => {
                 any = true;
-                outer |= kept != Kept::Left;
+                outer |= kept != PreservedSide::Left;
             }
-            JoinConstraint::Natural if kept != Kept::Left => {
+            JoinConstraint::Natural if kept != PreservedSide::Left => {
                 let what = "NATURAL RIGHT or FULL JOIN";
                 return Err(Error::unsupported(what).hint("write the join's condition with ON"));
             }
@@ -151,22 +151,22 @@ fn needed(select: &ast::Select) -> Result<Option<Kinds>> {
 
 /// Whose value of a shared column is never missing.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kept {
+pub(crate) enum PreservedSide {
     Left,
     Right,
     Either,
 }
 
-pub(crate) fn parts(operator: &JoinOperator) -> Option<(&JoinConstraint, Kept)> {
+pub(crate) fn parts(operator: &JoinOperator) -> Option<(&JoinConstraint, PreservedSide)> {
     match operator {
         JoinOperator::Join(constraint)
         | JoinOperator::Inner(constraint)
         | JoinOperator::Left(constraint)
-        | JoinOperator::LeftOuter(constraint) => Some((constraint, Kept::Left)),
+        | JoinOperator::LeftOuter(constraint) => Some((constraint, PreservedSide::Left)),
         JoinOperator::Right(constraint) | JoinOperator::RightOuter(constraint) => {
-            Some((constraint, Kept::Right))
+            Some((constraint, PreservedSide::Right))
         }
-        JoinOperator::FullOuter(constraint) => Some((constraint, Kept::Either)),
+        JoinOperator::FullOuter(constraint) => Some((constraint, PreservedSide::Either)),
         _ => None,
     }
 }
@@ -210,9 +210,9 @@ fn merge(tables: &mut ast::TableWithJoins, merged: &mut Merged) -> Result<bool> 
                 None => condition,
             });
             let stands = match kept {
-                Kept::Left => left,
-                Kept::Right => right,
-                Kept::Either => either(left, right),
+                PreservedSide::Left => left,
+                PreservedSide::Right => right,
+                PreservedSide::Either => either(left, right),
             };
             match known {
                 Some(known) => merged[known].1 = stands,

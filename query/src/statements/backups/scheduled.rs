@@ -19,7 +19,7 @@ use super::{backed_up, backup_error, begin, is_name, named_store, open};
 use crate::statements::output::Output;
 
 /// How long a run waits for another backup in its store.
-const PATIENCE: Duration = Duration::from_secs(3_600);
+const TIMEOUT: Duration = Duration::from_secs(3_600);
 
 pub(super) async fn create(
     session: &Session,
@@ -68,11 +68,11 @@ pub(crate) async fn run(session: &Session, schedule: &Schedule) -> Result<()> {
     let Some(Statement::Backup(statement)) = parse_one(text)? else { return Err(broken()) };
     let BackupAction::Take(_, Some(regularly)) = statement.action else { return Err(broken()) };
     let (store, job) = (named_store(session, &statement.store).await?, begin(session)?);
-    let wanted = Wanted { database: *database, schedule: Some(name.clone()), patience: PATIENCE };
+    let wanted = Wanted { database: *database, schedule: Some(name.clone()), patience: TIMEOUT };
     let list = Box::pin(backup::take(&job, &store, &wanted)).await.map_err(backup_error)?;
     let Some(keep_ns) = regularly.keep_ns else { return Ok(()) };
     let before_ns = session.database().old_by_ns().saturating_sub(keep_ns);
-    let removed = backup::remove_old(&store, (&list, before_ns), PATIENCE, &job.progress);
+    let removed = backup::remove_old(&store, (&list, before_ns), TIMEOUT, &job.progress);
     let Removed { kept_for, .. } = Box::pin(removed).await.map_err(backup_error)?;
     let not_freed = |error| {
         Error::new("XX001", format!("the backup was taken, but no space was freed: {error}"))

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use values::error::Result;
 
-use crate::database::Database;
+use crate::database::QueryRuntime;
 use crate::database::usage::{COUNTED, Usage, UsageKey};
 
 /// The name of these messages in `log.filter`.
@@ -49,7 +49,7 @@ impl UsageKeeper {
     }
 }
 
-impl Database {
+impl QueryRuntime {
     /// Goes on from the counters that the node wrote down when it ran last, and writes them down from now
     /// on. A damaged file is put aside: counting begins anew.
     ///
@@ -61,7 +61,7 @@ impl Database {
             if let Some(bytes) = file
                 && let Err(reason) = decode(&bytes, self.usage())
             {
-                tracing::error!(target: LOG_TARGET, reason, "the counters of usage begin anew, see {DAMAGED}");
+                tracing::error!(target: LOG_TARGET, reason, "the counters of usage start from zero, see {DAMAGED}");
                 self.cluster().replace_own_file(DAMAGED, bytes).await.map_err(storage_error)?;
             }
             let stop = CancellationToken::new();
@@ -71,7 +71,7 @@ impl Database {
     }
 }
 
-async fn keep(database: Arc<Database>, stop: CancellationToken) {
+async fn keep(database: Arc<QueryRuntime>, stop: CancellationToken) {
     let mut written = encode(database.usage());
     loop {
         let last = tokio::time::timeout(INTERVAL, stop.cancelled()).await.is_ok();
@@ -93,7 +93,7 @@ async fn keep(database: Arc<Database>, stop: CancellationToken) {
 
 /// Counts what dropped databases and users of a tenant used under no name, so that keys do not pile up;
 /// forgets what dropped tenants did.
-fn forget_dropped(database: &Database) {
+fn forget_dropped(database: &QueryRuntime) {
     let catalog = database.catalog();
     database.usage().rename(|key| {
         catalog.tenant_by_id(key.tenant)?;

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use cluster::HeldChange;
+use cluster::UncommittedChange;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
@@ -192,7 +192,7 @@ impl<'a> Reading<'a> {
     }
 
     /// Starts a run that sees these changes and this time.
-    pub(crate) fn at(session: &'a Session, held: Arc<Vec<HeldChange>>, now_ns: i64) -> Self {
+    pub(crate) fn at(session: &'a Session, held: Arc<Vec<UncommittedChange>>, now_ns: i64) -> Self {
         let scans = Arc::<ScanLog>::default();
         let observer = Arc::clone(&scans) as Arc<dyn ScanObserver>;
         session.transaction.lock().checks.current =
@@ -213,7 +213,7 @@ impl<'a> Reading<'a> {
         self,
         (statement, params): (&Statement, &[ScalarValue]),
         expected: Expected,
-        changes: Vec<HeldChange>,
+        changes: Vec<UncommittedChange>,
         is_strict: bool,
     ) -> Result<Arc<Check>> {
         let (session, scans, now_ns) = (self.session, Arc::clone(&self.scans), self.now_ns);

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use cluster::HeldChange;
+use cluster::UncommittedChange;
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::arrow::row::{RowConverter, SortField};
@@ -30,7 +30,7 @@ impl Digest {
     }
 
     /// Returns the digest of the rows that changes write or name.
-    pub(crate) fn of_changes(changes: &[HeldChange]) -> Result<Self> {
+    pub(crate) fn of_changes(changes: &[UncommittedChange]) -> Result<Self> {
         let mut digest = Self::default();
         for change in changes {
             let Some(points) = points_of(change) else { continue };

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use cluster::{Cluster, Consistency, HeldChange, RowChange, SpillFile};
+use cluster::{Cluster, Consistency, RowChange, SpillFile, UncommittedChange};
 use datafusion::arrow::array::Array;
 use datafusion::arrow::compute::concat;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
@@ -36,12 +36,12 @@ const ARRAY_BYTES: usize = 192;
 const SMALLER: &str = "commit more often, or load with autocommit on";
 
 #[derive(Debug)]
-pub struct Held(Mutex<State>);
+pub struct WriteSet(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
     /// Shared with running queries, and copied on write.
-    changes: Arc<Vec<HeldChange>>,
+    changes: Arc<Vec<UncommittedChange>>,
     /// Changes from here on may be merged.
     sealed: Position,
     memory: MemoryReservation,
@@ -72,11 +72,11 @@ pub(crate) struct Position {
 /// A statement's right to add changes. It ends with a rollback, which a task of a failed COPY may outlive.
 #[derive(Clone, Debug)]
 pub struct Holder {
-    pub(crate) held: Arc<Held>,
+    pub(crate) held: Arc<WriteSet>,
     epoch: u64,
 }
 
-impl Held {
+impl WriteSet {
     pub(super) fn new(pool: &Arc<dyn MemoryPool>) -> Self {
         Self(Mutex::new(State {
             changes: Arc::default(),
@@ -94,7 +94,7 @@ impl Held {
         }))
     }
 
-    pub(crate) fn changes(&self) -> Arc<Vec<HeldChange>> {
+    pub(crate) fn changes(&self) -> Arc<Vec<UncommittedChange>> {
         Arc::clone(&self.0.lock().changes)
     }
 
@@ -123,7 +123,7 @@ impl Held {
     }
 
     pub(super) fn rows(&self) -> usize {
-        let rows = |change: &HeldChange| match &change.change {
+        let rows = |change: &UncommittedChange| match &change.change {
             RowChange::Spilled(rows) => rows.rows(),
             _ => points_of(change).map_or(0, Points::rows),
         };
@@ -149,7 +149,7 @@ impl State {
         self.sealed
     }
 
-    fn truncate(&mut self, position: Position) -> Vec<HeldChange> {
+    fn truncate(&mut self, position: Position) -> Vec<UncommittedChange> {
         let tail = Arc::make_mut(&mut self.changes).split_off(position.count);
         let bytes = tail.iter().map(bytes_of).sum();
         self.memory.shrink(bytes);
@@ -159,7 +159,7 @@ impl State {
         tail
     }
 
-    fn push(&mut self, new: Vec<HeldChange>) {
+    fn push(&mut self, new: Vec<UncommittedChange>) {
         self.spillable_bytes += new.iter().map(bytes_of).sum::<usize>();
         Arc::make_mut(&mut self.changes).extend(new);
     }
@@ -188,7 +188,7 @@ impl State {
 }
 
 impl Holder {
-    pub(super) fn new(held: Arc<Held>) -> Self {
+    pub(super) fn new(held: Arc<WriteSet>) -> Self {
         let epoch = held.0.lock().epoch;
         Self { held, epoch }
     }
@@ -199,10 +199,10 @@ impl Holder {
     /// 54000 or 53200 if there is no room.
     pub(crate) fn add(
         &self,
-        new: Vec<HeldChange>,
+        new: Vec<UncommittedChange>,
         shared: &meta::Catalog,
         consistency: Consistency,
-    ) -> Result<Vec<HeldChange>> {
+    ) -> Result<Vec<UncommittedChange>> {
         let state = &mut *self.state()?;
         state.additions += 1;
         match state.reserve(new.iter().map(bytes_of).sum()) {
@@ -245,7 +245,7 @@ impl Holder {
             };
             let rows = cluster.spill(&file, held.database, Points::clone(points)).await;
             let change = RowChange::Spilled(Arc::new(rows.map_err(storage_error)?));
-            let spilled = HeldChange { database: held.database, change };
+            let spilled = UncommittedChange { database: held.database, change };
             let mut state = self.state()?;
             state.memory.shrink(bytes_of(&held));
             state.memory.grow(bytes_of(&spilled));
@@ -280,12 +280,12 @@ pub(super) fn reserve(memory: &MemoryReservation, bytes: usize) -> Result<()> {
 }
 
 /// Returns the changes that write rows.
-pub(crate) fn writes(database: DatabaseId, points: Vec<Points>) -> Vec<HeldChange> {
+pub(crate) fn writes(database: DatabaseId, points: Vec<Points>) -> Vec<UncommittedChange> {
     changes_of(database, points, RowChange::Write)
 }
 
 /// Returns the changes that delete rows by series and time.
-pub(crate) fn deletes(database: DatabaseId, points: Vec<Points>) -> Vec<HeldChange> {
+pub(crate) fn deletes(database: DatabaseId, points: Vec<Points>) -> Vec<UncommittedChange> {
     changes_of(database, points, RowChange::DeleteRows)
 }
 
@@ -293,9 +293,11 @@ fn changes_of(
     database: DatabaseId,
     points: Vec<Points>,
     kind: fn(Arc<Points>) -> RowChange,
-) -> Vec<HeldChange> {
+) -> Vec<UncommittedChange> {
     let points = points.into_iter().filter(|points| points.rows() > 0);
-    points.map(|points| HeldChange { database, change: kind(Arc::new(shrunk(points))) }).collect()
+    points
+        .map(|points| UncommittedChange { database, change: kind(Arc::new(shrunk(points))) })
+        .collect()
 }
 
 /// Gives up the spare room of a small batch.
@@ -307,7 +309,7 @@ pub(crate) fn shrunk(points: Points) -> Points {
 }
 
 /// Returns the rows that a change names one by one.
-pub(crate) fn points_of(change: &HeldChange) -> Option<&Points> {
+pub(crate) fn points_of(change: &UncommittedChange) -> Option<&Points> {
     match &change.change {
         RowChange::Write(points) | RowChange::DeleteRows(points) => Some(points),
         RowChange::Spilled(_) | RowChange::DeleteMatching { .. } => None,
@@ -315,16 +317,16 @@ pub(crate) fn points_of(change: &HeldChange) -> Option<&Points> {
 }
 
 /// Returns a change of the same kind with other rows.
-pub(crate) fn with_points(change: &HeldChange, points: Points) -> HeldChange {
+pub(crate) fn with_points(change: &UncommittedChange, points: Points) -> UncommittedChange {
     let kind = if is_write(change) { RowChange::Write } else { RowChange::DeleteRows };
-    HeldChange { database: change.database, change: kind(Arc::new(points)) }
+    UncommittedChange { database: change.database, change: kind(Arc::new(points)) }
 }
 
-pub(crate) fn is_write(change: &HeldChange) -> bool {
+pub(crate) fn is_write(change: &UncommittedChange) -> bool {
     matches!(change.change, RowChange::Write(_))
 }
 
-fn bytes_of(change: &HeldChange) -> usize {
+fn bytes_of(change: &UncommittedChange) -> usize {
     match &change.change {
         RowChange::Spilled(rows) => ARRAY_BYTES + rows.memory_bytes(),
         _ => points_of(change).map_or(ARRAY_BYTES, points_bytes),
@@ -340,8 +342,8 @@ pub(crate) fn points_bytes(points: &Points) -> usize {
 }
 
 /// Merges consecutive small changes of a table that are of one kind and name the same columns.
-pub(crate) fn merged(mut changes: Vec<HeldChange>) -> Result<Vec<HeldChange>> {
-    changes.sort_by_key(HeldChange::table);
+pub(crate) fn merged(mut changes: Vec<UncommittedChange>) -> Result<Vec<UncommittedChange>> {
+    changes.sort_by_key(UncommittedChange::table);
     let (mut all, mut rest) = (Vec::new(), changes.as_slice());
     while let Some(first) = rest.first() {
         let (mut rows, mut bytes) = (0, 0);
@@ -362,7 +364,7 @@ pub(crate) fn merged(mut changes: Vec<HeldChange>) -> Result<Vec<HeldChange>> {
     Ok(all)
 }
 
-fn are_alike(one: &HeldChange, other: &HeldChange) -> bool {
+fn are_alike(one: &UncommittedChange, other: &UncommittedChange) -> bool {
     let (Some(left), Some(right)) = (points_of(one), points_of(other)) else { return false };
     let id = |field: &PointsColumn| field.id;
     is_write(one) == is_write(other)

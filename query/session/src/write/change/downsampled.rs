@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use cluster::{HeldChange, RowChange};
+use cluster::{RowChange, UncommittedChange};
 use datafusion::common::ScalarValue;
 use execution::plan_template::scans;
 use meta::States;
@@ -25,7 +25,7 @@ pub(super) struct History {
     /// All times that it names.
     times: TimeRange,
     /// The change that deletes its rows and states; `None` if it changes rows alone.
-    delete: Option<HeldChange>,
+    delete: Option<UncommittedChange>,
 }
 
 impl History {
@@ -45,7 +45,7 @@ impl History {
             scans(&plan).into_iter().filter(|scan| scan.request().table == changed.table.id);
         let Some(times) = own.find_map(|scan| scan.times_with_history()) else { return Ok(None) };
         let mut delete = tombstone(&plan, changed).filter(|_| is_delete);
-        if let Some(HeldChange {
+        if let Some(UncommittedChange {
             change: RowChange::DeleteMatching { filter, times: deleted, .. },
             ..
         }) = &mut delete

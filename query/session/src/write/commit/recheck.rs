@@ -9,7 +9,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{HeldChange, ReadMark};
+use cluster::{ReadMark, UncommittedChange};
 use execution::storage_error::storage_error;
 use execution::table::context::OpenedScan;
 use futures::TryStreamExt;
@@ -87,9 +87,9 @@ impl Session {
     /// 40001 if the client was told something that no longer holds.
     pub(super) async fn recheck(
         self: &Arc<Self>,
-        held: &[HeldChange],
+        held: &[UncommittedChange],
         locked: &[(DatabaseId, TimeRange)],
-    ) -> Result<Vec<HeldChange>> {
+    ) -> Result<Vec<UncommittedChange>> {
         let (started, checks) = (Instant::now(), self.transaction.lock().checks.all.clone());
         let unrepeatable = self.transaction.lock().checks.unrepeatable.all();
         let scans: Vec<_> = checks.iter().map(|check| decisive_scans(check, held)).collect();
@@ -133,7 +133,7 @@ impl Session {
             let again = again.filter(|_| reading.scans.all().iter().all(is_locked));
             drop(reading);
             let new = again.ok_or_else(|| self.conflict(table))?;
-            if let Some(table) = new.first().or(old.first()).map(HeldChange::table)
+            if let Some(table) = new.first().or(old.first()).map(UncommittedChange::table)
                 && !Digest::of_changes(old)?.equals(&Digest::of_changes(&new)?)
             {
                 let was_seen = self.transaction.lock().checks.was_read_after(table, &check);
@@ -183,9 +183,9 @@ impl Session {
     async fn run_again(
         self: &Arc<Self>,
         check: &Check,
-        old: &[HeldChange],
+        old: &[UncommittedChange],
         follows_revision: bool,
-    ) -> Result<Option<Vec<HeldChange>>> {
+    ) -> Result<Option<Vec<UncommittedChange>>> {
         let (statement, params) = (check.statement.as_ref(), check.params.as_slice());
         let is_strict = check.is_strict || follows_revision;
         let mut rows = if is_strict { Digest::default() } else { Digest::of_each_row() };
@@ -243,7 +243,7 @@ impl Session {
 
 /// Returns the scans of a statement with the times that decide its outcome. Rows that have come to match an UPDATE or
 /// DELETE are left alone, so only the times of the rows that it changed count.
-fn decisive_scans(check: &Check, held: &[HeldChange]) -> Vec<OpenedScan> {
+fn decisive_scans(check: &Check, held: &[UncommittedChange]) -> Vec<OpenedScan> {
     let (mut scans, own) = (check.scans.all(), &held[check.changes.clone()]);
     let names_rows =
         matches!(check.expected, Expected::Matched(Matched::Named | Matched::Times(_)));
@@ -261,7 +261,7 @@ fn decisive_scans(check: &Check, held: &[HeldChange]) -> Vec<OpenedScan> {
     scans
 }
 
-fn matched_count(matched: &Matched, changes: &[HeldChange]) -> u64 {
+fn matched_count(matched: &Matched, changes: &[UncommittedChange]) -> u64 {
     match matched {
         Matched::Named => {
             changes.iter().filter_map(points_of).map(Points::rows).sum::<usize>() as u64
@@ -272,8 +272,12 @@ fn matched_count(matched: &Matched, changes: &[HeldChange]) -> u64 {
 }
 
 /// Returns the new changes of the rows that matched at first; `None` if one of them matches no longer.
-fn of_same_rows(new: Computed, matched: &Matched, old: &[HeldChange]) -> Option<Vec<HeldChange>> {
-    let Some(table) = old.first().map(HeldChange::table) else { return Some(Vec::new()) };
+fn of_same_rows(
+    new: Computed,
+    matched: &Matched,
+    old: &[UncommittedChange],
+) -> Option<Vec<UncommittedChange>> {
+    let Some(table) = old.first().map(UncommittedChange::table) else { return Some(Vec::new()) };
     if new.changes.iter().any(|change| change.table() != table) {
         return None;
     }

@@ -12,9 +12,9 @@ const PROBES: u32 = 6;
 
 /// The keys of a segment, about.
 #[derive(Debug)]
-pub(super) struct Membership(Vec<[u64; WORDS]>);
+pub(super) struct BloomFilter(Vec<[u64; WORDS]>);
 
-impl Membership {
+impl BloomFilter {
     /// Makes room for some keys.
     pub(super) fn new(keys: usize) -> Self {
         Self(vec![[0; WORDS]; (keys * BITS_OF_KEY).div_ceil(WORDS * 64).max(1)])
@@ -45,7 +45,7 @@ impl Membership {
         self.0.iter().flatten().flat_map(|word| word.to_le_bytes()).collect()
     }
 
-    /// Reads what [`Membership::encode`] wrote; `None` where that is not it.
+    /// Reads what [`BloomFilter::encode`] wrote; `None` where that is not it.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (words, rest) = bytes.as_chunks::<8>();
         let (lines, more) = words.as_chunks::<WORDS>();
@@ -81,13 +81,13 @@ mod tests {
         let mut random = StdRng::seed_from_u64(1);
         let hashes: Vec<u64> = (0..20_000).map(|_| random.random()).collect();
         let (inside, outside) = hashes.split_at(10_000);
-        let mut made = Membership::new(inside.len());
+        let mut made = BloomFilter::new(inside.len());
         inside.iter().for_each(|hash| made.insert(*hash));
-        let read = Membership::decode(&made.encode()).unwrap();
+        let read = BloomFilter::decode(&made.encode()).unwrap();
         assert!(inside.iter().all(|hash| read.may_hold(*hash)));
         let passed = outside.iter().filter(|hash| read.may_hold(**hash)).count();
         assert!(passed < 300, "{passed} of 10,000");
-        assert!(Membership::decode(&made.encode()[1..]).is_none());
-        assert!(Membership::decode(&[]).is_none());
+        assert!(BloomFilter::decode(&made.encode()[1..]).is_none());
+        assert!(BloomFilter::decode(&[]).is_none());
     }
 }

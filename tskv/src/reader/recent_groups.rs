@@ -13,14 +13,14 @@ use crate::error::Result;
 use crate::tsm::{TsmFile, vector_rows};
 
 /// Row groups and vectors kept at hand, for series that share them.
-const PARTS_AT_HAND: usize = 32;
+const RECENT_PARTS_MAX: usize = 32;
 /// The most bytes they take, but for one alone.
-const BYTES_AT_HAND: usize = 64 << 20;
+const RECENT_BYTES_MAX: usize = 64 << 20;
 
 /// What was decoded lately.
 #[derive(Clone, Default)]
-pub(super) struct AtHand {
-    parts: VecDeque<PartAtHand>,
+pub(super) struct RecentGroups {
+    parts: VecDeque<RecentPart>,
     /// How many bytes they take.
     bytes: usize,
     /// Row groups that were looked into.
@@ -36,14 +36,14 @@ pub(super) struct AtHand {
 
 /// A row group, or a vector of it, with some of its fields.
 #[derive(Clone)]
-struct PartAtHand {
+struct RecentPart {
     /// The file, and what of it.
     place: (usize, GroupPart),
     run: Arc<Run>,
     bytes: usize,
 }
 
-impl AtHand {
+impl RecentGroups {
     /// Makes one that leaves in a cache what it decoded, and takes from there what others did.
     pub(super) fn with_cache(cache: Arc<DecodedCache>, table_bytes: usize) -> Self {
         let left = AtomicUsize::new(cache.scan_bytes_max());
@@ -79,7 +79,7 @@ impl AtHand {
                     Cached::Keys(keys) => Arc::new(keys.unpack(group.keyless)),
                     Cached::Column(_) | Cached::States(..) => return None,
                 };
-                Some(PartAtHand { place, bytes: run.bytes(), run })
+                Some(RecentPart { place, bytes: run.bytes(), run })
             }),
         };
         let is_missing = |(id, _): &&(ColumnId, ValueType)| {
@@ -129,7 +129,7 @@ impl AtHand {
         if !self.packs {
             self.offer(file, Part::Group(part), Cached::Run(Arc::clone(&run)), known_bytes);
         }
-        let read = PartAtHand { place, run: Arc::clone(&run), bytes };
+        let read = RecentPart { place, run: Arc::clone(&run), bytes };
         match at {
             Some(at) => {
                 self.bytes = self.bytes - known_bytes + bytes;
@@ -250,13 +250,13 @@ impl AtHand {
         }
     }
 
-    fn keep(&mut self, part: PartAtHand) {
+    fn keep(&mut self, part: RecentPart) {
         match part.place.1.vector {
             Some(_) => self.vectors += 1,
             None => self.groups += 1,
         }
         self.bytes += part.bytes;
-        while self.parts.len() == PARTS_AT_HAND || self.bytes > BYTES_AT_HAND {
+        while self.parts.len() == RECENT_PARTS_MAX || self.bytes > RECENT_BYTES_MAX {
             let Some(oldest) = self.parts.pop_front() else { break };
             self.bytes -= oldest.bytes;
         }
