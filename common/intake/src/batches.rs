@@ -6,9 +6,10 @@ use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, ne
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use chrono::DateTime;
+use model::calendar::Calendar;
+use model::input_error::{Error, Result};
 
 use crate::cells::{Cell, CellBuilder, CellReader};
-use crate::error::{Error, Result};
 use crate::examine::{Examined, Margins, examine};
 use crate::input::{self, Input};
 use crate::json::JsonRecords;
@@ -19,7 +20,7 @@ use crate::options::Options;
 use crate::records::Records;
 use crate::report::Report;
 use crate::sample::{SAMPLE_ROWS, Sampled, detect_numbers};
-use crate::times::{Calendar, NumericDate, Source};
+use crate::times::{NumericDate, Source};
 use crate::types::iso_date;
 
 /// A batch ends after so many rows, or so many bytes of the file.

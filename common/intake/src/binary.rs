@@ -1,10 +1,10 @@
 //! COPY's binary format.
 
+use model::input_error::{Error, Result};
 use model::{Column, ColumnKind, ValueType};
 
 use crate::cells::Cell;
 use crate::encoding::utf8;
-use crate::error::{Error, Result};
 use crate::input::{Input, ROW_BYTES_MAX};
 use crate::records::Field;
 

@@ -5,8 +5,7 @@
 use std::borrow::Cow;
 
 use memchr::{memchr, memchr2};
-
-use crate::error::{Error, Result};
+use model::input_error::{Error, Result};
 
 /// The byte-order mark of UTF-8.
 pub(crate) const MARK: &[u8] = b"\xef\xbb\xbf";

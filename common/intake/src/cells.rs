@@ -9,16 +9,17 @@ use arrow::array::{
 };
 use arrow::buffer::{Buffer, OffsetBuffer};
 use arrow::datatypes::{DataType, TimeUnit};
+use model::calendar::Calendar;
+use model::input_error::{Error, Result};
 use model::schema::TIME_ZONE;
 use model::{Column, ColumnKind, ValueType};
 
-use crate::error::{Error, Result};
 use crate::numbers::{
     NumberStyle, boolean, float, integer, invalid, remedy, short_decimal, unsigned,
     without_zero_fraction,
 };
 use crate::options::Options;
-use crate::times::{Calendar, Source, TimeReader};
+use crate::times::{Source, TimeReader};
 
 /// A value as it was written.
 #[derive(Clone, Copy, Debug)]

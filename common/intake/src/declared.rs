@@ -2,15 +2,13 @@
 
 use std::borrow::Cow;
 
-use chrono::{Datelike, NaiveDate, TimeDelta};
+use chrono::{Datelike, NaiveDate};
 use model::DeclaredType;
+use model::declared::{YEARS, date_of_days, uuid};
+use model::input_error::{Error, Result};
 
 use crate::cells::Cell;
-use crate::error::{Error, Result};
 use crate::numbers::{integer, invalid};
-
-/// The texts of these years sort as their dates do.
-const YEARS: std::ops::RangeInclusive<i32> = 1..=9_999;
 
 /// Returns the stored spelling of a value.
 ///
@@ -23,25 +21,6 @@ pub fn spelling(declared: Option<DeclaredType>, text: &str) -> Result<Cow<'_, st
         Some(DeclaredType::Date) => date(text)?,
         Some(DeclaredType::Uuid) => uuid(text)?,
     }))
-}
-
-/// Returns a UUID as PostgreSQL writes it: lower case, five groups.
-///
-/// # Errors
-/// A text that is none.
-pub fn uuid(text: &str) -> Result<String> {
-    let bare = text.trim().trim_start_matches('{').trim_end_matches('}').replace('-', "");
-    if bare.len() != 32 || !bare.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Err(invalid("uuid", text));
-    }
-    let bare = bare.to_ascii_lowercase();
-    Ok([&bare[..8], &bare[8..12], &bare[12..16], &bare[16..20], &bare[20..]].join("-"))
-}
-
-/// Returns the stored spelling of a date, given as days since 1970; `None` if it has none.
-pub fn date_of_days(days: i32) -> Option<String> {
-    let date = NaiveDate::default().checked_add_signed(TimeDelta::days(days.into()))?;
-    YEARS.contains(&date.year()).then(|| date.to_string())
 }
 
 /// Reads a date of ISO 8601. A time of day or a zone after it is ignored, as in PostgreSQL.

@@ -4,13 +4,14 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use model::calendar::Calendar;
+use model::input_error::{Error, Result};
 use model::{Column, ColumnKind};
 
 use crate::binary;
 use crate::cells::{Cell, CellReader};
 use crate::clock::LocalClock;
 use crate::encoding::Encoding;
-use crate::error::{Error, Result};
 use crate::examine::{Examined, Margins, examine};
 use crate::input::{self, Input, Origin};
 use crate::margins::{Next, RowShape};
@@ -20,7 +21,7 @@ use crate::records::{Dialect, Records, Syntax};
 use crate::report::Report;
 use crate::rows::Rows;
 use crate::sample::{SAMPLE_ROWS, detect_numbers};
-use crate::times::{Calendar, NumericDate, Source};
+use crate::times::{NumericDate, Source};
 
 /// How far ahead a day above 12 is looked for.
 const LOOK_AHEAD_BYTES: usize = 4 << 20;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::error::{Error, Result};
+use model::input_error::{Error, Result};
 
 /// An encoding of texts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -7,8 +7,9 @@ use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
 use arrow::datatypes::Field;
+use model::calendar::ParseTime;
+use model::input_error::{Error, Result};
 
-use crate::error::{Error, Result};
 use crate::input::{self, Input};
 use crate::margins::{FOOTER_LINES_MAX, RowShape, UNIT_LINES_MAX};
 use crate::names::pair;
@@ -16,7 +17,6 @@ use crate::options::Options;
 use crate::records::{DELIMITERS, Dialect, FIELDS_MAX, Records, Syntax};
 use crate::report::Report;
 use crate::sample::{Sampled, is_number, is_time};
-use crate::times::ParseTime;
 
 /// The most lines above a header that are detected.
 const TITLE_LINES_MAX: usize = 50;

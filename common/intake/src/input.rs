@@ -1,8 +1,9 @@
 //! Bytes that arrive in pieces, held as UTF-8 until a parser has read them.
 
+use model::input_error::{Error, Result};
+
 use crate::bytes::{MARK, Utf16};
 use crate::encoding::Encoding;
-use crate::error::{Error, Result};
 
 /// The longest row.
 pub(crate) const ROW_BYTES_MAX: usize = 16 << 20;

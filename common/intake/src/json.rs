@@ -7,10 +7,10 @@ use std::ops::Range;
 
 use arrow::datatypes::{DataType, Fields};
 use memchr::{memchr_iter, memchr2};
+use model::input_error::{Error, Result};
 use model::schema::COLUMNS_MAX;
 
 use crate::cells::Cell;
-use crate::error::{Error, Result};
 use crate::input::{self, Input, ROW_BYTES_MAX};
 use crate::sample::Sampled;
 

@@ -29,7 +29,6 @@ pub mod clock;
 pub mod declared;
 pub mod decoder;
 pub mod encoding;
-mod error;
 mod examine;
 pub mod folders;
 pub mod influx;
@@ -50,4 +49,4 @@ pub mod times;
 pub mod types;
 pub mod workbook;
 
-pub use error::{Error, Result};
+pub use model::input_error::{Error, Result};

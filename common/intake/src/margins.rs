@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use arrow::datatypes::Field;
+use model::calendar::ParseTime;
+use model::input_error::Result;
 
-use crate::error::Result;
 use crate::names::pair;
 use crate::options::Options;
 use crate::records::Records;
 use crate::sample::{Sampled, is_number, is_time};
-use crate::times::ParseTime;
 
 /// The most lines between the header and the first row.
 pub(crate) const UNIT_LINES_MAX: usize = 3;

@@ -3,16 +3,16 @@
 use std::collections::{HashMap, HashSet};
 
 use arrow::datatypes::{Field, Schema};
+use model::calendar::Calendar;
+use model::input_error::{Error, Result};
 use model::{Column, ColumnKind};
 
 use crate::clock::LocalClock;
-use crate::error::{Error, Result};
 use crate::folders::FolderValue;
 use crate::numbers::is_digits;
 use crate::options::Options;
 use crate::report::Report;
 use crate::sample::Sampled;
-use crate::times::Calendar;
 
 /// How many names an error lists.
 const LISTED_MAX: usize = 20;

@@ -1,7 +1,8 @@
 //! Numbers and booleans: as PostgreSQL reads them, and as spreadsheets write them.
 
+use model::input_error::{Error, Result};
+
 use crate::cells::{Cell, mismatch};
-use crate::error::{Error, Result};
 use crate::options::Options;
 
 /// The separators within a number.

@@ -6,10 +6,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use arrow::datatypes::{DataType, Field};
 use foldhash::fast::RandomState;
 use model::ColumnKind;
+use model::input_error::{Error, Result};
 
 use crate::binary::is_text;
 use crate::cells::{Cell, CellReader, text};
-use crate::error::{Error, Result};
 use crate::input::Input;
 use crate::json::{JsonRecords, KEYS_MAX, Kind, Member, Nesting};
 use crate::names::{Destination, Places, pair};

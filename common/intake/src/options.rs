@@ -1,10 +1,11 @@
 //! What a statement may say about its input: one list for COPY, FILE_FORMAT and external tables.
 
 use chrono::format::StrftimeItems;
+use model::calendar::DateOrder;
+use model::input_error::{Error, Result};
 
 use crate::encoding::Encoding;
-use crate::error::{Error, Result};
-use crate::times::{DateOrder, UNITS};
+use crate::times::UNITS;
 
 /// The names that [`Options::set`] knows.
 pub const NAMES: &str = "delimiter, header, quote, escape, null, encoding, skip, comment, trim, names, \

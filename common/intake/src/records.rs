@@ -4,13 +4,14 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use memchr::{memchr, memchr_iter, memchr2};
+use model::calendar::DateOrder;
+use model::input_error::{Error, Result};
 use model::schema::COLUMNS_MAX;
 
 use crate::cells::Cell;
-use crate::error::{Error, Result};
 use crate::input::Input;
 use crate::options::Options;
-use crate::times::{DateOrder, NumericDate};
+use crate::times::NumericDate;
 
 /// The delimiters that are detected, the most usual first.
 pub(crate) const DELIMITERS: [u8; 4] = *b",;\t|";

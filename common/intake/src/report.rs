@@ -1,6 +1,7 @@
 //! What was guessed and skipped while input was read, for notices and previews.
 
-use crate::error::{Error, Result};
+use model::input_error::{Error, Result};
+
 use crate::options::Options;
 
 /// How input was read.

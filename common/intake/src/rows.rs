@@ -1,11 +1,11 @@
 //! Rows of a table, gathered by column. Tags make the row's series at once, so they have no column.
 
 use arrow::array::ArrayRef;
+use model::input_error::Result;
 use model::{Column, ColumnKind, DeclaredType, TableId};
 
 use crate::cells::{Cell, CellBuilder, CellReader, text};
 use crate::clock::{Repeat, separate};
-use crate::error::Result;
 use crate::numbers::integer;
 use crate::series::RowSeries;
 

@@ -1,10 +1,11 @@
 //! The first values of each column of a file, and what they look like.
 
 use arrow::datatypes::{DataType, Field};
+use model::calendar::{DateOrder, ParseTime};
 
 use crate::numbers::{STYLES, detect_style, is_digits};
 use crate::options::Options;
-use crate::times::{DateOrder, NumericDate, ParseTime, split_number, unit_by_size};
+use crate::times::{NumericDate, split_number, unit_by_size};
 
 /// How many rows are examined before a file is read.
 pub(crate) const SAMPLE_ROWS: usize = 1_000;

@@ -4,12 +4,12 @@
 use std::collections::HashMap;
 
 use foldhash::fast::RandomState;
+use model::input_error::{Error, Result};
 use model::points::SeriesDictionary;
 use model::series_key::TAG_VALUE_BYTES_MAX;
 use model::{Column, ColumnKind, SeriesKey, TableId};
 
 use crate::declared::spelling;
-use crate::error::{Error, Result};
 
 /// The distinct series of a batch.
 pub type SeriesKeys = Vec<Box<[u8]>>;

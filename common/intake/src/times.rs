@@ -11,11 +11,12 @@ use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{DataType, Int64Type};
 use chrono::DateTime;
 use chrono::format::{Parsed, StrftimeItems, parse_and_remainder};
+use model::calendar::{Calendar, DateOrder};
+use model::input_error::{Error, Result};
 use model::schema::TIME_ZONE;
 
 use crate::cells::{Cell, mismatch};
 use crate::clock::{ClockWatch, LocalClock, Repeat};
-use crate::error::{Error, Result};
 use crate::numbers::{is_digits, out_of_range};
 use crate::options::Options;
 use crate::report::Report;
@@ -27,18 +28,6 @@ const DAY_NUMBERS: RangeInclusive<i64> = 20_000..=80_000;
 const DAY_NUMBER_1970: f64 = 25_569.0;
 /// The instants of the year 1970, where numbers of a wrong unit land.
 const YEAR_1970_NS: std::ops::Range<i64> = 0..365 * 86_400_000_000_000;
-
-/// Reads a time as SQL does, as nanoseconds since 1970.
-pub type ParseTime = Arc<dyn Fn(&str) -> Option<i64> + Send + Sync>;
-
-/// What times mean where the input does not say.
-#[derive(Clone)]
-pub struct Calendar {
-    /// Reads texts, in the session's zone.
-    pub parse: ParseTime,
-    /// The database's precision.
-    pub unit_ns: i64,
-}
 
 /// A unit of times that are numbers.
 pub(crate) struct Unit {
@@ -62,31 +51,6 @@ pub(crate) fn unit_by_size(number: i64) -> Option<&'static Unit> {
         15 | 16 => Some(&UNITS[2]),
         18 | 19 => Some(&UNITS[3]),
         _ => None,
-    }
-}
-
-/// The order of day, month and year.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DateOrder {
-    DayFirst,
-    MonthFirst,
-    YearFirst,
-}
-
-impl DateOrder {
-    /// Reads `DMY`, `MDY` or `YMD`.
-    pub fn named(name: &str) -> Option<Self> {
-        let all = [Self::DayFirst, Self::MonthFirst, Self::YearFirst];
-        all.into_iter().find(|order| order.name().eq_ignore_ascii_case(name))
-    }
-
-    /// Returns `DMY`, `MDY` or `YMD`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::DayFirst => "DMY",
-            Self::MonthFirst => "MDY",
-            Self::YearFirst => "YMD",
-        }
     }
 }
 

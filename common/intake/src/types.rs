@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use arrow::compute::kernels::cast_utils::Parser;
 use arrow::datatypes::{DataType, Date32Type, Field, TimeUnit};
+use model::calendar::Calendar;
+use model::input_error::{Error, Result};
 
 use crate::batches::TextKind;
 use crate::cells::Cell;
-use crate::error::{Error, Result};
 use crate::examine::{Margins, examine};
 use crate::input::Input;
 use crate::json::{JsonRecords, KEYS_MAX};
@@ -18,7 +19,7 @@ use crate::numbers::{NumberStyle, detect_style, is_digits};
 use crate::options::Options;
 use crate::report::Report;
 use crate::sample::{Sampled, is_number, is_time};
-use crate::times::{Calendar, TimeReader};
+use crate::times::TimeReader;
 
 /// How many rows of all files together are sampled.
 const ROWS_MAX: usize = 20_480;

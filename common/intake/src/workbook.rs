@@ -12,9 +12,9 @@ use calamine::{
 };
 use flate2::bufread::DeflateDecoder;
 use memchr::memmem;
+use model::input_error::{Error, Result};
 
 use crate::encoding::Encoding;
-use crate::error::{Error, Result};
 use crate::names::listed;
 use crate::numbers::NumberStyle;
 use crate::options::Options;

@@ -19,16 +19,22 @@
 //! | `placement`  | buckets and shards                                                |
 //! | `error`      | the kinds every crate's error maps to                             |
 //! | `generations` | a cache of what was asked for lately                             |
+//! | `calendar`   | how a session reads times                                         |
+//! | `declared`   | the stored spelling of UUIDs and dates                            |
+//! | `input_error` | why input is refused                                              |
 //! | `clock`      | wall time, system or set by a test                                |
 //!
 //! Change a column type here: also touch `points`, `tskv::tsm` and `values::types`.
 
+pub mod calendar;
 pub mod clock;
 pub mod codec;
 pub mod comments;
+pub mod declared;
 pub mod error;
 pub mod generations;
 pub mod ids;
+pub mod input_error;
 pub mod lossy;
 pub mod ordinary;
 pub mod placement;

@@ -12,12 +12,12 @@ use std::time::Duration;
 use cluster::{Consistency, ReadFrom};
 use intake::encoding::Encoding;
 use intake::options::Options;
-use intake::times::DateOrder;
 use sql::statement::{Access, ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY, READ_ONLY_DEFAULT};
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
 use values::time_zone::Zone;
 
+use model::calendar::DateOrder;
 use parking_lot::Mutex;
 
 use crate::pg_catalog::ShownSettings;

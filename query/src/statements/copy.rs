@@ -7,7 +7,6 @@ use datafusion::sql::sqlparser::ast;
 use intake::decoder::{CopyRules, Decoder, Format};
 use intake::encoding::Encoding;
 use intake::options::Options as Reading;
-use intake::times::Calendar;
 use model::Column;
 use ordinary_tables::write::CopiedRows;
 use sql::statement::{Copy, CopyOption, Statement};
@@ -15,6 +14,7 @@ use values::error::{Error, Result};
 
 use crate::statements::output::Output;
 use crate::statements::transaction;
+use model::calendar::Calendar;
 use runtime::access::Need;
 use session::Session;
 use session::planning;

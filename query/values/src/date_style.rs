@@ -1,6 +1,6 @@
 //! The session's `DateStyle` among the options of its queries, where analyzer rules find it.
 
-pub use intake::times::DateOrder;
+pub use model::calendar::DateOrder;
 
 /// The order in which a session reads day, month and year.
 #[derive(Clone, Copy, Debug)]

@@ -3,7 +3,7 @@
 //!
 //! Texts in the form of ISO 8601 are read faster by `time_zone`, which asks here about all others.
 
-use intake::times::DateOrder;
+use model::calendar::DateOrder;
 
 use crate::error::Error;
 use crate::interval::DAY_NS;

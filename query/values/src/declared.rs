@@ -29,7 +29,7 @@ pub fn field(column: &Column) -> Field {
 /// # Errors
 /// 22P02 for a text that is none.
 pub fn uuid(text: &str) -> Result<String> {
-    Ok(intake::declared::uuid(text)?)
+    Ok(model::declared::uuid(text)?)
 }
 
-pub use intake::declared::date_of_days;
+pub use model::declared::date_of_days;

@@ -266,8 +266,8 @@ impl From<Error> for DataFusionError {
     }
 }
 
-impl From<intake::Error> for Error {
-    fn from(error: intake::Error) -> Self {
+impl From<model::input_error::Error> for Error {
+    fn from(error: model::input_error::Error) -> Self {
         Self { hint: error.hint, ..Self::new(error.sqlstate, error.message) }
     }
 }

@@ -11,7 +11,7 @@ use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, Utc};
 use datafusion::arrow::array::timezone::Tz;
 use datafusion::arrow::compute::kernels::cast_utils::string_to_timestamp_nanos;
 use datafusion::common::config::ConfigOptions;
-use intake::times::{Calendar, DateOrder};
+use model::calendar::{Calendar, DateOrder};
 use model::schema::TIME_ZONE;
 
 use crate::date_style::DateStyle;

@@ -26,8 +26,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("intake", &["model"]),
     ("influxql", &[]),
     ("promql", &[]),
-    ("values", &["model", "intake"]),
-    ("expressions", &["model", "window_states", "intake", "values"]),
+    ("values", &["model"]),
+    ("expressions", &["model", "window_states", "values"]),
     ("sql", &["model", "meta", "values", "expressions"]),
     ("execution", &["model", "window_states", "meta", "cluster", "values", "expressions"]),
     (

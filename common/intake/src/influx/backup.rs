@@ -2,13 +2,13 @@
 
 use std::io::{self, Read, Write};
 
+use model::input_error::{Error, Result};
 use serde_json::Value;
 
 use super::cursor::Cursor;
 use super::folder::{Shard, shard_file};
 use super::meta_db::{Database, read_meta};
 use super::source::File;
-use crate::error::{Error, Result};
 
 /// The most files of one shard.
 const SHARD_FILES_MAX: usize = 100_000;

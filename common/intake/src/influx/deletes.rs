@@ -9,10 +9,10 @@ use std::io::Read;
 use flate2::bufread::MultiGzDecoder;
 use foldhash::fast::RandomState;
 use model::TimeRange;
+use model::input_error::Result;
 
 use super::cursor::{Cursor, Decoded};
 use super::source::{File, Source, Window};
-use crate::error::Result;
 
 /// The most memory for the tombstones of a shard, and for the deletes in its WAL.
 pub(super) const DELETES_BYTES_MAX: usize = 256 << 20;

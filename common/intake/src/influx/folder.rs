@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use model::input_error::{Error, Result};
+
 use super::source::File;
-use crate::error::{Error, Result};
 
 /// The files that hold one time range of one retention policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, BooleanArray, Float64Array, Int64Array, StringArray, UInt64Array};
 use foldhash::fast::RandomState;
 use model::ValueType;
+use model::input_error::Result;
 
 use super::cursor::Decoded;
 use super::field::{FieldValues, Value};
 use super::keys::{Series, lossy};
-use crate::error::Result;
 
 /// Batches are handed over once they take so much memory.
 const BATCHES_BYTES: usize = 4 << 20;

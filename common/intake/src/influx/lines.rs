@@ -6,9 +6,9 @@ use std::fmt::Write;
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Float64Type, Int64Type, UInt64Type};
+use model::input_error::{Error, Result};
 
 use super::keys::{IN_FIELD, IN_MEASUREMENT, IN_STRING, IN_TAG};
-use crate::error::{Error, Result};
 
 /// What line protocol cannot express.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,9 +1,10 @@
 //! Reads `meta.db`, a protocol buffer: databases, their retention policies and continuous queries.
 //! Users and their password hashes are not read.
 
+use model::input_error::Result;
+
 use super::cursor::{Cursor, Decoded};
 use super::source::{File, Source, Window};
-use crate::error::Result;
 
 /// The largest file that is read.
 const META_BYTES_MAX: u64 = 256 << 20;

@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use model::input_error::Result;
 use model::{TimeRange, ValueType};
 
 use super::deletes::{DELETES_BYTES_MAX, Deletes};
@@ -17,7 +18,6 @@ use super::keys::{Series, split_field};
 use super::source::{File, Source, Window};
 use super::tsm::{Block, Entry, Index};
 use super::{blocks, wal};
-use crate::error::Result;
 
 /// Memory for reading ahead, shared by the indexes of a shard, and again by the fields of a series.
 const AHEAD_BYTES: u64 = 16 << 20;

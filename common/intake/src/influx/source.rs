@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use crate::error::{Error, Result};
+use model::input_error::{Error, Result};
 
 /// A file of InfluxDB.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,13 +13,13 @@
 
 use memchr::{memchr, memchr_iter, memchr2};
 use model::ValueType;
+use model::input_error::{Error, Result};
 
 use super::cursor::Decoded;
 use super::field::Value;
 use super::join::Joiner;
 use super::keys::{IN_FIELD, IN_STRING, split_at, unescape};
 use crate::encoding::Encoding;
-use crate::error::{Error, Result};
 use crate::input::Input;
 
 /// The most fields of a line.

@@ -5,13 +5,13 @@
 
 use std::ops::Range;
 
+use model::input_error::Result;
 use model::{TimeRange, ValueType};
 
 use super::blocks::value_type;
 use super::cursor::{Cursor, Decoded, UNPACKED_BYTES_MAX};
 use super::keys::split_field;
 use super::source::{File, Source, Window};
-use crate::error::Result;
 
 /// The magic number and the version.
 const HEADER: [u8; 5] = [0x16, 0xd1, 0x16, 0xd1, 1];

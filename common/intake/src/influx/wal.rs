@@ -3,6 +3,7 @@
 //! An entry is a type, a length and bytes compressed with Snappy. A delete affects only earlier entries.
 //! The log is read twice, first for its deletes, so that no value has to be held back.
 
+use model::input_error::Result;
 use model::{TimeRange, ValueType};
 
 use super::cursor::{Cursor, Decoded, UNPACKED_BYTES_MAX, unsnap};
@@ -11,7 +12,6 @@ use super::field::Value;
 use super::join::Joiner;
 use super::keys::split_field;
 use super::source::{File, Source, Window};
-use crate::error::Result;
 
 const WRITE: u8 = 1;
 const DELETE: u8 = 2;

@@ -21,8 +21,8 @@ use intake::names::Destination;
 use intake::options::Options;
 use intake::report::Report;
 use intake::rows::Rows;
-use intake::times::Calendar;
 use intake::types::Inference;
+use model::calendar::Calendar;
 use model::{Codec, Column, ColumnId, ColumnKind, TableId, ValueType};
 
 const ROWS: &str = "2024-02-01T06:00:00Z 2024-02-13T07:00:00Z|21.5 -3.25|a,\"b\" Zürich 🌧";

@@ -28,8 +28,8 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use intake::batches::{Batches, TextKind, TextTable};
 use intake::input::{Input, SAMPLE_BYTES};
-use intake::times::Calendar;
 use intake::workbook::{self, WORKBOOK_BYTES_MAX};
+use model::calendar::Calendar;
 use object_store::path::Path;
 use object_store::{
     GetOptions, GetResult, GetResultPayload, ObjectMeta, ObjectStore, ObjectStoreExt,

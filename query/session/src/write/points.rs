@@ -15,7 +15,6 @@ use intake::cells::{Cell, CellBuilder, CellReader};
 use intake::declared::spelling;
 use intake::rows::Rows;
 use intake::series::{RowSeries, SeriesKeys};
-use intake::times::Calendar;
 use meta::RateGroup;
 use model::points::{POINTS_ROWS_MAX, PointsColumn, array_bytes};
 use model::time::Span;
@@ -30,6 +29,7 @@ use crate::state::transaction::held::{Holder, LOAD_BYTES_MAX, points_bytes, writ
 use crate::write::defaults::Defaults;
 use crate::write::insert::in_column;
 use catalog::deferred::catalog_conflict;
+use model::calendar::Calendar;
 use runtime::access::Object;
 use runtime::database::QueryRuntime;
 use runtime::database::quotas::Admission;

@@ -1,7 +1,4 @@
-//! Why input is refused.
-//!
-//! `values::Error` takes these over. It cannot be used here: it converts DataFusion's errors, so it must be defined in
-//! a crate that depends on DataFusion.
+//! Why input is refused: the error of the readers in `intake`, which `values::Error` converts.
 
 use arrow::error::ArrowError;
 
@@ -16,7 +13,7 @@ pub struct Error {
     /// The remedy.
     pub hint: Option<String>,
     /// Whether the value is valid under an option.
-    pub(crate) needs_option: bool,
+    pub needs_option: bool,
 }
 
 /// The result of reading input.
@@ -29,11 +26,12 @@ impl Error {
     }
 
     /// Input that does not have the announced format.
-    pub(crate) fn format(message: impl Into<String>) -> Self {
+    pub fn format(message: impl Into<String>) -> Self {
         Self::new("22P04", message)
     }
 
-    pub(crate) fn null(column: &str) -> Self {
+    /// A NULL in a column that refuses it.
+    pub fn null(column: &str) -> Self {
         Self::new(
             "23502",
             format!("null value in column \"{column}\" violates not-null constraint"),
@@ -41,15 +39,17 @@ impl Error {
     }
 
     /// Names the option that decides between readings.
-    pub(crate) fn needs(self, hint: &str) -> Self {
+    pub fn needs(self, hint: &str) -> Self {
         Self { needs_option: true, ..self.hint(hint) }
     }
 
-    pub(crate) fn in_column(self, name: &str) -> Self {
+    /// Adds the column to the message.
+    pub fn in_column(self, name: &str) -> Self {
         Self { message: format!("{}, column {name}", self.message), ..self }
     }
 
-    pub(crate) fn on_line(self, line: u64) -> Self {
+    /// Adds the line to the message.
+    pub fn on_line(self, line: u64) -> Self {
         Self { message: format!("{}, line {line}", self.message), ..self }
     }
 
