@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use model::time::SECOND_NS;
 use pprof::{ProfilerGuardBuilder, Report};
 use prost::Message;
 
@@ -15,7 +16,6 @@ use crate::failure::Failure;
 
 /// Samples a second; not a divisor of what runs by the clock.
 const SAMPLES_PER_SECOND: i32 = 99;
-const NS_PER_SECOND: i64 = 1_000_000_000;
 /// How long is sampled, in seconds.
 const SECONDS_DEFAULT: u64 = 10;
 const SECONDS_MAX: u64 = 60;
@@ -137,7 +137,7 @@ fn profile(report: &Report, seconds: u64) -> Profile {
     let mut strings = Strings { all: vec![String::new()], places: HashMap::new() };
     let mut made = Profile::default();
     let mut known: HashMap<(String, u32), u64> = HashMap::new();
-    let period = NS_PER_SECOND / i64::from(SAMPLES_PER_SECOND);
+    let period = SECOND_NS / i64::from(SAMPLES_PER_SECOND);
     for (stack, count) in &report.data {
         let mut location_id = Vec::new();
         for symbol in stack.frames.iter().flatten() {
@@ -160,7 +160,7 @@ fn profile(report: &Report, seconds: u64) -> Profile {
     made.sample_type = vec![samples, time];
     made.period_type = Some(time);
     made.period = period;
-    made.duration_nanos = seconds as i64 * NS_PER_SECOND;
+    made.duration_nanos = seconds as i64 * SECOND_NS;
     made.string_table = strings.all;
     made
 }

@@ -12,6 +12,7 @@ mod write;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_ENCODING;
+use model::time::MILLISECOND_NS;
 use prost::Message;
 use query::promql::NAME;
 
@@ -21,7 +22,6 @@ use crate::failure::Failure;
 pub(crate) use read::read;
 pub(crate) use write::{check, is_remote_write, write};
 
-const MS_NS: i64 = 1_000_000;
 /// The bits of a staleness marker; any other NaN is a value.
 const STALE: u64 = 0x7ff0_0000_0000_0002;
 

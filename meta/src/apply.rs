@@ -31,6 +31,7 @@ pub use buckets::pause_before_bucket;
 use buckets::{begin_end, create_bucket, create_table_set, end_bucket, reset_replica_set};
 pub(crate) use databases::default_options;
 use databases::{define_database, new_database};
+use model::time::MINUTE_NS;
 pub use nodes::cluster_number;
 use nodes::{
     add_vnode, alter_node, give_up_vnode, leave_vnode, prefer_vnode, rebuild_vnode, register_node,
@@ -51,8 +52,6 @@ const FIRST_USER: &str = "root";
 
 /// The kinds of objects whose names may contain a slash.
 const NAMES_WITH_SLASHES: [&str; 5] = ["table", "column", "index", "constraint", "schedule"];
-
-const MINUTE_NS: i64 = 60_000_000_000;
 
 struct Changes {
     counters: Counters,

@@ -14,9 +14,9 @@ use model::ScheduleId;
 
 use crate::catalog::{Catalog, Progress, Schedule, ScheduleKind};
 use crate::command::Command;
+use model::time::SECOND_NS;
 use order::Place;
 
-const SECOND_NS: i64 = 1_000_000_000;
 /// The most runs at once.
 const RUNS_MAX: usize = 4;
 /// The most backups among them. Backups are long and must leave room for the others.

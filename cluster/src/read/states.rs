@@ -1,11 +1,11 @@
 //! Scans that yield window states instead of rows, and how much stored states would spare.
 
+use model::time::MINUTE_NS;
 use serde::{Deserialize, Serialize};
 use tskv::{ScanColumn, StatePart, StateRequest, VnodeScan};
 
 use crate::read::Scan;
 
-const MINUTE_NS: i64 = 60_000_000_000;
 /// The steps, in minutes, that a node reports on when it pins a scan for another.
 const REPORTED_MINUTES: [i64; 7] = [1, 5, 10, 15, 30, 60, 1_440];
 

@@ -7,9 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use model::calendar::ParseTime;
-
-const SECOND_NS: i64 = 1_000_000_000;
-const DAY_NS: i64 = 86_400 * SECOND_NS;
+use model::time::{DAY_NS, SECOND_NS};
 
 /// The zone in which times without an offset are read.
 #[derive(Clone)]

@@ -2,18 +2,26 @@
 
 use serde::{Deserialize, Serialize};
 
-const SECOND: i64 = 1_000_000_000;
-const DAY: i64 = 86_400 * SECOND;
+/// Nanoseconds in a millisecond.
+pub const MILLISECOND_NS: i64 = 1_000_000;
+/// Nanoseconds in a second.
+pub const SECOND_NS: i64 = 1_000 * MILLISECOND_NS;
+/// Nanoseconds in a minute.
+pub const MINUTE_NS: i64 = 60 * SECOND_NS;
+/// Nanoseconds in an hour.
+pub const HOUR_NS: i64 = 60 * MINUTE_NS;
+/// Nanoseconds in 24 hours.
+pub const DAY_NS: i64 = 24 * HOUR_NS;
 
 /// Units of a duration, longest first: names accepted, nanoseconds.
 const UNITS: &[(&[&str], i64)] = &[
-    (&["y", "year", "years"], 365 * DAY),
-    (&["M", "month", "months", "mon"], 30 * DAY),
-    (&["w", "week", "weeks"], 7 * DAY),
-    (&["d", "day", "days"], DAY),
-    (&["h", "hr", "hour", "hours"], 3_600 * SECOND),
-    (&["m", "min", "minute", "minutes"], 60 * SECOND),
-    (&["s", "sec", "second", "seconds"], SECOND),
+    (&["y", "year", "years"], 365 * DAY_NS),
+    (&["M", "month", "months", "mon"], 30 * DAY_NS),
+    (&["w", "week", "weeks"], 7 * DAY_NS),
+    (&["d", "day", "days"], DAY_NS),
+    (&["h", "hr", "hour", "hours"], 3_600 * SECOND_NS),
+    (&["m", "min", "minute", "minutes"], 60 * SECOND_NS),
+    (&["s", "sec", "second", "seconds"], SECOND_NS),
     (&["ms", "msec", "millis"], 1_000_000),
     (&["us", "usec", "micros"], 1_000),
     (&["ns", "nsec", "nanos"], 1),
@@ -96,7 +104,7 @@ impl PartialOrd for Span {
 /// Writes a duration in one unit, so that [`parse_span`] reads the same again.
 pub fn exact_span(span: Span) -> String {
     let Span::Ns(ns) = span else { return "INF".to_owned() };
-    let mut units = UNITS.iter().filter(|(_, length)| *length <= DAY);
+    let mut units = UNITS.iter().filter(|(_, length)| *length <= DAY_NS);
     let whole = units.find(|(_, length)| ns % length == 0);
     let (unit, length) = whole.map_or(("ns", 1), |(names, length)| (names[0], *length));
     format!("{}{unit}", ns / length)
@@ -132,7 +140,7 @@ pub fn parse_span(text: &str) -> Result<Span, String> {
         let letters = tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len());
         let (unit, tail) = tail.split_at(letters);
         let bare = rest == trimmed && unit.is_empty() && tail.is_empty();
-        let scale = if bare { Some(DAY) } else { unit_ns(unit) };
+        let scale = if bare { Some(DAY_NS) } else { unit_ns(unit) };
         let scale =
             scale.ok_or_else(|| format!("invalid duration \"{text}\": unknown unit \"{unit}\""))?;
         total = total.saturating_add(i128::from(number) * i128::from(scale));
@@ -155,7 +163,7 @@ fn unit_ns(unit: &str) -> Option<i64> {
 /// year 365.25 days here, as its users know it from `DESCRIBE DATABASE`.
 pub fn span_in_words(span: Span) -> String {
     let Span::Ns(total) = span else { return "INF".to_owned() };
-    let mut seconds = total / SECOND;
+    let mut seconds = total / SECOND_NS;
     let mut words = Vec::new();
     let whole = [("year", 31_557_600), ("month", 2_630_016), ("day", 86_400)];
     for (name, length) in whole {
@@ -172,7 +180,7 @@ pub fn span_in_words(span: Span) -> String {
             words.push(format!("{count}{name}"));
         }
     }
-    let mut rest = total % SECOND;
+    let mut rest = total % SECOND_NS;
     for (name, length) in [("ms", 1_000_000), ("us", 1_000), ("ns", 1)] {
         let count = rest / length;
         rest %= length;
@@ -190,12 +198,12 @@ mod tests {
     #[test]
     fn durations_are_read_as_people_write_them() {
         let cases = [
-            ("1d", DAY),
-            ("10", 10 * DAY),
-            ("2y1M", 760 * DAY),
-            ("1h 30m", 5_400 * SECOND),
+            ("1d", DAY_NS),
+            ("10", 10 * DAY_NS),
+            ("2y1M", 760 * DAY_NS),
+            ("1h 30m", 5_400 * SECOND_NS),
             ("250ms", 250_000_000),
-            ("3 weeks", 21 * DAY),
+            ("3 weeks", 21 * DAY_NS),
         ];
         for (text, ns) in cases {
             assert_eq!(parse_span(text), Ok(Span::Ns(ns)), "{text}");
@@ -210,7 +218,7 @@ mod tests {
 
     #[test]
     fn durations_are_written_in_words() {
-        let days = |n: i64| Span::Ns(n * DAY);
+        let days = |n: i64| Span::Ns(n * DAY_NS);
         assert_eq!(span_in_words(days(100)), "3months 8days 16h 19m 12s");
         assert_eq!(span_in_words(days(1)), "1day");
         assert_eq!(span_in_words(Span::Infinite), "INF");

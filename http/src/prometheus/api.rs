@@ -12,8 +12,9 @@ use serde_json::json;
 use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::notices;
-use crate::prometheus::{MS_NS, metadata};
+use crate::prometheus::metadata;
 use answer::success;
+use model::time::MILLISECOND_NS;
 use parameters::{Parameters, invalid};
 
 /// The version of Prometheus whose language is spoken. Grafana chooses its requests by it.
@@ -24,7 +25,8 @@ type Answered = Result<Response, Failure>;
 /// Evaluates a query at one time.
 pub(crate) async fn query(RawQuery(url): RawQuery, call: AuthenticatedRequest) -> Answered {
     let parameters = Parameters::new(url.as_deref(), &call)?;
-    let time_ms = parameters.time_ms("time")?.unwrap_or(call.session.now_ns().div_euclid(MS_NS));
+    let time_ms =
+        parameters.time_ms("time")?.unwrap_or(call.session.now_ns().div_euclid(MILLISECOND_NS));
     evaluate(&call, &parameters, Steps::instant(time_ms)).await
 }
 

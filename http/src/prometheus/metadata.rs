@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, StringArray};
 use foldhash::fast::FixedState;
+use model::time::HOUR_NS;
 use query::{Fragment, RowBatch, Session, TagSet};
 use tokio::sync::Mutex;
 
@@ -19,7 +20,6 @@ const FIELDS: [&str; 3] = ["type", "help", "unit"];
 /// The names of the types, by their numbers in both versions of remote write.
 const TYPES: [&str; 8] =
     ["unknown", "counter", "gauge", "histogram", "gaugehistogram", "summary", "info", "stateset"];
-const HOUR_NS: i64 = 3_600_000_000_000;
 /// The most descriptions that a node remembers having written.
 const REMEMBERED_MAX: usize = 200_000;
 

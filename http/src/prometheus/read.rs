@@ -8,6 +8,7 @@ use arrow::datatypes::{DataType, Float64Type, TimestampNanosecondType};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
+use model::time::MILLISECOND_NS;
 use prost::Message;
 use query::promql::{Matcher, VALUE, label_of, tag_of};
 use query::{Fragment, Session};
@@ -15,7 +16,7 @@ use query::{Fragment, Session};
 use super::messages::{
     Label, QueryResult, ReadQuery, ReadRequest, ReadResponse, Sample, TimeSeries,
 };
-use super::{MS_NS, NAME, STALE, chunks, message};
+use super::{NAME, STALE, chunks, message};
 use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::sql::{rows, texts};
@@ -120,7 +121,7 @@ async fn source(
     let mut terms = vec![Fragment::name(table).clause("FROM {0} WHERE true")];
     for (operator, ms) in [(">=", query.start_ms), ("<=", query.end_ms)] {
         // What no instant can be bounds nothing.
-        if let Some(ns) = ms.checked_mul(MS_NS) {
+        if let Some(ns) = ms.checked_mul(MILLISECOND_NS) {
             terms.push(Fragment::fill(
                 "time {0} arrow_cast({1}, 'Timestamp(Nanosecond, Some(\"+00:00\"))')",
                 &[&Fragment::sql(operator), &Fragment::integer(ns)],
@@ -237,7 +238,7 @@ async fn series(
             take(left, SAMPLE_BYTES)?;
             let value =
                 if values.is_valid(row) { values.value(row) } else { f64::from_bits(STALE) };
-            let sample = Sample { value, timestamp: times.value(row).div_euclid(MS_NS) };
+            let sample = Sample { value, timestamp: times.value(row).div_euclid(MILLISECOND_NS) };
             if let Some(series) = found.last_mut() {
                 series.samples.push(sample);
             }

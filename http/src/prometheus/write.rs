@@ -6,12 +6,13 @@ use std::collections::HashSet;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use model::time::MILLISECOND_NS;
 use prost::Message;
 use query::promql::tag_of;
 
 use super::messages::{Metadata, Sample, SentLabel, SentSeries, WriteRequest, WriteRequest2};
 use super::metadata::Description;
-use super::{MS_NS, NAME, STALE, malformed, message};
+use super::{NAME, STALE, malformed, message};
 use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::samples::Samples;
@@ -176,12 +177,17 @@ fn add_series(
     }
     let place = labels.iter().position(|(name, value)| *name == NAME && !value.is_empty());
     let (_, metric) = labels.remove(place.ok_or_else(|| format!("a series without {NAME}"))?);
-    if let Some(sample) = values.iter().find(|one| one.timestamp.checked_mul(MS_NS).is_none()) {
+    if let Some(sample) =
+        values.iter().find(|one| one.timestamp.checked_mul(MILLISECOND_NS).is_none())
+    {
         return Err(format!("time {} of \"{metric}\" is out of range", sample.timestamp));
     }
     let tags = labels.iter().map(|(name, value)| (tag_of(Cow::Borrowed(*name)), *value)).collect();
     let stored = |sample: &Sample| {
-        (sample.timestamp * MS_NS, (sample.value.to_bits() != STALE).then_some(sample.value))
+        (
+            sample.timestamp * MILLISECOND_NS,
+            (sample.value.to_bits() != STALE).then_some(sample.value),
+        )
     };
     samples.add(metric, tags, values.iter().map(stored));
     match histograms {

@@ -1,5 +1,6 @@
 //! What concerns databases: their options, and the limits a tenant has on them.
 
+use model::time::DAY_NS;
 use model::time::Span;
 use model::{DatabaseId, ErrorKind, TenantId};
 
@@ -100,8 +101,6 @@ fn set_drop_at(
         changes.put(Entity::Database(Database { drop_at, ..one.clone() }));
     }
 }
-
-const DAY_NS: i64 = 86_400 * 1_000_000_000;
 
 /// Refuses options that a tenant's limits do not allow; of a change only what it changes is looked at.
 pub(super) fn check_limits(

@@ -1,5 +1,6 @@
 //! Creates and drops schedules, and records their progress.
 
+use model::time::SECOND_NS;
 use model::{DatabaseId, ErrorKind, ScheduleId, TenantId};
 
 use super::databases::database_of;
@@ -14,7 +15,6 @@ use crate::error::{Error, Result};
 const SCHEDULES_MAX: usize = 1_000;
 /// The longest text of a task.
 const TEXT_BYTES_MAX: usize = 64 << 10;
-const SECOND_NS: i64 = 1_000_000_000;
 /// The longest interval and delay: ten years.
 const EVERY_NS_MAX: i64 = 3_660 * 86_400 * SECOND_NS;
 

@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use model::time::{DAY_NS, SECOND_NS};
 use model::time::{Span, exact_span, parse_span};
 use model::windows::{KeptStates, WindowSet, WindowWishes};
 use model::{DatabaseId, TableId};
@@ -14,8 +15,6 @@ use crate::command::Formats;
 
 /// The most steps of a database.
 const TIERS_MAX: usize = 4;
-const SECOND_NS: i64 = 1_000_000_000;
-const DAY_NS: i64 = 86_400 * SECOND_NS;
 
 /// One step of DOWNSAMPLE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

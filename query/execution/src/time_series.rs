@@ -147,7 +147,7 @@ impl TimeSeries {
         let step = step.unwrap_or_default();
         // As in PostgreSQL, the sign of an interval takes a month for 30 days.
         let days = i128::from(step.months) * 30 + i128::from(step.days);
-        let length_ns = days * i128::from(values::interval::DAY_NS) + i128::from(step.nanoseconds);
+        let length_ns = days * i128::from(model::time::DAY_NS) + i128::from(step.nanoseconds);
         if first.is_some() && length_ns == 0 {
             return Err(Error::new("22023", "step size cannot equal zero").into());
         }

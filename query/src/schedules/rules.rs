@@ -7,18 +7,17 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, Float64Array};
 use meta::{Run, ScheduleDefinition};
+use model::time::MILLISECOND_NS;
 use session::Session;
 use session::write::lines::{RowBatch, TagSet};
 use values::error::{Error, Result};
 
 use crate::promql::{NAME, VALUE, instant, tag_of};
 
-const MS_NS: i64 = 1_000_000;
-
 type Tags = Vec<(String, String)>;
 
 pub(super) async fn run(session: &Session, run: &Run) -> Result<()> {
-    let (rule, due_ms) = (&run.schedule.definition, run.due.div_euclid(MS_NS));
+    let (rule, due_ms) = (&run.schedule.definition, run.due.div_euclid(MILLISECOND_NS));
     let (mut series, mut values, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (labels, value) in instant(session, &rule.text, due_ms).await? {
         let tags = tags_of(labels.iter());
@@ -41,7 +40,7 @@ pub(super) async fn run(session: &Session, run: &Run) -> Result<()> {
     let batch = RowBatch {
         table: rule.name.clone(),
         row_series: (0..series.len() as u32).collect(),
-        times: vec![due_ms * MS_NS; series.len()],
+        times: vec![due_ms * MILLISECOND_NS; series.len()],
         fields: vec![(VALUE.to_owned(), Arc::new(Float64Array::from(values)) as ArrayRef)],
         series: series.iter().map(|tags| TagSet::new(tags)).collect(),
     };
@@ -55,8 +54,8 @@ async fn recorded(session: &Session, rule: &ScheduleDefinition, due_ms: i64) -> 
     let name = serde_json::Value::from(rule.name.as_str());
     let found = instant(session, &format!("timestamp({{__name__={name}}})"), due_ms).await?;
     let is_of_run = |seconds: f64| {
-        let time = ((seconds * 1e3).round() as i64).saturating_mul(MS_NS);
-        rule.due_after(time.saturating_sub(1)).saturating_sub(time) < MS_NS
+        let time = ((seconds * 1e3).round() as i64).saturating_mul(MILLISECOND_NS);
+        rule.due_after(time.saturating_sub(1)).saturating_sub(time) < MILLISECOND_NS
     };
     let of_runs = found.iter().filter(|(_, seconds)| is_of_run(*seconds));
     Ok(of_runs.map(|(labels, _)| tags_of(labels.iter())).collect())

@@ -22,6 +22,7 @@ use values::types::sql_type;
 
 use crate::statements::output::Output;
 use crate::statements::prepare;
+use model::time::SECOND_NS;
 use session::Session;
 use session::planning;
 use session::state::prepared::{CURSORS_MAX, Cursor, CursorRows, taken};
@@ -198,7 +199,6 @@ fn arrow_type(sql_type: &ast::DataType) -> Result<DataType> {
 
 /// Makes an argument an instant, or a wall time: what has no zone is meant in the session's.
 fn instant(value: &ScalarValue, zoned: bool, intake: &WriteContext) -> Result<ScalarValue> {
-    const SECOND_NS: i64 = 1_000_000_000;
     let zone = zoned.then(|| TIME_ZONE.into());
     let wall = |ns: i64| intake.zone.instant(&DateTime::from_timestamp_nanos(ns).naive_utc());
     let shown = |ns: i64| ns.checked_add(i64::from(intake.zone.offset_at(ns)) * SECOND_NS);

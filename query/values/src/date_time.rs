@@ -4,11 +4,10 @@
 //! Texts in the form of ISO 8601 are read faster by `time_zone`, which asks here about all others.
 
 use model::calendar::DateOrder;
+use model::time::DAY_NS;
+use model::time::SECOND_NS;
 
 use crate::error::Error;
-use crate::interval::DAY_NS;
-
-const SECOND_NS: i64 = 1_000_000_000;
 
 /// The date, the time of day and the zone that a text has.
 #[derive(Debug, Default, PartialEq, Eq)]

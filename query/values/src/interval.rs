@@ -1,11 +1,7 @@
 //! Intervals as PostgreSQL reads them: `1 day 04:05:06`, `1.5 weeks`, `P1DT2H`, `1-2`, `1 day ago`.
 
-/// A day without a change of clocks.
-pub const DAY_NS: i64 = 86_400_000_000_000;
+use model::time::{DAY_NS, HOUR_NS, MINUTE_NS, SECOND_NS};
 
-const HOUR_NS: i64 = 3_600_000_000_000;
-const MINUTE_NS: i64 = 60_000_000_000;
-const SECOND_NS: i64 = 1_000_000_000;
 /// More digits of a fraction than these change nothing.
 const FRACTION_DIGITS_MAX: usize = 18;
 

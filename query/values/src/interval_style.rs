@@ -4,12 +4,9 @@
 
 use bytes::{BufMut, BytesMut};
 use datafusion::arrow::datatypes::IntervalMonthDayNano;
+use model::time::{HOUR_NS, MINUTE_NS, SECOND_NS};
 
 use crate::text::put_fraction;
-
-const SECOND_NS: i64 = 1_000_000_000;
-const MINUTE_NS: i64 = 60 * SECOND_NS;
-const HOUR_NS: i64 = 60 * MINUTE_NS;
 
 /// How a session writes intervals. It is among the options of its queries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

@@ -20,9 +20,9 @@ use datafusion::arrow::datatypes::{
 };
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
+use model::time::DAY_NS;
 
 use crate::error::Error;
-use crate::interval::DAY_NS;
 use crate::interval_style::IntervalStyle;
 use crate::named::{self, is_named};
 use crate::time_zone::Zone;

@@ -13,10 +13,10 @@ use datafusion::arrow::compute::kernels::cast_utils::string_to_timestamp_nanos;
 use datafusion::common::config::ConfigOptions;
 use model::calendar::{Calendar, DateOrder};
 use model::schema::TIME_ZONE;
+use model::time::DAY_NS;
 
 use crate::date_style::DateStyle;
 use crate::date_time::{self, Fault, Wanted};
-use crate::interval::DAY_NS;
 use crate::interval_style::IntervalStyle;
 use crate::zone_rules::Rules;
 

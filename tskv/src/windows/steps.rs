@@ -1,13 +1,13 @@
 //! Chooses the steps of a table's states before its rows are merged, from a sample of their times.
 
+use model::time::{DAY_NS, MINUTE_NS};
+
 use super::TableInput;
 use crate::error::Result;
 use crate::tsm::RowGroup;
 
 /// A step is chosen only if a window has this many rows on average, so that states take a few per cent of the disk.
 pub(super) const WINDOW_ROWS_MIN: u64 = 256;
-const MINUTE_NS: i64 = 60_000_000_000;
-const DAY_NS: i64 = 1_440 * MINUTE_NS;
 /// Each divides the next.
 const STEPS_NS: [i64; 4] = [MINUTE_NS, 10 * MINUTE_NS, 60 * MINUTE_NS, DAY_NS];
 /// The keys of this many row groups are read at most, and only of one in so many.

@@ -8,9 +8,9 @@ use datafusion::common::stats::Precision;
 use datafusion::common::{Result, Statistics};
 use meta::States;
 use model::schema::time_type;
+use model::time::DAY_NS;
 use model::windows::WindowSet;
 use model::{ColumnId, TableId, TimeRange, ValueType};
-use values::interval::DAY_NS;
 
 use crate::scan::{TskvScanExec, ordering, partition, properties};
 use crate::window_states::grain::{Grain, gcd};

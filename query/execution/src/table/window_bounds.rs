@@ -4,7 +4,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator};
 use expressions::rules::timestamps::TIMEZONE;
 use model::TimeRange;
-use values::interval::DAY_NS;
+use model::time::DAY_NS;
 
 /// No zone is so far from UTC, and none has moved its clocks by more.
 const ZONE_NS: i64 = 2 * DAY_NS;

@@ -10,14 +10,14 @@ use expressions::functions::epoch::EPOCH_OF;
 use expressions::functions::time_window::WINDOW_START;
 use expressions::rules::timestamps::{TIMEZONE, zone_named};
 use model::TimeRange;
-use values::interval::DAY_NS;
+use model::time::DAY_NS;
+use model::time::SECOND_NS;
 use values::time_zone::Zone;
 
 use crate::plan_template::is_slot;
 use crate::scan::TskvScanExec;
 use crate::window_states::Expression;
 
-const SECOND_NS: i64 = 1_000_000_000;
 /// No zone has changed its clocks twice within this time.
 const ZONE_SAMPLE_NS: i64 = 3 * DAY_NS;
 

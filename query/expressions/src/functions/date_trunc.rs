@@ -26,13 +26,12 @@ use datafusion::logical_expr::{
 use crate::functions::time_ordered::interval_type;
 use crate::functions::{scalar_if, time_type};
 use crate::rules::timestamps::is_utc;
+use model::time::SECOND_NS;
 use values::error::Error;
 use values::time_zone::Zone;
 
 /// A stretch that is not longer is not looked at as a whole.
 const STRETCH_MIN: usize = 8;
-/// Of a second.
-const NANOSECONDS: i64 = 1_000_000_000;
 
 /// Returns the function.
 pub(super) fn function() -> ScalarUDF {
@@ -161,9 +160,9 @@ fn cut_interval(
     let width = match unit.to_ascii_lowercase().as_str() {
         "microsecond" => 1_000,
         "millisecond" => 1_000_000,
-        "second" => NANOSECONDS,
-        "minute" => 60 * NANOSECONDS,
-        "hour" => 3_600 * NANOSECONDS,
+        "second" => SECOND_NS,
+        "minute" => 60 * SECOND_NS,
+        "hour" => 3_600 * SECOND_NS,
         "day" => return Ok(IntervalMonthDayNano::new(span.months, span.days, 0)),
         "month" => return of_months(1),
         "quarter" => return of_months(3),
@@ -187,7 +186,7 @@ fn width_of(unit: Option<&ColumnarValue>) -> Option<i64> {
         "day" => 86_400,
         _ => return None,
     };
-    Some(seconds * NANOSECONDS)
+    Some(seconds * SECOND_NS)
 }
 
 /// Cuts instants in UTC; `None` where one is too early for it.
@@ -226,7 +225,7 @@ impl DateTrunc {
         let given = args.args.clone();
         let instants = given[1].to_array(args.number_rows)?;
         let instants = instants.as_primitive::<TimestampNanosecondType>();
-        let offset = |ns: i64| i64::from(zone.offset_at(ns)) * NANOSECONDS;
+        let offset = |ns: i64| i64::from(zone.offset_at(ns)) * SECOND_NS;
         let walls: TimestampNanosecondArray = instants.unary(|ns| ns.saturating_add(offset(ns)));
         args.args[1] = ColumnarValue::Array(Arc::new(walls));
         let cut = self.one_by_one.invoke_with_args(args)?;

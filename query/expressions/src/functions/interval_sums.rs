@@ -13,8 +13,8 @@ use datafusion::arrow::datatypes::{
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::Accumulator;
 
+use model::time::DAY_NS;
 use values::error::Error;
-use values::interval::DAY_NS;
 
 /// What is made of the intervals of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -21,8 +21,9 @@ use datafusion::sql::sqlparser::ast::BinaryOperator;
 use crate::functions::time_ordered::interval_type;
 use crate::functions::{as_number, as_time, json, no_such_call, scalar_if};
 use crate::rules::checked_arithmetic;
+use model::time::DAY_NS;
 use values::error::Error;
-use values::interval::{self, DAY_NS};
+use values::interval::{self};
 
 const DAYS_OF_MONTH: i32 = 30;
 

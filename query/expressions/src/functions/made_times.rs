@@ -6,9 +6,9 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::ScalarUDF;
 
 use crate::functions::by_row::{Definition, Make, Row, Takes, function};
+use model::time::DAY_NS;
 use values::date_time::days_of;
 use values::error::{Error, Result};
-use values::interval::DAY_NS;
 
 const WHOLE: DataType = DataType::Int64;
 const SECONDS: DataType = DataType::Float64;

@@ -23,8 +23,9 @@ use crate::functions::format::formatted;
 use crate::functions::number_format::{self, Number};
 use crate::functions::time_ordered::interval_type;
 use crate::functions::{as_number, as_time, datetime_parse, no_such_call, objects, scalar_if};
+use model::time::DAY_NS;
+use model::time::MINUTE_NS;
 use values::error::Error;
-use values::interval::DAY_NS;
 use values::quoting;
 use values::time_zone::Zone;
 
@@ -264,7 +265,6 @@ impl ScalarUDFImpl for Postgres {
 }
 
 fn ns_of_minute(array: &ArrayRef) -> ArrayRef {
-    const MINUTE_NS: i64 = 60_000_000_000;
     let numbers: Float64Array = match array.data_type() {
         DataType::Interval(_) => {
             let spans = array.as_primitive::<IntervalMonthDayNanoType>();

@@ -28,8 +28,8 @@ use datafusion::physical_plan::PhysicalExpr;
 use model::schema::TIME_ZONE;
 
 use crate::functions::{as_number, as_time, no_such_call, time_type};
+use model::time::DAY_NS;
 use values::error::Error;
-use values::interval::DAY_NS;
 
 /// An aggregate of pairs of time and value.
 #[derive(Debug)]

@@ -29,8 +29,8 @@ use model::schema::TIME_ZONE;
 
 use crate::functions::time_ordered::{interval_type, structure_type};
 use crate::functions::{as_time, no_such_call, scalar_if, session_time_type, time_type};
+use model::time::DAY_NS;
 use values::error::Error;
-use values::interval::DAY_NS;
 
 /// The most windows an instant is in.
 const OVERLAPS_MAX: i64 = 100;

@@ -9,13 +9,14 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Float64Type, TimestampNanosecondType, UInt32Type};
 use datafusion::arrow::record_batch::RecordBatch;
 use execution::storage_error::storage_error;
+use model::time::MILLISECOND_NS;
 use promql::{Budget, Labels, STALE, Summary};
 use values::error::Result;
 
 use crate::promql::error;
 use crate::promql::history::as_rows;
 use crate::promql::metrics::{Metric, Selected};
-use crate::promql::scans::{MS_NS, is_pushed};
+use crate::promql::scans::is_pushed;
 
 /// The values of the tags of a stored series.
 pub(super) type Key = Vec<Option<Arc<str>>>;
@@ -170,7 +171,7 @@ impl Samples {
         }
         let times =
             &batch.column(0).as_primitive::<TimestampNanosecondType>().values()[rows.clone()];
-        self.times_ms.extend(times.iter().map(|time| time.div_euclid(MS_NS)));
+        self.times_ms.extend(times.iter().map(|time| time.div_euclid(MILLISECOND_NS)));
         let fields = &batch.columns()[batch.num_columns() - self.columns.len()..];
         for (column, field) in self.columns.iter_mut().zip(fields) {
             match field.as_primitive_opt::<Float64Type>() {

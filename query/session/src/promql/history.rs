@@ -10,12 +10,12 @@ use datafusion::arrow::compute::kernels::cmp::eq;
 use datafusion::arrow::compute::{interleave, nullif, take};
 use datafusion::arrow::datatypes::Int64Type;
 use datafusion::arrow::record_batch::RecordBatch;
+use model::time::MILLISECOND_NS;
 use model::time::{Span, exact_span};
 use promql::{Fold, Summary};
 use values::error::Result;
 
 use crate::promql::metrics::Selected;
-use crate::promql::scans::MS_NS;
 
 /// Behind its tags a state has its first time, its last time and its number of rows, and then the parts.
 const STATE_COLUMNS: usize = 3;
@@ -60,7 +60,9 @@ impl HistoryScan {
             );
         };
         let step = exact_span(Span::Ns(step_ns));
-        if summary != Summary::Edges && fold.window_ms().saturating_mul(MS_NS) % step_ns != 0 {
+        if summary != Summary::Edges
+            && fold.window_ms().saturating_mul(MILLISECOND_NS) % step_ns != 0
+        {
             return leave_out(&format!("use a range that is a multiple of {step}"));
         }
         let parts = selected.metrics.iter().flat_map(|metric| {

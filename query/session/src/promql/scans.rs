@@ -10,18 +10,18 @@ use execution::table::context::{OpenedScan, ScanContext, ScanNotices};
 use execution::window_states::history::{self, History};
 use futures::future::BoxFuture;
 use model::schema::time_type;
+use model::time::DAY_NS;
+use model::time::MILLISECOND_NS;
 use model::time::Span;
 use model::windows::{WindowSet, window_of};
 use model::{ColumnId, TableSchema, TimeRange};
 use promql::{Matcher, Test};
 use values::error::Result;
-use values::interval::DAY_NS;
 
 use crate::promql::Scope;
 use crate::promql::history::HistoryScan;
 use crate::promql::metrics::Selected;
 
-pub(super) const MS_NS: i64 = 1_000_000;
 /// Tables whose scans are opened at once.
 pub(super) const OPENED_AT_ONCE: usize = 16;
 
@@ -59,8 +59,8 @@ impl Scope {
         times_ms: &RangeInclusive<i64>,
         context: &'a ScanContext,
     ) -> BoxFuture<'a, Result<Opened>> {
-        let min = times_ms.start().saturating_mul(MS_NS);
-        let max = times_ms.end().saturating_mul(MS_NS).saturating_add(MS_NS - 1);
+        let min = times_ms.start().saturating_mul(MILLISECOND_NS);
+        let max = times_ms.end().saturating_mul(MILLISECOND_NS).saturating_add(MILLISECOND_NS - 1);
         Box::pin(async move {
             let oldest_ns = self.oldest_ns(self.database()?);
             let request =
@@ -227,8 +227,8 @@ impl Neighbours {
         scan.in_schema(&self.schema);
         let is_first = self.times.iter().all(|other| other.min >= times.min);
         let is_last = self.times.iter().all(|other| other.max <= times.max);
-        let low = if is_first { i64::MIN } else { (times.min - 1).div_euclid(MS_NS) + 1 };
-        let high = if is_last { i64::MAX } else { (times.max + 1).div_euclid(MS_NS) - 1 };
+        let low = if is_first { i64::MIN } else { (times.min - 1).div_euclid(MILLISECOND_NS) + 1 };
+        let high = if is_last { i64::MAX } else { (times.max + 1).div_euclid(MILLISECOND_NS) - 1 };
         (scan, low..=high)
     }
 }

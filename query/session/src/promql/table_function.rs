@@ -20,12 +20,13 @@ use execution::plan_nodes::PlannedPlan;
 use execution::scan_by;
 use execution::table::context::{ScanContext, ScanNotices};
 use futures::{StreamExt, TryStreamExt, stream};
+use model::time::MILLISECOND_NS;
 use promql::{Labels, Options, Query, Steps, Value, ValueType, parse_duration};
 use values::error::{Error, Result};
 use values::time_zone::{Zone, parse_zoned_timestamp};
 
 use crate::promql::metrics::Selected;
-use crate::promql::scans::{MS_NS, Opened};
+use crate::promql::scans::Opened;
 use crate::promql::{Scope, VALUE, error, label_of, tag_of};
 
 const USAGE: &str =
@@ -89,7 +90,7 @@ impl PromqlFunction {
         let arguments = arguments.iter().map(constant).collect::<Result<Vec<_>>>()?;
         let time_ms = |time| self.time_ms(time, now_ns);
         let steps = match arguments.as_slice() {
-            [_] => Steps::instant(now_ns.div_euclid(MS_NS)),
+            [_] => Steps::instant(now_ns.div_euclid(MILLISECOND_NS)),
             [_, time] => Steps::instant(time_ms(time)?),
             [_, start, end, step] => Steps::range(time_ms(start)?..=time_ms(end)?, step_ms(step)?)
                 .map_err(|problem| invalid(problem.to_string()))?,
@@ -116,7 +117,7 @@ impl PromqlFunction {
             _ => None,
         };
         let time_ns = time_ns.ok_or_else(|| invalid(format!("\"{time}\" is not a timestamp")))?;
-        Ok(time_ns.div_euclid(MS_NS))
+        Ok(time_ns.div_euclid(MILLISECOND_NS))
     }
 }
 
@@ -126,7 +127,7 @@ fn invalid(message: impl Into<String>) -> Error {
 
 fn step_ms(step: &ScalarValue) -> Result<i64> {
     let of_interval = |(months, days, ns): (i32, i32, i64)| {
-        (months == 0).then(|| i64::from(days) * DAY_MS + ns / MS_NS)
+        (months == 0).then(|| i64::from(days) * DAY_MS + ns / MILLISECOND_NS)
     };
     let step_ms = match (step, step.try_as_str().flatten()) {
         (ScalarValue::IntervalMonthDayNano(Some(it)), _) => {
@@ -265,7 +266,7 @@ fn batch(schema: &SchemaRef, all: &[Rows<'_>]) -> PlanResult<RecordBatch> {
                 Arc::new(texts.collect::<StringArray>())
             }
             time => {
-                let times = samples().map(|(time_ms, _)| time_ms.saturating_mul(MS_NS));
+                let times = samples().map(|(time_ms, _)| time_ms.saturating_mul(MILLISECOND_NS));
                 Arc::new(
                     TimestampNanosecondArray::from_iter_values(times).with_data_type(time.clone()),
                 )

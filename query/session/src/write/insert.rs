@@ -21,7 +21,6 @@ use model::{Column, ColumnKind};
 use sql::ast::{cast_to, quoted};
 use values::declared;
 use values::error::{Error, Result};
-use values::interval::DAY_NS;
 use values::time_zone::parse_zoned_timestamp;
 use values::types::sql_type;
 
@@ -35,6 +34,7 @@ use crate::write::defaults::Defaults;
 use crate::write::new_buckets::make_buckets;
 use crate::write::points::{RowsBuilder, Target, WriteContext, store};
 use crate::write::returned::{ChangedRows, NamedRows, rows_of};
+use model::time::DAY_NS;
 use runtime::access::Need;
 
 /// The most rows of one INSERT ... SELECT, as it is checked whole before its first row is stored.

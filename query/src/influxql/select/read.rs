@@ -11,9 +11,9 @@ use influxql::{
     Batch, Collector, DataType, Filter, Fold, FoldedField, Grid, Meter, Read, Shortcut, TimeRange,
     format_time,
 };
+use model::time::DAY_NS;
 use session::Session;
 use values::error::{Error, Result};
-use values::interval::DAY_NS;
 
 use super::batch::ArrowBatch;
 use super::sql::{EndTimes, Query, Writer};

@@ -7,6 +7,7 @@ use influxql::{
     Filter, Fold, FoldedField, Grid, Operator, Pattern, Read, TagTest, TimeRange, Value,
     format_time,
 };
+use model::time::MILLISECOND_NS;
 use sql::fragment::Fragment;
 
 use super::tables::StoredTable;
@@ -14,7 +15,6 @@ use super::tables::StoredTable;
 /// A filter with more tests or values is left to the evaluator, as SQL limits both.
 const TESTS_MAX: usize = 200;
 const PARAMETERS_MAX: usize = 20_000;
-const MILLISECOND: i64 = 1_000_000;
 
 /// A query whose columns are the time, `tags` tags, and values.
 pub(super) struct Query {
@@ -95,7 +95,7 @@ impl<'a> Writer<'a> {
 
     /// Returns whether SQL can write the intervals of a grid.
     pub(super) fn has_windows_for(grid: Grid) -> bool {
-        grid.step % MILLISECOND == 0 && grid.origin % MILLISECOND == 0
+        grid.step % MILLISECOND_NS == 0 && grid.origin % MILLISECOND_NS == 0
     }
 
     /// Returns the query for some of the read's folds, by its tags and the intervals of a grid.
@@ -114,7 +114,7 @@ impl<'a> Writer<'a> {
         let time = if grid.step == 0 {
             Fragment::sql("min(time)")
         } else {
-            let step = Fragment::text(&format!("{} milliseconds", grid.step / MILLISECOND));
+            let step = Fragment::text(&format!("{} milliseconds", grid.step / MILLISECOND_NS));
             let origin = Fragment::text(&format_time(grid.origin, None));
             let window =
                 Fragment::fill("date_bin(INTERVAL {0}, time, TIMESTAMPTZ {1})", &[&step, &origin]);

@@ -7,7 +7,6 @@ use model::PolicyId;
 use model::time::{Span, exact_span};
 use sql::statement::definition::{AlterDatabaseOption, Definition, DropSpelling};
 use values::error::{Error, Result};
-use values::interval::DAY_NS;
 
 use crate::statements::ddl::not_dropped;
 use crate::statements::ddl::restore;
@@ -16,11 +15,12 @@ use crate::statements::ddl::submit;
 use crate::statements::materialized::check_nodes;
 use crate::statements::output::Output;
 use crate::statements::policies::policy_of;
+use model::time::DAY_NS;
+use model::time::HOUR_NS;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::state::notice::Notice;
 
-const HOUR_NS: i64 = 3_600 * 1_000_000_000;
 /// A query over all downsampled times should open about so many buckets: each costs a cluster a round trip.
 const THIN_BUCKETS: i64 = 60;
 /// ALTER DATABASE warns of more.

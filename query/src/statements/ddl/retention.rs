@@ -5,17 +5,16 @@ use std::sync::Arc;
 
 use influxql::{PolicyOptions, Series, Statement, Value, format_go_duration};
 use meta::{Catalog, Command, Database, DatabaseChange, DatabaseOptions, FIRST_POLICY, Retention};
+use model::time::DAY_NS;
+use model::time::HOUR_NS;
 use model::time::Span;
 use runtime::access::{Need, Object};
 use session::Session;
 use sql::statement::definition::{Definition, DropSpelling};
 use values::error::{Error, Result};
-use values::interval::DAY_NS;
 
 use crate::statements::ddl;
 use crate::statements::ddl::databases::{bucket_duration_ns, options_of, ttl};
-
-const HOUR_NS: i64 = DAY_NS / 24;
 
 /// A retention policy's terms as InfluxQL shows them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use catalog::descriptions::time_text;
 use meta::{Bucket, Catalog, Command, Database, DatabaseChange, Excerpt, Formats, States, View};
+use model::time::DAY_NS;
+use model::time::SECOND_NS;
 use model::time::{Span, exact_span};
 use model::{DatabaseId, TimeRange};
 use session::Session;
@@ -12,10 +14,8 @@ use session::planning::views::query_of;
 use session::state::notice::Notice;
 use sql::relations::each_source;
 use values::error::Result;
-use values::interval::DAY_NS;
 use values::quoting;
 
-const SECOND_NS: i64 = 1_000_000_000;
 /// The most views that one warning names.
 const VIEWS_NAMED_MAX: usize = 10;
 
