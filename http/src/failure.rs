@@ -3,6 +3,7 @@
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use model::sqlstate;
 use query::Error;
 use serde_json::json;
 
@@ -61,11 +62,11 @@ impl Failure {
 
     /// Returns whether who asks may not do it.
     pub(crate) fn is_denied(&self) -> bool {
-        self.sqlstate == "42501"
+        self.sqlstate == sqlstate::INSUFFICIENT_PRIVILEGE
     }
 
     pub(crate) fn is_missing_table(&self) -> bool {
-        self.sqlstate == "42P01"
+        self.sqlstate == sqlstate::UNDEFINED_TABLE
     }
 
     /// Says why rows were refused: 400 for invalid rows. That includes series over the quota, which are not worth
@@ -102,17 +103,26 @@ impl From<Error> for Failure {
 /// Returns the status that goes with PostgreSQL's code.
 fn status_of(sqlstate: &str) -> StatusCode {
     match sqlstate {
-        "42501" => StatusCode::FORBIDDEN,
-        "3D000" | "3F000" | "42P01" | "42704" => StatusCode::NOT_FOUND,
-        "57014" => StatusCode::REQUEST_TIMEOUT,
-        "42601" | "08P01" => StatusCode::BAD_REQUEST,
+        sqlstate::INSUFFICIENT_PRIVILEGE => StatusCode::FORBIDDEN,
+        sqlstate::INVALID_CATALOG_NAME
+        | sqlstate::INVALID_SCHEMA_NAME
+        | sqlstate::UNDEFINED_TABLE
+        | sqlstate::UNDEFINED_OBJECT => StatusCode::NOT_FOUND,
+        sqlstate::QUERY_CANCELED => StatusCode::REQUEST_TIMEOUT,
+        sqlstate::SYNTAX_ERROR | sqlstate::PROTOCOL_VIOLATION => StatusCode::BAD_REQUEST,
         // The same request may succeed later: clients keep their rows and send them again.
-        "53200" | "53100" | "53300" | "57P03" | "55P03" | "55006" | "58030" => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
+        sqlstate::OUT_OF_MEMORY
+        | sqlstate::DISK_FULL
+        | sqlstate::TOO_MANY_CONNECTIONS
+        | sqlstate::CANNOT_CONNECT_NOW
+        | sqlstate::LOCK_NOT_AVAILABLE
+        | sqlstate::OBJECT_IN_USE
+        | sqlstate::IO_ERROR => StatusCode::SERVICE_UNAVAILABLE,
         code if code.starts_with("40") => StatusCode::SERVICE_UNAVAILABLE,
-        "53400" => StatusCode::TOO_MANY_REQUESTS,
-        "54000" | "54001" => StatusCode::PAYLOAD_TOO_LARGE,
+        sqlstate::CONFIGURATION_LIMIT_EXCEEDED => StatusCode::TOO_MANY_REQUESTS,
+        sqlstate::PROGRAM_LIMIT_EXCEEDED | sqlstate::STATEMENT_TOO_COMPLEX => {
+            StatusCode::PAYLOAD_TOO_LARGE
+        }
         code if code.starts_with("28") => StatusCode::UNAUTHORIZED,
         code if code.starts_with("XX") => StatusCode::INTERNAL_SERVER_ERROR,
         _ => StatusCode::UNPROCESSABLE_ENTITY,
@@ -186,7 +196,7 @@ impl Dialect {
 
     fn influx_failure(self, mut failure: Failure) -> Response {
         // Telegraf creates a database after these very words.
-        if failure.sqlstate == "3F000" {
+        if failure.sqlstate == sqlstate::INVALID_SCHEMA_NAME {
             failure.message = format!("database not found: {}", failure.message);
         }
         if let (Self::Influx1, Some(cause)) = (self, failure.influx_cause) {

@@ -26,6 +26,7 @@ use crate::call::AuthenticatedRequest;
 use crate::failure::add_influx_error;
 use crate::notices;
 use fields::Fields;
+use model::sqlstate;
 use output::{Ending, Output};
 
 /// The path of the route.
@@ -65,7 +66,12 @@ pub(crate) async fn query(
     let session = call.session;
     let mut run = Run { session, defaults, statements, is_read_only, at: 0, result: None, output };
     match run.start().await {
-        Err(error) if matches!(error.sqlstate, "42501" | "28P01") => {
+        Err(error)
+            if matches!(
+                error.sqlstate,
+                sqlstate::INSUFFICIENT_PRIVILEGE | sqlstate::INVALID_PASSWORD
+            ) =>
+        {
             let message = format!("error authorizing query: {}", message_of(&error));
             return refusal(run.output, StatusCode::FORBIDDEN, &message);
         }

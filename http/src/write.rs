@@ -2,6 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use model::sqlstate;
 use query::{RowBatch, Written};
 use serde_json::json;
 
@@ -89,8 +90,8 @@ async fn write(call: &AuthenticatedRequest, default: Precision) -> Result<Vec<Ro
 /// Returns InfluxDB's words for why rows were refused, if it has any.
 fn influx_cause(error: &query::Error) -> Option<&'static str> {
     match error.sqlstate {
-        "42804" => Some("field type conflict"),
-        "22008" => Some("points beyond retention policy"),
+        sqlstate::DATATYPE_MISMATCH => Some("field type conflict"),
+        sqlstate::DATETIME_FIELD_OVERFLOW => Some("points beyond retention policy"),
         _ => None,
     }
 }

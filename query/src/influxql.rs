@@ -31,6 +31,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use influxql::{Measurement, Select};
+use model::sqlstate;
 use runtime::access::Need;
 use runtime::database::audit::TEXT_BYTES_MAX;
 use runtime::database::usage::Counted;
@@ -157,7 +158,7 @@ async fn run_refreshed(
     match run(session, statement, defaults).await {
         Err(error) if error.names_unknown() && meta.refresh().await => {}
         // Many agents create the same database at once.
-        Err(error) if error.sqlstate == "42P06" => drop(meta.refresh().await),
+        Err(error) if error.sqlstate == sqlstate::DUPLICATE_SCHEMA => drop(meta.refresh().await),
         outcome => return outcome,
     }
     run(session, statement, defaults).await
@@ -347,7 +348,7 @@ fn reword_stop(error: Error) -> Error {
         "57014" if error.message.contains("timeout") => {
             Error::new("57014", "query-timeout limit exceeded")
         }
-        "57014" => Error::new("57014", "query interrupted"),
+        sqlstate::QUERY_CANCELED => Error::new(sqlstate::QUERY_CANCELED, "query interrupted"),
         _ => error,
     }
 }

@@ -11,6 +11,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use meta::RateGroup;
+use model::sqlstate;
 use runtime::database::quotas::Admission;
 use runtime::database::running::Running;
 use runtime::database::threads::caught;
@@ -94,7 +95,9 @@ impl Supervision {
         }
         // Half a change would be worse than a late answer.
         self.running.overdue.notify_one();
-        run.await.map_err(|error| if error.sqlstate == "57014" { stopped } else { error })
+        run.await.map_err(
+            |error| if error.sqlstate == sqlstate::QUERY_CANCELED { stopped } else { error },
+        )
     }
 
     /// Counts what is sent to the client, and waits where the tenant's rate asks for it.

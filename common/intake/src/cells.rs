@@ -12,6 +12,7 @@ use arrow::datatypes::{DataType, TimeUnit};
 use model::calendar::Calendar;
 use model::input_error::{Error, Result};
 use model::schema::TIME_ZONE;
+use model::sqlstate;
 use model::{Column, ColumnKind, ValueType};
 
 use crate::numbers::{
@@ -100,7 +101,9 @@ impl CellReader {
         }
         match self.style.plain(text).map(|plain| read(Cell::Text(without_zero_fraction(&plain)))) {
             Some(Ok(number)) => Ok(number),
-            Some(Err(error)) if error.sqlstate == "22003" => Err(error),
+            Some(Err(error)) if error.sqlstate == sqlstate::NUMERIC_VALUE_OUT_OF_RANGE => {
+                Err(error)
+            }
             _ => Err(Error { hint: remedy(text, self.style), ..invalid(name, text) }),
         }
     }

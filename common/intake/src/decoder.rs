@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use model::calendar::Calendar;
 use model::input_error::{Error, Result};
+use model::sqlstate;
 use model::{Column, ColumnKind};
 
 use crate::binary;
@@ -152,7 +153,7 @@ impl Decoder {
                 skip("RECORD", report);
             }
             date = to.join_date(&sample, &rows, &mut places, report);
-            if doubt.as_ref().is_none_or(|doubt| doubt.sqlstate != "42703") {
+            if doubt.as_ref().is_none_or(|doubt| doubt.sqlstate != sqlstate::UNDEFINED_COLUMN) {
                 to.find_time(&sample, &mut places, report);
             }
             to.check(&sample, &places, report).map_err(|error| doubt.unwrap_or(error))?;

@@ -8,6 +8,7 @@ use arrow::compute::kernels::cast_utils::Parser;
 use arrow::datatypes::{DataType, Date32Type, Field, TimeUnit};
 use model::calendar::Calendar;
 use model::input_error::{Error, Result};
+use model::sqlstate;
 
 use crate::batches::TextKind;
 use crate::cells::Cell;
@@ -122,7 +123,9 @@ impl Inference {
         )?;
         self.report.notices.append(&mut report.notices);
         match file.doubt {
-            Some(doubt) if doubt.sqlstate == "22021" => return Err(doubt),
+            Some(doubt) if doubt.sqlstate == sqlstate::CHARACTER_NOT_IN_REPERTOIRE => {
+                return Err(doubt);
+            }
             doubt => self.report.warnings.extend(doubt.map(|doubt| doubt.message)),
         }
         Ok(file.sample)

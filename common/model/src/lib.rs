@@ -22,6 +22,7 @@
 //! | `calendar`   | how a session reads times                                         |
 //! | `declared`   | the stored spelling of UUIDs and dates                            |
 //! | `input_error` | why input is refused                                              |
+//! | `sqlstate`   | the names of SQLSTATEs                                            |
 //! | `clock`      | wall time, system or set by a test                                |
 //!
 //! Change a column type here: also touch `points`, `tskv::tsm` and `values::types`.
@@ -43,6 +44,7 @@ pub mod schema;
 pub mod series_key;
 pub mod shape;
 pub mod size;
+pub mod sqlstate;
 pub mod time;
 pub mod windows;
 pub mod wire;

@@ -14,6 +14,7 @@ use crate::failure::Failure;
 use crate::notices;
 use crate::prometheus::metadata;
 use answer::success;
+use model::sqlstate;
 use model::time::MILLISECOND_NS;
 use parameters::{Parameters, invalid};
 
@@ -59,7 +60,7 @@ async fn evaluate(call: &AuthenticatedRequest, parameters: &Parameters, steps: S
         }
     };
     let evaluated = evaluated.map_err(|error| match error.sqlstate {
-        "42601" => invalid("query", error.message),
+        sqlstate::SYNTAX_ERROR => invalid("query", error.message),
         _ => error.into(),
     })?;
     Ok(answer::of_query(evaluated, steps, limit, notices::take(&call.session)))

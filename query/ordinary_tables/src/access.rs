@@ -10,6 +10,7 @@ use cluster::{
     Cluster, Condition, Digest, Direction, KeyRange, TableSnapshot, fence_key, fence_value,
 };
 use execution::storage_error::storage_error;
+use model::sqlstate;
 use model::{DatabaseId, TableId, TableSchema};
 use values::error::{Error, Result};
 
@@ -42,7 +43,7 @@ pub(crate) struct Cursor {
 
 /// Returns whether an error says that a statement used an old definition of a table, and can run again.
 pub fn is_outdated(error: &Error) -> bool {
-    error.sqlstate == "40001" && error.message.ends_with(OUTDATED)
+    error.sqlstate == sqlstate::SERIALIZATION_FAILURE && error.message.ends_with(OUTDATED)
 }
 
 impl Access {

@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Word};
+use model::sqlstate;
 use values::error::Error;
 
 use crate::dialect::DIALECT;
@@ -12,8 +13,11 @@ pub fn located(error: Error, text: &str) -> Error {
         return error;
     }
     let wanted = match error.sqlstate {
-        "42P01" | "42703" | "42702" | "42803" => quoted(&error.message),
-        "42883" => {
+        sqlstate::UNDEFINED_TABLE
+        | sqlstate::UNDEFINED_COLUMN
+        | sqlstate::AMBIGUOUS_COLUMN
+        | sqlstate::GROUPING_ERROR => quoted(&error.message),
+        sqlstate::UNDEFINED_FUNCTION => {
             error.message.strip_prefix("function ").and_then(|rest| rest.split(['(', ' ']).next())
         }
         _ => None,
@@ -27,14 +31,16 @@ pub fn located(error: Error, text: &str) -> Error {
         |at: &usize| matches!(&tokens[*at].token, Token::Word(word) if folded(word) == name);
     let places = (0..tokens.len()).filter(is_name).map(|at| (at, start(&tokens, at)));
     let fits = |(at, start): &(usize, usize)| match error.sqlstate {
-        "42P01" => *start > 0 && begins_relation(&tokens[start - 1].token),
-        "42883" => tokens.get(at + 1).is_some_and(|next| next.token == Token::LParen),
+        sqlstate::UNDEFINED_TABLE => *start > 0 && begins_relation(&tokens[start - 1].token),
+        sqlstate::UNDEFINED_FUNCTION => {
+            tokens.get(at + 1).is_some_and(|next| next.token == Token::LParen)
+        }
         _ => true,
     };
     let Some((at, start)) = places.into_iter().find(fits) else { return error };
     let place = tokens[start].span.start;
     let mut error = error.at(text, place.line, place.column);
-    if error.sqlstate == "42883" {
+    if error.sqlstate == sqlstate::UNDEFINED_FUNCTION {
         error.message = with_literals(&error.message, &tokens[at + 2..]);
     }
     error

@@ -9,6 +9,7 @@ use datafusion::arrow::array::{
 };
 use futures::StreamExt;
 use influxql::{DataType, Measurement, Series, Value};
+use model::sqlstate;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::write::lines::{RowBatch, TagSet};
@@ -117,8 +118,8 @@ async fn store(
         return Ok(written.kept as u64);
     };
     let reason = match error.sqlstate {
-        "42804" => format!("field type conflict: {}", error.message),
-        "22008" => "points beyond retention policy".to_owned(),
+        sqlstate::DATATYPE_MISMATCH => format!("field type conflict: {}", error.message),
+        sqlstate::DATETIME_FIELD_OVERFLOW => "points beyond retention policy".to_owned(),
         _ if error.is_of_rows() => error.message,
         _ => return Err(error),
     };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use influxql::{Series, Value, format_go_duration, format_time};
 use meta::{Bucket, Catalog, Database, RetentionPolicy};
+use model::sqlstate;
 use model::time::Span;
 use runtime::access::Need;
 use runtime::database::running::visible;
@@ -49,7 +50,9 @@ pub(super) fn kill(session: &Session, id: u64, host: &str) -> Result<()> {
         return Err(Error::unsupported("KILL QUERY … ON").hint("send it to that node"));
     }
     running::kill(session, id).map(drop).map_err(|error| match error.sqlstate {
-        "42704" => Error::new("42704", format!("no such query id: {id}")),
+        sqlstate::UNDEFINED_OBJECT => {
+            Error::new(sqlstate::UNDEFINED_OBJECT, format!("no such query id: {id}"))
+        }
         _ => error,
     })
 }

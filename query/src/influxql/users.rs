@@ -6,6 +6,7 @@ use influxql::{Privilege, Series, Value};
 use meta::{
     Command, GrantChange, GrantObject, Level, Role, SystemRole, Tenant, TenantChange, User,
 };
+use model::sqlstate;
 use runtime::access::Need;
 use runtime::access::scram::Verifier;
 use session::Session;
@@ -160,7 +161,9 @@ fn has_own_role(tenant: &Tenant, user: &User) -> bool {
 async fn alter(session: &Arc<Session>, name: &str, options: UserOptions) -> Result<()> {
     let alter = Definition::AlterUser { name: name.to_owned(), action: UserAction::Set(options) };
     let outcome = define(session, alter).await;
-    outcome.map_err(|error| if error.sqlstate == "42704" { user_not_found() } else { error })
+    outcome.map_err(|error| {
+        if error.sqlstate == sqlstate::UNDEFINED_OBJECT { user_not_found() } else { error }
+    })
 }
 
 fn level(privilege: Privilege) -> Level {

@@ -13,6 +13,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use model::DatabaseId;
+use model::sqlstate;
 use runtime::access::{Need, Object};
 use runtime::files::location::{files_error, locate};
 use session::Session;
@@ -180,8 +181,10 @@ async fn open(session: &Session, statement: &BackupStatement) -> Result<Store> {
     let defines = |id| session.check(Need::Define(Object::database(id))).is_ok();
     if !catalog.databases(who.tenant).any(|database| defines(database.id)) {
         session.check(Need::Govern).map_err(|error| match error.sqlstate {
-            "42501" => Error::new("42501", "permission denied for backups")
-                .hint("this takes ALL on a database"),
+            sqlstate::INSUFFICIENT_PRIVILEGE => {
+                Error::new(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for backups")
+                    .hint("this takes ALL on a database")
+            }
             _ => error,
         })?;
     }

@@ -7,6 +7,7 @@ use datafusion::arrow::error::ArrowError;
 use datafusion::common::SchemaError;
 use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
+use model::sqlstate;
 
 use crate::types::pg_name;
 
@@ -47,7 +48,14 @@ pub type Result<T> = std::result::Result<T, Error>;
 impl Error {
     /// Returns whether it says that an object is not there.
     pub fn names_unknown(&self) -> bool {
-        matches!(self.sqlstate, "42P01" | "42703" | "42704" | "3D000" | "3F000")
+        matches!(
+            self.sqlstate,
+            sqlstate::UNDEFINED_TABLE
+                | sqlstate::UNDEFINED_COLUMN
+                | sqlstate::UNDEFINED_OBJECT
+                | sqlstate::INVALID_CATALOG_NAME
+                | sqlstate::INVALID_SCHEMA_NAME
+        )
     }
 
     /// Makes an error.
@@ -60,8 +68,12 @@ impl Error {
     /// where who writes may not, or where there is no table for any of them.
     pub fn is_of_rows(&self) -> bool {
         let is_of_rows = self.sqlstate.starts_with("22") || self.sqlstate.starts_with("42");
-        let is_null = self.sqlstate == "23502";
-        self.of_series || is_null || (is_of_rows && !["42501", "42P01"].contains(&self.sqlstate))
+        let is_null = self.sqlstate == sqlstate::NOT_NULL_VIOLATION;
+        self.of_series
+            || is_null
+            || (is_of_rows
+                && ![sqlstate::INSUFFICIENT_PRIVILEGE, sqlstate::UNDEFINED_TABLE]
+                    .contains(&self.sqlstate))
     }
 
     /// Says that it is of series that are too many.
@@ -312,8 +324,12 @@ fn cast(message: &str) -> Option<Error> {
     let wanted = pg_type(rest.split_once(" type")?.0);
     let sqlstate = if message.contains("string '") { text_cast(message) } else { "22P02" };
     let message = match sqlstate {
-        "22003" => format!("value \"{text}\" is out of range for type {wanted}"),
-        "22008" => format!("date/time field value out of range: \"{text}\""),
+        sqlstate::NUMERIC_VALUE_OUT_OF_RANGE => {
+            format!("value \"{text}\" is out of range for type {wanted}")
+        }
+        sqlstate::DATETIME_FIELD_OVERFLOW => {
+            format!("date/time field value out of range: \"{text}\"")
+        }
         _ => format!("invalid input syntax for type {wanted}: \"{text}\""),
     };
     Some(Error::new(sqlstate, message))

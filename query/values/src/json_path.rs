@@ -8,6 +8,8 @@ mod numbers;
 
 use std::borrow::Cow;
 
+use model::sqlstate;
+
 use crate::error::{Error, Result};
 use crate::json::{Json, sorted};
 
@@ -103,7 +105,7 @@ pub struct Walk<'a> {
 
 /// Returns whether an error says that a document does not fit a path, rather than that the path is faulty.
 pub fn is_mismatch(error: &Error) -> bool {
-    error.sqlstate.starts_with("22") && error.sqlstate != "2201B"
+    error.sqlstate.starts_with("22") && error.sqlstate != sqlstate::INVALID_REGULAR_EXPRESSION
 }
 
 /// Reads a path.

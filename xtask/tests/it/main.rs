@@ -305,6 +305,8 @@ fn every_sqlstate_is_on_the_page_of_errors() {
             }
         }
     }
+    let named = std::fs::read_to_string(root().join("common/model/src/sqlstate.rs")).unwrap();
+    codes.extend(named.split('"').skip(1).step_by(2).map(str::to_owned));
     let missing: Vec<&String> = codes.iter().filter(|code| !page.contains(*code)).collect();
     assert!(codes.len() > 40 && missing.is_empty(), "docs/errors.md lacks {missing:?}");
 }

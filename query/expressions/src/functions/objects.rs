@@ -19,6 +19,7 @@ use datafusion::logical_expr::{
 };
 
 use crate::functions::{no_such_call, scalar_if};
+use model::sqlstate;
 use values::error::Error;
 use values::named::{ObjectNames, SessionObjects, texts};
 use values::pg_type::{self as pg, pg_field, type_oid};
@@ -175,7 +176,9 @@ impl ObjectOf {
         match (objects?.oid(self.reg, text), self.unknown) {
             (Ok(None), Unknown::IsError) => Err(unknown_object(self.reg, text).into()),
             // An unknown schema.
-            (Err(error), Unknown::IsNull) if error.sqlstate == "3F000" => Ok(None),
+            (Err(error), Unknown::IsNull) if error.sqlstate == sqlstate::INVALID_SCHEMA_NAME => {
+                Ok(None)
+            }
             (found, _) => Ok(found?),
         }
     }

@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::ast;
 use model::ordinary::{Check, ColumnType, ForeignKey, Index, IndexKey, IndexKind, OrdinaryTable};
+use model::sqlstate;
 use model::{ColumnId, DatabaseId, TableId};
 use sql::statement::ordinary::{Constraint, NewIndex, ObjectKind, Reference, Rule};
 use values::error::{Error, Result};
@@ -277,7 +278,7 @@ impl Draft<'_> {
         let found = self.find_allowed(ObjectKind::Index, name, if_exists);
         // PostgreSQL says "relation" here.
         let found = found.map_err(|error| match error.sqlstate {
-            "42704" => Error::new("42P01", error.message),
+            sqlstate::UNDEFINED_OBJECT => Error::new(sqlstate::UNDEFINED_TABLE, error.message),
             _ => error,
         })?;
         let (Some(id), Some(from)) = (found, name.last()) else { return Ok(()) };

@@ -15,6 +15,7 @@ use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use model::ordinary::{Check, ColumnType, ForeignKey, Index, OrdinaryColumn};
+use model::sqlstate;
 use model::{ColumnId, TableSchema};
 use values::error::{Error, Result};
 
@@ -200,7 +201,11 @@ impl<'a> Work<'a> {
                 (None, Some(at)) => assign(rows.column(at), column, &ctx.clock.zone),
             };
             columns.push(values.map_err(|error| {
-                if error.sqlstate == "42804" { needs_cast(column) } else { error }
+                if error.sqlstate == sqlstate::DATATYPE_MISMATCH {
+                    needs_cast(column)
+                } else {
+                    error
+                }
             })?);
         }
         self.new.batch(columns, rows.num_rows())

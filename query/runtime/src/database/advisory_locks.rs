@@ -11,6 +11,7 @@ use cluster::{
     ADVISORY_LOCKS_MAX, AdvisoryLocks, Claim, LockKey, LockMode, LockOutcome, LockOwner, OnLockLost,
 };
 use execution::storage_error::storage_error;
+use model::sqlstate;
 use parking_lot::Mutex;
 use values::error::{Error, Result};
 
@@ -153,10 +154,10 @@ impl Owner {
             };
             match outcome {
                 Ok(_) => {}
-                Err(error) if error.sqlstate == "40P01" => {
+                Err(error) if error.sqlstate == sqlstate::DEADLOCK_DETECTED => {
                     return Err(error.hint("change rows in the same order in all transactions"));
                 }
-                Err(error) if error.sqlstate == "55P03" => return Err(error),
+                Err(error) if error.sqlstate == sqlstate::LOCK_NOT_AVAILABLE => return Err(error),
                 Err(_) => break,
             }
         }

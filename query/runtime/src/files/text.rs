@@ -30,6 +30,7 @@ use intake::batches::{Batches, TextKind, TextTable};
 use intake::input::{Input, SAMPLE_BYTES};
 use intake::workbook::{self, WORKBOOK_BYTES_MAX};
 use model::calendar::Calendar;
+use model::sqlstate;
 use object_store::path::Path;
 use object_store::{
     GetOptions, GetResult, GetResultPayload, ObjectMeta, ObjectStore, ObjectStoreExt,
@@ -151,7 +152,7 @@ fn pieces(store: Arc<dyn ObjectStore>, file: ObjectMeta) -> BoxStream<'static, P
 
 /// Adds to an error which file it is about.
 pub fn in_file(mut error: Error, path: &Path) -> Error {
-    if error.sqlstate == "XX000" {
+    if error.sqlstate == sqlstate::INTERNAL_ERROR {
         // What a reader makes of a damaged file is no fault of the server.
         error.sqlstate = "22P04";
     }

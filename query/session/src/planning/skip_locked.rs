@@ -20,6 +20,7 @@ use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use model::TableSchema;
+use model::sqlstate;
 use ordinary_tables::key::row_key;
 use ordinary_tables::read::Selection;
 use ordinary_tables::row::{RowId, STORED, stored_rows};
@@ -202,7 +203,7 @@ impl<'a> Claimer<'a> {
     /// Returns the first rows that the query gives out of these tables, as they are now.
     async fn rows(&self, tables: &[Replacement], limit: usize) -> Result<Vec<Candidate>> {
         let batches = self.collect(&self.query.rows(tables, STORED, limit)).await.map_err(
-            |error| match error.sqlstate == "42703" && error.hint.is_none() {
+            |error| match error.sqlstate == sqlstate::UNDEFINED_COLUMN && error.hint.is_none() {
                 true => error
                     .hint("a subquery with SKIP LOCKED cannot read columns of the query around it"),
                 false => error,

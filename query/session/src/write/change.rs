@@ -44,6 +44,7 @@ use crate::write::coalesce::coalesce_batches;
 use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX, convert, in_column};
 use crate::write::points::Target;
 use crate::write::returned::ChangedRows;
+use model::sqlstate;
 use runtime::access::{Need, Object};
 
 /// In a transaction a DELETE names up to so many rows one by one, so that rows which others add until COMMIT stay.
@@ -332,7 +333,9 @@ impl Session {
         let mut changes = Vec::new();
         for target in &truncate.table_names {
             let (database, table) = match self.user_table(&parts(&target.name)?) {
-                Err(error) if truncate.if_exists && error.sqlstate == "42P01" => continue,
+                Err(error) if truncate.if_exists && error.sqlstate == sqlstate::UNDEFINED_TABLE => {
+                    continue;
+                }
                 found => found?,
             };
             self.check(Need::Write(Object::table(database.id, table.id)))?;

@@ -19,6 +19,7 @@ use crate::state::transaction::TransactionState;
 use crate::state::transaction::held::{WriteSet, is_write, merged, points_of};
 use crate::write::ordinary::check_deferred;
 use catalog::deferred::catalog_conflict;
+use model::sqlstate;
 
 /// How often a change is tried if its locks are lost, as they are when a leader changes.
 const ATTEMPTS: usize = 10;
@@ -53,7 +54,9 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
                 })) if has_definitions => Some(catalog_conflict(message)),
                 Err(error) => Some(commit_error(error)),
             };
-            let is_unknown = error.as_ref().is_some_and(|error| error.sqlstate == "40003");
+            let is_unknown = error
+                .as_ref()
+                .is_some_and(|error| error.sqlstate == sqlstate::STATEMENT_COMPLETION_UNKNOWN);
             session.transaction.lock().may_be_committed = is_unknown;
             error.map_or(Ok(()), Err)?;
             attempts += 1;
@@ -191,7 +194,7 @@ impl Session {
 
 fn commit_error(error: cluster::Error) -> Error {
     match storage_error(error) {
-        error if error.sqlstate == "40003" => {
+        error if error.sqlstate == sqlstate::STATEMENT_COMPLETION_UNKNOWN => {
             error.hint("the changes may be stored: look at the rows before you repeat them")
         }
         error => error,

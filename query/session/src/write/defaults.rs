@@ -14,6 +14,7 @@ use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::sql::sqlparser::ast;
+use model::sqlstate;
 use model::{Column, ColumnId, ColumnKind, TableSchema};
 use sql::visit::visit_expressions;
 use sql::written::read_expression;
@@ -129,7 +130,7 @@ pub async fn check_default(
     }
     let value = Box::pin(value(session, text, column, &target)).await;
     let value = value.map_err(|error| match error.sqlstate {
-        "42703" => refused("column reference"),
+        sqlstate::UNDEFINED_COLUMN => refused("column reference"),
         _ => in_column(error, column),
     })?;
     let default = ColumnDefault { column: column.id, value };

@@ -20,6 +20,7 @@ use crate::write::defaults::Defaults;
 use crate::write::points::{Target, admit, consistency_of, count, oldest_kept, size, too_old};
 pub use batch::{RowBatch, sent_name};
 pub use load::Load;
+use model::sqlstate;
 use runtime::database::usage::Counted;
 pub use tag_set::TagSet;
 
@@ -84,7 +85,13 @@ impl Session {
                     continue;
                 };
                 if !error.is_of_rows()
-                    && !["42501", "42P01", "0A000", "55000"].contains(&error.sqlstate)
+                    && ![
+                        sqlstate::INSUFFICIENT_PRIVILEGE,
+                        sqlstate::UNDEFINED_TABLE,
+                        sqlstate::FEATURE_NOT_SUPPORTED,
+                        sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                    ]
+                    .contains(&error.sqlstate)
                 {
                     return Err(error);
                 }
@@ -93,7 +100,11 @@ impl Session {
                 } else if let Some(mut part) = group.pop() {
                     let (batch, len) = (part.batch, part.rows.len());
                     // A quota can refuse one part after another was stored: that must not be written twice.
-                    let could_double = ["40003", "53400"].contains(&error.sqlstate)
+                    let could_double = [
+                        sqlstate::STATEMENT_COMPLETION_UNKNOWN,
+                        sqlstate::CONFIGURATION_LIMIT_EXCEEDED,
+                    ]
+                    .contains(&error.sqlstate)
                         && is_keyless(self, database, &batches[batch]);
                     if error.is_of_rows()
                         && !could_double

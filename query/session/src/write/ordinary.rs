@@ -37,6 +37,7 @@ use crate::write::points::WriteContext;
 use crate::write::returned::{ChangedRows, NamedRows};
 use catalog::temporary::table::{Constraints, TemporaryTable};
 use catalog::temporary::{HIDDEN, qualified};
+use model::sqlstate;
 use runtime::access::{Need, Object};
 
 /// How often a statement starts within one transaction.
@@ -121,7 +122,7 @@ pub fn atomically<'a, T: Send + 'a>(
                 Err(error) => error,
             };
             session.roll_back().await;
-            if error.sqlstate != "40001" || attempt == ATTEMPTS_MAX {
+            if error.sqlstate != sqlstate::SERIALIZATION_FAILURE || attempt == ATTEMPTS_MAX {
                 return Err(error);
             }
             session.truncate_notices(notices);

@@ -4,6 +4,7 @@ use backup::{Backup, Job, NewTable, Restore, Scope, Store};
 use catalog::descriptions::time_text;
 use datafusion::sql::sqlparser::ast;
 use meta::View;
+use model::sqlstate;
 use runtime::access::Need;
 use session::Session;
 use session::planning::views::query_of;
@@ -143,7 +144,9 @@ fn lost() -> Error {
 
 fn with_remedy(error: Error) -> Error {
     match error.sqlstate {
-        "42P06" | "42P07" => error.hint("drop it first, or restore under another name with AS"),
+        sqlstate::DUPLICATE_SCHEMA | sqlstate::DUPLICATE_TABLE => {
+            error.hint("drop it first, or restore under another name with AS")
+        }
         _ => error,
     }
 }

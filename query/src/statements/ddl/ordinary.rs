@@ -21,6 +21,7 @@ use crate::statements::ddl::undecided::decide;
 use crate::statements::output::Output;
 use crate::statements::views;
 use catalog::deferred::catalog_conflict;
+use model::sqlstate;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
@@ -202,5 +203,5 @@ pub(super) async fn apply_step(
 
 /// The catalog refuses a plan as "in use" if another session has changed a relation since the plan was made.
 fn as_conflict(error: Error) -> Error {
-    if error.sqlstate == "55006" { catalog_conflict(error) } else { error }
+    if error.sqlstate == sqlstate::OBJECT_IN_USE { catalog_conflict(error) } else { error }
 }

@@ -26,6 +26,7 @@ use crate::statements::ddl::skip;
 use crate::statements::external;
 use crate::statements::materialized;
 use crate::statements::output::Output;
+use model::sqlstate;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
@@ -213,7 +214,7 @@ pub(super) async fn alter_table(
         return rename_view(session, &view, to).await;
     }
     let (database, table) = match session.user_table(name) {
-        Err(error) if if_exists && error.sqlstate == "42P01" => {
+        Err(error) if if_exists && error.sqlstate == sqlstate::UNDEFINED_TABLE => {
             return Ok(skip(session, "relation", &name.join("."), "does not exist", ALTER));
         }
         found => found?,

@@ -10,6 +10,7 @@ use values::error::{Error, Result};
 
 use super::batch::{RowBatch, column_name, takes, value_type};
 use crate::state::Session;
+use model::sqlstate;
 use runtime::access::{Need, Object};
 
 /// How often the tables are looked at again when others change them meanwhile.
@@ -35,9 +36,11 @@ pub(super) async fn grown_tables(
         match session.submit_all(commands).await {
             Ok(()) => {}
             // Another writer was quicker: look again.
-            Err(error) if ["42P07", "42701"].contains(&error.sqlstate) => {}
+            Err(error)
+                if [sqlstate::DUPLICATE_TABLE, sqlstate::DUPLICATE_COLUMN]
+                    .contains(&error.sqlstate) => {}
             // Too many tags: unlike a rate, this limit does not pass, so senders must not repeat.
-            Err(error) if error.sqlstate == "53400" => {
+            Err(error) if error.sqlstate == sqlstate::CONFIGURATION_LIMIT_EXCEEDED => {
                 return Err(Error::new("22023", error.message));
             }
             Err(error) => return Err(error),

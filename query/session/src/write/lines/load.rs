@@ -6,6 +6,7 @@ use std::sync::Arc;
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType;
 use intake::influx::TableRows;
+use model::sqlstate;
 use model::{ColumnKind, TableSchema, ValueType};
 use values::error::{Error, Result};
 
@@ -89,7 +90,7 @@ impl Load {
             let values = (part.rows.len() * batch.fields.len()) as u64;
             self.values -= values;
             // The TTL may have passed over them since they were looked at.
-            if error.sqlstate == "22008" {
+            if error.sqlstate == sqlstate::DATETIME_FIELD_OVERFLOW {
                 self.too_old += values;
                 continue;
             }
