@@ -8,6 +8,7 @@ pub mod metrics;
 pub mod notifications;
 pub mod plans;
 pub mod quotas;
+mod rules;
 pub mod running;
 pub mod threads;
 pub mod usage;
@@ -25,17 +26,13 @@ use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::{FairSpillPool, TrackConsumersPool};
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults};
-use datafusion::logical_expr::planner::ExprPlanner;
-use datafusion::optimizer::AnalyzerRule;
-use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
-use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 use execution::apply::TakesParameters;
 use execution::stages::worker::StageService;
 use execution::stages::{StageNetwork, Stages};
 use meta::{Catalog, MetaClient};
 use model::Clock;
 use model::schema::TIME_ZONE;
-use ordinary_tables::read::{FirstRowsByIndex, OrdinaryRows};
+use ordinary_tables::read::OrdinaryRows;
 use ordinary_tables::sequences::Sequences;
 use tokio::runtime::Handle;
 use values::error::{Error, Result};
@@ -302,36 +299,6 @@ impl QueryRuntime {
     }
 }
 
-/// Returns the planners of expressions, in their order.
-fn expr_planners() -> Vec<Arc<dyn ExprPlanner>> {
-    let own: [Arc<dyn ExprPlanner>; 4] = [
-        Arc::new(sql::desugar::integers::NarrowLiterals),
-        Arc::new(expressions::rules::object_values::VectorSubscripts),
-        Arc::new(sql::desugar::arrays::ArrayOperands),
-        Arc::new(expressions::functions::intervals::PgOperators),
-    ];
-    own.into_iter().chain(SessionStateDefaults::default_expr_planners()).collect()
-}
-
-/// Returns the analyzer rules up to that which makes types fit each other, in their order.
-fn until_coercion() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
-    vec![
-        Arc::new(expressions::rules::first_last::OrderFirstAndLast),
-        Arc::new(expressions::rules::whole_rows::WholeRows),
-        Arc::new(expressions::rules::ordered_inputs::OrderedInputs),
-        Arc::new(ResolveGroupingFunction::new()),
-        Arc::new(expressions::rules::computed_groups::ComputedGroups),
-        Arc::new(expressions::rules::numeric_sums::NumericSums),
-        Arc::new(expressions::rules::random_once::RandomOnce),
-        Arc::new(expressions::rules::enum_orders::EnumOrders),
-        Arc::new(expressions::rules::interval_orders::IntervalOrders),
-        Arc::new(expressions::rules::object_values::ObjectValues),
-        Arc::new(expressions::rules::untyped_literals::UntypedLiterals),
-        Arc::new(TypeCoercion::new()),
-        Arc::new(expressions::rules::object_values::ObjectValues),
-    ]
-}
-
 /// Builds what every session starts from: functions, rules and the shared memory.
 fn template(config: &DatabaseConfig) -> Result<SessionState> {
     let pool = FairSpillPool::new(config.memory_bytes);
@@ -367,42 +334,17 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
     let state = SessionStateBuilder::new()
         .with_config(session)
         .with_runtime_env(runtime)
-        .with_expr_planners(expr_planners())
+        .with_expr_planners(rules::expr_planners())
         .with_relation_planners(vec![Arc::new(execution::time_series::TimeSeriesPlanner)])
         .with_scalar_functions(expressions::functions::scalar())
         .with_aggregate_functions(expressions::functions::aggregate())
         .with_window_functions(expressions::functions::window())
         .with_table_function_list(SessionStateDefaults::default_table_functions())
         .with_type_planner(Arc::new(sql::pg_types::PgTypes))
-        .with_analyzer_rules(until_coercion())
-        .with_optimizer_rules(expressions::rules::sort_keys::rules())
-        .with_physical_optimizer_rules(execution::rules::false_orders::physical_rules())
-        .with_analyzer_rule(Arc::new(expressions::rules::nullable_subqueries::NullableSubqueries))
-        .with_analyzer_rule(Arc::new(expressions::rules::timestamps::TimestampLiterals))
-        .with_analyzer_rule(Arc::new(expressions::rules::correlated_keys::CorrelatedKeys))
-        .with_analyzer_rule(Arc::new(expressions::rules::null_lists::NullLists))
-        .with_analyzer_rule(Arc::new(expressions::rules::checked_arithmetic::CheckedArithmetic))
-        .with_analyzer_rule(Arc::new(expressions::rules::text_casts::TextCasts))
-        .with_analyzer_rule(Arc::new(expressions::functions::time_window::SlidingWindows))
-        .with_analyzer_rule(Arc::new(execution::gap_fill::GapFilling))
-        .with_analyzer_rule(Arc::new(execution::first_rows::NewestRows))
-        .with_analyzer_rule(Arc::new(execution::asof_join::AsOfJoins))
-        .with_analyzer_rule(Arc::new(execution::apply::lower::LowerSubqueries))
-        .with_optimizer_rule(Arc::new(expressions::rules::float_join_keys::FloatJoinKeys))
-        .with_optimizer_rule(Arc::new(expressions::rules::float_matches::FloatMatches))
-        .with_optimizer_rule(Arc::new(expressions::rules::opaque_casts::OpaqueCasts))
-        .with_optimizer_rule(Arc::new(FirstRowsByIndex))
+        .with_analyzer_rules(rules::analyzer_rules())
+        .with_optimizer_rules(rules::optimizer_rules())
+        .with_physical_optimizer_rules(rules::physical_rules())
         .with_query_planner(Arc::new(execution::extension_planner::Planner))
-        .with_physical_optimizer_rule(Arc::new(execution::rules::last_rows::LastRows))
-        .with_physical_optimizer_rule(Arc::new(execution::rules::float_keys::FloatKeys))
-        .with_physical_optimizer_rule(Arc::new(execution::rules::far_pages::FarPages))
-        .with_physical_optimizer_rule(Arc::new(execution::rules::first_tag_order::FirstTagOrder))
-        .with_physical_optimizer_rule(Arc::new(execution::rules::retained_batches::RetainedBatches))
-        .with_physical_optimizer_rule(Arc::new(
-            execution::statistics_aggregate::StatisticsAggregation,
-        ))
-        .with_physical_optimizer_rule(Arc::new(execution::run_aggregate::RunAggregation))
-        .with_physical_optimizer_rule(Arc::new(execution::widening::Widening))
         .build();
     Ok::<_, DataFusionError>(state).map_err(Error::from)
 }

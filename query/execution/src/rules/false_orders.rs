@@ -15,7 +15,6 @@ use datafusion::config::ConfigOptions;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter_pushdown::{
     ChildPushdownResult, FilterDescription, FilterPushdownPhase, FilterPushdownPropagation,
@@ -27,30 +26,10 @@ use datafusion::physical_plan::{
 };
 
 use crate::plan_nodes::{only, recomputed};
-use crate::rules::same_names::{PUSHES_FILTERS, PUSHES_PROJECTIONS, WhereNamesDiffer};
-use crate::window_states::WindowStates;
-
-/// The rule that decides which side a join holds; what comes after it relies on orders.
-const JOIN_SELECTION: &str = "join_selection";
 
 /// Hides orders that nodes above would claim wrongly.
 #[derive(Debug)]
-struct FalseOrders;
-
-/// Returns DataFusion's rules for physical plans, with this one where orders begin to matter, and [`WindowStates`] first.
-pub fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
-    let mut rules = PhysicalOptimizer::new().rules;
-    let selection = rules.iter().position(|rule| rule.name() == JOIN_SELECTION);
-    rules.insert(selection.map_or(0, |place| place + 1), Arc::new(FalseOrders));
-    let last_projections = rules.iter().rposition(|rule| rule.name() == PUSHES_PROJECTIONS);
-    for (place, rule) in rules.iter_mut().enumerate() {
-        if rule.name().starts_with(PUSHES_FILTERS) || Some(place) == last_projections {
-            *rule = Arc::new(WhereNamesDiffer(Arc::clone(rule)));
-        }
-    }
-    rules.insert(0, Arc::new(WindowStates));
-    rules
-}
+pub struct FalseOrders;
 
 impl PhysicalOptimizerRule for FalseOrders {
     fn optimize(

@@ -15,14 +15,14 @@ use datafusion::physical_plan::ExecutionPlan;
 
 /// What the names of DataFusion's rules that push filters down begin with: there is one before the plan is final, and one
 /// after.
-pub(crate) const PUSHES_FILTERS: &str = "FilterPushdown";
+pub const PUSHES_FILTERS: &str = "FilterPushdown";
 
 /// The name of the rule that pushes projections down.
-pub(crate) const PUSHES_PROJECTIONS: &str = "ProjectionPushdown";
+pub const PUSHES_PROJECTIONS: &str = "ProjectionPushdown";
 
 /// Applies a rule to plans in which each name means one column.
 #[derive(Debug)]
-pub(crate) struct WhereNamesDiffer(pub Arc<dyn PhysicalOptimizerRule + Send + Sync>);
+pub struct WhereNamesDiffer(pub Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 
 impl PhysicalOptimizerRule for WhereNamesDiffer {
     fn optimize(

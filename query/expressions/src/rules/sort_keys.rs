@@ -12,22 +12,12 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
 use datafusion::optimizer::eliminate_duplicated_expr::EliminateDuplicatedExpr;
-use datafusion::optimizer::optimizer::{ApplyOrder, Optimizer};
+use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
 /// What DataFusion does about expressions that stand twice, but for those of ORDER BY.
-#[derive(Debug)]
-struct DuplicatedExpressions(EliminateDuplicatedExpr);
-
-/// Returns DataFusion's rules, with this one in the place of its own.
-pub fn rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
-    let own: Arc<dyn OptimizerRule + Send + Sync> =
-        Arc::new(DuplicatedExpressions(EliminateDuplicatedExpr::new()));
-    let replaced = |rule: Arc<dyn OptimizerRule + Send + Sync>| {
-        if rule.name() == own.name() { Arc::clone(&own) } else { rule }
-    };
-    Optimizer::new().rules.into_iter().map(replaced).collect()
-}
+#[derive(Debug, Default)]
+pub struct DuplicatedExpressions(EliminateDuplicatedExpr);
 
 impl OptimizerRule for DuplicatedExpressions {
     fn name(&self) -> &str {

@@ -1,0 +1,125 @@
+//! Every rule that rewrites a plan, in the order in which it runs.
+//!
+//! A comment says why a rule depends on its place; what it does is in its own file. EXPLAIN VERBOSE
+//! prints the plan after each rule.
+
+use std::sync::Arc;
+
+use datafusion::execution::SessionStateDefaults;
+use datafusion::logical_expr::planner::ExprPlanner;
+use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
+use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
+use datafusion::optimizer::{AnalyzerRule, Optimizer, OptimizerRule};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
+use execution::rules::same_names::{PUSHES_FILTERS, PUSHES_PROJECTIONS, WhereNamesDiffer};
+use expressions::rules;
+
+type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
+type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
+
+/// DataFusion's rule that chooses the build side of a join. The rules after it rely on orderings.
+const JOIN_SELECTION: &str = "join_selection";
+
+/// Returns the planners of expressions. The first that accepts an expression plans it, so ours
+/// come before DataFusion's.
+pub(super) fn expr_planners() -> Vec<Arc<dyn ExprPlanner>> {
+    let own: [Arc<dyn ExprPlanner>; 4] = [
+        Arc::new(sql::desugar::integers::NarrowLiterals),
+        Arc::new(rules::object_values::VectorSubscripts),
+        Arc::new(sql::desugar::arrays::ArrayOperands),
+        Arc::new(expressions::functions::intervals::PgOperators),
+    ];
+    own.into_iter().chain(SessionStateDefaults::default_expr_planners()).collect()
+}
+
+/// Returns the rules that give a logical plan its meaning. Each runs once.
+pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
+    vec![
+        // These two replace placeholders of the planner, which the other rules do not know.
+        Arc::new(rules::first_last::OrderFirstAndLast),
+        Arc::new(rules::whole_rows::WholeRows),
+        Arc::new(rules::ordered_inputs::OrderedInputs),
+        Arc::new(ResolveGroupingFunction::new()),
+        // Before coercion, which renames computed expressions.
+        Arc::new(rules::computed_groups::ComputedGroups),
+        // Before coercion, which would choose integer division.
+        Arc::new(rules::numeric_sums::NumericSums),
+        Arc::new(rules::random_once::RandomOnce),
+        // These four need the types as written: coercion would cast or refuse them.
+        Arc::new(rules::enum_orders::EnumOrders),
+        Arc::new(rules::interval_orders::IntervalOrders),
+        Arc::new(rules::object_values::ObjectValues),
+        Arc::new(rules::untyped_literals::UntypedLiterals),
+        Arc::new(TypeCoercion::new()),
+        // Again, for the casts that coercion added.
+        Arc::new(rules::object_values::ObjectValues),
+        Arc::new(rules::nullable_subqueries::NullableSubqueries),
+        // After coercion, whose casts of strings to timestamps it reads.
+        Arc::new(rules::timestamps::TimestampLiterals),
+        Arc::new(rules::correlated_keys::CorrelatedKeys),
+        Arc::new(rules::null_lists::NullLists),
+        // These two replace operators and casts by their final types.
+        Arc::new(rules::checked_arithmetic::CheckedArithmetic),
+        Arc::new(rules::text_casts::TextCasts),
+        Arc::new(expressions::functions::time_window::SlidingWindows),
+        Arc::new(execution::gap_fill::GapFilling),
+        Arc::new(execution::first_rows::NewestRows),
+        Arc::new(execution::asof_join::AsOfJoins),
+        // Last: right after it, DataFusion refuses the subqueries that it cannot plan.
+        Arc::new(execution::apply::lower::LowerSubqueries),
+    ]
+}
+
+/// Returns DataFusion's rules for logical plans, then ours. The list runs until nothing changes.
+pub(super) fn optimizer_rules() -> Vec<LogicalRule> {
+    // It takes the place of DataFusion's rule of the same name.
+    let sort_keys: LogicalRule = Arc::new(rules::sort_keys::DuplicatedExpressions::default());
+    let replace = |rule: LogicalRule| {
+        if rule.name() == sort_keys.name() { Arc::clone(&sort_keys) } else { rule }
+    };
+    let own: [LogicalRule; 4] = [
+        Arc::new(rules::float_join_keys::FloatJoinKeys),
+        // After simplification, which makes IN lists of comparisons joined by OR.
+        Arc::new(rules::float_matches::FloatMatches),
+        // After the rules that unwrap casts and push filters down.
+        Arc::new(rules::opaque_casts::OpaqueCasts),
+        // After filters and limits have been pushed down.
+        Arc::new(ordinary_tables::read::FirstRowsByIndex),
+    ];
+    Optimizer::new().rules.into_iter().map(replace).chain(own).collect()
+}
+
+/// Returns the rules for physical plans. Each runs once.
+pub(super) fn physical_rules() -> Vec<PhysicalRule> {
+    // First, while an aggregate still stands directly above its scan.
+    let first: PhysicalRule = Arc::new(execution::window_states::WindowStates);
+    // After DataFusion's rules, because they match the final sorts, limits and partial aggregates.
+    let last: [PhysicalRule; 8] = [
+        Arc::new(execution::rules::last_rows::LastRows),
+        Arc::new(execution::rules::float_keys::FloatKeys),
+        Arc::new(execution::rules::far_pages::FarPages),
+        Arc::new(execution::rules::first_tag_order::FirstTagOrder),
+        Arc::new(execution::rules::retained_batches::RetainedBatches),
+        // Before `RunAggregation`, which replaces the partial aggregate that it looks for.
+        Arc::new(execution::statistics_aggregate::StatisticsAggregation),
+        Arc::new(execution::run_aggregate::RunAggregation),
+        Arc::new(execution::widening::Widening),
+    ];
+    std::iter::once(first).chain(datafusion_physical_rules()).chain(last).collect()
+}
+
+/// Returns DataFusion's rules for physical plans, with guards against their wrong results.
+fn datafusion_physical_rules() -> Vec<PhysicalRule> {
+    let mut rules = PhysicalOptimizer::new().rules;
+    let selection = rules.iter().position(|rule| rule.name() == JOIN_SELECTION);
+    let false_orders = Arc::new(execution::rules::false_orders::FalseOrders);
+    rules.insert(selection.map_or(0, |place| place + 1), false_orders);
+    let last_projections = rules.iter().rposition(|rule| rule.name() == PUSHES_PROJECTIONS);
+    for (place, rule) in rules.iter_mut().enumerate() {
+        if rule.name().starts_with(PUSHES_FILTERS) || Some(place) == last_projections {
+            *rule = Arc::new(WhereNamesDiffer(Arc::clone(rule)));
+        }
+    }
+    rules
+}
