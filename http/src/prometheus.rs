@@ -12,7 +12,6 @@ mod write;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_ENCODING;
-use model::time::MILLISECOND_NS;
 use prost::Message;
 use query::promql::NAME;
 
