@@ -1,7 +1,7 @@
 # The five things one does with this repository. Long steps show their progress.
 .PHONY: run cluster test release print-target-dir
 
-# Builds and starts the database: singleton, data in ./data, loopback. Prints the psql line.
+# Builds and starts the database: singleton, data in ./data, loopback. Prints how to connect.
 run:
 	@scripts/run.sh
 
@@ -9,13 +9,13 @@ run:
 cluster:
 	@scripts/cluster.sh
 
-# Installs what tests need and passes them all.
+# Lists and installs what the tests need, then runs them.
 test:
 	@scripts/test.sh
 
-# Builds the release binaries.
+# Builds the release binaries, and links the client as ./cnosdb-cli.
 release:
-	@bash -c '. scripts/env.sh && cargo build --release --locked --workspace --bins'
+	@scripts/build.sh
 
 print-target-dir:
 	@echo "$${CARGO_TARGET_DIR:-$$HOME/.cache/cnosdb/target}"

@@ -2,8 +2,8 @@
 # Builds the database and starts three nodes of one cluster on loopback; Ctrl-C stops them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+scripts/build.sh
 . scripts/env.sh
-cargo build --release --locked --workspace --bins
 folder=${CNOSDB_DATA_DIR:-./data/cluster}
 mkdir -p "$folder"
 if [ ! -f "$folder/secret" ]; then
@@ -18,5 +18,7 @@ for node in 1 2 3; do
     --http-addr "127.0.0.1:892$node" --rpc-addr "127.0.0.1:891$node" --cluster-secret-file "$folder/secret" \
     "${join[@]}" 2> "$folder/node$node.log" &
 done
-echo "Three nodes start; their logs are in $folder. Try: CREATE DATABASE d WITH REPLICA 3 SHARD 2"
+echo "Starting three nodes on the ports 5432 to 5434, with their data and logs in $folder; Ctrl-C stops them."
+echo "Connect from another terminal with: ./cnosdb-cli -p 5432"
+echo "Then try: CREATE DATABASE d WITH REPLICA 3 SHARD 2;"
 wait

@@ -3,10 +3,9 @@
 # ports from 5432 (PostgreSQL) and 8902 (HTTP) on.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-echo "Building CnosDB, then starting it with its data in ${CNOSDB_DATA_DIR:-./data}."
-echo "The first build takes about an hour on two cores; later ones compile only what has changed."
+scripts/build.sh
 . scripts/env.sh
-cargo build --release --locked --workspace --bins
+data=${CNOSDB_DATA_DIR:-./data}
 # Sets `port` to the first free one from $1 on.
 free_port() {
   port=$1
@@ -16,6 +15,9 @@ free_port() {
   done
 }
 free_port 5432
-pg=127.0.0.1:$port
+pg_port=$port
 free_port 8902
-exec "$CARGO_TARGET_DIR/release/cnosdb" run --data-dir "${CNOSDB_DATA_DIR:-./data}" --pg-addr "$pg" --http-addr "127.0.0.1:$port"
+echo "Starting CnosDB with its data in $data; Ctrl-C stops it."
+echo "Connect from another terminal with: ./cnosdb-cli -p $pg_port"
+exec "$CARGO_TARGET_DIR/release/cnosdb" run --data-dir "$data" --pg-addr "127.0.0.1:$pg_port" \
+  --http-addr "127.0.0.1:$port"
