@@ -10,13 +10,13 @@ use std::time::Duration;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header::AUTHORIZATION};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use protocols::lines::Precision;
 use query::{PublicKey, QueryRuntime, Remembered, Session, quoting, user_of};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::failure::Failure;
-use crate::lines::Precision;
 use crate::origin::OwnNames;
 
 /// The header that brings a private key: its PEM in base64.

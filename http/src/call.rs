@@ -7,12 +7,12 @@ use axum::extract::{FromRequest, Query, Request};
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use bytes::Bytes;
+use protocols::lines::Backslashes;
 use query::{QueryRuntime, Session};
 
 use crate::auth::{Authenticator, Parameters};
 use crate::body::{Bodies, BodyReservation, discard, unpacked};
 use crate::failure::Failure;
-use crate::lines::Backslashes;
 use crate::metrics::Metrics;
 use crate::prometheus::metadata::Described;
 use crate::route::{Purpose, Route};

@@ -12,10 +12,8 @@
 //! | `cors`    | OPTIONS, and the origins whose pages may read answers                 |
 //! | `body`    | request bodies, read at a pace and unpacked within limits             |
 //! | `pack`    | answers, packed as their reader accepts                               |
-//! | `lines`   | line protocol: bytes to columns                                       |
 //! | `write`   | the write routes of line protocol                                     |
 //! | `influxql` | InfluxDB's `/query`: parameters, JSON, CSV, chunks                   |
-//! | `samples` | samples of metrics, gathered into batches                             |
 //! | `prometheus` | remote write, remote read, and the API for PromQL                  |
 //! | `opentsdb` | OpenTSDB's lines and JSON                                            |
 //! | `telnet`  | OpenTSDB's lines on a port of their own                               |
@@ -37,7 +35,6 @@ mod cors;
 mod failure;
 mod form;
 mod influxql;
-mod lines;
 mod metrics;
 mod notices;
 mod opentsdb;
@@ -48,14 +45,12 @@ mod profile;
 mod prometheus;
 mod request_id;
 mod route;
-mod samples;
 mod server;
 mod sockets;
 mod sql;
 mod telnet;
 mod write;
 
-pub use lines::{BadLine, Parsed, Precision, parse};
 pub use server::{HttpConfig, HttpServer};
 pub use telnet::{TelnetConfig, TelnetServer};
 

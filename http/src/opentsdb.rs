@@ -1,23 +1,21 @@
 //! OpenTSDB's ways in over HTTP: lines, and JSON of `/api/put`. A point that is refused costs no other.
 
-mod point;
-
 use arrow::array::AsArray;
 use arrow::datatypes::Float64Type;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use query::RowBatch;
+use model::RowBatch;
+use model::labels::label_of;
+use model::time::MILLISECOND_NS;
+use protocols::lines::Precision;
+use protocols::opentsdb::{add_json, add_line};
+use protocols::samples::Samples;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::form::json_response;
-use crate::lines::Precision;
-use crate::samples::{Samples, Stored};
-use point::add_json;
-pub(crate) use point::add_line;
-use query::promql::label_of;
 
 /// The most points the answer names one by one.
 const REPORTED_MAX: usize = 100;
@@ -103,7 +101,8 @@ async fn finish(
     call: &AuthenticatedRequest,
     Points { samples, mut bad, .. }: Points,
 ) -> Result<Response, Failure> {
-    let Stored { batches, written } = samples.store(&call.session).await?;
+    let batches = samples.into_batches();
+    let written = call.session.write_batches(&batches).await?;
     let stored = written.kept;
     call.shared.metrics.rows_in("opentsdb", stored);
     let counts = call.parameters.details.is_some() || call.parameters.summary.is_some();
@@ -141,7 +140,7 @@ fn datapoint(batch: &RowBatch, row: usize) -> Value {
     let tags = batch.series[batch.row_series[row] as usize].iter();
     json!({
         "metric": batch.table,
-        "timestamp": batch.times[row] / 1_000_000,
+        "timestamp": batch.times[row] / MILLISECOND_NS,
         "value": batch.fields[0].1.as_primitive::<Float64Type>().value(row),
         "tags": tags.map(|(tag, value)| (label_of(tag), value)).collect::<Value>(),
     })

@@ -5,7 +5,6 @@
 
 pub(crate) mod api;
 mod chunks;
-mod messages;
 pub(crate) mod metadata;
 mod read;
 mod write;

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use protocols::opentsdb::add_line;
+use protocols::samples::Samples;
 use query::{QueryRuntime, Session};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -16,8 +18,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::opentsdb::add_line;
-use crate::samples::Samples;
 use crate::sockets::{Port, accept};
 
 /// The longest line that is waited for.
@@ -186,10 +186,10 @@ async fn take(session: &Session, lines: &[u8]) -> Answer {
     }
     let stored = async {
         session.confirm_catalog().await?;
-        samples.store(session).await
+        session.write_batches(&samples.into_batches()).await
     };
     let failed = match stored.await {
-        Ok(stored) => stored.written.refused.into_iter().next().map(|(_, error)| error),
+        Ok(written) => written.refused.into_iter().next().map(|(_, error)| error),
         Err(error) => Some(error),
     };
     if let Some(error) = failed {

@@ -2,14 +2,15 @@
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use model::sqlstate;
-use query::{RowBatch, Written};
+use model::time::DAY_NS;
+use model::{RowBatch, sqlstate};
+use protocols::lines::{BadLine, Parsed, Precision, parse};
+use query::Written;
 use serde_json::json;
 
 use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::form::json_response;
-use crate::lines::{BadLine, Parsed, Precision, parse};
 use crate::prometheus;
 
 /// The most threads that read one body.
@@ -17,7 +18,7 @@ const THREADS_MAX: usize = 8;
 /// The most lines the answer names one by one.
 const REPORTED_MAX: usize = 100;
 /// Seconds, milliseconds and microseconds of our time fall into this range when they are taken for nanoseconds.
-const YEAR_1970_NS: std::ops::Range<i64> = 0..365 * 86_400 * 1_000_000_000;
+const YEAR_1970_NS: std::ops::Range<i64> = 0..365 * DAY_NS;
 
 /// Takes lines as InfluxDB 1 and 2 do.
 pub(crate) async fn influx(call: AuthenticatedRequest) -> Result<StatusCode, Failure> {

@@ -45,7 +45,7 @@ pub use session::state::prepared::Prepared;
 pub use session::state::transaction::TransactionState;
 pub use session::state::{CancelHandle, Session};
 pub use session::write::copy::{CopyFormat, CopyIn, CopyOut};
-pub use session::write::lines::{BatchRows, RowBatch, TagSet, Written};
+pub use session::write::lines::{BatchRows, Written};
 pub use sql::fragment::Fragment;
 pub use sql::position::located;
 pub use sql::statement::{FetchCount, Statement};

@@ -11,7 +11,7 @@ use promql::{Query, ValueType};
 use runtime::database::usage::Counted;
 use session::Session;
 use session::promql::Scope;
-pub use session::promql::{Evaluated, Listed, VALUE, error, label_of, tag_of};
+pub use session::promql::{Evaluated, Listed, error};
 use session::state::notice::Notice;
 use values::error::{Error, Result};
 

@@ -12,6 +12,9 @@
 //! | `lossy`      | codecs that change values within a bound                          |
 //! | `series_key` | the canonical bytes of a series                                   |
 //! | `points`     | the columnar batch that is sent, logged and applied               |
+//! | `row_batch`  | decoded rows that name their table and columns                    |
+//! | `tag_set`    | the names and values of the tags of one series                    |
+//! | `labels`     | the columns of a metric's samples and labels                      |
 //! | `time`       | time ranges and durations as people write them                    |
 //! | `windows`    | windows of time, and which window states a table shall have       |
 //! | `shape`      | what a column of geometries holds                                 |
@@ -36,15 +39,18 @@ pub mod error;
 pub mod generations;
 pub mod ids;
 pub mod input_error;
+pub mod labels;
 pub mod lossy;
 pub mod ordinary;
 pub mod placement;
 pub mod points;
+pub mod row_batch;
 pub mod schema;
 pub mod series_key;
 pub mod shape;
 pub mod size;
 pub mod sqlstate;
+pub mod tag_set;
 pub mod time;
 pub mod windows;
 pub mod wire;
@@ -57,7 +63,9 @@ pub use ids::{
     TenantId, TransactionId, UserId, VnodeId,
 };
 pub use points::Points;
+pub use row_batch::RowBatch;
 pub use schema::{Column, ColumnKind, DeclaredType, TableSchema, ValueType};
 pub use series_key::SeriesKey;
 pub use shape::Shape;
+pub use tag_set::TagSet;
 pub use time::TimeRange;

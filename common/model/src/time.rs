@@ -2,8 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+/// Nanoseconds in a microsecond.
+pub const MICROSECOND_NS: i64 = 1_000;
 /// Nanoseconds in a millisecond.
-pub const MILLISECOND_NS: i64 = 1_000_000;
+pub const MILLISECOND_NS: i64 = 1_000 * MICROSECOND_NS;
 /// Nanoseconds in a second.
 pub const SECOND_NS: i64 = 1_000 * MILLISECOND_NS;
 /// Nanoseconds in a minute.
@@ -12,6 +14,14 @@ pub const MINUTE_NS: i64 = 60 * SECOND_NS;
 pub const HOUR_NS: i64 = 60 * MINUTE_NS;
 /// Nanoseconds in 24 hours.
 pub const DAY_NS: i64 = 24 * HOUR_NS;
+/// Seconds in 24 hours.
+pub const DAY_SECONDS: i64 = DAY_NS / SECOND_NS;
+/// Days from the Unix epoch to 2000-01-01, where PostgreSQL's dates begin.
+pub const EPOCH_2000_DAYS: i32 = 10_957;
+/// Nanoseconds from the Unix epoch to 2000-01-01, where PostgreSQL's timestamps begin.
+pub const EPOCH_2000_NS: i64 = EPOCH_2000_DAYS as i64 * DAY_NS;
+/// The same in microseconds.
+pub const EPOCH_2000_US: i64 = EPOCH_2000_NS / MICROSECOND_NS;
 
 /// Units of a duration, longest first: names accepted, nanoseconds.
 const UNITS: &[(&[&str], i64)] = &[
@@ -19,11 +29,11 @@ const UNITS: &[(&[&str], i64)] = &[
     (&["M", "month", "months", "mon"], 30 * DAY_NS),
     (&["w", "week", "weeks"], 7 * DAY_NS),
     (&["d", "day", "days"], DAY_NS),
-    (&["h", "hr", "hour", "hours"], 3_600 * SECOND_NS),
-    (&["m", "min", "minute", "minutes"], 60 * SECOND_NS),
+    (&["h", "hr", "hour", "hours"], HOUR_NS),
+    (&["m", "min", "minute", "minutes"], MINUTE_NS),
     (&["s", "sec", "second", "seconds"], SECOND_NS),
-    (&["ms", "msec", "millis"], 1_000_000),
-    (&["us", "usec", "micros"], 1_000),
+    (&["ms", "msec", "millis"], MILLISECOND_NS),
+    (&["us", "usec", "micros"], MICROSECOND_NS),
     (&["ns", "nsec", "nanos"], 1),
 ];
 

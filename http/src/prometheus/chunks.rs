@@ -8,8 +8,9 @@ use axum::response::{IntoResponse, Response};
 use crc::{CRC_32_ISCSI, Crc};
 use prost::Message;
 use prost::encoding::encode_varint;
-
-use super::messages::{Chunk, ChunkedReadResponse, ChunkedSeries, QueryResult, Sample, TimeSeries};
+use protocols::prometheus::{
+    Chunk, ChunkedReadResponse, ChunkedSeries, QueryResult, Sample, TimeSeries,
+};
 
 const CHUNK_SAMPLES_MAX: usize = 120;
 /// Keeps a frame below 1 MiB.

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, StringArray};
 use foldhash::fast::FixedState;
 use model::time::HOUR_NS;
-use query::{Fragment, RowBatch, Session, TagSet};
+use model::{RowBatch, TagSet};
+use query::{Fragment, Session};
 use tokio::sync::Mutex;
 
 use crate::failure::Failure;

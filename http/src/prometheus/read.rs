@@ -8,14 +8,15 @@ use arrow::datatypes::{DataType, Float64Type, TimestampNanosecondType};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
+use model::labels::{VALUE, label_of, tag_of};
 use model::time::MILLISECOND_NS;
 use prost::Message;
-use query::promql::{Matcher, VALUE, label_of, tag_of};
-use query::{Fragment, Session};
-
-use super::messages::{
+use protocols::prometheus::{
     Label, QueryResult, ReadQuery, ReadRequest, ReadResponse, Sample, TimeSeries,
 };
+use query::promql::Matcher;
+use query::{Fragment, Session};
+
 use super::{NAME, STALE, chunks, message};
 use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;

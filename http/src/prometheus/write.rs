@@ -6,16 +6,16 @@ use std::collections::HashSet;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use model::labels::tag_of;
 use model::time::MILLISECOND_NS;
 use prost::Message;
-use query::promql::tag_of;
+use protocols::prometheus::{Metadata, Sample, SentLabel, SentSeries, WriteRequest, WriteRequest2};
+use protocols::samples::Samples;
 
-use super::messages::{Metadata, Sample, SentLabel, SentSeries, WriteRequest, WriteRequest2};
 use super::metadata::Description;
 use super::{NAME, STALE, malformed, message};
 use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
-use crate::samples::Samples;
 
 /// The most bytes of a write once unpacked; Prometheus sends some hundred KiB.
 const WRITE_BYTES_MAX: usize = 16 << 20;
@@ -43,7 +43,7 @@ fn content_type(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 pub(crate) async fn write(call: AuthenticatedRequest) -> Result<Response, Failure> {
     // Large messages take a while: other requests of this thread go elsewhere meanwhile.
     let (samples, refused, descriptions) = tokio::task::block_in_place(|| samples_of(&call))?;
-    let written = samples.store(&call.session).await?.written;
+    let written = call.session.write_batches(&samples.into_batches()).await?;
     call.shared.metrics.rows_in("prometheus", written.kept);
     call.shared.described.store(&call.session, descriptions).await;
     let outcome = match written.refused.first() {

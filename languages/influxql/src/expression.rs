@@ -1,6 +1,6 @@
 //! The syntax tree of expressions.
 
-use crate::pattern::Pattern;
+use go_regex::Pattern;
 
 /// An expression of a field, a condition or a dimension.
 #[derive(Clone, Debug, PartialEq)]

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `statement`, `expression`, `display` | the syntax tree and its text |
 //! | `scanner`, `parser`, `parameters` | text to statements |
-//! | `pattern`, `time` | regular expressions, durations, timestamps and zones as Go reads and writes them |
+//! | `time` | durations, timestamps and zones as Go reads and writes them |
 //! | `value`, `operators`, `math` | results, and what operators and mathematical functions make of values |
 //! | `constants`, `condition` | constant folding; a condition split into its time range and the rest |
 //! | `select` | the plan of a SELECT, what it reads, and its evaluation |
@@ -18,7 +18,6 @@ mod math;
 mod operators;
 mod parameters;
 mod parser;
-mod pattern;
 mod scanner;
 mod select;
 mod statement;
@@ -29,9 +28,9 @@ pub use condition::{Condition, TimeRange, split_condition};
 pub use display::{quote_identifier, quote_string};
 pub use error::{Error, Result};
 pub use expression::{Call, DataType, Expr, Operator, Variable, Wildcard};
+pub use go_regex::Pattern;
 pub use parameters::Parameters;
 pub use parser::{NESTING_MAX, TEXT_BYTES_MAX, parse};
-pub use pattern::Pattern;
 pub use select::collect::{Batch, Collector};
 pub use select::evaluate::Answer;
 pub use select::filter::{Computed, Filter, TagTest};

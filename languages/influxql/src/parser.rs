@@ -7,9 +7,10 @@ mod show;
 
 use std::collections::HashMap;
 
+use go_regex::Pattern;
+
 use crate::error::{Error, Result, invalid};
 use crate::parameters::Parameters;
-use crate::pattern::Pattern;
 use crate::scanner::{Kind, Scanner, Token};
 use crate::statement::Statement;
 use crate::time::parse_duration;

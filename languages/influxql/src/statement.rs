@@ -1,8 +1,9 @@
 //! The syntax tree of all statements. Durations are nanoseconds; a name that is left out is empty.
 
+use go_regex::Pattern;
+
 use crate::error::{Result, invalid};
 use crate::expression::Expr;
-use crate::pattern::Pattern;
 use crate::time::Zone;
 use crate::value::Value;
 

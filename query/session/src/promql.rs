@@ -29,7 +29,6 @@ use runtime::database::QueryRuntime;
 use values::error::Error;
 
 pub use listing::Listed;
-pub use metrics::{VALUE, label_of, tag_of};
 pub use reading::Evaluated;
 pub(crate) use table_function::register;
 

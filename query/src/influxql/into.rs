@@ -10,9 +10,9 @@ use datafusion::arrow::array::{
 use futures::StreamExt;
 use influxql::{DataType, Measurement, Series, Value};
 use model::sqlstate;
+use model::{RowBatch, TagSet};
 use runtime::access::{Need, Object};
 use session::Session;
-use session::write::lines::{RowBatch, TagSet};
 use values::error::{Error, Result};
 
 use super::{SeriesStream, listing, policies};

@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, Float64Array};
 use meta::{Run, ScheduleDefinition};
+use model::labels::{VALUE, tag_of};
 use model::time::MILLISECOND_NS;
+use model::{RowBatch, TagSet};
 use session::Session;
-use session::write::lines::{RowBatch, TagSet};
 use values::error::{Error, Result};
 
-use crate::promql::{NAME, VALUE, instant, tag_of};
+use crate::promql::{NAME, instant};
 
 type Tags = Vec<(String, String)>;
 

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use go_regex::Pattern;
+
 use super::formula::Formula;
 use super::read::{Cell, Read, Table};
 use crate::expression::{DataType, Expr, Operator, Variable};
 use crate::operators::apply;
-use crate::pattern::Pattern;
 use crate::value::Value;
 
 /// A condition on rows. Numbers of tags and fields are places in the lists of the [`Read`].

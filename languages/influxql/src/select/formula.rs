@@ -1,9 +1,10 @@
 //! Expressions over the values of one row, with names resolved to slots.
 
+use go_regex::Pattern;
+
 use crate::expression::{Expr, Operator};
 use crate::math::Math;
 use crate::operators::{apply, calculate};
-use crate::pattern::Pattern;
 use crate::value::Value;
 
 #[derive(Clone, Debug)]

@@ -186,9 +186,3 @@ fn extreme_times_and_arguments_do_not_overflow() {
         }
     }
 }
-
-#[test]
-fn a_pattern_with_too_many_unicode_classes_is_refused() {
-    let pattern = |classes: usize| influxql::Pattern::new(&format!("[{}]", r"\pL".repeat(classes)));
-    assert!(pattern(100).is_ok() && pattern(101).is_err());
-}

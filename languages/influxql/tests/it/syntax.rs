@@ -1,8 +1,8 @@
-//! The parser: texts of statements and of errors, parameters, limits, regular expressions, time ranges.
+//! The parser: texts of statements and of errors, parameters, limits, time ranges.
 
 use influxql::{
-    Error, NESTING_MAX, Parameters, Pattern, Statement, TEXT_BYTES_MAX, TimeRange,
-    format_go_duration, parse, split_condition,
+    Error, NESTING_MAX, Parameters, Statement, TEXT_BYTES_MAX, TimeRange, format_go_duration,
+    parse, split_condition,
 };
 
 /// Returns the text of what is parsed, or of the error.
@@ -90,27 +90,6 @@ fn deep_and_long_statements_are_refused_and_long_conditions_are_not() {
     assert!(matches!(parse(&repeated, &large), Err(Error::Limit(_))));
     let long = format!("SELECT a FROM m WHERE a = 1{}", " OR a = 1".repeat(deep));
     assert_eq!(shown(&long, "{}"), long);
-}
-
-#[test]
-fn regular_expressions_mean_what_they_mean_in_go() {
-    for (pattern, matching, other) in [
-        (r"^\d\w$", "1a", "٣é"),
-        ("^{a,b}$", "{a,b}", "a"),
-        ("^a{2}$", "aa", "a{2}"),
-        (r"^\Qa.b\E$", "a.b", "axb"),
-        ("^[[a&&]+$", "[&a", "b"),
-        (r"^\<[[:alpha:]\d]\>$", "<7>", "7"),
-    ] {
-        let pattern = Pattern::new(pattern).unwrap();
-        assert!(pattern.is_match(matching) && !pattern.is_match(other), "{pattern}");
-    }
-    let alternatives = |text| Pattern::new(text).unwrap().alternatives().map(|all| all.join(" "));
-    assert_eq!(alternatives(r"^(a\.b|c\-d)$").as_deref(), Some("a.b c-d"));
-    assert_eq!(
-        [alternatives("^a|b$"), alternatives("^(a)|(b)$"), alternatives(r"^a\$")],
-        [None, None, None]
-    );
 }
 
 #[test]

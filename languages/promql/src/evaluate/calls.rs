@@ -2,12 +2,13 @@
 
 use std::cmp::Ordering;
 
+use go_regex::anchored;
+
 use crate::error::{Error, Result};
 use crate::evaluate::Evaluator;
 use crate::evaluate::ranges::Ranged;
 use crate::functions::{Date, Kind};
 use crate::labels::{Labels, NAME};
-use crate::matcher::anchored;
 use crate::numbers::{nan_last, strict_max, strict_min};
 use crate::over_time::OverTime;
 use crate::series::{STALE, Series, merge_equal};

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use model::labels::{VALUE, label_of};
 use model::{ColumnId, DatabaseId, TableSchema, ValueType};
 use promql::{Matcher, NAME, Test};
 use runtime::access::{Need, Object, check};
@@ -13,12 +14,8 @@ use values::error::{Error, Result};
 
 use crate::promql::Scope;
 
-/// The field that holds the samples of remote write.
-pub const VALUE: &str = "value";
 /// The label that names a field.
 const FIELD: &str = "__field__";
-/// Columns that every table of a metric has. A label of that name gets an underscore before it.
-const TAKEN: [&str; 2] = ["time", VALUE];
 /// The longest prefix of a metric's name that is tried as the name of a table.
 const TABLE_NAME_BYTES_MAX: usize = 255;
 
@@ -42,22 +39,6 @@ pub(super) struct Metric {
     pub(super) value_type: ValueType,
     /// `__name__`, and perhaps `__field__`.
     pub(super) labels: Vec<(Arc<str>, Arc<str>)>,
-}
-
-/// Returns the tag that a label is stored as.
-pub fn tag_of<Text: AsRef<str> + From<String>>(label: Text) -> Text {
-    if TAKEN.contains(&label.as_ref().trim_start_matches('_')) {
-        return format!("_{}", label.as_ref()).into();
-    }
-    label
-}
-
-/// Returns the label that a tag was stored for.
-pub fn label_of(tag: &str) -> &str {
-    match tag.strip_prefix('_') {
-        Some(label) if TAKEN.contains(&label.trim_start_matches('_')) => label,
-        _ => tag,
-    }
 }
 
 impl Scope {
@@ -166,18 +147,5 @@ impl Selected {
     pub(super) fn label_names(&self) -> impl Iterator<Item = &str> {
         let own = self.metrics.iter().take(1).flat_map(|metric| &metric.labels);
         own.map(|(name, _)| &**name).chain(self.tags.iter().map(|(_, label)| &**label))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn labels_that_are_columns_come_back_as_they_were() {
-        for label in ["value", "time", "_value", "le", "__name"] {
-            assert_eq!(label_of(&tag_of(label.to_owned())), label);
-            assert!(!TAKEN.contains(&tag_of(label.to_owned()).as_str()));
-        }
     }
 }

@@ -20,20 +20,20 @@ use execution::plan_nodes::PlannedPlan;
 use execution::scan_by;
 use execution::table::context::{ScanContext, ScanNotices};
 use futures::{StreamExt, TryStreamExt, stream};
-use model::time::MILLISECOND_NS;
+use model::labels::{VALUE, label_of, tag_of};
+use model::time::{DAY_NS, MILLISECOND_NS};
 use promql::{Labels, Options, Query, Steps, Value, ValueType, parse_duration};
 use values::error::{Error, Result};
 use values::time_zone::{Zone, parse_zoned_timestamp};
 
 use crate::promql::metrics::Selected;
 use crate::promql::scans::Opened;
-use crate::promql::{Scope, VALUE, error, label_of, tag_of};
+use crate::promql::{Scope, error};
 
 const USAGE: &str =
     "write promql('query'), promql('query', time) or promql('query', start, end, step)";
 /// A batch ends with the first series that brings it to so many rows.
 const BATCH_ROWS: usize = 8_192;
-const DAY_MS: i64 = 86_400_000;
 
 /// Makes the function known to the planner of one statement.
 pub(crate) fn register(state: &mut SessionState, scope: Scope, zone: Zone) {
@@ -127,7 +127,7 @@ fn invalid(message: impl Into<String>) -> Error {
 
 fn step_ms(step: &ScalarValue) -> Result<i64> {
     let of_interval = |(months, days, ns): (i32, i32, i64)| {
-        (months == 0).then(|| i64::from(days) * DAY_MS + ns / MILLISECOND_NS)
+        (months == 0).then(|| i64::from(days) * (DAY_NS / MILLISECOND_NS) + ns / MILLISECOND_NS)
     };
     let step_ms = match (step, step.try_as_str().flatten()) {
         (ScalarValue::IntervalMonthDayNano(Some(it)), _) => {

@@ -4,25 +4,23 @@
 mod batch;
 mod columns;
 mod load;
-mod tag_set;
 
 use std::sync::Arc;
 
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::RateGroup;
-use model::Points;
 use model::points::POINTS_ROWS_MAX;
+use model::{Points, RowBatch};
 use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::write::defaults::Defaults;
 use crate::write::points::{Target, admit, consistency_of, count, oldest_kept, size, too_old};
-pub use batch::{RowBatch, sent_name};
+pub use batch::sent_name;
 pub use load::Load;
 use model::sqlstate;
 use runtime::database::usage::Counted;
-pub use tag_set::TagSet;
 
 /// How often the rows of one batch are halved, at most, to find those that are refused.
 const HALVINGS_MAX: usize = 1_000;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use meta::{AlterTable, COMMANDS_MAX, Catalog, Command, NewColumn};
 use model::schema::COLUMNS_MAX;
-use model::{Codec, ColumnKind, TableSchema};
+use model::{Codec, ColumnKind, RowBatch, TableSchema};
 use values::error::{Error, Result};
 
-use super::batch::{RowBatch, column_name, takes, value_type};
+use super::batch::{column_name, takes, value_type};
 use crate::state::Session;
 use model::sqlstate;
 use runtime::access::{Need, Object};

@@ -7,11 +7,11 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType;
 use intake::influx::TableRows;
 use model::sqlstate;
-use model::{ColumnKind, TableSchema, ValueType};
+use model::time::{DAY_NS, SECOND_NS};
+use model::{ColumnKind, RowBatch, TableSchema, TagSet, ValueType};
 use values::error::{Error, Result};
 
-use super::batch::{RowBatch, column_name, value_type};
-use super::tag_set::TagSet;
+use super::batch::{column_name, value_type};
 use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::write::new_buckets::wait_for_buckets;
@@ -20,7 +20,7 @@ use crate::write::points::oldest_kept;
 /// The most fields whose change of type is reported.
 const REPORTED_MAX: usize = 20;
 /// Seconds, milliseconds and microseconds of our time fall into this range when they are taken for nanoseconds.
-const YEAR_1970_NS: std::ops::Range<i64> = 1_000_000_000..365 * 86_400 * 1_000_000_000;
+const YEAR_1970_NS: std::ops::Range<i64> = SECOND_NS..365 * DAY_NS;
 
 /// What was loaded into one database.
 #[derive(Debug, Default)]

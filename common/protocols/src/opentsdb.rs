@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use model::labels::tag_of;
 use serde_json::Value;
 
 use crate::lines::Precision;
 use crate::samples::Samples;
-use query::promql::tag_of;
 
 /// A time of this and more is in milliseconds, unless a precision is named.
 const MILLISECONDS_FROM: i64 = 10_000_000_000;
@@ -15,11 +15,7 @@ const MILLISECONDS_FROM: i64 = 10_000_000_000;
 const FRACTION_DIGITS_MAX: usize = 9;
 
 /// Adds the point of a line `metric time value tag=value …`; `put` before it is passed over.
-pub(crate) fn add_line(
-    samples: &mut Samples,
-    line: &str,
-    unit: Option<Precision>,
-) -> Result<(), String> {
+pub fn add_line(samples: &mut Samples, line: &str, unit: Option<Precision>) -> Result<(), String> {
     let (metric, rest) = match first_word(line) {
         ("put", rest) => split_metric(rest),
         _ => split_metric(line),
@@ -63,7 +59,7 @@ fn split_metric(text: &str) -> (Cow<'_, str>, &str) {
 }
 
 /// Adds a point of JSON, in which numbers may be in quotes.
-pub(super) fn add_json(
+pub fn add_json(
     samples: &mut Samples,
     point: &Value,
     unit: Option<Precision>,

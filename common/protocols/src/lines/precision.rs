@@ -1,5 +1,7 @@
 //! The unit of times that are written as numbers.
 
+use model::time::{HOUR_NS, MICROSECOND_NS, MILLISECOND_NS, MINUTE_NS, SECOND_NS};
+
 /// The unit of times that are written as numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Precision {
@@ -35,13 +37,14 @@ impl Precision {
     }
 
     /// Returns the nanoseconds of the unit that a time is in.
-    pub(crate) fn unit_ns(self, time: i64) -> i64 {
+    #[inline]
+    pub fn unit_ns(self, time: i64) -> i64 {
         match (self, time.unsigned_abs()) {
-            (Self::Hours, _) => 3_600_000_000_000,
-            (Self::Minutes, _) => 60_000_000_000,
-            (Self::S, _) | (Self::Auto, ..5_000_000_000) => 1_000_000_000,
-            (Self::Ms, _) | (Self::Auto, ..5_000_000_000_000) => 1_000_000,
-            (Self::Us, _) | (Self::Auto, ..5_000_000_000_000_000) => 1_000,
+            (Self::Hours, _) => HOUR_NS,
+            (Self::Minutes, _) => MINUTE_NS,
+            (Self::S, _) | (Self::Auto, ..5_000_000_000) => SECOND_NS,
+            (Self::Ms, _) | (Self::Auto, ..5_000_000_000_000) => MILLISECOND_NS,
+            (Self::Us, _) | (Self::Auto, ..5_000_000_000_000_000) => MICROSECOND_NS,
             (Self::Ns | Self::Auto, _) => 1,
         }
     }

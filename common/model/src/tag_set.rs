@@ -23,6 +23,7 @@ impl TagSet {
     }
 
     /// Returns the names and values.
+    #[inline]
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
         let mut next = 0;
         self.ends.iter().map(move |&(name_end, end)| {

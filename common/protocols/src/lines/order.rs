@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use foldhash::fast::RandomState;
-use query::RowBatch;
+use model::RowBatch;
 
 use super::{GROUPS_MAX, Parsed};
 

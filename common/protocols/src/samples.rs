@@ -5,19 +5,13 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Float64Array};
 use foldhash::fast::RandomState;
-use query::promql::VALUE;
-use query::{Error, RowBatch, Session, TagSet, Written};
+use model::labels::VALUE;
+use model::{RowBatch, TagSet};
 
 /// Samples of several metrics.
 #[derive(Debug, Default)]
-pub(crate) struct Samples {
+pub struct Samples {
     tables: HashMap<String, Table, RandomState>,
-}
-
-/// What became of samples.
-pub(crate) struct Stored {
-    pub(crate) batches: Vec<RowBatch>,
-    pub(crate) written: Written,
 }
 
 #[derive(Debug, Default)]
@@ -31,7 +25,7 @@ struct Table {
 
 impl Samples {
     /// Adds samples of one series: times in nanoseconds, and values; none where the series ends.
-    pub(crate) fn add(
+    pub fn add(
         &mut self,
         metric: &str,
         mut tags: Vec<(impl AsRef<str> + Ord, impl AsRef<str> + Ord)>,
@@ -55,12 +49,9 @@ impl Samples {
         }
     }
 
-    /// Stores all samples that can be stored.
-    pub(crate) async fn store(self, session: &Session) -> Result<Stored, Error> {
-        let batches: Vec<_> =
-            self.tables.into_iter().map(|(name, table)| table.finish(name)).collect();
-        let written = session.write_batches(&batches).await?;
-        Ok(Stored { batches, written })
+    /// Returns one batch for each metric.
+    pub fn into_batches(self) -> Vec<RowBatch> {
+        self.tables.into_iter().map(|(name, table)| table.finish(name)).collect()
     }
 }
 

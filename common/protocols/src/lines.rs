@@ -18,7 +18,7 @@ use arrow::array::{
 };
 use foldhash::fast::RandomState;
 use memchr::{memchr, memchr_iter, memmem};
-use query::{RowBatch, TagSet};
+use model::{RowBatch, TagSet};
 
 use pieces::Piece;
 pub use pieces::parse;
