@@ -1,14 +1,12 @@
 //! Parameters of the extended protocol, text and binary.
 
 use arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
+use model::time::{EPOCH_2000_DAYS, EPOCH_2000_US};
 use pgwire::api::Type;
 use query::{
     ELEMENTS_MAX, Encoding, Error, NUMERIC, Result, ScalarValue, Zone, numeric_text, parse_array,
     parse_date, parse_wall, parse_zoned_timestamp, spell_interval, time_bound, uuid,
 };
-
-const EPOCH_2000_US: i64 = 946_684_800_000_000;
-const EPOCH_2000_DAYS: i32 = 10_957;
 
 /// Reads a parameter as the type the statement wants.
 pub(crate) fn parameter(

@@ -5,15 +5,12 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::record_batch::RecordBatch;
 use bytes::{BufMut, BytesMut};
+use model::time::{EPOCH_2000_DAYS, EPOCH_2000_NS};
 use pgwire::api::Type;
 use pgwire::api::results::{FieldFormat, FieldInfo};
 use query::{
     Encoding, NULL_LENGTH, Session, TypedColumn, Zone, time_of_day, typed_column, typed_columns,
 };
-
-/// Nanoseconds from the Unix epoch to 2000-01-01.
-const EPOCH_2000_NS: i64 = 946_684_800_000_000_000;
-const EPOCH_2000_DAYS: i32 = 10_957;
 
 /// How the values of a column are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use encodings::{ColumnEncoder, PAGE_ROWS_MAX, VECTOR_ROWS};
 use model::points::{PointsColumn, SeriesDictionary};
+use model::time::SECOND_NS;
 use model::windows::WindowWishes;
 use model::{
     Codec, Column, ColumnId, ColumnKind, Points, SeriesKey, TableId, TableSchema, TimeRange,
@@ -34,7 +35,6 @@ const TAG: ColumnId = ColumnId(1);
 const FIELD: ColumnId = ColumnId(2);
 const SERIES: usize = 100;
 const ROWS: usize = 100_000;
-const SECOND: i64 = 1_000_000_000;
 
 /// A vnode in a folder of its own.
 struct Bench {
@@ -161,7 +161,7 @@ fn write(sequence: u64, start: i64, rows: usize) -> Bytes {
         let tag = format!("host_{number:02}");
         let key = SeriesKey::encode(TABLE, [(TAG, Some(tag.as_str()))].into_iter());
         points.row_series.push(series.number(key.as_bytes()));
-        points.times.push((start + (row / SERIES) as i64) * SECOND);
+        points.times.push((start + (row / SERIES) as i64) * SECOND_NS);
         walks[number] += random.random_range(-10..=10);
         values.push(f64::from(walks[number]) / 10.0);
     }

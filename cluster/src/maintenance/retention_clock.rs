@@ -9,6 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use futures::future::BoxFuture;
 use meta::NodeReport;
+use model::time::{DAY_NS, HOUR_NS};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -22,9 +23,9 @@ const LOG_TARGET: &str = "cluster::known_time";
 /// The file of the time noted last.
 const FILE: &str = "clock";
 /// A longer step is to be confirmed.
-const STEP_NS: i64 = 86_400 * 1_000_000_000;
+const STEP_NS: i64 = DAY_NS;
 /// Clocks that are no further apart agree.
-const AGREE_NS: i64 = 3_600 * 1_000_000_000;
+const AGREE_NS: i64 = HOUR_NS;
 /// A node that was not heard for longer says nothing of the time.
 const HEARD: Duration = Duration::from_secs(60);
 

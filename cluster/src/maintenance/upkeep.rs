@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use meta::{Catalog, Command};
 use model::VnodeId;
+use model::time::MINUTE_NS;
 use replication::Purge;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -33,7 +34,7 @@ const CLOSE_PAUSE: Duration = Duration::from_millis(20);
 const BALANCE_ROUNDS: u32 = 3;
 /// The next bucket is made when this share of the last is left, or less time.
 const AHEAD_SHARE: i64 = 10;
-const AHEAD_MAX_NS: i64 = 600 * 1_000_000_000;
+const AHEAD_MAX_NS: i64 = 10 * MINUTE_NS;
 /// Rounds between two looks for expired buckets, and for those that soon end.
 const EXPIRY_ROUNDS: u32 = 60;
 

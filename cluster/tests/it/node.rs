@@ -12,7 +12,7 @@ use cluster::{Cluster, ClusterConfig, ClusterNode, Consistency, ReadOptions, Sca
 use meta::{Command, DatabaseChange, Formats, MetaNode, NewNode, NodeRoles};
 use model::clock::SetClock;
 use model::points::{PointsColumn, SeriesDictionary};
-use model::time::Span;
+use model::time::{DAY_NS, HOUR_NS, Span};
 use model::{ColumnId, DatabaseId, NodeId, Points, SeriesKey, TableId, TimeRange, ValueType};
 use tskv::disk::OsDisk;
 use tskv::wal::WalConfig;
@@ -21,7 +21,6 @@ use tskv::{ScanColumn, ScanRequest, SeriesFilter};
 const TABLE: TableId = TableId(1);
 const TAG: ColumnId = ColumnId(1);
 const FIELD: ColumnId = ColumnId(2);
-const DAY: i64 = 86_400_000_000_000;
 
 pub(crate) fn new_node() -> NewNode {
     NewNode {
@@ -175,14 +174,14 @@ async fn rows_over_many_buckets_and_shards_come_back_once_after_flushes_and_rest
     let folder = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(folder.path()).await.unwrap();
     let database = node.database();
-    for change in [DatabaseChange::Shards(3), DatabaseChange::VnodeDuration(DAY)] {
+    for change in [DatabaseChange::Shards(3), DatabaseChange::VnodeDuration(DAY_NS)] {
         let alter = Command::AlterDatabase { database, change };
         node.meta.client().submit(&alter).await.unwrap();
     }
     let mut expected = BTreeMap::new();
     for round in 0..6_i64 {
         let rows: Vec<(u32, i64, i64)> = (0..4_000)
-            .map(|n| (n % 50, i64::from(n) % 5 * DAY + i64::from(n), i64::from(n) + round))
+            .map(|n| (n % 50, i64::from(n) % 5 * DAY_NS + i64::from(n), i64::from(n) + round))
             .collect();
         node.write(&rows).await;
         expected = rows.iter().map(|(_, time, value)| ((*time, *value), 1)).collect();
@@ -264,10 +263,10 @@ async fn a_load_of_many_buckets_goes_on_in_the_next_minute_and_leaves_some_to_ot
     let folder = tempfile::tempdir().unwrap();
     let node = TestNode::start(folder.path()).await.unwrap();
     let database = node.database();
-    let change = DatabaseChange::VnodeDuration(DAY);
+    let change = DatabaseChange::VnodeDuration(DAY_NS);
     node.meta.client().submit(&Command::AlterDatabase { database, change }).await.unwrap();
     let days = |days: std::ops::Range<i64>| {
-        points(&days.map(|day| (1, day * DAY, day)).collect::<Vec<_>>())
+        points(&days.map(|day| (1, day * DAY_NS, day)).collect::<Vec<_>>())
     };
     let (cluster, load, mut now, mut pauses) = (node.cluster(), days(0..250), 0, 0);
     while let Some(pause) = cluster.make_buckets(database, &load.times).await.unwrap() {
@@ -363,17 +362,16 @@ async fn an_option_of_life_time_is_kept_with_the_database() {
     let folder = tempfile::tempdir().unwrap();
     let node = TestNode::start(folder.path()).await.unwrap();
     let database = node.database();
-    let change = DatabaseChange::Ttl(Span::Ns(DAY));
+    let change = DatabaseChange::Ttl(Span::Ns(DAY_NS));
     node.meta.client().submit(&Command::AlterDatabase { database, change }).await.unwrap();
-    node.clock.set(3 * DAY);
+    node.clock.set(3 * DAY_NS);
     let catalog = node.meta.client().catalog();
-    assert_eq!(catalog.database_by_id(database).unwrap().options.ttl, Span::Ns(DAY));
+    assert_eq!(catalog.database_by_id(database).unwrap().options.ttl, Span::Ns(DAY_NS));
     node.stop().await;
 }
 
 #[tokio::test]
 async fn buckets_expire_by_the_old_ttl_until_the_grace_period_ends() {
-    const HOUR: i64 = DAY / 24;
     let folder = tempfile::tempdir().unwrap();
     let node = TestNode::start(folder.path()).await.unwrap();
     let (database, client) = (node.database(), node.client());
@@ -395,25 +393,25 @@ async fn buckets_expire_by_the_old_ttl_until_the_grace_period_ends() {
         }
         panic!("the bucket of {time} stays");
     };
-    create(-10 * DAY).await;
-    let change = DatabaseChange::Ttl(Span::Ns(400 * DAY));
+    create(-10 * DAY_NS).await;
+    let change = DatabaseChange::Ttl(Span::Ns(400 * DAY_NS));
     client.submit(&Command::AlterDatabase { database, change }).await.unwrap();
     let grace = client
         .catalog()
         .database_by_id(database)
         .unwrap()
-        .grace_for(Span::Ns(400 * DAY), -12 * HOUR);
-    for change in [DatabaseChange::TtlGrace(grace), DatabaseChange::Ttl(Span::Ns(HOUR))] {
+        .grace_for(Span::Ns(400 * DAY_NS), -12 * HOUR_NS);
+    for change in [DatabaseChange::TtlGrace(grace), DatabaseChange::Ttl(Span::Ns(HOUR_NS))] {
         client.submit(&Command::AlterDatabase { database, change }).await.unwrap();
     }
-    node.clock.set(2 * HOUR);
+    node.clock.set(2 * HOUR_NS);
     // The second round shows that the first is over.
     for _ in 0..2 {
-        create(-800 * DAY).await;
-        expires(-800 * DAY).await;
+        create(-800 * DAY_NS).await;
+        expires(-800 * DAY_NS).await;
     }
-    assert!(client.catalog().bucket_of(database, -10 * DAY).is_some());
-    node.clock.set(13 * HOUR);
-    expires(-10 * DAY).await;
+    assert!(client.catalog().bucket_of(database, -10 * DAY_NS).is_some());
+    node.clock.set(13 * HOUR_NS);
+    expires(-10 * DAY_NS).await;
     node.stop().await;
 }

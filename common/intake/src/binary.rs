@@ -1,6 +1,7 @@
 //! COPY's binary format.
 
 use model::input_error::{Error, Result};
+use model::time::EPOCH_2000_US;
 use model::{Column, ColumnKind, ValueType};
 
 use crate::cells::Cell;
@@ -11,8 +12,6 @@ use crate::records::Field;
 const SIGNATURE: &[u8; 11] = b"PGCOPY\n\xff\r\n\0";
 /// The signature, flags, and the length of an extension.
 const HEADER_BYTES: usize = 19;
-/// Microseconds from the Unix epoch to 2000-01-01, where PostgreSQL's times begin.
-const EPOCH_2000_US: i64 = 946_684_800_000_000;
 
 /// Passes the header. Returns false if it is not complete yet.
 pub(crate) fn pass_header(input: &mut Input) -> Result<bool> {
@@ -53,7 +52,7 @@ pub(crate) fn split(input: &mut Input, expected: usize, fields: &mut Vec<Field>)
         let len =
             usize::try_from(if is_null { 0 } else { len }).ok().filter(|len| *len <= ROW_BYTES_MAX);
         end = start + len.ok_or_else(|| Error::format("invalid field size"))?;
-        fields.push(Field { start, end, is_null });
+        fields.push(Field { start, end, is_null, is_number: false });
     }
     if end > input.buffer.len() {
         return incomplete(input, CUT);

@@ -6,6 +6,7 @@ use chrono::{Datelike, NaiveDate};
 use model::DeclaredType;
 use model::declared::{YEARS, date_of_days, uuid};
 use model::input_error::{Error, Result};
+use model::time::EPOCH_2000_DAYS;
 
 use crate::cells::Cell;
 use crate::numbers::{integer, invalid};
@@ -39,8 +40,6 @@ fn date(text: &str) -> Result<String> {
 
 /// Reads a value in the binary format of COPY.
 pub(crate) fn binary(declared: DeclaredType, bytes: &[u8]) -> Result<String> {
-    /// Days from 1970 to 2000, where PostgreSQL's dates begin.
-    const EPOCH_DAYS: i32 = 10_957;
     let four = bytes.try_into().ok().map(i32::from_be_bytes);
     let text = match declared {
         DeclaredType::Integer => {
@@ -48,7 +47,9 @@ pub(crate) fn binary(declared: DeclaredType, bytes: &[u8]) -> Result<String> {
             let eight = bytes.try_into().ok().map(i64::from_be_bytes);
             two.or(four.map(i64::from)).or(eight).map(|number| number.to_string())
         }
-        DeclaredType::Date => four.and_then(|days| date_of_days(days.checked_add(EPOCH_DAYS)?)),
+        DeclaredType::Date => {
+            four.and_then(|days| date_of_days(days.checked_add(EPOCH_2000_DAYS)?))
+        }
         DeclaredType::Uuid => {
             bytes.try_into().ok().map(|bytes| format!("{:032x}", u128::from_be_bytes(bytes)))
         }

@@ -14,6 +14,7 @@ use chrono::format::{Parsed, StrftimeItems, parse_and_remainder};
 use model::calendar::{Calendar, DateOrder};
 use model::input_error::{Error, Result};
 use model::schema::TIME_ZONE;
+use model::time::DAY_NS;
 
 use crate::cells::{Cell, mismatch};
 use crate::clock::{ClockWatch, LocalClock, Repeat};
@@ -27,7 +28,7 @@ const DAY_NUMBERS: RangeInclusive<i64> = 20_000..=80_000;
 /// A spreadsheet's number for 1970-01-01.
 const DAY_NUMBER_1970: f64 = 25_569.0;
 /// The instants of the year 1970, where numbers of a wrong unit land.
-const YEAR_1970_NS: std::ops::Range<i64> = 0..365 * 86_400_000_000_000;
+const YEAR_1970_NS: std::ops::Range<i64> = 0..365 * DAY_NS;
 
 /// A unit of times that are numbers.
 pub(crate) struct Unit {

@@ -1,6 +1,6 @@
 //! Creates and drops schedules, and records their progress.
 
-use model::time::SECOND_NS;
+use model::time::{DAY_NS, SECOND_NS};
 use model::{DatabaseId, ErrorKind, ScheduleId, TenantId};
 
 use super::databases::database_of;
@@ -16,7 +16,7 @@ const SCHEDULES_MAX: usize = 1_000;
 /// The longest text of a task.
 const TEXT_BYTES_MAX: usize = 64 << 10;
 /// The longest interval and delay: ten years.
-const EVERY_NS_MAX: i64 = 3_660 * 86_400 * SECOND_NS;
+const EVERY_NS_MAX: i64 = 3_660 * DAY_NS;
 
 pub(super) fn define_schedule(
     catalog: &Catalog,

@@ -3,13 +3,13 @@
 //!
 //! The node that asks for a bucket's expiry honours it. Apply does not, because a full disk overrides it.
 
-use model::time::Span;
+use model::time::{DAY_NS, Span};
 use serde::{Deserialize, Serialize};
 
 use super::{Bucket, Database};
 
 /// How long expired rows can be brought back.
-const GRACE_NS: i64 = 86_400 * 1_000_000_000;
+const GRACE_NS: i64 = DAY_NS;
 
 /// A TTL that still protects buckets.
 // FORMAT: docs/formats/meta.md, v1

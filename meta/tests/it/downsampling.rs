@@ -1,10 +1,9 @@
 //! The fate of old buckets as TTL, DOWNSAMPLE and materialized views change. Time is a number of days.
 
 use meta::{Catalog, Command, DatabaseChange, Downsample, Formats, NewNode, NodeRoles};
-use model::time::{Span, exact_span, parse_span};
+use model::time::{DAY_NS, Span, exact_span, parse_span};
 use model::{BucketId, DatabaseId, NodeId};
 
-const DAY: i64 = 86_400 * 1_000_000_000;
 const DATABASE: DatabaseId = DatabaseId(1);
 const BUCKET: BucketId = BucketId(1);
 
@@ -24,7 +23,7 @@ impl OneDay {
             roles: NodeRoles { meta: true, data: true, query: true },
             reads: Formats::OWN,
         }));
-        day.alter(DatabaseChange::VnodeDuration(DAY));
+        day.alter(DatabaseChange::VnodeDuration(DAY_NS));
         day.apply(&Command::CreateBucket {
             database: DATABASE,
             time: 0,
@@ -50,7 +49,7 @@ impl OneDay {
 
     /// Returns what is left of the bucket on a day.
     fn on(&mut self, day: i64) -> String {
-        self.apply(&Command::ExpireBucket { bucket: BUCKET, now: day * DAY });
+        self.apply(&Command::ExpireBucket { bucket: BUCKET, now: day * DAY_NS });
         let Some(bucket) = self.0.bucket(BUCKET) else { return "nothing".to_owned() };
         let Some(kept) = &bucket.thin else { return "rows".to_owned() };
         kept.steps_ns.iter().map(|step| exact_span(Span::Ns(*step))).collect::<Vec<_>>().join(" ")
@@ -96,13 +95,15 @@ fn a_bucket_is_recoverable_while_the_grace_lasts_and_the_old_ttl_covers_it() {
         for ttl in ttls {
             let database = day.0.database_by_id(DATABASE).unwrap();
             day.alter(DatabaseChange::TtlGrace(
-                database.grace_for(parse_span(ttl).unwrap(), 10 * DAY),
+                database.grace_for(parse_span(ttl).unwrap(), 10 * DAY_NS),
             ));
         }
         day.0.database_by_id(DATABASE).unwrap().is_recoverable(day.0.bucket(BUCKET).unwrap(), now)
     };
-    assert!(is_recoverable(&["INF"], 11 * DAY - 1) && is_recoverable(&["20d", "5d"], 10 * DAY));
-    assert!(!is_recoverable(&["INF"], 11 * DAY) && !is_recoverable(&["5d"], 10 * DAY));
+    assert!(
+        is_recoverable(&["INF"], 11 * DAY_NS - 1) && is_recoverable(&["20d", "5d"], 10 * DAY_NS)
+    );
+    assert!(!is_recoverable(&["INF"], 11 * DAY_NS) && !is_recoverable(&["5d"], 10 * DAY_NS));
 }
 
 #[test]
@@ -110,9 +111,9 @@ fn only_long_buckets_exceed_the_limit_of_a_minute_and_only_once_all_nodes_agree(
     for (days, version, made) in [(365, 5, 250), (365, 0, 199), (30, 5, 199)] {
         let mut day = OneDay::new("INF", "off");
         day.apply(&Command::EnableFormats(version));
-        day.alter(DatabaseChange::VnodeDuration(days * DAY));
+        day.alter(DatabaseChange::VnodeDuration(days * DAY_NS));
         let create = |number: i64| {
-            let (time, nodes) = (-number * days * DAY, vec![NodeId(1)]);
+            let (time, nodes) = (-number * days * DAY_NS, vec![NodeId(1)]);
             let command = Command::CreateBucket { database: DATABASE, time, nodes, now: 0 };
             day.0.with(&command).map(|catalog| day.0 = catalog).ok()
         };

@@ -6,9 +6,8 @@ use meta::{
     Catalog, Command, Formats, MetaNode, NewNode, NewUser, NodeRoles, Outcome, Run,
     ScheduleDefinition, ScheduleKind, Timetable,
 };
+use model::time::SECOND_NS;
 use model::{DatabaseId, NodeId, ScheduleId, TenantId, UserId};
-
-const SECOND: i64 = 1_000_000_000;
 
 fn rule(name: &str, every_seconds: i64) -> ScheduleDefinition {
     ScheduleDefinition {
@@ -18,7 +17,7 @@ fn rule(name: &str, every_seconds: i64) -> ScheduleDefinition {
         owner: UserId(1),
         kind: ScheduleKind::Rule,
         text: "up".to_owned(),
-        every_ns: every_seconds * SECOND,
+        every_ns: every_seconds * SECOND_NS,
         offset_ns: 0,
         delay_ns: 0,
     }
@@ -66,10 +65,10 @@ impl Leader {
 
     /// Runs all that can start at this second. Returns the seconds at which those runs were due.
     fn run_at(&mut self, second: i64, outcome: &Outcome) -> Vec<i64> {
-        let (now, mut due) = (second * SECOND, Vec::new());
+        let (now, mut due) = (second * SECOND_NS, Vec::new());
         while self.timetable.wakes_at().is_some_and(|at| at <= now) {
             for run in self.timetable.start(now) {
-                due.push(run.due / SECOND);
+                due.push(run.due / SECOND_NS);
                 self.timetable.finish(&run, outcome.clone(), now);
             }
             if let Some(command) = self.timetable.record(now) {
@@ -91,14 +90,14 @@ impl Leader {
 
     /// Runs all that can start at this second, and returns what ran side by side: names, and when they were due.
     fn rounds_at(&mut self, second: i64) -> Vec<Vec<(String, i64)>> {
-        let (now, mut rounds) = (second * SECOND, Vec::new());
+        let (now, mut rounds) = (second * SECOND_NS, Vec::new());
         loop {
             let runs = self.timetable.start(now);
             if runs.is_empty() {
                 return rounds;
             }
             runs.iter().for_each(|run| self.timetable.finish(run, Outcome::Done, now));
-            let named = |run: &Run| (run.schedule.definition.name.clone(), run.due / SECOND);
+            let named = |run: &Run| (run.schedule.definition.name.clone(), run.due / SECOND_NS);
             rounds.push(runs.iter().map(named).collect());
         }
     }
@@ -111,7 +110,7 @@ impl Leader {
 #[test]
 fn runs_are_due_at_multiples_of_the_interval_plus_the_offset_and_start_after_the_delay() {
     let shifted =
-        ScheduleDefinition { offset_ns: -7 * SECOND, delay_ns: 2 * SECOND, ..rule("r", 10) };
+        ScheduleDefinition { offset_ns: -7 * SECOND_NS, delay_ns: 2 * SECOND_NS, ..rule("r", 10) };
     let mut leader = Leader::of([shifted]);
     let runs = (0..30).map(|second| (second, leader.run_at(second, &Outcome::Done)));
     let runs: Vec<_> = runs.filter(|(_, due)| !due.is_empty()).collect();
@@ -138,11 +137,11 @@ fn schedules_that_read_each_other_or_themselves_run_in_the_order_of_their_creati
 
 #[test]
 fn a_reader_sleeps_while_its_input_is_interrupted_and_loses_no_run_to_its_delay() {
-    let late = ScheduleDefinition { delay_ns: 1_000 * SECOND, ..rule("a", 10) };
+    let late = ScheduleDefinition { delay_ns: 1_000 * SECOND_NS, ..rule("a", 10) };
     let mut leader = Leader::of([late, rule("b", 10)]);
     leader.order(&[(2, 1)]);
     assert!(leader.rounds_at(1_009).is_empty());
-    assert_eq!(leader.timetable.wakes_at(), Some(1_010 * SECOND));
+    assert_eq!(leader.timetable.wakes_at(), Some(1_010 * SECOND_NS));
     assert_eq!(leader.run_at(1_010, &Outcome::Interrupted("no leader".to_owned())), [10]);
     assert_eq!(leader.rounds_at(1_011).concat(), [("a".to_owned(), 10), ("b".to_owned(), 10)]);
 }
@@ -211,17 +210,17 @@ fn what_a_former_leader_reports_late_is_corrected() {
     leader.run_at(200, &Outcome::Done);
     leader.apply(&late);
     assert_eq!(leader.run_at(210, &Outcome::Done), [0_i64; 0]);
-    assert_eq!(leader.progress().succeeded, Some(200 * SECOND));
+    assert_eq!(leader.progress().succeeded, Some(200 * SECOND_NS));
 }
 
 #[test]
 fn a_schedule_goes_on_after_a_clock_that_was_far_ahead_is_corrected() {
     let mut leader = Leader::of([rule("r", 10)]);
     leader.run_at(1_000_000, &Outcome::Done);
-    assert!(leader.timetable.start(15 * SECOND).is_empty());
+    assert!(leader.timetable.start(15 * SECOND_NS).is_empty());
     assert_eq!(leader.run_at(30, &Outcome::Done), [20, 30]);
     leader.run_at(40, &Outcome::Done);
-    assert!(leader.progress().passed <= 40 * SECOND);
+    assert!(leader.progress().passed <= 40 * SECOND_NS);
 }
 
 #[test]
@@ -230,7 +229,10 @@ fn a_failed_run_is_reported_and_does_not_hold_up_the_next() {
     assert_eq!(leader.run_at(10, &Outcome::Failed("é".repeat(9_000))), [10]);
     assert_eq!(leader.progress().error, Some("é".repeat(512)));
     assert_eq!(leader.run_at(20, &Outcome::Done), [20]);
-    assert_eq!((&leader.progress().error, leader.progress().succeeded), (&None, Some(20 * SECOND)));
+    assert_eq!(
+        (&leader.progress().error, leader.progress().succeeded),
+        (&None, Some(20 * SECOND_NS))
+    );
 }
 
 #[test]
@@ -249,14 +251,14 @@ fn at_most_four_runs_and_one_backup_run_at_once() {
     let names = |runs: &[Run]| -> Vec<String> {
         runs.iter().map(|run| run.schedule.definition.name.clone()).collect()
     };
-    let runs = leader.timetable.start(10 * SECOND);
+    let runs = leader.timetable.start(10 * SECOND_NS);
     assert_eq!(names(&runs), ["a", "r0", "r1", "r2"]);
     assert_eq!(leader.timetable.wakes_at(), None);
-    leader.timetable.finish(&runs[1], Outcome::Done, 25 * SECOND);
-    assert_eq!(names(&leader.timetable.start(25 * SECOND)), ["r3"]);
+    leader.timetable.finish(&runs[1], Outcome::Done, 25 * SECOND_NS);
+    assert_eq!(names(&leader.timetable.start(25 * SECOND_NS)), ["r3"]);
     let schedule = runs[0].schedule.id;
     assert_eq!(leader.apply(&Command::DropSchedule { schedule }), [schedule]);
-    assert_eq!(names(&leader.timetable.start(25 * SECOND)), ["b"]);
+    assert_eq!(names(&leader.timetable.start(25 * SECOND_NS)), ["b"]);
 }
 
 #[test]

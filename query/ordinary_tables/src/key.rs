@@ -11,6 +11,7 @@ use datafusion::arrow::datatypes::{
 };
 use model::TableId;
 use model::ordinary::{Index, SpaceId};
+use model::time::DAY_NS;
 use values::error::{Error, Result};
 
 use crate::row::RowId;
@@ -25,7 +26,6 @@ const SEQUENCES: SpaceId = SpaceId(1);
 pub(crate) const VALUE: u8 = 1;
 /// Stands for NULL.
 pub(crate) const NULL: u8 = 2;
-const NANOS_OF_DAY: i128 = 86_400_000_000_000;
 
 /// The values of an index entry, without a row id. Fewer values give a prefix of it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -129,7 +129,8 @@ fn put(values: &ArrayRef, row: usize, out: &mut Vec<u8>) -> Result<()> {
             let value = values.as_primitive::<IntervalMonthDayNanoType>().value(row);
             let days = i128::from(value.months) * 30 + i128::from(value.days);
             out.extend(
-                ((days * NANOS_OF_DAY + i128::from(value.nanoseconds)) ^ i128::MIN).to_be_bytes(),
+                ((days * i128::from(DAY_NS) + i128::from(value.nanoseconds)) ^ i128::MIN)
+                    .to_be_bytes(),
             );
         }
         DataType::Binary => {

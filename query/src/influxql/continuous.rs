@@ -7,6 +7,7 @@ use influxql::{
     ContinuousQuery, Expr, Operator, Parameters, Select, Series, Statement, parse, split_condition,
 };
 use meta::{Command, Run, ScheduleDefinition, ScheduleKind};
+use model::time::MINUTE_NS;
 use runtime::access::{Need, Object};
 use session::Session;
 use values::error::{Error, Result};
@@ -16,7 +17,7 @@ use super::{Defaults, invalid, listing, policies, select};
 
 const KIND: ScheduleKind = ScheduleKind::ContinuousQuery;
 /// The offsets of all time zones are multiples of this.
-const ZONE_STEP_NS: i64 = 15 * 60 * 1_000_000_000;
+const ZONE_STEP_NS: i64 = 15 * MINUTE_NS;
 
 /// When a continuous query runs, and over which times. All are nanoseconds.
 struct Timing<'a> {

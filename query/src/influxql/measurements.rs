@@ -11,6 +11,7 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType;
 use futures::StreamExt;
 use influxql::{Condition, Expr, Measurement, Operator, TimeRange, Value, Variable, format_time};
+use model::time::MINUTE_NS;
 use model::{Column, TableSchema, ValueType};
 use runtime::access::{Need, Object};
 use session::{Session, planning};
@@ -31,7 +32,7 @@ const COLLECTED_BYTES_MAX: usize = 256 << 20;
 /// What a set needs for each text, beside its bytes.
 const ENTRY_BYTES: usize = 64;
 /// The edge of the TTL moves on while a statement runs, so the query for downsampled times reaches this far beyond it.
-const TTL_MARGIN_NS: i64 = 60 * 1_000_000_000;
+const TTL_MARGIN_NS: i64 = MINUTE_NS;
 
 /// The part of a measurement that one retention policy holds.
 pub(super) struct Table {

@@ -448,7 +448,7 @@ fn wall_time(text: &str) -> Option<(NaiveDateTime, &str)> {
 mod tests {
     use super::*;
 
-    const HOUR_NS: i64 = 3_600_000_000_000;
+    use model::time::HOUR_NS;
 
     fn read(text: &str, zone: &str) -> Option<i64> {
         parse_zoned_timestamp(text, &Zone::named(zone).unwrap(), DAY_NS + HOUR_NS)

@@ -11,12 +11,13 @@ use chrono::{DateTime, Datelike, NaiveDateTime, Offset as _, TimeZone as _, Time
 use datafusion::arrow::array::timezone::Tz;
 use jiff::civil;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase};
+use model::time::DAY_SECONDS;
 
 /// Where systems keep their rules, unless `TZDIR` names another place.
 const SYSTEM: &str = "/usr/share/zoneinfo";
 /// What the rules are compared at with Arrow's: each week from 1970 to 2100. Before, systems differ in what they keep.
 const WEEKS: std::ops::Range<i64> = 0..6_784;
-const WEEK_SECONDS: i64 = 7 * 86_400;
+const WEEK_SECONDS: i64 = 7 * DAY_SECONDS;
 
 static DATABASE: LazyLock<Database> = LazyLock::new(|| {
     let place = std::env::var_os("TZDIR").map_or_else(|| PathBuf::from(SYSTEM), PathBuf::from);

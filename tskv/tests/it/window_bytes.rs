@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::Float64Array;
 use model::points::PointsColumn;
+use model::time::SECOND_NS;
 use model::windows::KeptStates;
 use model::{Points, SeriesKey, TimeRange};
 use rand::rngs::StdRng;
@@ -15,7 +16,6 @@ use crate::store::TABLE;
 use crate::window_model::{FIELDS, HOST};
 use crate::windows::Replica;
 
-const SECOND: i64 = 1_000_000_000;
 const SERIES: usize = 2;
 const ROWS: usize = 30 * 8_640;
 
@@ -34,7 +34,7 @@ fn costs(next: impl Fn(&mut StdRng, f64) -> f64) -> (f64, f64) {
             keyless: false,
             series: vec![key.as_bytes().into()],
             row_series: vec![0; ROWS],
-            times: (0..ROWS as i64).map(|row| row * 10 * SECOND).collect(),
+            times: (0..ROWS as i64).map(|row| row * 10 * SECOND_NS).collect(),
             fields: vec![PointsColumn { id: FIELDS[0].0, value_type: FIELDS[0].1, values }],
         };
         let id = replica.next_id();
@@ -47,7 +47,8 @@ fn costs(next: impl Fn(&mut StdRng, f64) -> f64) -> (f64, f64) {
     let rows = bytes(&replica);
     replica.wish(&[], &[]);
     let with_states = bytes(&replica);
-    let kept = KeptStates { times: TimeRange::ALL, steps_ns: vec![3_600 * SECOND], sets: vec![] };
+    let kept =
+        KeptStates { times: TimeRange::ALL, steps_ns: vec![3_600 * SECOND_NS], sets: vec![] };
     let id = replica.next_id();
     replica.store.propose(encode_close(id, 0, &kept)).unwrap();
     let costs = (100.0 * (with_states / rows - 1.0), 100.0 * bytes(&replica) / rows);

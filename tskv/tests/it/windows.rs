@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use model::time::{DAY_NS, HOUR_NS, SECOND_NS};
 use model::windows::{SketchKind, WindowSet, WindowWishes};
 use model::{Codec, Column, ColumnId, ColumnKind, DatabaseId, TableSchema, TimeRange};
 use parking_lot::Mutex;
@@ -16,10 +17,6 @@ use crate::store::{TABLE, TestVnode};
 use crate::window_model::{
     Change, FIELDS, Model, Query, REGION, Row, SERIES, Value, assert_same, random_set,
 };
-
-const SECOND: i64 = 1_000_000_000;
-const HOUR: i64 = 3_600 * SECOND;
-const DAY: i64 = 24 * HOUR;
 
 /// A vnode, the catalog that it asks, and the rows that it should have.
 pub(crate) struct Replica {
@@ -291,14 +288,14 @@ fn only_the_windows_that_a_change_touches_are_read_as_rows() {
 #[test]
 fn steps_follow_the_density_of_the_rows() {
     // The distance of rows, and the finest step that is then stored.
-    let cases = [(SECOND / 5, Some(60 * SECOND)), (SECOND, Some(600 * SECOND))];
-    let more = [(10 * SECOND, Some(HOUR)), (60 * SECOND, Some(DAY)), (HOUR, None)];
+    let cases = [(SECOND_NS / 5, Some(60 * SECOND_NS)), (SECOND_NS, Some(600 * SECOND_NS))];
+    let more = [(10 * SECOND_NS, Some(HOUR_NS)), (60 * SECOND_NS, Some(DAY_NS)), (HOUR_NS, None)];
     for (distance, finest) in cases.into_iter().chain(more) {
         let mut replica = Replica::new(false);
         replica.wish(&[], &[]);
         replica.write(regular(1, (0..1_500).map(|row| row * distance)));
         replica.compact();
-        for step in [60 * SECOND, 600 * SECOND, HOUR, DAY] {
+        for step in [60 * SECOND_NS, 600 * SECOND_NS, HOUR_NS, DAY_NS] {
             let is_stored = replica.states_read(&Query::all(Some(step))) > 0;
             assert_eq!(is_stored, finest.is_some_and(|finest| finest <= step), "{distance} {step}");
         }
@@ -313,23 +310,23 @@ fn steps_do_not_depend_on_where_flushes_cut_the_rows() {
         let mut replica = Replica::new(false);
         replica.wish(&[], &[]);
         for start in (0..6).map(|file| first + file * distance) {
-            replica.write(regular(1, (start..start + 60).map(|row| row * 10 * SECOND)));
+            replica.write(regular(1, (start..start + 60).map(|row| row * 10 * SECOND_NS)));
             replica.store.flush().unwrap();
         }
         replica.compact();
         let is_stored = |step| replica.states_read(&Query::all(Some(step))) > 0;
-        assert!(is_stored(HOUR) && !is_stored(600 * SECOND), "{first}");
+        assert!(is_stored(HOUR_NS) && !is_stored(600 * SECOND_NS), "{first}");
     }
 }
 
 #[test]
 fn a_quiet_vnode_is_compacted_once_for_each_change_of_the_wishes() {
     let mut replica = Replica::new(false);
-    replica.write(regular(2, (0..720).map(|row| row * 10 * SECOND)));
+    replica.write(regular(2, (0..720).map(|row| row * 10 * SECOND_NS)));
     replica.compact();
-    let query = Query::all(Some(HOUR));
+    let query = Query::all(Some(HOUR_NS));
     assert!(!replica.is_due(CompactionRequest::Cold), "as long as some node cannot read states");
-    let set = WindowSet { step_ns: HOUR, tags: vec![], fields: FIELDS.into(), sketches: vec![] };
+    let set = WindowSet { step_ns: HOUR_NS, tags: vec![], fields: FIELDS.into(), sketches: vec![] };
     let on = WindowWishes { automatic: true, ..WindowWishes::default() };
     let with_set = WindowWishes { sets: vec![set], ..on.clone() };
     let query = Query { tags: vec![], ..query };

@@ -3,15 +3,16 @@
 use std::path::Path;
 
 use backup::{Error, Progress};
+use model::time::DAY_NS;
 
-use crate::node::{DAY, TestNode, files_below, newest, sample, store_at};
+use crate::node::{TestNode, files_below, newest, sample, store_at};
 
 const CPU: (&str, &str) = ("d", "cpu");
 
 async fn backed_up(folder: &Path) -> TestNode {
     let node = TestNode::new().await;
     node.create("d", 2, &["cpu"]).await;
-    node.write(CPU, &sample([0, DAY].into_iter(), 0)).await;
+    node.write(CPU, &sample([0, DAY_NS].into_iter(), 0)).await;
     node.back_up(&store_at(folder).await, None).await;
     node
 }
@@ -84,7 +85,7 @@ async fn a_backup_of_format_1_is_restored() {
     node.restore_all(&backup).await.unwrap();
     node.restore(&backup, "d", "copy").await.unwrap();
     for table in [CPU, ("copy", "cpu")] {
-        assert_eq!(node.rows(table).await, sample([0, DAY].into_iter(), 0));
+        assert_eq!(node.rows(table).await, sample([0, DAY_NS].into_iter(), 0));
     }
     node.stop().await;
 }

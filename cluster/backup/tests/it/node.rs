@@ -12,13 +12,12 @@ use blob_store::NamedStore;
 use cluster::{ClusterConfig, ClusterNode, Consistency, RowChange, Transaction, UncommittedChange};
 use meta::{Command, Database, Formats, MetaNode, NewColumn, NewNode, NodeRoles, Table};
 use model::points::{PointsColumn, SeriesDictionary};
+use model::time::DAY_NS;
 use model::{Codec, ColumnKind, NodeId, Points, SeriesKey, SystemClock, TimeRange, ValueType};
 use tempfile::TempDir;
 use tskv::disk::OsDisk;
 use tskv::wal::WalConfig;
 use tskv::{ScanColumn, ScanRequest, SeriesFilter};
-
-pub(crate) const DAY: i64 = 86_400_000_000_000;
 
 /// Host, time and value.
 pub(crate) type Row = (u32, i64, i64);
@@ -124,7 +123,7 @@ impl TestNode {
     pub(crate) async fn create(&self, name: &str, shards: u32, tables: &[&str]) {
         let public = self.database("public").unwrap();
         let mut options = public.options;
-        (options.shards, options.vnode_duration_ns) = (shards, DAY);
+        (options.shards, options.vnode_duration_ns) = (shards, DAY_NS);
         let create =
             Command::CreateDatabase { tenant: public.tenant, name: name.to_owned(), options };
         self.job.meta.submit(&create).await.unwrap();

@@ -10,15 +10,16 @@ use cluster::{RowChange, RowChanges, Transaction};
 use meta::Command;
 use model::ordinary::{OrdinaryTable, Relation};
 use model::series_key::hash_bytes;
+use model::time::DAY_NS;
 use model::{TableId, TimeRange};
 use tskv::SeriesFilter;
 
-use crate::node::{DAY, Row, TestNode, files_below, newest, points, sample, store_at};
+use crate::node::{Row, TestNode, files_below, newest, points, sample, store_at};
 
 const CPU: (&str, &str) = ("d", "cpu");
 
 fn three_days() -> impl Iterator<Item = i64> + Clone {
-    (0..60).map(|step| step * DAY / 20)
+    (0..60).map(|step| step * DAY_NS / 20)
 }
 
 /// Fills `d.cpu` with files, tombstones and rows in memory, beside rows of a dropped table.
@@ -30,9 +31,9 @@ async fn filled() -> (TestNode, Vec<Row>) {
     node.job.cluster.flush_all().await.unwrap();
     let dropped = Command::DropTable { table: node.table(("d", "dropped")).id };
     node.job.meta.submit(&dropped).await.unwrap();
-    let (filter, times) = (SeriesFilter::default(), TimeRange { min: DAY / 2, max: DAY + 5 });
+    let (filter, times) = (SeriesFilter::default(), TimeRange { min: DAY_NS / 2, max: DAY_NS + 5 });
     node.commit(CPU, |cpu| RowChange::DeleteMatching { table: cpu.id, filter, times }).await;
-    node.write(CPU, &[(3, 0, 7), (77, 2 * DAY, 8)]).await;
+    node.write(CPU, &[(3, 0, 7), (77, 2 * DAY_NS, 8)]).await;
     let rows = node.rows(CPU).await;
     assert_eq!(rows.len(), 491);
     (node, rows)
@@ -178,7 +179,8 @@ async fn backups_under_transactions_hold_whole_ones_up_to_their_moment() {
     node.create("d", 3, &["cpu"]).await;
     let store = store_at(folder.path()).await;
     // Each transaction writes ten hosts on two days; a new day comes now and then.
-    let rows_of = |number: i64| sample([number, number + (1 + number / 40) * DAY].into_iter(), 0);
+    let rows_of =
+        |number: i64| sample([number, number + (1 + number / 40) * DAY_NS].into_iter(), 0);
     let (acknowledged, is_done) = (AtomicI64::new(0), AtomicBool::new(false));
     let writer = async {
         while !is_done.load(Ordering::Acquire) {

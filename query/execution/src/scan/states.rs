@@ -8,7 +8,7 @@ use datafusion::common::stats::Precision;
 use datafusion::common::{Result, Statistics};
 use meta::States;
 use model::schema::time_type;
-use model::time::DAY_NS;
+use model::time::{DAY_NS, SECOND_NS};
 use model::windows::WindowSet;
 use model::{ColumnId, TableId, TimeRange, ValueType};
 
@@ -19,7 +19,7 @@ use crate::window_states::history::History;
 /// The times, 1987 to 2100, for whose time zones the step of a window set must do. Older offsets are too odd.
 const WINDOW_SET_TIMES: TimeRange = TimeRange { min: 6_209 * DAY_NS, max: 47_482 * DAY_NS };
 /// A window set of shorter steps would be as large as the rows.
-const WINDOW_SET_STEP_MIN_NS: i64 = 1_000_000_000;
+const WINDOW_SET_STEP_MIN_NS: i64 = SECOND_NS;
 
 /// A part of the states of a field.
 pub(crate) type FieldPart = (ColumnId, ValueType, StatePart);

@@ -9,6 +9,7 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, IntervalMonthDayNanoArr
 use datafusion::arrow::datatypes::{DataType, TimestampNanosecondType};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::ScalarUDF;
+use model::time::SECOND_NS;
 
 use crate::functions::accessors::{self, Accessor, field, numbers};
 use crate::functions::time_ordered::{
@@ -17,7 +18,6 @@ use crate::functions::time_ordered::{
 };
 use crate::functions::time_type;
 
-const SECOND_NS: f64 = 1e9;
 const USAGE: &str = "(time, value)";
 
 pub(super) static AGGREGATES: [Definition; 5] = [
@@ -52,13 +52,13 @@ fn grown(from: f64, to: f64) -> f64 {
 
 fn rate(pairs: &Pairs<'_>) -> Option<f64> {
     let seconds =
-        pairs.times[pairs.times.len() - 1].saturating_sub(pairs.times[0]) as f64 / SECOND_NS;
+        pairs.times[pairs.times.len() - 1].saturating_sub(pairs.times[0]) as f64 / SECOND_NS as f64;
     (seconds > 0.0).then(|| increase(pairs.values) / seconds)
 }
 
 fn irate(pairs: &Pairs<'_>) -> Option<f64> {
     let last = pairs.times.len().checked_sub(2)?;
-    let seconds = pairs.times[last + 1].saturating_sub(pairs.times[last]) as f64 / SECOND_NS;
+    let seconds = pairs.times[last + 1].saturating_sub(pairs.times[last]) as f64 / SECOND_NS as f64;
     (seconds > 0.0).then(|| grown(pairs.values[last], pairs.values[last + 1]) / seconds)
 }
 
@@ -152,7 +152,7 @@ fn gauge_rate(gauge: &StructArray) -> Result<ArrayRef> {
     let deltas = deltas.as_primitive::<datafusion::arrow::datatypes::Float64Type>();
     let rates = spans(gauge)?.into_iter().enumerate().map(|(row, ns)| {
         let ns = ns.filter(|ns| *ns > 0 && deltas.is_valid(row))?;
-        Some(deltas.value(row) / (ns as f64 / SECOND_NS))
+        Some(deltas.value(row) / (ns as f64 / SECOND_NS as f64))
     });
     Ok(Arc::new(rates.collect::<datafusion::arrow::array::Float64Array>()))
 }

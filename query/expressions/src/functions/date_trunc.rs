@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn instants_are_cut_in_stretches_as_one_by_one() {
-        const HOUR: i64 = 3_600_000_000_000;
+        use model::time::HOUR_NS;
         let signature = Signature::user_defined(Volatility::Immutable);
         let function = DateTrunc { one_by_one: DateTruncFunc::new(), signature };
         let zones = ["UTC", "+00:00", "Europe/Berlin", "Australia/Lord_Howe", "+05:30"];
@@ -317,12 +317,12 @@ mod tests {
         let around =
             |start: i64, step: i64| (0..500).map(move |at| Some(start + at * step)).collect();
         let stretches: [Vec<Option<i64>>; 6] = [
-            around(1_711_839_600_000_000_000, HOUR / 7),
-            around(1_729_983_600_000_000_000, HOUR / 11),
-            around(-1_000_000_007, 90 * 24 * HOUR),
-            vec![Some(5), None, Some(3 * HOUR)],
-            vec![Some(7 * HOUR), Some(-HOUR), Some(HOUR)],
-            vec![Some(i64::MAX - HOUR), Some(i64::MIN + 400 * 24 * HOUR)],
+            around(1_711_839_600_000_000_000, HOUR_NS / 7),
+            around(1_729_983_600_000_000_000, HOUR_NS / 11),
+            around(-1_000_000_007, 90 * 24 * HOUR_NS),
+            vec![Some(5), None, Some(3 * HOUR_NS)],
+            vec![Some(7 * HOUR_NS), Some(-HOUR_NS), Some(HOUR_NS)],
+            vec![Some(i64::MAX - HOUR_NS), Some(i64::MIN + 400 * 24 * HOUR_NS)],
         ];
         for zone in zones {
             for unit in ["second", "minute", "hour", "day", "week", "month", "quarter", "year"] {

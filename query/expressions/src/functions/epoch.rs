@@ -13,14 +13,13 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use model::time::{DAY_SECONDS, SECOND_NS};
 
 use crate::functions::time_ordered::interval_type;
 use crate::functions::{no_such_call, scalar_if};
 
 /// What `extract(epoch FROM x)` is planned as.
 pub const EPOCH_OF: &str = "__epoch_of";
-const DAY_SECONDS: f64 = 86_400.0;
-const NANOSECONDS: f64 = 1e9;
 
 pub(super) fn function() -> ScalarUDF {
     ScalarUDF::from(EpochOf(Signature::user_defined(Volatility::Immutable)))
@@ -66,7 +65,7 @@ impl ScalarUDFImpl for EpochOf {
             }
             DataType::Date32 => {
                 let days = arrays[0].as_primitive::<Date32Type>().iter();
-                days.map(|day| day.map(|day| f64::from(day) * DAY_SECONDS)).collect()
+                days.map(|day| day.map(|day| f64::from(day) * DAY_SECONDS as f64)).collect()
             }
             _ => {
                 let wall = DataType::Timestamp(TimeUnit::Nanosecond, None);
@@ -77,9 +76,8 @@ impl ScalarUDFImpl for EpochOf {
                 let times = times.as_primitive::<TimestampNanosecondType>().iter();
                 // Whole seconds first: a double holds them exactly.
                 let seconds = |ns: i64| {
-                    let (whole, part) =
-                        (ns.div_euclid(1_000_000_000), ns.rem_euclid(1_000_000_000));
-                    whole as f64 + part as f64 / NANOSECONDS
+                    let (whole, part) = (ns.div_euclid(SECOND_NS), ns.rem_euclid(SECOND_NS));
+                    whole as f64 + part as f64 / SECOND_NS as f64
                 };
                 times.map(|ns| ns.map(seconds)).collect()
             }
@@ -91,7 +89,7 @@ impl ScalarUDFImpl for EpochOf {
 fn seconds(span: IntervalMonthDayNano) -> f64 {
     let (years, months) = (span.months / 12, span.months % 12);
     let days = f64::from(years) * 365.25 + f64::from(months) * 30.0 + f64::from(span.days);
-    days * DAY_SECONDS + span.nanoseconds as f64 / NANOSECONDS
+    days * DAY_SECONDS as f64 + span.nanoseconds as f64 / SECOND_NS as f64
 }
 
 #[cfg(test)]

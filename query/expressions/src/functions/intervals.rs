@@ -423,7 +423,7 @@ fn planned_sum(time: Expr, span: Option<ScalarValue>) -> Result<PlannerResult<Ra
 mod tests {
     use super::*;
 
-    const HOUR_NS: i64 = 3_600_000_000_000;
+    use model::time::HOUR_NS;
 
     #[test]
     fn spans_are_scaled_and_justified_as_postgresql_does() {

@@ -16,6 +16,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
 };
+use model::time::EPOCH_2000_NS;
 
 use crate::functions::time_ordered::interval_type;
 use crate::functions::{no_such_call, scalar_if, time_type};
@@ -26,7 +27,7 @@ const USAGE: &str = "(width, time [, zone | origin | offset])";
 /// 2000-01-03, a Monday.
 pub const MONDAY_NS: i64 = 946_857_600_000_000_000;
 /// 2000-01-01: where months are counted from.
-pub const FIRST_NS: i64 = 946_684_800_000_000_000;
+pub const FIRST_NS: i64 = EPOCH_2000_NS;
 
 pub(super) fn function() -> ScalarUDF {
     ScalarUDF::from(TimeBucket { signature: Signature::user_defined(Volatility::Immutable) })

@@ -2,11 +2,8 @@
 
 use datafusion::arrow::temporal_conversions::{date32_to_datetime, timestamp_us_to_datetime};
 use model::ordinary::ColumnType;
+use model::time::{EPOCH_2000_DAYS, EPOCH_2000_US};
 use values::bytes::numeric_text;
-
-/// From the Unix epoch to 2000-01-01, where PostgreSQL's times begin.
-const EPOCH_2000_DAYS: i32 = 10_957;
-const EPOCH_2000_US: i64 = 946_684_800_000_000;
 
 /// Returns the text of a value; `None` if the bytes are none of the type.
 pub(super) fn text_of(bytes: &[u8], column_type: &ColumnType) -> Option<String> {
