@@ -24,8 +24,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("blob_store", &["model"]),
     ("backup", &["model", "rowstore", "tskv", "meta", "cluster", "blob_store"]),
     ("intake", &["model"]),
-    ("influxql", &[]),
-    ("promql", &[]),
+    // `intake` is for the test that compares the two parsers of line protocol.
+    ("protocols", &["model", "intake"]),
+    ("go_regex", &[]),
+    ("influxql", &["go_regex"]),
+    ("promql", &["go_regex"]),
     ("values", &["model"]),
     ("expressions", &["model", "window_states", "values"]),
     ("sql", &["model", "meta", "values", "expressions"]),
@@ -105,13 +108,31 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("pg", &["model", "query"]),
-    ("cnosdb-http", &["model", "query"]),
+    ("cnosdb-http", &["model", "protocols", "query"]),
     ("cnosdb", &["model", "tskv", "replication", "meta", "cluster", "query", "pg", "cnosdb-http"]),
-    ("cnosdb-cli", &[]),
+    ("cnosdb-cli", &["model", "intake"]),
     ("slt", &[]),
     ("tests", &["model", "cluster", "cnosdb"]),
     ("xtask", &[]),
 ];
+
+/// The top-level folders that hold crates, lowest layer first. Folders of one layer do not name each other.
+const LAYERS: &[&[&str]] = &[
+    &["common"],
+    &["tskv"],
+    &["replication"],
+    &["meta"],
+    &["cluster"],
+    &["languages"],
+    &["query"],
+    &["pg", "http"],
+    &["server", "cli"],
+    &["sqllogictest", "tests", "xtask"],
+];
+
+/// Not counting hidden folders.
+const TOP_FOLDERS_MAX: usize = 18;
+const CLUSTER_MODULES_MAX: usize = 12;
 
 const LICENSES: [&str; 15] = [
     "Apache-2.0",
@@ -189,6 +210,59 @@ fn crates_name_only_those_below_them() {
             assert!(!ours || allowed.contains(&below.as_str()), "{name} may not name {below}");
         }
     }
+}
+
+#[test]
+fn crates_name_only_their_own_folder_and_lower_layers() {
+    let metadata = metadata();
+    let root = text(&metadata, "workspace_root");
+    let place = |path: String| {
+        let within = std::path::Path::new(&path).strip_prefix(&root).unwrap();
+        let folder = within.iter().next().unwrap().to_str().unwrap().to_owned();
+        let layer = LAYERS.iter().position(|layer| layer.contains(&folder.as_str()));
+        (layer.unwrap_or_else(|| unreachable!("{folder} has no row in LAYERS")), folder)
+    };
+    let mut seen = 0;
+    for package in metadata["packages"].as_array().unwrap() {
+        if !metadata["workspace_members"].as_array().unwrap().contains(&package["id"]) {
+            continue;
+        }
+        let (layer, folder) = place(text(package, "manifest_path"));
+        let dependencies = package["dependencies"].as_array().unwrap();
+        for dependency in dependencies.iter().filter(|one| one["path"].is_string()) {
+            let (other_layer, other_folder) = place(text(dependency, "path"));
+            assert!(
+                other_folder == folder || other_layer < layer,
+                "{} names {}, but {other_folder} is not below {folder}",
+                text(package, "name"),
+                text(dependency, "name")
+            );
+            seen += 1;
+        }
+    }
+    assert!(seen > 50, "{seen} dependencies were found");
+}
+
+#[test]
+fn the_root_has_at_most_18_folders() {
+    let listed = Command::new("git").current_dir(root()).args(["ls-files", "-z"]).output().unwrap();
+    let names = String::from_utf8(listed.stdout).unwrap();
+    let folders = names.split('\0').filter_map(|name| Some(name.split_once('/')?.0));
+    let folders: BTreeSet<&str> = folders.filter(|folder| !folder.starts_with('.')).collect();
+    assert!((1..=TOP_FOLDERS_MAX).contains(&folders.len()), "put it into a layer: {folders:?}");
+}
+
+#[test]
+fn cluster_has_at_most_12_modules() {
+    let module = |(path, _): (PathBuf, String)| {
+        let first = path.strip_prefix("cluster/src").ok()?.iter().next()?.to_str()?;
+        Some(first.trim_end_matches(".rs").to_owned()).filter(|name| name != "lib")
+    };
+    let modules: BTreeSet<String> = sources().into_iter().filter_map(module).collect();
+    assert!(
+        (1..=CLUSTER_MODULES_MAX).contains(&modules.len()),
+        "put it into a folder: {modules:?}"
+    );
 }
 
 #[test]
@@ -313,8 +387,10 @@ fn every_sqlstate_is_on_the_page_of_errors() {
 
 #[test]
 fn storage_and_cluster_build_without_datafusion() {
-    for (name, text) in ["tskv", "replication", "meta", "cluster", "common/blob_store"]
-        .map(|name| (name, std::fs::read_to_string(root().join(name).join("Cargo.toml")).unwrap()))
+    for (name, text) in
+        ["tskv", "replication", "meta", "cluster", "common/blob_store", "common/protocols"].map(
+            |name| (name, std::fs::read_to_string(root().join(name).join("Cargo.toml")).unwrap()),
+        )
     {
         assert!(!text.contains("datafusion"), "{name} names datafusion");
     }
