@@ -7,15 +7,14 @@ _version=$(sed -n '/^name = "librocksdb-sys"$/{n;s/^version = "[^+]*+\(.*\)"$/\1
 export ROCKSDB_LIB_DIR="$HOME/.cache/cnosdb/rocksdb-$_version-$(uname -m)-linux-gnu"
 export ROCKSDB_STATIC=1
 
-# bindgen reads RocksDB's header with libclang.
-if command -v apt-get >/dev/null && ! ls /usr/lib/llvm-*/lib/libclang*.so* 2>/dev/null | grep -qv -- '-cpp'; then
-  if [ "$(id -u)" != 0 ]; then
-    echo "RocksDB's bindings need libclang: sudo apt install libclang-dev" >&2
-    return 1
+# In a subshell, so that the caller's shell gets no functions.
+(
+  . "$_here/packages.sh"
+  if command -v apt-get >/dev/null && ! has_libclang; then
+    echo "Installing the package libclang-dev, which RocksDB's bindings need…"
+    apt_get update && apt_install libclang-dev
   fi
-  echo "Installing libclang (RocksDB's bindings need it)…"
-  apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq libclang-dev >/dev/null
-fi
+) || return 1
 
 if [ ! -f "$ROCKSDB_LIB_DIR/librocksdb.a" ]; then
   "$_here/build-rocksdb.sh" "$ROCKSDB_LIB_DIR" || return 1

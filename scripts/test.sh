@@ -1,41 +1,59 @@
 #!/usr/bin/env bash
-# Installs what the tests need and runs them all.
+# Installs what the tests need, runs them, and lists those that were not run.
+# With arguments, it passes them to `cargo test` and runs only what they select.
+#
+# Tests that mount a file system are marked #[ignore], so that they never pass without having run.
+# They are run here if this user can mount. CNOSDB_REQUIRE_MOUNTS=1 makes it an error if not.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+
+# Mounts a scratch file system of the type $1 and unmounts it. A failure prints its reason.
+try_mount() (
+  if [ "$(id -u)" != 0 ]; then
+    echo "only root can mount a file system"
+    exit 1
+  fi
+  scratch=$(mktemp -d) || exit
+  trap 'rm -rf "$scratch"' EXIT
+  mkdir "$scratch/mounted"
+  case $1 in
+    tmpfs) mount -t tmpfs -o size=1m tmpfs "$scratch/mounted" ;;
+    ext4)
+      truncate -s 16M "$scratch/image" && mkfs.ext4 -q -F "$scratch/image" &&
+        mount -o loop "$scratch/image" "$scratch/mounted"
+      ;;
+  esac && umount -l "$scratch/mounted"
+)
+
+mounting=()
+not_run=()
+# Adds the tests that match $1, which mount a file system of the type $2, to one of the two lists.
+sort_tests() {
+  local reason
+  if reason=$(try_mount "$2" 2>&1); then
+    mounting+=("$1")
+  elif [ "${CNOSDB_REQUIRE_MOUNTS:-0}" != 0 ]; then
+    echo "CNOSDB_REQUIRE_MOUNTS is set, but the tests $1* cannot run: $reason" >&2
+    exit 1
+  else
+    not_run+=("$1* (${reason%%$'\n'*})")
+  fi
+}
+sort_tests full_disk:: tmpfs
+sort_tests power_cut:: ext4
+not_run+=("transactions::a_first_message_without* (a long run: see docs/long-runs.md)")
+
+scripts/install-test-tools.sh
 . scripts/env.sh
-if ! command -v psql >/dev/null || ! command -v openssl >/dev/null || ! command -v curl >/dev/null || [ ! -f /usr/share/java/postgresql.jar ]; then
-  echo "Installing psql, curl and the JDBC driver…"
-  apt-get update -qq
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq postgresql-client libpostgresql-jdbc-java openssl curl >/dev/null
-fi
-if ! ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1; then
-  echo "Installing PostgreSQL, whose answers ours are compared with…"
-  # Without a server that runs by itself.
-  mkdir -p /etc/postgresql-common
-  grep -qs create_main_cluster /etc/postgresql-common/createcluster.conf || echo 'create_main_cluster = false' >>/etc/postgresql-common/createcluster.conf
-  apt-get update -qq
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends postgresql >/dev/null
-fi
-if ! command -v prometheus >/dev/null || ! command -v promtool >/dev/null || ! command -v vmalert >/dev/null; then
-  echo "Installing Prometheus and vmalert…"
-  apt-get update -qq
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends prometheus victoria-metrics >/dev/null
-fi
-if ! command -v influxd >/dev/null || ! command -v influx >/dev/null; then
-  echo "Installing InfluxDB, whose answers ours are compared with…"
-  apt-get update -qq
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends influxdb influxdb-client >/dev/null
-fi
-# Clients of Python live in a folder of their own: the machine's Python is left as it is.
-clients=$HOME/.cache/cnosdb/clients
-if [ ! -x "$clients/bin/python" ] ||
-  ! "$clients/bin/python" -c 'import asyncpg, psycopg, sqlalchemy, alembic, django, influxdb, influxdb_client, opentsdb, pyarrow, brotli, lz4, snappy, zstandard, moto.server, boto3' 2>/dev/null; then
-  echo "Installing clients of Python…"
-  python3 -m venv "$clients"
-  "$clients/bin/pip" install --quiet 'psycopg[binary]>=3.1,<4' 'asyncpg>=0.29,<1' 'influxdb>=5.3,<6' 'influxdb-client>=1.50,<2' 'opentsdb-py>=0.6,<1' \
-    'sqlalchemy>=2,<3' 'alembic<2' 'django>=5.2,<6' 'pyarrow<30' brotli lz4 python-snappy zstandard 'moto[server,s3]>=5,<6'
-fi
-export CNOSDB_CLIENTS_PYTHON=$clients/bin/python
+. scripts/test-env.sh
 # One feature set for binaries and tests, so that nothing is built twice.
 cargo build --locked --workspace --all-targets
-cargo test --locked --workspace "$@"
+if (($#)); then exec cargo test --locked --workspace "$@"; fi
+cargo test --locked --workspace
+# One call for each filter, because the harness of sqllogictest takes only one.
+for filter in "${mounting[@]}"; do
+  echo "Running the tests $filter*, which mount a file system."
+  cargo test --locked --workspace --test it -- --ignored "$filter"
+done
+echo "These tests were NOT RUN:"
+printf '  %s\n' "${not_run[@]}"

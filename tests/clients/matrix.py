@@ -196,7 +196,7 @@ def main(binary, *named):
     known = {row[0] for _, rows in tables for row in rows}
     if not known.issuperset(named):
         sys.exit(f"clients are: {' '.join(sorted(known))}")
-    if not any(Path("/usr/lib/postgresql").glob("*/bin/initdb")):
+    if not servers.postgres_binaries():
         apt("postgresql")
     text = ""
     with servers.cnosdb(binary) as ours, servers.postgres() as theirs:

@@ -5,26 +5,45 @@ import glob
 import os
 import pwd
 import re
+import shutil
 import socket
 import subprocess
 import tempfile
 import threading
 import urllib.request
 
+# Where scripts/install-test-tools.sh unpacks the servers that the machine lacks.
+UNPACKED = os.path.expanduser("~/.cache/cnosdb/servers")
+
 
 def url_of(port):
     return f"postgresql://root@127.0.0.1:{port}/cnosdb"
 
 
+def postgres_binaries():
+    """Returns the directory of PostgreSQL's programs, installed or else unpacked, or None."""
+    pattern = "/usr/lib/postgresql/*/bin/initdb"
+    found = glob.glob(pattern) or glob.glob(glob.escape(UNPACKED) + pattern)
+    return max(map(os.path.dirname, found), default=None)
+
+
 @contextlib.contextmanager
 def postgres(fsync="off"):
     """Starts PostgreSQL and yields its URL."""
-    binaries = max(map(os.path.dirname, glob.glob("/usr/lib/postgresql/*/bin/initdb")))
+    binaries = postgres_binaries()
+    assert binaries, "make test installs PostgreSQL"
     with tempfile.TemporaryDirectory() as folder:
         become = []
         if os.getuid() == 0:
             # It refuses to be run by root.
-            user = pwd.getpwnam("postgres")
+            if binaries.startswith(UNPACKED):
+                # There is no user postgres then, and other users cannot enter root's home.
+                user = pwd.getpwnam("nobody")
+                for part in "usr/lib/postgresql", "usr/share/postgresql":
+                    shutil.copytree(f"{UNPACKED}/{part}", f"{folder}/{part}", symlinks=True)
+                binaries = folder + binaries.removeprefix(UNPACKED)
+            else:
+                user = pwd.getpwnam("postgres")
             os.chown(folder, user.pw_uid, user.pw_gid)
             become = ["setpriv", f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups"]
 

@@ -1,0 +1,5 @@
+# Tells the tests where scripts/install-test-tools.sh puts clients and servers; to be sourced.
+
+export CNOSDB_CLIENTS_PYTHON=$HOME/.cache/cnosdb/clients/bin/python
+# Last in the search path: a server that is installed on the machine comes first.
+export PATH=$PATH:$HOME/.cache/cnosdb/servers/usr/bin
