@@ -1,0 +1,61 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    # Advisories appear without a commit.
+    - cron: "17 4 * * 1"
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    # The tests compare answers with those of Debian 12's PostgreSQL, InfluxDB and Prometheus.
+    # The privileges and devices let the tests of power cuts and full disks mount file systems.
+    container:
+      image: rust:1.95-bookworm
+      options: --init --privileged --volume /dev:/dev
+    env:
+      CNOSDB_REQUIRE_MOUNTS: "1"
+      # Saves disk space; nothing is compiled twice here.
+      CARGO_INCREMENTAL: "0"
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Prepare the container
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          apt-get update -qq
+          apt-get install -y -qq --no-install-recommends e2fsprogs python3-venv
+          # The image's compiler instead of the newest stable one, whose new lints would fail unrelated changes.
+          export RUSTUP_TOOLCHAIN="$RUST_VERSION"
+          echo "RUSTUP_TOOLCHAIN=$RUSTUP_TOOLCHAIN" >> "$GITHUB_ENV"
+          rustup component add clippy rustfmt
+      - name: Cache RocksDB
+        uses: actions/cache@v4
+        with:
+          path: ~/.cache/cnosdb/rocksdb-*-linux-gnu
+          key: rocksdb-bookworm-${{ hashFiles('Cargo.lock') }}
+          restore-keys: rocksdb-bookworm-
+      - run: .ci/run
+
+  deny:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: cargo install --locked cargo-deny@0.19.0
+      - run: cargo deny check
