@@ -64,6 +64,7 @@ pub use read::states::StateShare;
 pub use read::table_snapshot::TableSnapshot;
 pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
 use replicas::lost_entries;
+pub use replicas::balance::stranded_replicas;
 pub use replicas::members::ReplicaChecksum;
 pub use replicas::replica_set::{VnodeLogStore, VnodeMachine};
 use replicas::vnodes::Vnodes;

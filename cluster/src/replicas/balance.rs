@@ -130,6 +130,31 @@ pub(crate) fn target(
     best.map(|node| node.id)
 }
 
+/// Returns the database of each replica on a node that must be replaced before the node is drained, and that no other
+/// node may take. Only the catalog counts: a node that is silent or full may recover.
+pub fn stranded_replicas(catalog: &Catalog, node: NodeId) -> Vec<model::DatabaseId> {
+    let is_draining =
+        |id: NodeId| catalog.node(id).is_none_or(|node| node.state == NodeState::Draining);
+    let mut stranded = Vec::new();
+    for bucket in catalog.all_buckets() {
+        let Some(database) = catalog.database_by_id(bucket.database) else { continue };
+        for set in &bucket.replica_sets {
+            let going = set.vnodes.iter().find(|place| place.node == node && !place.state.leaves());
+            let Some(going) = going else { continue };
+            let stays = |place: &&VnodePlace| {
+                place.node != node && !place.state.leaves() && !is_draining(place.node)
+            };
+            let wanted = (database.options.replicas as usize).min(set.vnodes.len());
+            if set.vnodes.iter().filter(stays).count() < wanted
+                && target(catalog, set, Some(going.id), &Seen::default()).is_none()
+            {
+                stranded.push(bucket.database);
+            }
+        }
+    }
+    stranded
+}
+
 /// Returns whether the placement policy of a set's database lets a node have a replica in the stead of
 /// another.
 fn is_allowed(catalog: &Catalog, set: &ReplicaSet, going: Option<VnodeId>, node: &Node) -> bool {

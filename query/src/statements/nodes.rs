@@ -6,8 +6,8 @@ use datafusion::arrow::array::{ArrayRef, StringArray};
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
 use execution::storage_error::storage_error;
-use meta::{Bucket, Catalog, Command, NodeChange, ReplicaSet};
-use model::{NodeId, ReplicaSetId, VnodeId};
+use meta::{Bucket, Catalog, Command, NodeChange, NodeState, ReplicaSet};
+use model::{NodeId, ReplicaSetId, VnodeId, sqlstate};
 use sql::statement::NodeStatement;
 use values::error::{Error, Result};
 
@@ -17,9 +17,14 @@ use crate::statements::policies;
 use catalog::descriptions::time_text;
 use runtime::access::Need;
 use session::Session;
+use session::state::notice::Notice;
 
 /// A node that gave no sign of life for longer is shown as silent.
 const SILENT_MS: u64 = 5_000;
+
+/// What lets a drain end that no node has room for.
+const DRAIN_REMEDY: &str =
+    "add or uncordon a data node, lower REPLICA of the database, or change its placement policy";
 
 type Lines = Vec<Vec<String>>;
 
@@ -101,10 +106,33 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
                     .await
                     .map_err(storage_error)?;
             }
+            if let Command::RemoveNode { node } = &command
+                && let Some(reason) = drain_obstacle(&catalog, *node)
+            {
+                let message = format!("node {node} cannot be removed or drained: {reason}");
+                return Err(Error::new(sqlstate::OBJECT_IN_USE, message).hint(DRAIN_REMEDY));
+            }
             session.database().meta().submit(&command).await.map_err(storage_error)?;
+            if let Node::State(node, NodeState::Draining) = statement
+                && let Some(reason) = drain_obstacle(&catalog, NodeId(*node))
+            {
+                let message =
+                    format!("the drain of node {node} cannot end: {reason}; {DRAIN_REMEDY}");
+                session.notice(Notice::warning(sqlstate::WARNING, message));
+            }
             Ok(Output::Done(tag))
         }
     }
+}
+
+/// Returns why a node cannot be drained as the cluster stands.
+fn drain_obstacle(catalog: &Catalog, node: NodeId) -> Option<String> {
+    let stranded = cluster::stranded_replicas(catalog, node);
+    let database = catalog.database_by_id(*stranded.first()?)?;
+    let (count, name) = (stranded.len(), &database.name);
+    Some(format!(
+        "no other node can take {count} of its replicas, such as one of database \"{name}\""
+    ))
 }
 
 pub(crate) async fn node_lines(session: &Session) -> Result<Lines> {
