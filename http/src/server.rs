@@ -99,6 +99,7 @@ fn routes() -> Vec<(&'static str, Purpose, Dialect, MethodRouter<Arc<Shared>>)> 
         ("/api/v1/dump/sql/ddl", Query, Own, get(sql::dump_ddl)),
         ("/metrics", Watch, Own, get(metrics::scrape)),
         ("/debug/pprof/profile", Watch, Own, get(profile::cpu)),
+        ("/", Watch, Own, get(ping::index)),
         ("/api/v1/ping", Watch, Own, get(ping::ours)),
         ("/ping", Watch, Influx1, get(ping::influxdb)),
         ("/health", Watch, Influx2, get(ping::health)),
