@@ -1,7 +1,7 @@
 //! The catalog of a stopped node, written out and restored.
 
 use std::fs::File;
-use std::io::{BufReader, BufWriter, stdout};
+use std::io::{BufReader, BufWriter};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -52,7 +52,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
             let _lock = claim(data_dir)?;
             let folder = data_dir.join(FOLDER);
             let version = match file {
-                None => meta::dump(&folder, &mut stdout().lock()).map_err(|e| e.to_string()),
+                None => meta::dump(&folder, &mut crate::output::Stdout).map_err(|e| e.to_string()),
                 Some(file) => dump_to(&folder, file),
             }?;
             say(&format!("version {version} of the catalog was written"));

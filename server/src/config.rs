@@ -394,11 +394,7 @@ fn expand_home(setting: &str, path: &Path) -> Result<PathBuf, String> {
 /// Says whether a file of settings can be used.
 pub(crate) fn check(file: &Path) -> Result<(), String> {
     load(&Flags { config: Some(file.to_owned()), ..Flags::default() })?;
-    #[allow(clippy::print_stdout, reason = "this command is there to print")]
-    {
-        println!("{}: ok", file.display());
-    }
-    Ok(())
+    crate::output::print_line(format_args!("{}: ok", file.display()))
 }
 
 /// Puts the keys of a file over the defaults; every key must be among them.

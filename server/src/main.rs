@@ -6,6 +6,7 @@ mod log_repair;
 mod membership;
 mod memory;
 mod node;
+mod output;
 mod tools;
 
 use std::io::IsTerminal;
@@ -65,15 +66,11 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let outcome = match arguments.command {
         CommandKind::Config => {
-            #[allow(clippy::print_stdout, reason = "this command is there to print")]
-            {
-                print!("{}", config::DEFAULTS);
-            }
-            Ok(())
+            output::print_line(config::DEFAULTS.strip_suffix('\n').unwrap_or(config::DEFAULTS))
         }
         CommandKind::Completions { shell } => {
             let mut command = Arguments::command();
-            clap_complete::generate(shell, &mut command, "cnosdb", &mut std::io::stdout());
+            clap_complete::generate(shell, &mut command, "cnosdb", &mut output::Stdout);
             Ok(())
         }
         CommandKind::Man { folder } => {

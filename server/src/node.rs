@@ -125,21 +125,23 @@ impl Node {
         let rpc_text = rpc.map(|addr| addr.to_string());
         let (pg, http) = self.front.as_ref().map(|front| (front.addr, front.http_addr)).unzip();
         tracing::info!(%node, ?pg, ?http, rpc = rpc_text, "ready");
-        #[allow(clippy::print_stdout, reason = "the lines people and scripts wait for")]
-        {
-            if let Some(rpc) = rpc {
-                println!("Node {node} listens for other nodes on {rpc}");
+        // People and scripts wait for these lines.
+        let mut lines = Vec::new();
+        if let Some(rpc) = rpc {
+            lines.push(format!("Node {node} listens for other nodes on {rpc}"));
+        }
+        if let Some(front) = &self.front {
+            let (host, port) = (front.addr.ip(), front.addr.port());
+            lines.push(format!("HTTP listens on http://{}", front.http_addr));
+            if let Some(addr) = front.telnet_addr {
+                lines.push(format!("OpenTSDB's lines are taken on {addr}"));
             }
-            if let Some(front) = &self.front {
-                let (host, port) = (front.addr.ip(), front.addr.port());
-                println!("HTTP listens on http://{}", front.http_addr);
-                if let Some(addr) = front.telnet_addr {
-                    println!("OpenTSDB's lines are taken on {addr}");
-                }
-                println!("Ready. Connect with:  psql -h {host} -p {port} -U root -d cnosdb");
-            } else {
-                println!("Ready. This node serves no clients.");
-            }
+            lines.push(format!("Ready. Connect with:  psql -h {host} -p {port} -U root -d cnosdb"));
+        } else {
+            lines.push("Ready. This node serves no clients.".to_owned());
+        }
+        if let Err(error) = crate::output::print_line(lines.join("\n")) {
+            tracing::warn!(%error, "the addresses were not printed");
         }
     }
 

@@ -14,6 +14,7 @@ use tskv::repair;
 
 use crate::catalog;
 use crate::log_repair::DamagedLog;
+use crate::output::print_line;
 
 /// Where, in a data directory, what the catalog lost is kept.
 const QUARANTINE: &str = "quarantine";
@@ -90,7 +91,7 @@ pub(crate) fn inspect(arguments: &Inspect) -> Result<(), String> {
         Inspected::Report { folder } => return report(&disk, folder, arguments.format),
         Inspected::Verify { folder } => return verify(&disk, folder, arguments.format),
     };
-    print(&table.map_err(|error| error.to_string())?, arguments.format);
+    print(&table.map_err(|error| error.to_string())?, arguments.format)?;
     Ok(())
 }
 
@@ -99,7 +100,7 @@ fn report(disk: &Arc<dyn Disk>, folder: &Path, format: Format) -> Result<(), Str
     let rows = log.map_or_else(|| Ok(BTreeMap::new()), |log| log.rows());
     let rows = rows.map_err(|error| error.to_string())?;
     let table = inspect::report(&**disk, folder, &rows).map_err(|error| error.to_string())?;
-    print(&table, format);
+    print(&table, format)?;
     Ok(())
 }
 
@@ -107,7 +108,7 @@ fn verify(disk: &Arc<dyn Disk>, folder: &Path, format: Format) -> Result<(), Str
     let mut damages = inspect::verify(disk, folder).map_err(|error| error.to_string())?;
     damages.extend(catalog_damages(folder)?);
     let rows = damages.iter().map(|damage| told(damage, None)).collect();
-    print(&Table { columns: vec!["file", "offset", "reason"], rows }, format);
+    print(&Table { columns: vec!["file", "offset", "reason"], rows }, format)?;
     match damages.len() {
         0 => Ok(()),
         count => {
@@ -163,7 +164,7 @@ pub(crate) fn mend(arguments: &Repair) -> Result<(), String> {
     let repairs = repairs.map_err(|error| error.to_string())?;
     rows.extend(repairs.iter().map(|one| told(&one.damage, Some(one.action.name()))));
     rows.extend(put_aside(&*disk, &quarantine)?);
-    print(&Table { columns: vec!["file", "offset", "reason", "action"], rows }, arguments.format);
+    print(&Table { columns: vec!["file", "offset", "reason", "action"], rows }, arguments.format)?;
     let unrepaired = repairs.iter().filter(|one| one.action == repair::Action::Left).count();
     match (option, of_catalog.len() + unrepaired) {
         (Some(option), _) => {
@@ -228,21 +229,21 @@ fn told(damage: &Damage, action: Option<&str>) -> Vec<String> {
     row
 }
 
-#[allow(clippy::print_stdout, reason = "these commands are there to print")]
-fn print(table: &Table, format: Format) {
+fn print(table: &Table, format: Format) -> Result<(), String> {
     match format {
         Format::Table => {
             let mut drawn = comfy_table::Table::new();
             drawn.load_preset(presets::ASCII_MARKDOWN).set_header(&table.columns);
             drawn.add_rows(&table.rows);
-            println!("{drawn}");
+            print_line(drawn)
         }
         Format::Csv => {
-            println!("{}", table.columns.join(","));
+            print_line(table.columns.join(","))?;
             for row in &table.rows {
                 let cells: Vec<String> = row.iter().map(|cell| quoted(cell)).collect();
-                println!("{}", cells.join(","));
+                print_line(cells.join(","))?;
             }
+            Ok(())
         }
         Format::Json => {
             let rows = table.rows.iter().map(|row| {
@@ -250,7 +251,7 @@ fn print(table: &Table, format: Format) {
                 let cells = cells.map(|(name, cell)| ((*name).to_owned(), cell.clone().into()));
                 serde_json::Value::Object(cells.collect())
             });
-            println!("{}", serde_json::Value::Array(rows.collect()));
+            print_line(serde_json::Value::Array(rows.collect()))
         }
     }
 }
