@@ -20,12 +20,12 @@ use runtime::files::format::FileForm;
 use runtime::files::listing::Listing;
 use runtime::files::location::locate;
 
-/// An external table of the catalog.
+/// An external table of the catalog, or the files that a query reads by a function such as `read_csv`.
 #[derive(Debug)]
-pub(crate) struct ExternalTable {
+pub struct ExternalTable {
     schema: SchemaRef,
-    /// The name its store is registered by.
-    name: String,
+    /// The name its store is registered by; `None` if it lasts for one statement.
+    name: Option<String>,
     database: Arc<QueryRuntime>,
     who: Identity,
     parts: ExternalParts,
@@ -63,11 +63,21 @@ impl ExternalTable {
     pub(crate) fn of(database: &Arc<QueryRuntime>, who: Identity, view: &View) -> Result<Self> {
         Ok(Self {
             schema: view_schema(view),
-            name: format!("table{}", view.id),
+            name: Some(format!("table{}", view.id)),
             database: Arc::clone(database),
             who,
             parts: external_parts(view)?,
         })
+    }
+
+    /// Makes a table that lasts for one statement.
+    pub fn unnamed(
+        database: &Arc<QueryRuntime>,
+        who: Identity,
+        schema: SchemaRef,
+        parts: ExternalParts,
+    ) -> Self {
+        Self { schema, name: None, database: Arc::clone(database), who, parts }
     }
 
     async fn open(&self, state: &dyn Planning) -> Result<ListingTable> {
@@ -75,7 +85,10 @@ impl ExternalTable {
         let form = FileForm::of(format, url)?;
         let location = locate(&self.database, self.who, url, options).await?;
         let listing = Listing { location, form, partitions: partitions.clone() };
-        listing.open(state, &self.name, Some(&self.schema)).await
+        match &self.name {
+            Some(name) => listing.open(state, name, Some(&self.schema)).await,
+            None => listing.open_once(state, Some(&self.schema)).await,
+        }
     }
 }
 

@@ -7,6 +7,7 @@
 //! | its tokens | `sql::parser`: limits, LATEST ON         |
 //! | its tree   | `skip_locked`: the rows that SKIP LOCKED has locked, in the place of their table               |
 //! |            | `sql::parameters`: types that a client declared                                                |
+//! |            | `files`: tables in the place of `read_csv` and its like                                        |
 //! |            | `sql::refused`, names of temporary tables, views, how many relations, how deep, `= ANY`        |
 //! |            | `sql::rewriting`: pg_catalog, names of columns, spellings, how deep once more                  |
 //! |            | names that are not there                                                                       |
@@ -17,6 +18,7 @@
 
 pub mod checked;
 mod external_names;
+pub mod files;
 pub mod integers;
 mod missing_functions;
 mod oid_arrays;
@@ -424,6 +426,13 @@ impl Session {
         params: Option<&[ScalarValue]>,
     ) -> Result<(LogicalPlan, BTreeSet<usize>)> {
         leave_connection_thread().await;
+        let opened = if files::reads_files(query) {
+            Some(Box::pin(self.open_files(state, query, params.is_some())).await?)
+        } else {
+            None
+        };
+        let (state, query) =
+            opened.as_ref().map_or((state, query), |opened| (&opened.state, &opened.query));
         let (rewritten, arrays) = self.rewritten(state, query, params)?;
         let plan = match state.statement_to_plan(rewritten).await {
             Ok(plan) => plan,

@@ -7,7 +7,7 @@ mod channels;
 mod copy;
 mod definition;
 mod enums;
-mod external;
+pub mod external;
 mod files;
 pub mod insert;
 pub mod latest_on;

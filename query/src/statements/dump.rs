@@ -15,11 +15,11 @@ use values::error::{Error, Result};
 use values::quoting;
 
 use crate::statements::ddl::{comments, enums};
-use crate::statements::external::CLAUSES;
 use crate::statements::temporary::define::sql_type_of;
 use catalog::external::{ExternalParts, external_parts};
 use runtime::access::Need;
 use session::Session;
+use session::planning::files::CLAUSES;
 
 /// Returns the statements that make some tenants, or all, and the users of the installation.
 pub(crate) async fn ddl_lines(session: &Session, tenants: &[String]) -> Result<Vec<Vec<String>>> {

@@ -142,6 +142,7 @@ pub(super) async fn view_command(
     let (database, name) = session.split_table(name)?;
     let database = session.user_database(&database)?.id;
     session.check(Need::Define(Object::database(database)))?;
+    session::planning::files::refuse_in_view(query)?;
     let mut query = query.clone();
     qualify(&mut query, &session.database_name(), &session.tenant_names(), &session.temporary)?;
     early_views::protect_replacements(&mut query);

@@ -1,16 +1,21 @@
 //! Files as a table: readers over a store, under a name that nothing else is registered by.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use blob_store::{FilteredStore, Location};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use datafusion::catalog::Session as Planning;
+use datafusion::catalog::{Session as Planning, TableProvider};
 use datafusion::datasource::file_format::FileFormat;
 use datafusion::datasource::file_format::avro::AvroFormat;
 use datafusion::datasource::file_format::json::JsonFormat;
 use datafusion::datasource::file_format::parquet::ParquetFormat;
 use datafusion::datasource::listing::{
     ListingOptions, ListingTable, ListingTableConfig, ListingTableUrl,
+};
+use datafusion::execution::runtime_env::RuntimeEnv;
+use datafusion::physical_expr_adapter::{
+    DefaultPhysicalExprAdapterFactory, PhysicalExprAdapter, PhysicalExprAdapterFactory,
 };
 use intake::batches::TextKind;
 use intake::report::Report;
@@ -27,6 +32,9 @@ use crate::files::text::{FileBytes, TextFormat, calendar, in_file};
 /// The most files whose columns are looked at when a table is made.
 const SAMPLED_FILES_MAX: usize = 1_000;
 
+/// Numbers the stores that are registered for one plan.
+static NEXT_STORE: AtomicU64 = AtomicU64::new(1);
+
 /// Files that are read as a table.
 #[derive(Clone, Debug)]
 pub struct Listing {
@@ -34,6 +42,34 @@ pub struct Listing {
     pub form: FileForm,
     /// Columns that the names of folders hold, as `year=2024`.
     pub partitions: Vec<String>,
+}
+
+/// Deregisters a store when the last plan that reads it is dropped.
+///
+/// A scan looks its store up only when it starts, and optimizer rules rebuild it. Its adapter factory is the part
+/// that every copy of the scan keeps, so this stands in for the default one.
+#[derive(Debug)]
+struct Registration {
+    runtime: Arc<RuntimeEnv>,
+    store: ListingTableUrl,
+}
+
+impl PhysicalExprAdapterFactory for Registration {
+    fn create(
+        &self,
+        logical: SchemaRef,
+        physical: SchemaRef,
+    ) -> datafusion::common::Result<Arc<dyn PhysicalExprAdapter>> {
+        DefaultPhysicalExprAdapterFactory.create(logical, physical)
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        if let Err(error) = self.runtime.deregister_object_store(self.store.as_ref()) {
+            tracing::debug!(%error, "a store was not registered");
+        }
+    }
 }
 
 /// Returns the URL of a path of the store that a name is registered for.
@@ -58,6 +94,40 @@ impl Listing {
         name: &str,
         columns: Option<&Schema>,
     ) -> Result<ListingTable> {
+        Ok(ListingTable::try_new(self.configure(state, name, columns).await?)?)
+    }
+
+    /// Opens the files for one statement. Nothing stays registered once the table and its scans are dropped.
+    pub async fn open_once(
+        &self,
+        state: &dyn Planning,
+        columns: Option<&Schema>,
+    ) -> Result<ListingTable> {
+        let name = format!("read{}", NEXT_STORE.fetch_add(1, Ordering::Relaxed));
+        let store = url_of(&name, &Path::default(), true)?;
+        let registration = Registration { runtime: Arc::clone(state.runtime_env()), store };
+        let config = self.configure(state, &name, columns).await?;
+        Ok(ListingTable::try_new(config.with_expr_adapter_factory(Arc::new(registration)))?)
+    }
+
+    /// Finds the columns of the files, and reports what was detected. Instants get `zone`.
+    pub async fn columns(&self, state: &dyn Planning, zone: &str) -> Result<(SchemaRef, Report)> {
+        if let FileKind::Text(kind) = self.form.kind {
+            let (columns, report) = self.infer(kind, zone).await?;
+            if !has_nested(&columns) {
+                return Ok((Arc::new(columns), report));
+            }
+        }
+        let opened = self.open_once(state, None).await?;
+        Ok((opened.schema(), Report::new(self.form.reading.clone())))
+    }
+
+    async fn configure(
+        &self,
+        state: &dyn Planning,
+        name: &str,
+        columns: Option<&Schema>,
+    ) -> Result<ListingTableConfig> {
         let place = &self.location.path;
         let base = url_of(name, &Path::default(), true)?;
         let store = FilteredStore::of(Arc::clone(&self.location.store), place.clone());
@@ -75,11 +145,10 @@ impl Listing {
             .with_file_extension("")
             .with_table_partition_cols(partitions.collect());
         let config = ListingTableConfig::new(url).with_listing_options(options);
-        let config = match columns {
+        Ok(match columns {
             Some(columns) => config.with_schema(self.in_files(columns)),
             None => config.infer_schema(state).await?,
-        };
-        Ok(ListingTable::try_new(config)?)
+        })
     }
 
     /// Returns the columns that are in the files themselves.

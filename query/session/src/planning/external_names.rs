@@ -1,4 +1,4 @@
-//! Lets a query name the column `"Time"` of an external table as `time`: such names come from files, not from SQL.
+//! Lets a query name the column `"Time"` of an external table or a file as `time`: such names come from files, not from SQL.
 //!
 //! This is only tried for a query that fails as written, so no valid query changes its meaning.
 
@@ -13,6 +13,8 @@ use meta::View;
 use sql::ast::quoted;
 use sql::relations::each_table;
 
+use crate::planning::columns_and_key;
+use crate::planning::files::FILES;
 use crate::state::Session;
 
 impl Session {
@@ -28,39 +30,54 @@ impl Session {
             return None;
         }
         let (mut query, _) = self.rewritten(state, query, params).ok()?;
-        if !self.lower_external_names(&mut query) {
+        if !self.lower_external_names(state, &mut query) {
             return None;
         }
         state.statement_to_plan(query).await.ok()
     }
 
     /// Returns whether a name was changed.
-    fn lower_external_names(&self, query: &mut DfStatement) -> bool {
+    fn lower_external_names(&self, state: &SessionState, query: &mut DfStatement) -> bool {
         let statement = match query {
             DfStatement::Statement(statement) => statement,
             DfStatement::Explain(explain) => {
-                return self.lower_external_names(&mut explain.statement);
+                return self.lower_external_names(state, &mut explain.statement);
             }
             _ => return false,
         };
         let mut is_changed = false;
         let visited = each_table(statement.as_mut(), |name, factor| {
-            if let ast::TableFactor::Table { alias, .. } = factor
+            if let ast::TableFactor::Table { name: written, alias, .. } = factor
                 && alias.as_ref().is_none_or(|alias| alias.columns.is_empty())
-                && let Some((_, table)) = self.external(name)
-                && table.columns.iter().any(|(name, _)| *name != name.to_ascii_lowercase())
+                && let Some(table) = name.last()
+                && let Some(names) = self.names_from_files(state, name, written)
+                && names.iter().any(|name| *name != name.to_ascii_lowercase())
             {
-                let names =
-                    table.columns.iter().map(|(name, _)| quoted(&name.to_ascii_lowercase()));
+                let names = names.iter().map(|name| quoted(&name.to_ascii_lowercase()));
                 let columns =
                     names.map(|name| ast::TableAliasColumnDef { name, data_type: None }).collect();
-                let name = alias.take().map_or_else(|| quoted(&table.name), |alias| alias.name);
+                let name = alias.take().map_or_else(|| quoted(table), |alias| alias.name);
                 *alias = Some(ast::TableAlias { explicit: true, name, columns, at: None });
                 is_changed = true;
             }
             Ok(())
         });
         visited.is_ok() && is_changed
+    }
+
+    /// Returns the columns of a table, if their names come from files.
+    fn names_from_files(
+        &self,
+        state: &SessionState,
+        name: &[String],
+        written: &ast::ObjectName,
+    ) -> Option<Vec<String>> {
+        if matches!(name, [catalog, _, _] if catalog == FILES) {
+            let (columns, _) = columns_and_key(state, written)?;
+            return Some(columns.fields().iter().map(|field| field.name().clone()).collect());
+        }
+        let (_, table) = self.external(name)?;
+        Some(table.columns.iter().map(|(name, _)| name.clone()).collect())
     }
 
     /// Returns the external table that a dotted name means, and its database.

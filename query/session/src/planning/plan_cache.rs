@@ -33,7 +33,7 @@ use values::error::Result;
 use values::parameter::placeholder;
 use values::types::sql_type;
 
-use crate::planning::origins;
+use crate::planning::{files, origins};
 use crate::state::Session;
 use runtime::access::{Need, Object, check};
 use runtime::database::plans::{
@@ -394,12 +394,15 @@ impl Session {
         Ok(Some((kept, plan)))
     }
 
-    /// Finds the tables that a query names; `None` where one is none of the tenant's own, or a view.
+    /// Finds the tables that a query names; `None` where one is none of the tenant's own, a view or a file.
     fn named_tables(
         &self,
         state: &SessionState,
         query: &DfStatement,
     ) -> Result<Option<Vec<NamedTable>>> {
+        if files::reads_files(query) {
+            return Ok(None);
+        }
         let catalog = self.catalog();
         let find = |reference: &TableReference| {
             let is_own = reference.catalog().is_none_or(|name| name == self.tenant_name());

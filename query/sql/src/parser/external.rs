@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use values::error::Error;
+use values::error::{Error, Result};
 
 use crate::parser::definition::{if_not_exists, names};
 use crate::parser::{Parsed, expect, name, object_name, skip, take_all, word};
@@ -85,23 +85,38 @@ fn options(
         let option = if is_word { name(p)? } else { p.parse_literal_string()? };
         skip(p, &Token::Eq);
         let value = p.parse_literal_string()?;
-        match option.strip_prefix("format.").unwrap_or(&option) {
-            "has_header" | "with_header" | "header" => *header = value.to_ascii_lowercase(),
-            name if READING.contains(&name) => format.push((name.to_owned(), value)),
-            "compression" => format.push(("file_compression_type".to_owned(), value)),
-            "region" | "endpoint_url" | "gcs_base_url" | "account" => {
-                reached.push((option.clone(), value));
-            }
-            _ => {
-                let message = format!("option '{option}' of an external table");
-                let hint = format!(
-                    "options are header, compression, {}, region, endpoint_url, gcs_base_url, account; keys are not kept",
-                    READING.join(", ")
-                );
-                return Err(Error::unsupported(message).hint(hint).into());
-            }
-        }
+        add_option(&option, value, format, reached, header)?;
         skip(p, &Token::Comma);
+    }
+    Ok(())
+}
+
+/// Sorts an option of an external table into those of its format and those of its store.
+///
+/// # Errors
+/// 0A000 for an unknown option.
+pub fn add_option(
+    option: &str,
+    value: String,
+    format: &mut FileOptions,
+    store: &mut FileOptions,
+    header: &mut String,
+) -> Result<()> {
+    match option.strip_prefix("format.").unwrap_or(option) {
+        "has_header" | "with_header" | "header" => *header = value.to_ascii_lowercase(),
+        name if READING.contains(&name) => format.push((name.to_owned(), value)),
+        "compression" => format.push(("file_compression_type".to_owned(), value)),
+        "region" | "endpoint_url" | "gcs_base_url" | "account" => {
+            store.push((option.to_owned(), value));
+        }
+        _ => {
+            let message = format!("option '{option}' of an external table");
+            let hint = format!(
+                "options are header, compression, {}, region, endpoint_url, gcs_base_url, account; keys are not kept",
+                READING.join(", ")
+            );
+            return Err(Error::unsupported(message).hint(hint));
+        }
     }
     Ok(())
 }
