@@ -1,16 +1,22 @@
 //! The connection: statements out, rows and errors back.
 
 use std::error::Error as _;
+use std::io::Write;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
+use tokio_postgres::config::SslMode;
 use tokio_postgres::{AsyncMessage, CancelToken, Config, NoTls, SimpleQueryMessage};
 
+use crate::errors::describe;
+use crate::output::{self, print_error};
 use crate::password::{self, Login};
 use crate::progress::Progress;
+use crate::wire::{self, Wire};
 
 /// Notices that may wait to be printed; more are dropped.
 const NOTICES_MAX: usize = 1_024;
@@ -23,6 +29,7 @@ const COPY_BYTES: usize = 64 << 10;
 pub(crate) struct Client {
     client: tokio_postgres::Client,
     notices: mpsc::Receiver<String>,
+    in_transaction: Arc<AtomicBool>,
     host: String,
     port: u16,
     user: String,
@@ -45,17 +52,19 @@ pub(crate) enum Answer {
     Done(u64),
 }
 
-/// Writes an error as psql does.
-pub(crate) fn describe(error: &tokio_postgres::Error) -> String {
-    let Some(db) = error.as_db_error() else { return error.to_string() };
-    let mut text = format!("{}:  {}: {}", db.severity(), db.code().code(), db.message());
-    if let Some(detail) = db.detail() {
-        text.push_str(&format!("\nDETAIL:  {detail}"));
+/// Cancels the statement that a connection runs.
+pub(crate) struct Canceller {
+    token: CancelToken,
+    host: String,
+    port: u16,
+}
+
+impl Canceller {
+    async fn cancel(&self) -> Result<(), String> {
+        let socket =
+            wire::connect(&self.host, self.port).await.map_err(|error| error.to_string())?;
+        self.token.cancel_query_raw(socket, NoTls).await.map_err(|error| error.to_string())
     }
-    if let Some(hint) = db.hint() {
-        text.push_str(&format!("\nHINT:  {hint}"));
-    }
-    text
 }
 
 impl Client {
@@ -85,14 +94,20 @@ impl Client {
     async fn open(login: &Login<'_>, password: Option<String>) -> Result<Self, Refused> {
         let Login { host, port, dbname, user } = *login;
         let mut config = Config::new();
-        config.host(host).port(port).user(user).dbname(dbname).application_name("cnosdb-cli");
+        config.ssl_mode(SslMode::Disable).user(user).dbname(dbname).application_name("cnosdb-cli");
         if let Some(password) = &password {
             config.password(password);
         }
-        let connected = config.connect(NoTls).await;
+        let socket = wire::connect(host, port).await.map_err(|error| Refused {
+            message: format!("connect to {host}:{port}: {error}"),
+            needs_password: false,
+        })?;
+        let in_transaction = Arc::new(AtomicBool::new(false));
+        let wire = Wire::new(socket, Arc::clone(&in_transaction));
+        let connected = config.connect_raw(wire, NoTls).await;
         let (client, mut connection) = connected.map_err(|error| {
             let message = match error.as_db_error() {
-                Some(_) => describe(&error),
+                Some(_) => describe(&error, None),
                 None => format!("connect to {host}:{port}: {error}"),
             };
             let needs_password = password.is_none()
@@ -114,7 +129,7 @@ impl Client {
         // What is exported must not lose digits. An earlier server has no such setting, and sends them all.
         drop(client.simple_query("SET timestamp_precision = 9").await);
         let (host, user, dbname) = (host.to_owned(), user.to_owned(), dbname.to_owned());
-        Ok(Self { client, notices, host, port, user, password, dbname, version })
+        Ok(Self { client, notices, in_transaction, host, port, user, password, dbname, version })
     }
 
     /// Connects anew, to another database.
@@ -133,8 +148,25 @@ impl Client {
         &self.user
     }
 
-    pub(crate) fn cancel_token(&self) -> CancelToken {
-        self.client.cancel_token()
+    pub(crate) fn canceller(&self) -> Canceller {
+        Canceller { token: self.client.cancel_token(), host: self.host.clone(), port: self.port }
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.client.is_closed()
+    }
+
+    /// Returns whether a transaction was open when the server was last ready for a statement.
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.in_transaction.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the connection still works.
+    pub(crate) async fn answers(&self) -> bool {
+        let answer = self.client.simple_query("").await;
+        answer
+            .err()
+            .is_none_or(|error| error.as_db_error().is_some_and(|db| db.severity() == "ERROR"))
     }
 
     /// Returns what the server said besides.
@@ -145,7 +177,7 @@ impl Client {
     /// Runs one statement.
     pub(crate) async fn run(&self, statement: &str) -> Result<Answer, String> {
         let messages = self.client.simple_query(statement).await;
-        let messages = messages.map_err(|error| describe(&error))?;
+        let messages = messages.map_err(|error| describe(&error, Some(statement)))?;
         let (mut columns, mut rows, mut changed) = (None, Vec::new(), 0);
         for message in messages {
             match message {
@@ -161,6 +193,14 @@ impl Client {
             }
         }
         Ok(columns.map_or(Answer::Done(changed), |columns| Answer::Rows(columns, rows)))
+    }
+
+    /// Runs a query, and returns its rows.
+    pub(crate) async fn rows(&self, query: &str) -> Result<Vec<Vec<Option<String>>>, String> {
+        Ok(match self.run(query).await? {
+            Answer::Rows(_, rows) => rows,
+            Answer::Done(_) => Vec::new(),
+        })
     }
 
     /// Runs a COPY INTO, and shows how far it is.
@@ -209,7 +249,7 @@ impl Client {
         let mut moved = 0;
         let mut file = tokio::io::BufReader::new(file);
         let sink = self.client.copy_in::<_, bytes::Bytes>(statement).await;
-        let sink = sink.map_err(|error| describe(&error))?;
+        let sink = sink.map_err(|error| describe(&error, Some(statement)))?;
         let mut sink = std::pin::pin!(sink);
         loop {
             let mut piece = vec![0; COPY_BYTES];
@@ -226,26 +266,26 @@ impl Client {
             }
         }
         progress.end();
-        sink.as_mut().finish().await.map_err(|error| describe(&error))
+        sink.as_mut().finish().await.map_err(|error| describe(&error, None))
     }
 
     /// Sends pieces of text to a COPY FROM STDIN; returns the rows.
     pub(crate) async fn copy_pieces(
         &self,
         statement: &str,
-        pieces: impl Iterator<Item = bytes::Bytes>,
+        pieces: impl Iterator<Item = Result<bytes::Bytes, String>>,
     ) -> Result<u64, String> {
         use futures::SinkExt;
         let sink = self.client.copy_in::<_, bytes::Bytes>(statement).await;
-        let sink = sink.map_err(|error| describe(&error))?;
+        let sink = sink.map_err(|error| describe(&error, Some(statement)))?;
         let mut sink = std::pin::pin!(sink);
         for piece in pieces {
             // A refused row closes the sink: the reason comes with `finish`.
-            if sink.send(piece).await.is_err() {
+            if sink.send(piece?).await.is_err() {
                 break;
             }
         }
-        sink.as_mut().finish().await.map_err(|error| describe(&error))
+        sink.as_mut().finish().await.map_err(|error| describe(&error, None))
     }
 
     /// Writes the bytes of a COPY TO STDOUT to a file, or to standard output.
@@ -254,42 +294,54 @@ impl Client {
         statement: &str,
         path: Option<&str>,
     ) -> Result<u64, String> {
-        let stream = self.client.copy_out(statement).await.map_err(|error| describe(&error))?;
+        let stream = self
+            .client
+            .copy_out(statement)
+            .await
+            .map_err(|error| describe(&error, Some(statement)))?;
         let mut stream = std::pin::pin!(stream);
-        let mut out: Box<dyn tokio::io::AsyncWrite + Unpin> = match path {
+        let mut file = match path {
             Some(path) => {
                 let file = tokio::fs::File::create(path).await;
-                Box::new(file.map_err(|error| format!("{path}: {error}"))?)
+                Some(tokio::io::BufWriter::new(file.map_err(|error| format!("{path}: {error}"))?))
             }
-            None => Box::new(tokio::io::stdout()),
+            None => None,
         };
+        let mut stdout = std::io::BufWriter::new(output::Stdout);
         let mut bytes = 0;
         let mut progress = Progress::new(None);
-        while let Some(piece) = stream.try_next().await.map_err(|error| describe(&error))? {
+        while let Some(piece) = stream.try_next().await.map_err(|error| describe(&error, None))? {
             bytes += piece.len() as u64;
-            if path.is_some() {
-                progress.moved(bytes);
-            }
-            out.write_all(&piece).await.map_err(|error| error.to_string())?;
+            let written = match &mut file {
+                Some(file) => {
+                    progress.moved(bytes);
+                    file.write_all(&piece).await
+                }
+                None => stdout.write_all(&piece),
+            };
+            written.map_err(|error| error.to_string())?;
         }
         progress.end();
-        out.flush().await.map_err(|error| error.to_string())?;
+        let flushed = match &mut file {
+            Some(file) => file.flush().await,
+            None => stdout.flush(),
+        };
+        flushed.map_err(|error| error.to_string())?;
         Ok(bytes)
     }
 }
 
 /// Ends a running statement when Ctrl-C is pressed.
-pub(crate) async fn until_interrupted<T>(token: CancelToken, work: impl Future<Output = T>) -> T {
-    let token = Arc::new(token);
+pub(crate) async fn until_interrupted<T>(canceller: Canceller, work: impl Future<Output = T>) -> T {
     let mut work = std::pin::pin!(work);
     loop {
         tokio::select! {
             done = &mut work => return done,
             pressed = tokio::signal::ctrl_c() => {
                 if pressed.is_ok()
-                    && let Err(error) = token.cancel_query(NoTls).await
+                    && let Err(error) = canceller.cancel().await
                 {
-                    eprintln!("cancel: {error}");
+                    print_error(format_args!("cancel: {error}"));
                 }
             }
         }

@@ -7,9 +7,10 @@ use tokio::time::Instant;
 
 use crate::client::{Answer, Client, until_interrupted};
 use crate::input::{Buffer, Piece};
-use crate::output::{self, Output};
+use crate::output::{self, Output, print_error, print_line};
+use crate::recovery::Recovery;
 use crate::render::{self, Format};
-use crate::{help, password, plot};
+use crate::{functions, help, import, password, plot, quoting};
 
 const HELP: &str = "\
 Asking
@@ -28,6 +29,7 @@ Answers
   \\pager              pager on and off
 Files
   \\i FILE             run a file
+  \\import FILE [TABLE] [OPTION=VALUE ...] a new table for a CSV or JSON file
   \\copy TABLE FROM 'FILE' [WITH (...)]   rows of a file into a table
   \\copy TABLE TO 'FILE' [WITH (...)]     rows of a table, or of (a query), into a file
 Connection
@@ -37,6 +39,10 @@ Connection
 Statements end with a semicolon; Tab completes.
 ";
 
+/// Commands that need no connection. Those in a file that `\i` runs are judged one by one.
+const LOCAL: [&str; 13] =
+    ["q", "quit", "?", "h", "help", "format", "x", "timing", "pager", "o", "echo", "!", "i"];
+
 /// Seconds between two answers of `\watch`.
 const WATCH_SECONDS: f64 = 2.0;
 
@@ -44,6 +50,7 @@ const WATCH_SECONDS: f64 = 2.0;
 pub(crate) struct Shell {
     pub(crate) client: Client,
     pub(crate) output: Output,
+    pub(crate) recovery: Recovery,
     format: Format,
     expanded: bool,
     timing: bool,
@@ -59,6 +66,7 @@ impl Shell {
         Self {
             client,
             output: Output::default(),
+            recovery: Recovery::default(),
             format,
             expanded: false,
             timing: false,
@@ -85,7 +93,28 @@ impl Shell {
 
     /// Runs one statement or backslash command.
     pub(crate) async fn run(&mut self, piece: Piece) -> bool {
-        let outcome = match piece {
+        let needs_server = needs_server(&piece);
+        let outcome = self.run_piece(piece, needs_server).await;
+        for notice in self.client.notices() {
+            print_error(notice);
+        }
+        let Err(message) = outcome else { return true };
+        print_error(message);
+        if needs_server {
+            self.recovery.check_after_failure(&mut self.client).await;
+        }
+        false
+    }
+
+    async fn run_piece(&mut self, piece: Piece, needs_server: bool) -> Result<(), String> {
+        if needs_server {
+            self.recovery.connect(&mut self.client).await?;
+            self.recovery.admit(match &piece {
+                Piece::Statement(text) => text,
+                Piece::Command(..) => "",
+            })?;
+        }
+        match piece {
             Piece::Statement(text) if text.trim_end_matches(';').trim().is_empty() => Ok(()),
             Piece::Statement(text) => {
                 self.last.clone_from(&text);
@@ -96,16 +125,6 @@ impl Shell {
                     self.last = query;
                 }
                 Box::pin(self.command(&command)).await
-            }
-        };
-        for notice in self.client.notices() {
-            eprintln!("{notice}");
-        }
-        match outcome {
-            Ok(()) => true,
-            Err(message) => {
-                eprintln!("{message}");
-                false
             }
         }
     }
@@ -124,7 +143,7 @@ impl Shell {
             Some(Answer::Done(_)) | None => {}
         }
         if self.timing {
-            println!("Time: {:.3} ms", took.as_secs_f64() * 1e3);
+            print_line(format_args!("Time: {:.3} ms", took.as_secs_f64() * 1e3));
         }
         Ok(())
     }
@@ -132,12 +151,12 @@ impl Shell {
     /// Runs a statement; `None` where its rows are on standard output already.
     async fn answer(&mut self, statement: &str) -> Result<Option<Answer>, String> {
         let upper = statement.trim_start().to_ascii_uppercase();
-        let token = self.client.cancel_token();
+        let canceller = self.client.canceller();
         let defines = ["CREATE", "ALTER", "DROP", "RECOVER", "USE", "SET", "RESET"];
         self.names_changed |= defines.iter().any(|word| upper.starts_with(word));
         if upper.starts_with("COPY") && upper.contains("STDOUT") {
             let copied = self.client.copy_out(statement.trim_end_matches(';'), None);
-            return until_interrupted(token, copied).await.map(|_| None);
+            return until_interrupted(canceller, copied).await.map(|_| None);
         }
         if upper.starts_with("COPY") && upper.contains("STDIN") {
             return Err("use \\copy TABLE FROM 'FILE' instead".to_owned());
@@ -149,7 +168,7 @@ impl Shell {
             }
             self.client.run(statement).await
         };
-        until_interrupted(token, answer).await.map(Some)
+        until_interrupted(canceller, answer).await.map(Some)
     }
 
     async fn command(&mut self, command: &str) -> Result<(), String> {
@@ -171,18 +190,18 @@ impl Shell {
             }
             ("x", _) => {
                 self.expanded = !self.expanded;
-                println!("Expanded display is {}.", on_off(self.expanded));
+                print_line(format_args!("Expanded display is {}.", on_off(self.expanded)));
             }
             ("timing", _) => {
                 self.timing = !self.timing;
-                println!("Timing is {}.", on_off(self.timing));
+                print_line(format_args!("Timing is {}.", on_off(self.timing)));
             }
             ("pager", _) => {
                 self.output.has_pager = !self.output.has_pager;
-                println!("Pager is {}.", on_off(self.output.has_pager));
+                print_line(format_args!("Pager is {}.", on_off(self.output.has_pager)));
             }
             ("o", path) => self.output.redirect(path)?,
-            ("echo", text) => println!("{text}"),
+            ("echo", text) => print_line(text),
             ("!", command) => {
                 let run = std::process::Command::new("sh").args(["-c", command]).status();
                 run.map_err(|error| error.to_string())?;
@@ -193,6 +212,10 @@ impl Shell {
                 if !self.run_text(&text).await {
                     return Err(format!("{path}: stopped"));
                 }
+            }
+            ("import", arguments) => {
+                self.names_changed = true;
+                import::run(&self.client, arguments).await?;
             }
             ("copy", arguments) => self.copy(arguments).await?,
             (name, rest) => return self.look_or_connect(name, rest).await,
@@ -214,26 +237,24 @@ impl Shell {
                 self.statement(views, expanded).await?;
             }
             ("df", pattern) => {
-                let pattern = pattern.replace('\'', "''").replace('*', "%");
-                let pattern = if pattern.is_empty() { "%".to_owned() } else { pattern };
-                let functions = format!(
-                    "SELECT DISTINCT routine_name, function_type, description FROM \
-                     information_schema.routines WHERE routine_name LIKE '{pattern}' ORDER BY 1"
-                );
-                self.statement(&functions, expanded).await?;
+                if let Answer::Rows(columns, rows) = functions::list(&self.client, pattern).await? {
+                    self.output.write(&render::rows(&columns, &rows, self.format, expanded))?;
+                }
             }
             ("d", table) => self.statement(&format!("DESCRIBE TABLE {table}"), expanded).await?,
-            ("c" | "connect" | "conninfo", "") => println!("{}", self.client.told()),
+            ("c" | "connect" | "conninfo", "") => print_line(self.client.told()),
             ("change_tenant", tenant) => {
                 // SHOW DDL writes odd names as JSON strings.
                 let quoted = serde_json::from_str::<String>(tenant).ok();
                 self.client = self.client.reconnect(quoted.as_deref().unwrap_or(tenant)).await?;
+                self.recovery.forget();
                 self.names_changed = true;
             }
             ("c" | "connect", dbname) => {
                 self.client = self.client.reconnect(dbname).await?;
+                self.recovery.forget();
                 self.names_changed = true;
-                println!("You are now connected to \"{dbname}\".");
+                print_line(format_args!("You are now connected to \"{dbname}\"."));
             }
             ("password", user) => self.change_password(user).await?,
             (other, _) => return Err(format!("invalid command \\{other}; try \\?")),
@@ -260,11 +281,8 @@ impl Shell {
         let pause = pause.ok_or("usage: \\watch [SECONDS]")?;
         let had_pager = std::mem::take(&mut self.output.has_pager);
         let stopped = loop {
-            println!(
-                "{} (every {} s)",
-                chrono::Utc::now().format("%F %T UTC"),
-                pause.as_secs_f64()
-            );
+            let now = chrono::Utc::now().format("%F %T UTC");
+            print_line(format_args!("{now} (every {} s)", pause.as_secs_f64()));
             if let Err(message) = self.statement(&last, self.expanded).await {
                 break Err(message);
             }
@@ -293,14 +311,15 @@ impl Shell {
         if new != again {
             return Err("the two are not the same".to_owned());
         }
-        let (name, new) = (user.replace('"', "\"\""), new.replace('\'', "''"));
-        self.client.run(&format!("ALTER USER \"{name}\" PASSWORD '{new}'")).await.map(|_| ())
+        let (name, new) = (quoting::name(&user), quoting::text(&new));
+        // The position of an error would show the password.
+        let changed = self.client.run(&format!("ALTER USER {name} PASSWORD {new}")).await;
+        changed.map(|_| ()).map_err(|message| message.lines().next().unwrap_or_default().to_owned())
     }
 
     /// Prints the statements that make some tenants, or all.
     pub(crate) async fn dump_ddl(&mut self, tenants: &[String]) -> Result<(), String> {
-        let names: Vec<String> =
-            tenants.iter().map(|name| format!("\"{}\"", name.replace('"', "\"\""))).collect();
+        let names: Vec<String> = tenants.iter().map(|name| quoting::name(name)).collect();
         let of = if names.is_empty() {
             String::new()
         } else {
@@ -309,7 +328,7 @@ impl Shell {
         if let Answer::Rows(_, rows) = self.client.run(&format!("SHOW DDL{of}")).await? {
             for line in rows.into_iter().flatten().flatten() {
                 // What switches tenants is a command of this client's.
-                println!("{line}{}", if line.starts_with('\\') { "" } else { ";" });
+                print_line(format_args!("{line}{}", if line.starts_with('\\') { "" } else { ";" }));
             }
         }
         Ok(())
@@ -327,19 +346,29 @@ impl Shell {
         let quoted = &arguments[at + word.len() + 3..];
         let (path, options) = quoted.split_once('\'').ok_or_else(usage)?;
         let source = &arguments[..at];
-        let token = self.client.cancel_token();
+        let canceller = self.client.canceller();
         let count = if word == "FROM" {
             let statement = format!("COPY {source} FROM STDIN {options}");
-            let rows = until_interrupted(token, self.client.copy_in(&statement, path)).await?;
+            let rows = until_interrupted(canceller, self.client.copy_in(&statement, path)).await?;
             format!("COPY {rows}")
         } else {
             let statement = format!("COPY {source} TO STDOUT {options}");
             let copied = self.client.copy_out(&statement, Some(path));
-            let bytes = until_interrupted(token, copied).await?;
+            let bytes = until_interrupted(canceller, copied).await?;
             format!("COPY, {bytes} bytes")
         };
-        println!("{count}");
+        print_line(count);
         Ok(())
+    }
+}
+
+/// Returns whether a piece uses the present connection.
+fn needs_server(piece: &Piece) -> bool {
+    let Piece::Command(command, _) = piece else { return true };
+    let mut words = command.split_whitespace();
+    match words.next().unwrap_or_default() {
+        "c" | "connect" | "change_tenant" => words.next().is_none(),
+        name => !LOCAL.contains(&name),
     }
 }
 

@@ -10,6 +10,7 @@ use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
 use crate::client::Client;
+use crate::output::print_line;
 
 /// Rows are sent in pieces of so many bytes.
 const PIECE_BYTES: usize = 256 << 10;
@@ -92,7 +93,8 @@ pub(crate) async fn run(client: Client, wanted: Generate) -> Result<(), String> 
         let writer = client.reconnect(&client.dbname).await?;
         let rows = Rows::new(&wanted, part, end);
         let statement = statement.clone();
-        writers.push(tokio::spawn(async move { writer.copy_pieces(&statement, rows).await }));
+        writers
+            .push(tokio::spawn(async move { writer.copy_pieces(&statement, rows.map(Ok)).await }));
     }
     let mut rows = 0;
     for writer in writers {
@@ -100,11 +102,11 @@ pub(crate) async fn run(client: Client, wanted: Generate) -> Result<(), String> 
     }
     let seconds = begun.elapsed().as_secs_f64().max(0.001);
     let per_second = rows as f64 / seconds;
-    println!(
+    print_line(format_args!(
         "{rows} rows of {} values in {seconds:.1} s: {per_second:.0} rows/s, {:.0} values/s",
         wanted.fields,
         per_second * wanted.fields as f64
-    );
+    ));
     Ok(())
 }
 

@@ -1,20 +1,26 @@
 //! `cnosdb-cli`: a REPL and one-shot client over the PostgreSQL wire.
 
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a client prints")]
+#![allow(clippy::print_stderr, reason = "prompts and progress go to a terminal")]
 
 mod client;
 mod commands;
 mod completion;
+mod errors;
+mod functions;
 mod generate;
 mod help;
+mod import;
 mod input;
 mod output;
 mod password;
 mod plot;
 mod progress;
+mod quoting;
 mod ready;
+mod recovery;
 mod render;
 mod repl;
+mod wire;
 
 use std::io::Read;
 use std::process::ExitCode;
@@ -22,6 +28,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser};
 use client::Client;
 use commands::Shell;
+use output::print_error;
 use render::Format;
 
 /// A client of CnosDB.
@@ -98,7 +105,7 @@ fn main() -> ExitCode {
     match &arguments.task {
         Some(Task::Completions { shell }) => {
             let mut command = Arguments::command();
-            clap_complete::generate(*shell, &mut command, "cnosdb-cli", &mut std::io::stdout());
+            clap_complete::generate(*shell, &mut command, "cnosdb-cli", &mut output::Stdout);
             return ExitCode::SUCCESS;
         }
         Some(Task::Man { folder }) => {
@@ -111,7 +118,7 @@ fn main() -> ExitCode {
         match tokio::runtime::Builder::new_multi_thread().enable_all().worker_threads(2).build() {
             Ok(runtime) => runtime,
             Err(error) => {
-                eprintln!("cnosdb-cli: {error}");
+                print_error(format_args!("cnosdb-cli: {error}"));
                 return ExitCode::from(2);
             }
         };
@@ -135,7 +142,7 @@ async fn run(arguments: Arguments) -> ExitCode {
     let client = match Client::connect(host, port, user, dbname, password).await {
         Ok(client) => client,
         Err(message) => {
-            eprintln!("cnosdb-cli: {message}");
+            print_error(format_args!("cnosdb-cli: {message}"));
             return ExitCode::from(2);
         }
     };
@@ -173,7 +180,7 @@ fn done(outcome: Result<(), String>) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
-            eprintln!("{message}");
+            print_error(message);
             ExitCode::from(1)
         }
     }
@@ -187,7 +194,7 @@ async fn run_file(shell: &mut Shell, path: &str) -> bool {
         std::fs::read_to_string(path).map(|read| text = read)
     };
     if let Err(error) = read {
-        eprintln!("{path}: {error}");
+        print_error(format_args!("{path}: {error}"));
         return false;
     }
     shell.run_text(&text).await

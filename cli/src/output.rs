@@ -1,7 +1,8 @@
 //! Where answers go: standard output, a pager where they are longer than the terminal, or a file.
 
+use std::fmt::Display;
 use std::fs::File;
-use std::io::{IsTerminal, Write};
+use std::io::{self, IsTerminal, Write};
 use std::process::{Command, Stdio};
 
 /// The pager where neither `PSQL_PAGER` nor `PAGER` names one: it ends by itself after one page.
@@ -32,18 +33,47 @@ impl Output {
         if self.has_pager && is_long(text) && page(text) {
             return Ok(());
         }
-        let mut out = std::io::stdout().lock();
-        match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-            // Whoever reads has seen enough.
-            Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
-            written => written.map_err(|error| error.to_string()),
-        }
+        let written = Stdout.write_all(text.as_bytes()).and_then(|()| Stdout.flush());
+        written.map_err(|error| error.to_string())
     }
+}
+
+/// Standard output. If its pipe is closed, as `head` does, the program ends quietly with 0.
+pub(crate) struct Stdout;
+
+impl Write for Stdout {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        io::stdout().write(bytes).inspect_err(exit_if_closed)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stdout().flush().inspect_err(exit_if_closed)
+    }
+}
+
+fn exit_if_closed(error: &io::Error) {
+    if error.kind() == io::ErrorKind::BrokenPipe {
+        std::process::exit(0);
+    }
+}
+
+/// Prints a line. If that fails, as on a full disk, the program ends with 1.
+pub(crate) fn print_line(text: impl Display) {
+    if let Err(error) = writeln!(Stdout, "{text}") {
+        print_error(format_args!("cnosdb-cli: write to standard output: {error}"));
+        std::process::exit(1);
+    }
+}
+
+/// Prints a line on standard error.
+pub(crate) fn print_error(text: impl Display) {
+    // There is nowhere left to report a failure.
+    writeln!(io::stderr(), "{text}").ok();
 }
 
 /// Returns the columns and lines of the terminal.
 pub(crate) fn terminal() -> Option<(usize, usize)> {
-    if !std::io::stdout().is_terminal() {
+    if !io::stdout().is_terminal() {
         return None;
     }
     let (columns, lines) = crossterm::terminal::size().ok()?;

@@ -117,8 +117,10 @@ fn chart(points: &[(f64, f64)], width: usize, lines: usize) -> String {
 
 /// Writes a number in as many signs as a label has.
 fn short(value: f64) -> String {
-    let text = format!("{value}");
-    if text.len() <= LABEL { text } else { format!("{value:.4e}") }
+    let six_digits = format!("{value:.5e}").parse().unwrap_or(value);
+    let rounded: f64 = if value.abs() < 1e6 { six_digits } else { value.round() };
+    let mut texts = [value, rounded].into_iter().map(|number| number.to_string());
+    texts.find(|text| text.len() <= LABEL).unwrap_or_else(|| format!("{value:.4e}"))
 }
 
 #[cfg(test)]

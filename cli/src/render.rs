@@ -1,6 +1,11 @@
 //! Answers as tables, records, csv and json.
 
-use comfy_table::{ContentArrangement, Table, presets};
+use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width, presets};
+
+/// A column up to this width is never wrapped: it is that of a timestamp with nanoseconds and any offset.
+const UNWRAPPED_WIDTH_MAX: u16 = 38;
+/// A wider one is wrapped to no less than this.
+const WRAPPED_WIDTH_MIN: u16 = 24;
 
 /// The form of answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -53,6 +58,11 @@ fn table(columns: &[String], rows: &[Vec<Option<String>>]) -> String {
     for row in rows {
         table.add_row(row.iter().map(|cell| cell.as_deref().unwrap_or("NULL")));
     }
+    let widths = table.column_max_content_widths();
+    table.set_constraints(widths.into_iter().map(|width| match width {
+        ..=UNWRAPPED_WIDTH_MAX => ColumnConstraint::ContentWidth,
+        _ => ColumnConstraint::LowerBoundary(Width::Fixed(WRAPPED_WIDTH_MIN)),
+    }));
     format!("{table}\n({} row{})\n", rows.len(), if rows.len() == 1 { "" } else { "s" })
 }
 

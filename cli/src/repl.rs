@@ -11,6 +11,7 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use crate::commands::Shell;
 use crate::completion::Names;
 use crate::input::Buffer;
+use crate::output::{print_error, print_line};
 
 /// Lines the history keeps.
 const HISTORY_LINES: usize = 5_000;
@@ -42,14 +43,17 @@ impl Validator for Statements {}
 
 /// Reads and runs until the user leaves.
 pub(crate) async fn run(shell: &mut Shell) {
-    println!("cnosdb-cli, server {}. \\? for help, \\q to quit.", shell.client.version);
+    print_line(format_args!(
+        "cnosdb-cli, server {}. \\? for help, \\q to quit.",
+        shell.client.version
+    ));
     let builder = Config::builder().completion_type(CompletionType::List);
     let config = builder.max_history_size(HISTORY_LINES).map(rustyline::config::Builder::build);
     let editor: rustyline::Result<Editor<Statements, DefaultHistory>> =
         config.and_then(Editor::with_config);
     let mut editor = match editor {
         Ok(editor) => editor,
-        Err(error) => return eprintln!("{error}"),
+        Err(error) => return print_error(error),
     };
     let names = Names::default();
     editor.set_helper(Some(Statements(names.clone())));
@@ -58,7 +62,7 @@ pub(crate) async fn run(shell: &mut Shell) {
         && let Err(error) = editor.load_history(path)
         && !matches!(error, ReadlineError::Io(_))
     {
-        eprintln!("{}: {error}", path.display());
+        print_error(format_args!("{}: {error}", path.display()));
     }
     shell.output.has_pager = true;
     let mut buffer = Buffer::default();
@@ -74,18 +78,24 @@ pub(crate) async fn run(shell: &mut Shell) {
                 if let (Ok(true), Some(path)) = (added, &history)
                     && let Err(error) = editor.append_history(path)
                 {
-                    eprintln!("{}: {error}", path.display());
+                    print_error(format_args!("{}: {error}", path.display()));
                 }
                 let text = if buffer.is_empty() { command_of(&text) } else { &text };
                 buffer.push(text);
+                let losses = shell.recovery.losses;
                 while let Some(piece) = buffer.next() {
                     shell.run(piece).await;
+                    // What was typed or pasted with it was meant for the lost session.
+                    if shell.recovery.losses != losses && !buffer.is_empty() {
+                        print_error("The rest of the input was not run.");
+                        buffer.clear();
+                    }
                 }
             }
             // What was typed of a statement is forgotten.
             Err(ReadlineError::Interrupted) => buffer.clear(),
             Err(ReadlineError::Eof) => return,
-            Err(error) => return eprintln!("{error}"),
+            Err(error) => return print_error(error),
         }
     }
 }

@@ -14,6 +14,7 @@ mod agents;
 mod backups;
 mod bank;
 mod cancel;
+mod cli;
 mod clients;
 mod clocks;
 mod cluster;

@@ -1,0 +1,136 @@
+//! Reads the file with the reader of external tables, batch by batch, as often as it is needed.
+
+use std::fs::File;
+use std::io::Read;
+
+use arrow::array::{Array, AsArray, StringArray};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Field, Schema};
+use intake::batches::{Batches, TextKind, TextTable};
+use intake::input::{Input, SAMPLE_BYTES};
+use intake::types::Inference;
+
+use crate::import::arguments::Arguments;
+use crate::import::times::calendar;
+
+const PIECE_BYTES: u64 = 256 << 10;
+
+/// A file and its columns.
+pub(super) struct Source {
+    path: String,
+    pub(super) table: TextTable,
+    pub(super) columns: Vec<Field>,
+    /// What was guessed or skipped.
+    pub(super) notices: Vec<String>,
+}
+
+/// Rows as texts that the server reads, by column.
+pub(super) struct Batch(Vec<StringArray>);
+
+impl Batch {
+    pub(super) fn rows_count(&self) -> usize {
+        self.0.first().map_or(0, Array::len)
+    }
+
+    pub(super) fn cell(&self, row: usize, column: usize) -> Option<&str> {
+        let values = &self.0[column];
+        values.is_valid(row).then(|| values.value(row))
+    }
+}
+
+impl Source {
+    /// Examines the start of the file.
+    pub(super) fn open(arguments: &Arguments) -> Result<Self, String> {
+        let path = arguments.path.clone();
+        let metadata = std::fs::metadata(&path).map_err(|error| format!("{path}: {error}"))?;
+        if !metadata.is_file() {
+            return Err(format!(
+                "{path}: not a regular file, which \\import needs to read it twice"
+            ));
+        }
+        let lower = path.to_ascii_lowercase();
+        let is_json = [".json", ".ndjson", ".jsonl"].iter().any(|ending| lower.ends_with(ending));
+        let kind = if is_json { TextKind::Json } else { TextKind::Csv };
+        let table = TextTable { kind, options: arguments.reading.clone(), calendar };
+        let mut source = Self { path, table, columns: Vec::new(), notices: Vec::new() };
+        let mut inference = Inference::new(kind, arguments.reading.clone(), calendar(None), 1);
+        inference.add(source.sample()?.1).map_err(|error| source.describe(&error))?;
+        let (columns, report) = inference.finish("+00:00");
+        if columns.is_empty() {
+            return Err(format!("{}: the file has no columns", source.path));
+        }
+        if let Some(nested) = columns.iter().find(|column| column.data_type().is_nested()) {
+            let (path, name) = (&source.path, nested.name());
+            return Err(format!("{path}: \"{name}\" is nested; leave it out with names='{name}='"));
+        }
+        // The proposal itself reads numbers as times.
+        let notices = report.notices.into_iter().filter(|text| !text.contains("read as numbers"));
+        source.notices = report.warnings.into_iter().chain(notices).collect();
+        (source.columns, source.table.options) = (columns, report.options);
+        Ok(source)
+    }
+
+    /// Reads the file from its start. Timestamps stay as they are written.
+    pub(super) fn batches(&self) -> Result<impl Iterator<Item = Result<Batch, String>>, String> {
+        let as_read = |column: &Field| match column.data_type() {
+            DataType::Timestamp(..) | DataType::Null => {
+                Field::new(column.name(), DataType::Utf8, true)
+            }
+            _ => column.clone(),
+        };
+        let schema = Schema::new(self.columns.iter().map(as_read).collect::<Vec<_>>());
+        let (mut file, input) = self.sample()?;
+        let wanted: Vec<usize> = (0..self.columns.len()).collect();
+        let opened = self.table.open(input, &schema, &wanted);
+        let mut batches = opened.map_err(|error| self.describe(&error))?;
+        Ok(std::iter::from_fn(move || {
+            next_batch(&mut file, &mut batches).map_err(|error| self.describe(&error)).transpose()
+        }))
+    }
+
+    /// Reads a column as doubles from now on, if `failure` is about one that began with whole numbers.
+    pub(super) fn widen(&mut self, failure: &str) -> bool {
+        let failed = self.columns.iter_mut().find(|column| {
+            *column.data_type() == DataType::Int64
+                && failure.contains(&format!(", column {}, line ", column.name()))
+        });
+        failed.map(|column| column.set_data_type(DataType::Float64)).is_some()
+    }
+
+    fn sample(&self) -> Result<(File, Input), String> {
+        let mut file = File::open(&self.path).map_err(|error| format!("{}: {error}", self.path))?;
+        let mut input = Input::of_file(self.table.options.encoding);
+        while !input.holds(SAMPLE_BYTES) {
+            feed(&mut file, &mut input).map_err(|error| self.describe(&error))?;
+        }
+        Ok((file, input))
+    }
+
+    fn describe(&self, error: &intake::Error) -> String {
+        let hint = error.hint.as_ref().map(|hint| format!("\nHINT:  {hint}")).unwrap_or_default();
+        format!("ERROR:  {}: file \"{}\": {error}{hint}", error.sqlstate, self.path)
+    }
+}
+
+fn next_batch(file: &mut File, batches: &mut Batches) -> intake::Result<Option<Batch>> {
+    loop {
+        if let Some(batch) = batches.next_batch()? {
+            let mut texts = Vec::new();
+            for column in batch.columns() {
+                texts.push(cast(column, &DataType::Utf8)?.as_string::<i32>().clone());
+            }
+            return Ok(Some(Batch(texts)));
+        }
+        if batches.input().has_ended() {
+            return Ok(None);
+        }
+        feed(file, batches.input())?;
+    }
+}
+
+fn feed(file: &mut File, input: &mut Input) -> intake::Result<()> {
+    let mut piece = Vec::new();
+    let read = file.take(PIECE_BYTES).read_to_end(&mut piece);
+    read.map_err(|error| intake::Error::new(model::sqlstate::IO_ERROR, error.to_string()))?;
+    if piece.is_empty() { input.end() } else { input.feed(&piece) }
+}
