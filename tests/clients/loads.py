@@ -275,6 +275,27 @@ class Columns(Case):
         self.refused('"m.g.kwh"', nested.replace('"f": {', '"g": {"kwh": 0}, "f": {'), "json", "names = 'm.f.kwh=kwh'")
         self.assertEqual(load(lines({"time": 1706680800, "kwh": 1, "old": {"kwh": 2}}), "json", columns="(time, kwh)")[0][2], 1)
 
+    def test_a_member_that_may_mean_an_absent_column_is_not_skipped_silently(self):
+        first, listed = {"time": 1706680800, "meter": "a", "kwh": 1.5}, "(time, meter, kwh)"
+        last = {"time": 1706684400, "meter": "a", "f": {"g": {"kWh": 2.5}}}
+        for count in 1, 1001:
+            content = lines(*[first] * count, last)
+            self.refused(f"line {count + 1}.*names = 'f.g.kWh=kwh'", content, "json", columns=listed)
+            self.assertEqual(load(content, "json", "names = 'f.g.kWh=kwh'", listed), ROWS)
+            for skipped in "f", "f.g", "f.g.kWh":
+                self.assertEqual(load(content, "json", f"names = '{skipped}='", listed), [ROWS[0], ("01-31 07:00", "a", None)])
+        self.assertEqual(len(load(lines(first, last | {"f": {"other": 1, "kwh": None}}), "json", columns=listed)), 2)
+
+    def test_a_path_may_begin_with_the_name_of_a_column(self):
+        content = lines({"time": {"$date": "2024-01-31T06:00:00Z"}, "meter": "a", "kwh": {"value": 1.5}})
+        for table in "t", "ordinary":
+            self.assertEqual(load(content, "json", "names = 'time.$date=time, kwh.value=kwh'", table=table), ROWS[:1])
+
+    def test_null_may_stand_for_an_object_at_any_depth(self):
+        values = {"kwh": 1.5}, None
+        content = lines(*({"time": 1706680800 + 3600 * at, "meter": "a", "m": {"f": f}} for at, f in enumerate(values)))
+        self.assertEqual(load(content, "json"), [ROWS[0], ("01-31 07:00", "a", None)])
+
     def test_a_guessed_time_does_not_hide_one_within_an_object(self):
         content = lines({"installed": "2020-01-01", "data": {"time": 1706680800, "meter": "a", "kwh": 1.5}})
         listed = "(time, meter, kwh)"
@@ -301,6 +322,12 @@ class Margins(Case):
         )
         for saved in content, "Mast\r\n" + content.replace('"', "").replace(",", ";"):
             self.assertEqual(load(saved, "dat", "type = 'CSV'"), [ROWS[0], ("01-31 07:00", "a", None)])
+
+    def test_nan_of_a_campbell_logger_is_null_beside_another_mark(self):
+        values = "NAN", '"NAN"', "-7999"
+        body = "".join(f"2024-01-31 0{hour}:00:00,a,{value}\n" for hour, value in enumerate(values))
+        loaded = load("TOA5,Mast,7\nTIMESTAMP,meter,kWh\n" + body, options="null = '-7999'")
+        self.assertEqual([kwh for _, _, kwh in loaded], [None] * 3)
 
     def test_an_edited_file_of_a_campbell_logger_keeps_its_rows(self):
         body = "2024-01-31 06:00:00,a,1.5\n2024-01-31 07:00:00,a,NAN\n"
@@ -368,6 +395,12 @@ class Workbooks(Case):
         ]
         self.assertEqual(load(workbook(Data=report), "xlsx"), ROWS)
         self.assertEqual(db.execute("SELECT max(note) FROM t").fetchall(), [('a "b",\nc',)])
+
+    def test_the_style_of_numbers_holds_only_for_cells_of_text(self):
+        values = (1.5, 1.234), ("1,5", "2,5"), ("2.5", "1.234"), ("x", -99.9)
+        content = workbook(Data=[self.TABLE[0], *([(45322.25, 1), meter, kwh] for meter, kwh in values)])
+        loaded = load(content, "xlsx", "decimal_separator = ',', thousands = '.', null = '-99,9'")
+        self.assertEqual({meter: kwh for _, meter, kwh in loaded}, {"1.5": 1.234, "1,5": 2.5, "2.5": 1234, "x": None})
 
     def test_a_merged_cell_holds_for_each_of_its_rows(self):
         table = [

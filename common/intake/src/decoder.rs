@@ -401,7 +401,9 @@ impl Decoder {
                     {
                         return Err(Error::null(&column.name));
                     }
-                    (Cell::Text(clock), Some(date)) if column.kind == ColumnKind::Time => {
+                    (Cell::Text(clock) | Cell::Number(clock), Some(date))
+                        if column.kind == ColumnKind::Time =>
+                    {
                         let date = input::text(&bytes[date.start..date.end])?;
                         rows.push(at, Cell::Text(&format!("{} {clock}", date.trim())), reader)
                     }

@@ -14,7 +14,7 @@ use crate::input::{self, Input};
 use crate::margins::{FOOTER_LINES_MAX, RowShape, UNIT_LINES_MAX};
 use crate::names::pair;
 use crate::options::Options;
-use crate::records::{DELIMITERS, Dialect, FIELDS_MAX, Records, Syntax};
+use crate::records::{DELIMITERS, Dialect, FIELDS_MAX, Records, Syntax, TOA5_NULL};
 use crate::report::Report;
 use crate::sample::{Sampled, is_number, is_time};
 
@@ -82,7 +82,7 @@ pub(crate) fn examine(
     if let Some((delimiter, skips)) = toa5 {
         let skip = *skips.end();
         (options.is_toa5, options.delimiter, options.skip) = (true, Some(delimiter), Some(skip));
-        options.null.get_or_insert_with(|| "NAN".to_owned());
+        options.null.get_or_insert_with(|| TOA5_NULL.to_owned());
     } else if options.detects() {
         let (delimiter, skip) = find_start(&mut records, columns, parse, options);
         if options.skip.is_none() && skip > 0 {

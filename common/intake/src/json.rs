@@ -21,6 +21,7 @@ const DEPTH_MAX: usize = 16;
 const PATH_BYTES_MAX: usize = 512;
 
 /// Which objects within a row give their members to it, under keys such as `tags.meter`.
+#[derive(Default)]
 pub(crate) struct Nesting {
     /// The keys of the row that have such objects.
     pub(crate) parents: HashSet<String>,
@@ -136,6 +137,22 @@ impl JsonRecords {
             Kind::Number => Cell::Number(text),
             Kind::Text | Kind::Nested => Cell::Text(text),
         }
+    }
+
+    /// Returns the paths to the values within a member that is an object, up to its first error.
+    pub(crate) fn paths_within(&self, member: &Member) -> Vec<String> {
+        let object = &self.text[member.value.clone()];
+        if member.kind != Kind::Nested || !object.starts_with('{') {
+            return Vec::new();
+        }
+        let mut text = [object, &self.text[member.key.clone()]].concat();
+        let (parent, nesting) = (object.len()..text.len(), Nesting::default());
+        let mut parser = Parser { object, at: 1, text: &mut text, nesting: Some(&nesting) };
+        let mut members = Vec::new();
+        // An object that is not loaded need not be valid.
+        drop(parser.members(&mut members, Some(&parent), 1));
+        let filled = members.into_iter().filter(|one| one.kind != Kind::Null);
+        filled.map(|one| text[one.key].to_owned()).collect()
     }
 
     /// Samples the first objects, then goes back to the start. An error after the first is left to the reader.

@@ -141,6 +141,14 @@ pub(crate) fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
+/// Returns whether a text is a number with a point, such as `-1.5`.
+pub(crate) fn is_fraction(text: &[u8]) -> bool {
+    let parts = str::from_utf8(text).ok().and_then(|text| text.trim().split_once('.'));
+    parts.is_some_and(|(whole, fraction)| {
+        is_digits(whole.strip_prefix('-').unwrap_or(whole)) && is_digits(fraction)
+    })
+}
+
 pub(crate) fn truth(text: &str) -> Option<bool> {
     let text = trimmed(text);
     let is_any = |words: [&str; 6]| words.iter().any(|word| word.eq_ignore_ascii_case(text));

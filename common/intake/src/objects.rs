@@ -7,6 +7,7 @@ use arrow::datatypes::{DataType, Field};
 use foldhash::fast::RandomState;
 use model::ColumnKind;
 use model::input_error::{Error, Result};
+use model::sqlstate;
 
 use crate::binary::is_text;
 use crate::cells::{Cell, CellReader, text};
@@ -28,6 +29,8 @@ pub(crate) struct PlacedObjects {
     columns: Vec<Field>,
     /// The column of each key seen so far.
     places: HashMap<String, Option<usize>, RandomState>,
+    /// The column that each last part of a skipped path would mean.
+    ends: HashMap<String, Option<usize>, RandomState>,
     /// For each column its member in the current object.
     members: Places,
     /// A member of the current object that has no column, and is not skipped by an option.
@@ -46,7 +49,8 @@ impl PlacedObjects {
         let known = sample.iter().zip(places).filter(|(_, place)| place.is_some());
         let places = known.map(|(found, place)| (found.name.clone(), *place)).collect();
         let (members, constants) = (vec![None; columns.len()], vec![None; columns.len()]);
-        Self { records, members, columns, places, unknown: None, constants }
+        let ends = HashMap::default();
+        Self { records, members, columns, places, ends, unknown: None, constants }
     }
 
     pub(crate) fn advance(&mut self, options: &Options) -> Result<bool> {
@@ -84,7 +88,13 @@ impl PlacedObjects {
                 place
             });
             let Some(place) = place else {
-                self.unknown = self.unknown.or(options.renamed(key).is_none().then_some(at));
+                // A null within an object may stand for an object, whose members have columns.
+                let is_null_path = self.records.nesting.is_some()
+                    && self.records.members[at].kind == Kind::Null
+                    && key.contains('.');
+                if !is_null_path && options.renamed(key).is_none() {
+                    self.unknown.get_or_insert(at);
+                }
                 continue;
             };
             if let Some(other) =
@@ -96,6 +106,46 @@ impl PlacedObjects {
             }
         }
         Ok(true)
+    }
+
+    /// Refuses to skip `f.kwh` in an object that has no other value for the column `kwh`.
+    fn check_skipped_paths(&mut self, options: &Options) -> Result<()> {
+        let Self { records, columns, places, ends, members, constants, .. } = self;
+        let is_absent = |place: &usize| members[*place].is_none() && constants[*place].is_none();
+        if !(0..columns.len()).any(|place| is_absent(&place)) {
+            return Ok(());
+        }
+        for (at, member) in records.members.iter().enumerate() {
+            let key = &records.text[member.key.clone()];
+            let is_path = records.nesting.is_some() && key.contains('.');
+            let may_hide = member.kind == Kind::Nested || (is_path && member.kind != Kind::Null);
+            let is_placed =
+                || places.get(key).map_or_else(|| members.contains(&Some(at)), Option::is_some);
+            if !may_hide || is_placed() || options.renamed(key).is_some() {
+                continue;
+            }
+            let paths = records.paths_within(member);
+            let paths = paths.iter().map(String::as_str).chain(is_path.then_some(key));
+            for path in paths.filter(|path| !is_skipped(path, options)) {
+                let end = last_part(path).unwrap_or(path);
+                let place = ends.get(end).copied().unwrap_or_else(|| {
+                    let place = pair(&[end], columns, options)[0];
+                    if ends.len() < KEYS_MAX && end.len() <= KEY_BYTES_MAX {
+                        ends.insert(end.to_owned(), place);
+                    }
+                    place
+                });
+                if let Some(place) = place.filter(is_absent) {
+                    let column = columns[place].name();
+                    let message =
+                        format!("\"{path:.255}\" may or may not mean column \"{column}\"");
+                    return Err(Error::new(sqlstate::UNDEFINED_COLUMN, message).hint(format!(
+                        "the option names = '{path:.255}={column}' loads it, names = '{path:.255}=' skips it"
+                    )));
+                }
+            }
+        }
+        Ok(())
     }
 
     fn member(&self, column: usize) -> Option<&Member> {
@@ -203,6 +253,10 @@ impl Objects {
         {
             return Ok(false);
         }
+        if self.to.is_listed && self.objects.unknown.is_some() && self.report.options.detects() {
+            let checked = self.objects.check_skipped_paths(&self.report.options);
+            checked.map_err(|error| error.on_line(self.line()))?;
+        }
         let PlacedObjects { records, members, unknown, constants, .. } = &self.objects;
         if let Some(at) = unknown.filter(|_| !self.to.is_listed) {
             let keys: Vec<_> =
@@ -284,7 +338,8 @@ impl Objects {
     }
 }
 
-/// Returns which objects within rows are taken apart: those without a column, if columns still need a key.
+/// Returns which objects within rows are taken apart: those without a column, if columns still need a key,
+/// and those into which the option `names` has a path.
 fn nesting(
     sample: &[Sampled],
     places: &Places,
@@ -296,6 +351,12 @@ fn nesting(
         has_objects && place.is_none() && options.renamed(&found.name).is_none()
     };
     let parents = sample.iter().zip(places).filter(is_parent).map(|(found, _)| found.name.clone());
+    let paths = options.names.iter().map(|(path, _)| path.as_str());
+    let named = paths
+        .filter(|path| sample.iter().all(|found| found.name.trim() != *path))
+        .flat_map(|path| path.match_indices('.').map(|(at, _)| &path[..at]))
+        .filter(|key| options.renamed(key).is_none());
+    let parents = parents.chain(named.map(str::to_owned));
     let whole = options.names.iter().map(|(path, _)| path.clone());
     let nesting = Nesting { parents: parents.collect(), whole: whole.collect() };
     let is_needed =
@@ -340,6 +401,12 @@ fn place_paths(
         }
     }
     Ok(places)
+}
+
+/// Returns whether the option `names` skips a path, or an object on it.
+fn is_skipped(path: &str, options: &Options) -> bool {
+    let mut ends = path.match_indices('.').map(|(at, _)| at).chain([path.len()]);
+    ends.any(|end| options.renamed(&path[..end]) == Some(""))
 }
 
 fn last_part(path: &str) -> Option<&str> {

@@ -10,6 +10,7 @@ use model::schema::COLUMNS_MAX;
 
 use crate::cells::Cell;
 use crate::input::Input;
+use crate::numbers::{NumberStyle, is_fraction};
 use crate::options::Options;
 use crate::times::NumericDate;
 
@@ -29,6 +30,9 @@ pub(crate) enum Syntax {
     FileCsv,
 }
 
+/// What a logger of Campbell Scientific writes for a missing value.
+pub(crate) const TOA5_NULL: &str = "NAN";
+
 /// How records are written.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialect {
@@ -38,6 +42,10 @@ pub(crate) struct Dialect {
     escape: u8,
     pub(crate) null: Vec<u8>,
     is_null_quoted: bool,
+    /// Whether [`TOA5_NULL`] is NULL beside the mark that was given.
+    is_toa5: bool,
+    /// Whether a fraction without quotes is a number of a workbook whose texts have decimal commas.
+    has_stored_fractions: bool,
     pub(crate) skip: u64,
     comment: Option<u8>,
     trims: bool,
@@ -49,6 +57,8 @@ pub(crate) struct Field {
     pub(crate) start: usize,
     pub(crate) end: usize,
     pub(crate) is_null: bool,
+    /// Whether it is a workbook's number, which has a point whatever the options say.
+    pub(crate) is_number: bool,
 }
 
 /// Reads one record after another.
@@ -77,7 +87,7 @@ impl Field {
         // Escapes may have put the halves of a character into two fields.
         let value = str::from_utf8(&text[self.start..self.end]);
         value
-            .map(Cell::Text)
+            .map(if self.is_number { Cell::Number } else { Cell::Text })
             .map_err(|_| Error::new("22021", "invalid byte sequence for encoding \"UTF8\""))
     }
 }
@@ -92,11 +102,30 @@ impl Dialect {
             quote,
             escape: options.escape.unwrap_or(quote),
             null: options.null.as_deref().unwrap_or(null).into(),
-            is_null_quoted: options.is_toa5,
+            is_null_quoted: options.is_toa5 || options.is_workbook,
+            is_toa5: options.is_toa5,
+            has_stored_fractions: options.is_workbook && NumberStyle::of(options).decimal == ',',
             skip: options.skip.unwrap_or(0),
             comment: options.comment,
             trims: options.trim == Some(true),
         }
+    }
+
+    /// Returns whether all that a line without quotes needs is to be split.
+    fn is_plain(&self) -> bool {
+        !(self.trims || self.is_toa5 || self.has_stored_fractions)
+    }
+
+    /// Returns the field of CSV that `text` has from `start` on.
+    fn field(&self, text: &[u8], start: usize, is_quoted: bool) -> Field {
+        let value = &text[start..];
+        let is_number = self.has_stored_fractions && !is_quoted && is_fraction(value);
+        let with_comma = value.iter().map(|byte| if *byte == b'.' { &b',' } else { byte });
+        let is_mark = *value == self.null
+            || (is_number && with_comma.eq(&self.null))
+            || (self.is_toa5 && value == TOA5_NULL.as_bytes());
+        let is_null = is_mark && (!is_quoted || self.is_null_quoted);
+        Field { start, end: text.len(), is_null, is_number }
     }
 }
 
@@ -155,7 +184,7 @@ impl Records {
         self.is_plain = is_skipped
             || match dialect.syntax {
                 Syntax::Text => memchr(b'\\', line).is_none(),
-                _ => !dialect.trims && memchr(dialect.quote, line).is_none(),
+                _ => dialect.is_plain() && memchr(dialect.quote, line).is_none(),
             };
         let marks = (dialect.delimiter, &dialect.null[..]);
         if self.is_plain {
@@ -200,11 +229,12 @@ impl Records {
         if self.is_plain { self.raw() } else { &self.unescaped }
     }
 
-    /// Returns the fields, with invalid bytes replaced.
+    /// Returns the fields, with invalid bytes replaced, and a workbook's numbers in the style of its texts.
     pub(crate) fn values(&self) -> impl Iterator<Item = Cow<'_, str>> {
-        self.fields
-            .iter()
-            .map(|field| String::from_utf8_lossy(&self.text()[field.start..field.end]))
+        self.fields.iter().map(|field| {
+            let value = String::from_utf8_lossy(&self.text()[field.start..field.end]);
+            if field.is_number { Cow::Owned(value.replace('.', ",")) } else { value }
+        })
     }
 
     pub(crate) fn is_blank(&self) -> bool {
@@ -341,9 +371,7 @@ fn split_csv(
             while text[quoted_end.unwrap_or(start)..].last().is_some_and(is_padding) {
                 text.pop();
             }
-            let is_null =
-                (quoted_end.is_none() || dialect.is_null_quoted) && text[start..] == dialect.null;
-            add_field(fields, Field { start, end: text.len(), is_null });
+            add_field(fields, dialect.field(text, start, quoted_end.is_some()));
             if is_last {
                 return Some(at - 1);
             }
@@ -387,13 +415,18 @@ fn split_plain(line: &[u8], (delimiter, null): (u8, &[u8]), fields: &mut Vec<Fie
         fields.extend((0..ends.count_ones()).map(|_| {
             let end = number * 64 + ends.trailing_zeros() as usize;
             ends &= ends - 1;
-            Field { start: std::mem::replace(&mut start, end + 1), end, is_null: false }
+            Field {
+                start: std::mem::replace(&mut start, end + 1),
+                end,
+                is_null: false,
+                is_number: false,
+            }
         }));
         if fields.len() > FIELDS_MAX {
             break;
         }
     }
-    fields.push(Field { start, end: line.len(), is_null: false });
+    fields.push(Field { start, end: line.len(), is_null: false, is_number: false });
     fields.truncate(FIELDS_MAX + 1);
     // Most lines cannot hold a mark of NULL: it has a backslash, or a letter that they lack.
     if null.first().is_none_or(|first| memchr(*first, line).is_some()) {
@@ -440,7 +473,7 @@ fn split_text(
                 if is_null {
                     text.truncate(start);
                 }
-                add_field(fields, Field { start, end: text.len(), is_null });
+                add_field(fields, Field { start, end: text.len(), is_null, is_number: false });
                 if end.is_none() {
                     return;
                 }

@@ -1,6 +1,7 @@
 //! Turns a sheet of an Excel workbook (.xlsx) into CSV, which is then read as any other.
 //!
 //! Cells have their stored values, not their formats. Each row of the sheet gives one record.
+//! Numbers have a point. Where texts have decimal commas, one that looks like such a number is in quotes.
 //! A cell that is merged with those below it gives its value to each of these rows.
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use model::input_error::{Error, Result};
 
 use crate::encoding::Encoding;
 use crate::names::listed;
-use crate::numbers::NumberStyle;
+use crate::numbers::{NumberStyle, is_fraction};
 use crate::options::Options;
 use crate::records::FIELDS_MAX;
 
@@ -196,10 +197,14 @@ impl Records {
             return Err(Error::format(format!("the cells of row {} are out of order", row + 1)));
         }
         self.fill_merged(column)?;
-        let text = self.text_of(value);
+        let is_number = matches!(value, DataRef::Int(_) | DataRef::Float(_));
+        let mut text = text_of(value);
+        let is_like_number = !is_number && self.decimal == ',' && is_fraction(text.as_bytes());
+        if is_like_number || text.contains([',', '"', '\n', '\r']) {
+            text = format!("\"{}\"", text.replace('"', "\"\""));
+        }
         self.append(row, column, &text)?;
         if let Ok(at) = self.merges.binary_search_by_key(&position, |merge| merge.start) {
-            let is_number = matches!(value, DataRef::Int(_) | DataRef::Float(_));
             let (last_row, text) = (self.merges[at].end.0 as usize, (!is_number).then_some(text));
             self.merged.insert(column, Merged { last_row, text });
         }
@@ -222,29 +227,9 @@ impl Records {
 
     fn append(&mut self, row: usize, column: usize, text: &str) -> Result<()> {
         self.text.extend(std::iter::repeat_n(',', column + 1 - self.rows[row].1.max(1)));
-        if text.contains([',', '"', '\n', '\r']) {
-            self.text.extend(["\"", &text.replace('"', "\"\""), "\""]);
-        } else {
-            self.text.push_str(text);
-        }
+        self.text.push_str(text);
         self.rows[row] = (self.text.len(), column + 1);
         check_length(self.text.len())
-    }
-
-    fn text_of(&self, value: &DataRef<'_>) -> String {
-        match value {
-            DataRef::Empty => String::new(),
-            DataRef::Int(number) => number.to_string(),
-            DataRef::Float(number) if self.decimal == ',' => number.to_string().replace('.', ","),
-            DataRef::Float(number) => number.to_string(),
-            DataRef::Bool(truth) => truth.to_string(),
-            DataRef::DateTime(time) => time_text(time),
-            DataRef::Error(error) => error.to_string(),
-            DataRef::SharedString(text) => (*text).to_owned(),
-            DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => {
-                text.clone()
-            }
-        }
     }
 
     /// Returns the CSV, in which all rows that have a value have the same number of fields.
@@ -259,6 +244,21 @@ impl Records {
             start = end;
         }
         Ok(csv)
+    }
+}
+
+fn text_of(value: &DataRef<'_>) -> String {
+    match value {
+        DataRef::Empty => String::new(),
+        DataRef::Int(number) => number.to_string(),
+        DataRef::Float(number) => number.to_string(),
+        DataRef::Bool(truth) => truth.to_string(),
+        DataRef::DateTime(time) => time_text(time),
+        DataRef::Error(error) => error.to_string(),
+        DataRef::SharedString(text) => (*text).to_owned(),
+        DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => {
+            text.clone()
+        }
     }
 }
 
