@@ -51,6 +51,9 @@ async def rows(connection):
         assert [row["i"] async for row in cursor] == list(range(100))
     query = "SELECT host, count(*) FROM a WHERE host = ANY($1::text[]) GROUP BY host ORDER BY host"
     assert [tuple(row) for row in await connection.fetch(query, ["a", "b"])] == [("a", 1), ("b", 100)]
+    query = "SELECT count(*) FROM a WHERE host = 'c' AND i <= ALL($1)"
+    for bounds, count in ([10, 2], 3), ([], 100), (None, 0):
+        assert await connection.fetchval(query, bounds) == count
 
 
 async def agreement(url, connection):

@@ -25,7 +25,7 @@
 //! | `interval_sums`   | `sum` and `avg` of intervals                                             |
 //! | `percentiles`     | `percentile_cont` and `percentile_disc` of values in order               |
 //! | `arrays`          | `array_remove`                                                           |
-//! | `array_search`    | `&&`, `@>` and `= ANY` of arrays                                         |
+//! | `array_search`    | `&&`, `@>` and `= ANY` of arrays; keys of their order                    |
 //! | `moving`          | `avg`, `stddev` and the like over frames that move                       |
 //! | `shifts`          | `lead` and `lag` that ignore NULLs                                       |
 //! | `histogram`       | `histogram_quantile`                                                     |

@@ -1,5 +1,6 @@
 //! Logical rules: where an expression means something else in PostgreSQL than in DataFusion, it is written so that it means the same.
 
+pub mod array_orders;
 pub mod checked_arithmetic;
 pub mod computed_groups;
 pub mod correlated_keys;

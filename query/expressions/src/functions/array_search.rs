@@ -1,4 +1,4 @@
-//! `a && b`, `a @> b` and `x = ANY (a)`, with PostgreSQL's treatment of NULL.
+//! `a && b`, `a @> b`, `x = ANY (a)` and the order of arrays, with PostgreSQL's treatment of NULL.
 //!
 //! DataFusion's `array_has_any`, `array_has_all` and `array_has` take one NULL element for equal to another, and a NULL
 //! array at times for an empty one. They stay as they are for those who call them by name.
@@ -7,10 +7,12 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryArray, BooleanArray};
 use datafusion::arrow::buffer::NullBuffer;
-use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Float32Type, Float64Type};
+use datafusion::arrow::compute::{SortOptions, cast};
+use datafusion::arrow::datatypes::{
+    DataType, Decimal128Type, Float32Type, Float64Type, IntervalMonthDayNanoType,
+};
 use datafusion::arrow::row::{Row, RowConverter, Rows, SortField};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::functions_nested::array_has::array_has_udf;
@@ -20,13 +22,24 @@ use datafusion::logical_expr::{
 };
 
 use crate::functions::scalar_if;
+use crate::rules::checked_arithmetic::length;
 
 /// `x = ANY (a)`, with the array first.
 pub const HAS_ELEMENT: &str = "__array_has_element";
 
-pub(super) fn scalar() -> [Arc<ScalarUDF>; 3] {
+pub(super) fn scalar() -> [Arc<ScalarUDF>; 4] {
     let has_element = HasElement(Signature::array_and_element(Volatility::Immutable));
-    [ScalarUDF::from(has_element), search(Wanted::Any), search(Wanted::All)].map(Arc::new)
+    [ScalarUDF::from(has_element), search(Wanted::Any), search(Wanted::All), order_keys()]
+        .map(Arc::new)
+}
+
+/// Returns bytes that sort as an array does in PostgreSQL.
+pub(crate) fn order_key(array: Expr) -> Expr {
+    order_keys().call(vec![array])
+}
+
+fn order_keys() -> ScalarUDF {
+    ScalarUDF::from(OrderKey(Signature::any(1, Volatility::Immutable)))
 }
 
 /// Returns `left && right`.
@@ -83,15 +96,20 @@ impl Elements {
         is_valid(self.null_values.as_ref(), at)
     }
 
-    /// Returns the values as bytes that are equal where the values are: -0 becomes 0.
-    fn keys(&self, converter: &RowConverter) -> Result<Rows> {
+    /// Returns the values as bytes that compare as the values do: -0 is 0, a day is 24 hours, and NULL comes last.
+    fn keys(&self) -> Result<Rows> {
         let values: ArrayRef = if let Some(floats) = self.values.as_primitive_opt::<Float64Type>() {
             Arc::new(floats.unary::<_, Float64Type>(|value| value + 0.0))
         } else if let Some(floats) = self.values.as_primitive_opt::<Float32Type>() {
             Arc::new(floats.unary::<_, Float32Type>(|value| value + 0.0))
+        } else if let Some(spans) = self.values.as_primitive_opt::<IntervalMonthDayNanoType>() {
+            Arc::new(spans.unary::<_, Decimal128Type>(length))
         } else {
             Arc::clone(&self.values)
         };
+        let order = SortOptions { descending: false, nulls_first: false };
+        let field = SortField::new_with_options(values.data_type().clone(), order);
+        let converter = RowConverter::new(vec![field])?;
         Ok(converter.convert_columns(&[values])?)
     }
 }
@@ -147,8 +165,7 @@ impl ScalarUDFImpl for Search {
         if self.wanted == Wanted::Any && part.arrays.len() == 1 {
             std::mem::swap(&mut whole, &mut part);
         }
-        let converter = RowConverter::new(vec![SortField::new(whole.values.data_type().clone())])?;
-        let (whole_keys, part_keys) = (whole.keys(&converter)?, part.keys(&converter)?);
+        let (whole_keys, part_keys) = (whole.keys()?, part.keys()?);
         let (mut set, mut in_set) = (HashSet::<Row<'_>>::new(), 0..0);
         let answer = |row| {
             let (array, mut sought) = (whole.array(row)?, part.array(row)?);
@@ -165,6 +182,45 @@ impl ScalarUDFImpl for Search {
         };
         let answers: BooleanArray = (0..row_count(&args.args)).map(answer).collect();
         scalar_if(&args.args, Arc::new(answers))
+    }
+}
+
+/// The keys of an array's elements, then the length of its first dimension, which decides between equal elements.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct OrderKey(Signature);
+
+impl ScalarUDFImpl for OrderKey {
+    fn name(&self) -> &'static str {
+        "__array_order_key"
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.0
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        Ok(DataType::Binary)
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        /// Less than the first byte of any element, so that the shorter array comes first.
+        const END: u8 = 0;
+        let arrays = args.args[0].to_array(row_count(&args.args))?;
+        let elements = Elements::of(&args.args[0])?;
+        let keys = elements.keys()?;
+        let key = |row| {
+            let mut key = Vec::new();
+            for at in elements.array(row)? {
+                key.push(END + 1);
+                key.extend_from_slice(keys.row(at).data());
+            }
+            key.push(END);
+            key.extend(
+                arrays.as_list_opt::<i32>().map_or(0, |all| all.value_length(row)).to_be_bytes(),
+            );
+            Some(key)
+        };
+        scalar_if(&args.args, Arc::new((0..arrays.len()).map(key).collect::<BinaryArray>()))
     }
 }
 

@@ -84,8 +84,8 @@ impl ScalarUDFImpl for OfTexts {
             };
             let typed =
                 found.iter().find(|found| matches!(found, DataType::List(_)) || is_time(found));
-            let read =
-                |one: &DataType| typed.filter(|_| *one == DataType::Utf8).unwrap_or(one).clone();
+            let is_untyped = |one: &DataType| matches!(one, DataType::Utf8 | DataType::Null);
+            let read = |one: &DataType| typed.filter(|_| is_untyped(one)).unwrap_or(one).clone();
             return self.inner.coerce_types(&found.iter().map(read).collect::<Vec<_>>());
         }
         let refused = match self.coerced(found) {

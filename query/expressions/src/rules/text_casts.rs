@@ -1,18 +1,19 @@
 //! An analyzer rule: what is cast to text reads as clients are sent it, not as Arrow writes it, and texts that are
-//! cast to other types are read as PostgreSQL reads them.
+//! cast to other types are read as PostgreSQL reads them. `array_to_string` writes its elements so too.
 
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListBuilder, StringBuilder};
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray, ListBuilder, StringBuilder};
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
-use datafusion::common::{Result, ScalarValue};
+use datafusion::common::utils::{base_type, list_ndims};
+use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{Cast, ScalarFunction};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, LogicalPlan, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, Volatility,
+    Signature, Volatility, cast,
 };
 use datafusion::optimizer::AnalyzerRule;
 
@@ -35,7 +36,7 @@ impl AnalyzerRule for TextCasts {
             let schema = columns_read(&plan)?;
             rewrite_expressions(plan, |expr| {
                 let Expr::Cast(Cast { expr: inner, field }) = expr else {
-                    return Ok(Transformed::no(expr));
+                    return Ok(with_elements_as_texts(expr, &schema, &zone));
                 };
                 let from = inner.get_type(&schema).unwrap_or(DataType::Null);
                 if from == DataType::Utf8 && matches!(field.data_type(), DataType::List(_)) {
@@ -52,10 +53,7 @@ impl AnalyzerRule for TextCasts {
                 if *field.data_type() != DataType::Utf8 || !differs(&from) {
                     return Ok(Transformed::no(Expr::Cast(Cast { expr: inner, field })));
                 }
-                let func = Arc::new(ScalarUDF::from(TextOf::new(zone.interval_style())));
-                let zone = Expr::Literal(ScalarValue::from(zone.name()), None);
-                let args = vec![zone, *inner];
-                Ok(Transformed::yes(Expr::ScalarFunction(ScalarFunction { func, args })))
+                Ok(Transformed::yes(text_of(*inner, &zone, 0)))
             })
         });
         rewritten.data()
@@ -64,6 +62,28 @@ impl AnalyzerRule for TextCasts {
     fn name(&self) -> &'static str {
         "text_casts"
     }
+}
+
+/// Gives `array_to_string` the texts of its elements.
+fn with_elements_as_texts(mut expr: Expr, schema: &DFSchema, zone: &Zone) -> Transformed<Expr> {
+    if let Expr::ScalarFunction(call) = &mut expr
+        && call.name() == "array_to_string"
+        && let Some(array) = call.args.first_mut()
+        && let Ok(DataType::List(item) | DataType::LargeList(item)) = array.get_type(schema)
+        && let element = base_type(item.data_type())
+        && (differs(&element) || element.is_temporal() || element == DataType::Boolean)
+    {
+        let dimensions = list_ndims(item.data_type()) + 1;
+        *array = text_of(cast(std::mem::take(array), DataType::List(item)), zone, dimensions);
+        return Transformed::yes(expr);
+    }
+    Transformed::no(expr)
+}
+
+fn text_of(value: Expr, zone: &Zone, dimensions: u64) -> Expr {
+    let signature = Signature::any(2, Volatility::Immutable);
+    let function = TextOf { interval_style: zone.interval_style(), dimensions, signature };
+    ScalarUDF::from(function).call(vec![Expr::Literal(ScalarValue::from(zone.name()), None), value])
 }
 
 /// Returns whether PostgreSQL writes values of a type otherwise than Arrow does.
@@ -86,13 +106,9 @@ fn differs(from: &DataType) -> bool {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct TextOf {
     interval_style: IntervalStyle,
+    /// How many dimensions of an array stay, with texts as their elements.
+    dimensions: u64,
     signature: Signature,
-}
-
-impl TextOf {
-    fn new(interval_style: IntervalStyle) -> Self {
-        Self { interval_style, signature: Signature::any(2, Volatility::Immutable) }
-    }
 }
 
 impl ScalarUDFImpl for TextOf {
@@ -105,7 +121,7 @@ impl ScalarUDFImpl for TextOf {
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(DataType::Utf8)
+        Ok((0..self.dimensions).fold(DataType::Utf8, |item, _| DataType::new_list(item, true)))
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
@@ -116,10 +132,12 @@ impl ScalarUDFImpl for TextOf {
         let zone = zone.with_interval_style(self.interval_style);
         match value {
             ColumnarValue::Scalar(value) => {
-                let texts = texts(&value.to_array()?, &zone)?;
+                let texts = texts(&value.to_array()?, &zone, self.dimensions)?;
                 Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&texts, 0)?))
             }
-            ColumnarValue::Array(values) => Ok(ColumnarValue::Array(texts(values, &zone)?)),
+            ColumnarValue::Array(values) => {
+                Ok(ColumnarValue::Array(texts(values, &zone, self.dimensions)?))
+            }
         }
     }
 }
@@ -169,7 +187,13 @@ impl ScalarUDFImpl for ArrayOf {
     }
 }
 
-fn texts(values: &ArrayRef, zone: &Zone) -> Result<ArrayRef> {
+fn texts(values: &ArrayRef, zone: &Zone, dimensions: u64) -> Result<ArrayRef> {
+    if let Some(lists) = values.as_list_opt::<i32>().filter(|_| dimensions > 0) {
+        let items = texts(lists.values(), zone, dimensions - 1)?;
+        let item = Arc::new(Field::new_list_field(items.data_type().clone(), true));
+        let (offsets, nulls) = (lists.offsets().clone(), lists.nulls().cloned());
+        return Ok(Arc::new(ListArray::try_new(item, offsets, items, nulls)?));
+    }
     let column = typed_column(values, zone)?;
     let mut texts = StringBuilder::new();
     let mut text = BytesMut::new();

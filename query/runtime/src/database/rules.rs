@@ -59,6 +59,8 @@ pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
         Arc::new(rules::timestamps::TimestampLiterals),
         Arc::new(rules::correlated_keys::CorrelatedKeys),
         Arc::new(rules::null_lists::NullLists),
+        // After coercion: only the keys of arrays of one type can be compared.
+        Arc::new(rules::array_orders::ArrayOrders),
         // These two replace operators and casts by their final types.
         Arc::new(rules::checked_arithmetic::CheckedArithmetic),
         Arc::new(rules::text_casts::TextCasts),

@@ -1,4 +1,5 @@
 //! `= ANY (array)` and `<> ALL (array)`, as drivers write lists of values: they become IN and NOT IN.
+//! Other comparisons with an array that has no type, `x > ANY ('{1,2}')`, are written out: `x > '1' OR x > '2'`.
 //!
 //! An array that is a parameter is not known when a statement is prepared: there the element's type is
 //! what the parameter would have alone, and the parameter an array of that.
@@ -16,24 +17,32 @@ use values::parameter::placeholder;
 
 use crate::ast::{cast_to, template};
 use crate::desugar::casts::element_type;
+use crate::desugar::with_once::calls_volatile;
 use crate::desugar::{derived, function};
 use crate::visit::visit_mut;
 
+/// The most comparisons that one ANY or ALL is written out as.
+const COMPARISONS_MAX: usize = 1_000;
+
 /// Writes comparisons with arrays as IN. Returns the parameters that are such arrays; their values stand
-/// in their places where `params` has them.
+/// in their places where `params` has them. `is_volatile` knows functions by their names.
 ///
 /// # Errors
 /// An array that is none, or has too many elements.
-pub fn expand(query: &mut DfStatement, params: Option<&[ScalarValue]>) -> Result<BTreeSet<usize>> {
+pub fn expand(
+    query: &mut DfStatement,
+    params: Option<&[ScalarValue]>,
+    is_volatile: &dyn Fn(&str) -> bool,
+) -> Result<BTreeSet<usize>> {
     match query {
         DfStatement::Statement(statement) => {
-            let mut expanding = Expanding { params, arrays: BTreeSet::new() };
+            let mut expanding = Expanding { params, is_volatile, arrays: BTreeSet::new() };
             match visit_mut(statement.as_mut(), &mut expanding) {
                 ControlFlow::Break(error) => Err(error),
                 ControlFlow::Continue(()) => Ok(expanding.arrays),
             }
         }
-        DfStatement::Explain(explain) => expand(&mut explain.statement, params),
+        DfStatement::Explain(explain) => expand(&mut explain.statement, params, is_volatile),
         _ => Ok(BTreeSet::new()),
     }
 }
@@ -64,6 +73,7 @@ pub(super) fn any_of_array(expr: &mut ast::Expr) {
 
 struct Expanding<'a> {
     params: Option<&'a [ScalarValue]>,
+    is_volatile: &'a dyn Fn(&str) -> bool,
     arrays: BTreeSet<usize>,
 }
 
@@ -79,6 +89,8 @@ impl VisitorMut for Expanding<'_> {
                 // Under a name of its own: the planner mixes up columns of one name on both sides.
                 if let ast::Expr::Subquery(query) = right.as_mut() {
                     **query = under_a_name(query);
+                } else if let Err(error) = self.write_out(expr) {
+                    return ControlFlow::Break(error);
                 }
                 return ControlFlow::Continue(());
             }
@@ -107,6 +119,41 @@ impl VisitorMut for Expanding<'_> {
 }
 
 impl Expanding<'_> {
+    /// Compares with each element of a quoted literal or a parameter, which so gets the type of the other side.
+    fn write_out(&mut self, expr: &mut ast::Expr) -> Result<()> {
+        let is_all = matches!(expr, ast::Expr::AllOp { .. });
+        let (ast::Expr::AnyOp { left, compare_op, right, .. }
+        | ast::Expr::AllOp { left, compare_op, right }) = &*expr
+        else {
+            return Ok(());
+        };
+        if !self.is_untyped(right) || calls_volatile(left.as_ref(), self.is_volatile) {
+            return Ok(());
+        }
+        let Some(elements) = self.elements(right)? else { return Ok(()) };
+        if elements.len() > COMPARISONS_MAX {
+            let message =
+                format!("an array of more than {COMPARISONS_MAX} elements needs a type here");
+            let error = Error::new(model::sqlstate::PROGRAM_LIMIT_EXCEEDED, message);
+            return Err(error.hint("cast it, as in $1::bigint[]"));
+        }
+        let compare = |element| ast::Expr::BinaryOp {
+            left: left.clone(),
+            op: compare_op.clone(),
+            right: Box::new(element),
+        };
+        *expr = joined(elements.into_iter().map(compare).collect(), is_all);
+        Ok(())
+    }
+
+    /// Returns whether an array is a literal, or a parameter whose value is no list.
+    fn is_untyped(&self, array: &ast::Expr) -> bool {
+        let ast::Expr::Value(value) = array else { return false };
+        let ast::Value::Placeholder(name) = &value.value else { return true };
+        let given = placeholder(name).and_then(|number| self.params?.get(number - 1));
+        given.is_none_or(|given| given.is_null() || !matches!(given, ScalarValue::List(_)))
+    }
+
     /// Returns the elements of an array that is a literal or a parameter, `None` where it is neither.
     fn elements(&mut self, array: &ast::Expr) -> Result<Option<Vec<ast::Expr>>> {
         let (inner, element_type) = match array {
@@ -141,6 +188,18 @@ impl Expanding<'_> {
         };
         Ok(Some(elements.into_iter().map(typed).collect()))
     }
+}
+
+/// Joins conditions by AND or by OR, in halves so that the depth stays small.
+fn joined(mut conditions: Vec<ast::Expr>, is_all: bool) -> ast::Expr {
+    if conditions.len() > 1 {
+        let right = Box::new(joined(conditions.split_off(conditions.len() / 2), is_all));
+        let op = if is_all { ast::BinaryOperator::And } else { ast::BinaryOperator::Or };
+        let left = Box::new(joined(conditions, is_all));
+        return ast::Expr::Nested(Box::new(ast::Expr::BinaryOp { left, op, right }));
+    }
+    let only = conditions.pop().unwrap_or_else(|| ast::Expr::value(ast::Value::Boolean(is_all)));
+    ast::Expr::Nested(Box::new(only))
 }
 
 fn array_of(text: &str) -> Result<Vec<ast::Expr>> {

@@ -44,19 +44,18 @@ struct Marker<'a> {
     copied: HashMap<String, usize>,
 }
 
-impl Marker<'_> {
-    fn calls_volatile(&self, query: &ast::Query) -> bool {
-        let is_call = |expr: &ast::Expr| {
-            let ast::Expr::Function(function) = expr else { return false };
-            let name = function.name.0.last().and_then(|part| part.as_ident());
-            name.is_some_and(|name| (self.is_volatile)(&fold(name)))
-        };
-        let found = |expr: &ast::Expr| match is_call(expr) {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
-        };
-        visit_expressions(query, found).is_break()
-    }
+/// Returns whether a query or an expression calls a volatile function.
+pub(super) fn calls_volatile(part: &impl ast::Visit, is_volatile: &dyn Fn(&str) -> bool) -> bool {
+    let is_call = |expr: &ast::Expr| {
+        let ast::Expr::Function(function) = expr else { return false };
+        let name = function.name.0.last().and_then(|part| part.as_ident());
+        name.is_some_and(|name| is_volatile(&fold(name)))
+    };
+    let found = |expr: &ast::Expr| match is_call(expr) {
+        true => ControlFlow::Break(()),
+        false => ControlFlow::Continue(()),
+    };
+    visit_expressions(part, found).is_break()
 }
 
 impl VisitorMut for Marker<'_> {
@@ -65,7 +64,7 @@ impl VisitorMut for Marker<'_> {
     fn post_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<()> {
         let Some(with) = &mut query.with else { return ControlFlow::Continue(()) };
         for named in &mut with.cte_tables {
-            if !self.calls_volatile(&named.query) {
+            if !calls_volatile(named.query.as_ref(), self.is_volatile) {
                 continue;
             }
             self.count += 1;
