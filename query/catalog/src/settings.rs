@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cluster::{Consistency, ReadFrom};
+use expressions::functions::postgres::quoted_ident;
 use intake::encoding::Encoding;
 use intake::options::Options;
 use sql::statement::{Access, ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY, READ_ONLY_DEFAULT};
@@ -295,6 +296,14 @@ impl Settings {
         found.map_or(known.default, String::as_str)
     }
 
+    /// Returns the value of a setting so that [`Self::set`] reads it back.
+    fn written(&self, known: &Definition) -> String {
+        match known.name {
+            SEARCH_PATH => quoted_ident(self.value(known)),
+            _ => self.value(known).to_owned(),
+        }
+    }
+
     /// Returns whether nothing may be changed now.
     pub fn is_read_only(&self) -> bool {
         let set = self.changed.get(READ_ONLY).or_else(|| self.changed.get(READ_ONLY_DEFAULT));
@@ -313,7 +322,7 @@ impl Settings {
     /// 42704 for a name that no setting has.
     pub fn get(&self, name: &str) -> Result<String> {
         match Definition::find(name) {
-            Some(known) => Ok(shown(&known, self.value(&known))),
+            Some(known) => Ok(shown(&known, &self.written(&known))),
             None => self.own(name).ok_or_else(|| unrecognized(name)),
         }
     }
@@ -325,7 +334,7 @@ impl Settings {
 
     /// Returns all settings with their values, in the order of their names.
     pub fn all(&self) -> Vec<(Definition, String)> {
-        Definition::all().map(|known| (known, self.value(&known).to_owned())).collect()
+        Definition::all().map(|known| (known, self.written(&known))).collect()
     }
 
     /// All settings but the search path to their defaults.

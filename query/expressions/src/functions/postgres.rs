@@ -359,7 +359,8 @@ const KEYWORDS: &str = "all analyse analyze and any array as asc asymmetric auth
     xmlattributes xmlconcat xmlelement xmlexists xmlforest xmlnamespaces xmlparse xmlpi xmlroot \
     xmlserialize xmltable";
 
-pub(super) fn quoted_ident(text: &str) -> String {
+/// Returns a name as `quote_ident` does: in quotes only if it needs them.
+pub fn quoted_ident(text: &str) -> String {
     let plain = text.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
         && text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
         && !KEYWORDS.split_whitespace().any(|keyword| keyword == text);
