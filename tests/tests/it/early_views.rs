@@ -45,7 +45,7 @@ async fn views_of_version_0_1_0_keep_their_columns_and_values() {
         ("stacked", "T|north|h|1.7e+18|2|3"),
         ("kept", "2|T|north|h|1.7e+18"),
         ("whole", "T|north|h|1.7e+18"),
-        ("replaced", "orth-nx$|[n]orth|<n>orth"),
+        ("replaced", "orth-nx$|[n]orth|<n>orth|n<or>th"),
         ("stamped", "2023-11-14 22:13:20"),
         ("kept_text", "$1orth|1"),
     ];

@@ -171,7 +171,12 @@ fn early_replacement(function: &ast::Function) -> Option<String> {
                 translated.push('$');
                 rest = rest.strip_prefix('$').unwrap_or(rest);
             }
-            Some(0) => translated.push_str("\\&"),
+            Some(0) => {
+                translated.push_str("\\&");
+                // `$0.00` is far more likely a price in a view of 0.2.0.
+                let cents = rest.strip_prefix(['.', ',']).unwrap_or_default();
+                has_group |= !cents.starts_with(|c: char| c.is_ascii_digit());
+            }
             Some(number @ 1..=9) if number <= groups.len() => {
                 translated.push_str(&format!("\\{number}"));
                 has_group = true;
