@@ -50,6 +50,9 @@ const SMALL_ROWS: usize = 8_192;
 const WANTED_SHARE: usize = 8;
 /// So many rows make a series long.
 const SERIES_ROWS_LONG: usize = 64;
+/// The longest order that a scan declares: 256 tags and the time. Each projection of DataFusion compares all prefixes
+/// of an order with each other.
+const ORDERED_COLUMNS_MAX: usize = 257;
 
 /// How a table is to be read.
 #[derive(Clone, Debug)]
@@ -565,6 +568,7 @@ fn ordering(
     if partitions.iter().flatten().all(Scan::is_ordered) {
         let mut columns: Vec<&str> = tags.iter().map(String::as_str).collect();
         columns.push("time");
+        columns.truncate(ORDERED_COLUMNS_MAX);
         columns.truncate(columns.iter().take_while(|name| schema.index_of(name).is_ok()).count());
         orderings.extend(ascending(schema, &columns)?);
     }
