@@ -465,7 +465,7 @@ impl Session {
         if catalog.databases(self.identity().tenant).any(|database| !database.enums.is_empty()) {
             sql::enum_casts::rewrite(&mut query, &|name| self.enum_named(&catalog, name));
         }
-        let arrays = any_all::expand(&mut query, params)?;
+        let arrays = any_all::expand(&mut query, params, &|name| is_volatile(state, name))?;
         let mut query = rewrite_query(query, &|table| columns_and_key(state, table))?;
         with_once::mark(&mut query, &|name| is_volatile(state, name));
         self.check_names(state, &query)?;
