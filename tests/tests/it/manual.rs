@@ -8,8 +8,15 @@ use tests::{Server, binary};
 
 use crate::clients::check;
 
+/// Directories of `docs` that describe the code. Their SQL is not meant to be run.
+const FOR_CONTRIBUTORS: [&str; 3] = ["decisions", "formats", "internals"];
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
 fn docs() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs")
+    root().join("docs")
 }
 
 fn page(name: &str) -> String {
@@ -25,30 +32,70 @@ fn examples(text: &str) -> String {
 fn cli(server: &Server, arguments: &[&str]) -> String {
     let mut command = Command::new(binary("cnosdb-cli"));
     command.args(["-p", &server.port.to_string(), "--format", "tsv"]).args(arguments);
+    // The manual names files as they are found from the top of a clone.
+    command.current_dir(root());
     check(&command.output().unwrap())
+}
+
+/// Returns the pages for users in a directory and below it.
+fn pages_in(directory: &Path) -> Vec<PathBuf> {
+    let mut pages = Vec::new();
+    for path in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.extension().is_some_and(|extension| extension == "md") {
+            pages.push(path);
+        } else if path.is_dir() && !FOR_CONTRIBUTORS.iter().any(|name| path.ends_with(name)) {
+            pages.extend(pages_in(&path));
+        }
+    }
+    pages
+}
+
+/// Returns each page that has SQL, with that SQL: the README, the pages in the order of its links,
+/// and then the others.
+fn scripts_in_reading_order() -> Vec<(PathBuf, String)> {
+    let readme = root().join("README.md");
+    let text = std::fs::read_to_string(&readme).unwrap();
+    let links = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+    let links: Vec<PathBuf> = links.map(|link| root().join(link)).collect();
+    let mut pages = pages_in(&docs());
+    pages.sort();
+    pages.sort_by_key(|page| links.iter().position(|link| link == page).unwrap_or(links.len()));
+    let scripts = std::iter::once(readme).chain(pages).map(|page| {
+        let sql = examples(&std::fs::read_to_string(&page).unwrap());
+        (page, sql)
+    });
+    let scripts: Vec<_> = scripts.filter(|(_, sql)| !sql.is_empty()).collect();
+    assert!(scripts.len() >= 8, "{} pages have SQL", scripts.len());
+    scripts
+}
+
+fn run_script(server: &Server, page: &Path, sql: &str) {
+    println!("{}", page.display());
+    let script = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(script.path(), sql).unwrap();
+    cli(server, &["-f", script.path().to_str().unwrap()]);
 }
 
 #[test]
 fn all_sql_of_the_manual_runs_in_a_new_database() {
-    let mut pages = vec![docs().join("../README.md")];
-    for folder in [docs(), docs().join("sql")] {
-        pages.extend(std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()));
-    }
-    let mut count = 0;
-    for page in pages.iter().filter(|page| page.extension().is_some_and(|one| one == "md")) {
-        let sql = examples(&std::fs::read_to_string(page).unwrap());
-        if sql.is_empty() {
-            continue;
-        }
-        println!("{}", page.display());
+    for (page, sql) in scripts_in_reading_order() {
         let folder = tempfile::tempdir().unwrap();
-        let server = Server::start(&folder.path().join("data"));
-        let script = folder.path().join("page.sql");
-        std::fs::write(&script, sql).unwrap();
-        cli(&server, &["-f", script.to_str().unwrap()]);
-        count += 1;
+        run_script(&Server::start(folder.path()), &page, &sql);
     }
-    assert!(count >= 8, "{count} pages have SQL");
+}
+
+#[test]
+fn all_sql_of_the_manual_runs_on_one_server_and_leaves_the_sample_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    cli(&server, &["-f", "docs/guide/data/load.sql"]);
+    let sample = || cli(&server, &["-c", "SELECT * FROM weather.air ORDER BY origin, time"]);
+    let loaded = sample();
+    assert_eq!(loaded.lines().skip(1).count(), 26_115);
+    for (page, sql) in scripts_in_reading_order() {
+        run_script(&server, &page, &sql);
+        assert!(sample() == loaded, "{} changes the sample", page.display());
+    }
 }
 
 /// Fails where a page lacks names, each behind a backtick.
