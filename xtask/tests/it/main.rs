@@ -362,6 +362,42 @@ fn links_of_the_docs_lead_somewhere() {
 }
 
 #[test]
+fn the_architecture_page_is_a_map_of_at_most_120_lines() {
+    let page = std::fs::read_to_string(root().join("docs/architecture.md")).unwrap();
+    let lines = page.lines().count();
+    assert!(lines <= 120, "docs/architecture.md has {lines} lines: move details to docs/internals");
+}
+
+#[test]
+fn prose_of_the_architecture_and_the_internals_fits_in_120_columns() {
+    let checked = ["docs/architecture.md", "docs/internals"].map(|name| root().join(name));
+    let mut pages = pages();
+    pages.retain(|(page, _)| checked.iter().any(|path| page.starts_with(path)));
+    assert!(pages.len() > 5, "{} pages were found", pages.len());
+    for (page, text) in pages {
+        let mut is_code = false;
+        for (number, line) in text.lines().enumerate() {
+            is_code ^= line.trim_start().starts_with("```");
+            // A row of a table cannot be wrapped.
+            let is_prose = !is_code && !line.trim_start().starts_with('|');
+            let columns = line.chars().count();
+            assert!(!is_prose || columns <= 120, "{}:{}: {columns}", page.display(), number + 1);
+        }
+    }
+}
+
+#[test]
+fn the_test_script_runs_or_lists_the_ignored_tests_of_every_file() {
+    let script = std::fs::read_to_string(root().join("scripts/test.sh")).unwrap();
+    for (path, text) in sources() {
+        if text.lines().any(|line| line.trim_start().starts_with("#[ignore")) {
+            let filter = format!("{}::", path.file_stem().unwrap().display());
+            assert!(script.contains(&filter), "scripts/test.sh does not name {filter}");
+        }
+    }
+}
+
+#[test]
 fn every_sqlstate_is_on_the_page_of_errors() {
     let page = std::fs::read_to_string(root().join("docs/errors.md")).unwrap();
     let mut codes = BTreeSet::new();
