@@ -10,7 +10,7 @@ use std::process::{Command, ExitCode};
 const USAGE: &str = "usage: cargo xtask ci | clients [CLIENT …] | long | package [BINARIES]\n\
   ci        what CI runs\n\
   clients   installs PostgreSQL's clients, runs them, and writes the tables of docs/clients.md\n\
-  long      crash enumeration, kill -9 and power cuts in their long forms\n\
+  long      crash enumeration, kill -9 and power cuts in their long forms (as root)\n\
   package   builds for packages, or takes the binaries of a folder; makes a Debian package and an archive\n\
   \u{20}         in target/package, installs them in a copy of this system and tries them (as root)";
 
@@ -60,8 +60,9 @@ fn main() -> ExitCode {
         "clients" => clients(),
         "long" => {
             let test = |name: &str, envs: &[(&str, &str)]| {
-                let arguments = ["test", "--workspace", "--test", "*", name, "--", "--nocapture"];
-                run("cargo", &arguments, envs)
+                let arguments = ["test", "--workspace", "--test", "*", name, "--"];
+                let options = ["--nocapture", "--include-ignored"];
+                run("cargo", &[&arguments[..], &options].concat(), envs)
             };
             run("cargo", &["build", "--workspace", "--all-targets"], &[])
                 && test("no_crash_loses", &[("CNOSDB_CRASH_SEEDS", "200")])
@@ -71,7 +72,7 @@ fn main() -> ExitCode {
                 && test("no_seed_breaks", &[("CNOSDB_SIM_SEEDS", "5000")])
                 && test("no_fault_splits", &[("CNOSDB_BANK_SEEDS", "10000")])
                 && test("money_is_conserved", &[("CNOSDB_BANK_KILLS", "30")])
-                && test("a_first_message_without", &[("CNOSDB_WITHOUT_CATALOG", "1")])
+                && test("a_first_message_without", &[])
                 && test("definitions_are_seen", &[("CNOSDB_DDL_ROUNDS", "1000")])
                 && test("a_large_write_crosses", &[("CNOSDB_LARGE_WRITE_MIB", "60")])
                 && test("locks_stall_nobody", &[("CNOSDB_STALL_SLACK_SECONDS", "0")])

@@ -1,6 +1,7 @@
 //! A full disk: rows are refused, reads, deletes and compactions go on, and writes are taken again once there is space.
 //!
-//! The disk is a small one in memory, which only root may mount: others skip the test.
+//! The disk is a small tmpfs, which only root may mount. The tests are therefore ignored by default;
+//! `scripts/test.sh` runs them where it can mount one.
 
 use std::io::Write;
 use std::path::Path;
@@ -9,16 +10,18 @@ use std::process::Command;
 use tests::Server;
 use tokio_postgres::Client;
 
+use crate::clients::check;
+
 struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
-    fn mount(megabytes: u32) -> Option<Self> {
+    fn mount(megabytes: u32) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let size = format!("size={megabytes}m");
         let mut mount = Command::new("mount");
         let mount = mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(folder.path());
-        let mounted = mount.output().is_ok_and(|done| done.status.success());
-        mounted.then(|| Self(folder))
+        check(&mount.output().unwrap());
+        Self(folder)
     }
 
     /// Takes all space that is left.
@@ -56,11 +59,9 @@ async fn count(client: &Client) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "mounts a tmpfs, which needs root"]
 async fn a_full_disk_refuses_rows_alone() {
-    let Some(disk) = SmallDisk::mount(384) else {
-        println!("skipped: no disk can be mounted here");
-        return;
-    };
+    let disk = SmallDisk::mount(384);
     let data: &Path = &disk.0.path().join("data");
     let server = Server::start(data);
     let client = crate::writers::connect(server.port).await.unwrap();
@@ -100,11 +101,9 @@ async fn a_full_disk_refuses_rows_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "mounts a tmpfs, which needs root"]
 async fn a_disk_of_128_mib_takes_rows() {
-    let Some(disk) = SmallDisk::mount(128) else {
-        println!("skipped: no disk can be mounted here");
-        return;
-    };
+    let disk = SmallDisk::mount(128);
     let server = Server::start(&disk.0.path().join("data"));
     let client = crate::writers::connect(server.port).await.unwrap();
     client.batch_execute("CREATE TABLE m (v DOUBLE, s STRING, TAGS(h))").await.unwrap();

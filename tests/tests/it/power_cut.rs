@@ -1,9 +1,11 @@
 //! A power cut: the file system forgets what was not synced, and the process goes with it.
 //!
-//! An ext4 image on a loop device, shut down by `EXT4_IOC_SHUTDOWN` without flushing its journal. This
-//! needs root and loop devices; elsewhere the test says so and passes. Before every third cut the disk is full, before
-//! another third it fails to sync.
-//! `CNOSDB_POWER_CUTS` sets the number of cuts (docs/testing.md).
+//! An ext4 image on a loop device, shut down by `EXT4_IOC_SHUTDOWN` without flushing its journal.
+//! Before every third cut the disk is full, before another third it fails to sync.
+//! `CNOSDB_POWER_CUTS` sets the number of cuts (docs/long-runs.md).
+//!
+//! Mounting needs root and loop devices. The tests are therefore ignored by default;
+//! `scripts/test.sh` runs them where it can mount an image.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -105,19 +107,13 @@ fn cuts() -> u32 {
 }
 
 /// Cuts the power under writers, again and again. Synchronization fails while there is a file `sync_fails`. Returns
-/// what was wrong first, `None` where the disk cannot be made here.
+/// what was wrong first.
 async fn cut_power(
     cuts: u32,
     envs: &[(&str, &str)],
     sync_fails: Option<&Path>,
-) -> Option<Result<(), String>> {
-    let disk = match Disk::make() {
-        Ok(disk) => disk,
-        Err(why) => {
-            println!("not run: no power to cut on this machine ({})", why.trim());
-            return None;
-        }
-    };
+) -> Result<(), String> {
+    let disk = Disk::make().unwrap();
     let mut server = Server::start_with(&disk.data(), envs);
     let mut writers = Writers::new(server.port).await;
     for cut in 0..cuts {
@@ -140,31 +136,33 @@ async fn cut_power(
         server.kill();
         disk.restore();
         let Some(started) = Server::try_start(&disk.data(), envs) else {
-            return Some(Err(format!("cut {cut}: the server does not start")));
+            return Err(format!("cut {cut}: the server does not start"));
         };
         server = started;
         if let Err(wrong) = writers.check(server.port).await {
-            return Some(Err(format!("cut {cut}, {wrong}")));
+            return Err(format!("cut {cut}, {wrong}"));
         }
     }
     server.kill();
-    Some(Ok(()))
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "mounts a loop device, which needs root"]
 async fn power_cuts_lose_double_and_invent_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let (library, flag) = (library(folder.path(), FAILING_SYNC), folder.path().join("fails"));
     let envs = [("LD_PRELOAD", text(&library)), ("SYNC_FAILS", text(&flag))];
-    if let Some(Err(wrong)) = cut_power(cuts(), &envs, Some(&flag)).await {
+    if let Err(wrong) = cut_power(cuts(), &envs, Some(&flag)).await {
         panic!("{wrong}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "mounts a loop device, which needs root"]
 async fn power_cuts_are_noticed_when_fsync_does_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let library = library(folder.path(), NO_SYNC);
     let outcome = cut_power(10, &[("LD_PRELOAD", text(&library))], None).await;
-    assert!(outcome.is_none_or(|outcome| outcome.is_err()), "ten cuts without fsync, none noticed");
+    assert!(outcome.is_err(), "ten cuts without fsync, none noticed");
 }

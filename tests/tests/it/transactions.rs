@@ -47,12 +47,9 @@ fn random_transactions_are_answered_as_by_postgresql() {
     python("transaction_scripts.py", &[server.url(), seed, count]);
 }
 
-/// It waits half a minute for the catalog, so it runs only if `CNOSDB_WITHOUT_CATALOG` is set.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long run: it waits half a minute for the catalog"]
 async fn a_first_message_without_the_catalog_is_warned_that_it_is_not_atomic() {
-    if std::env::var_os("CNOSDB_WITHOUT_CATALOG").is_none() {
-        return;
-    }
     let mut nodes = Nodes::start(3);
     let client = nodes.client(0).await;
     lines(&client, "CREATE DATABASE d WITH REPLICA 1 SHARD 1").await;
