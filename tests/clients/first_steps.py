@@ -132,6 +132,9 @@ def import_files():
     unclear = "time,v\n01/02/2024 06:00,1\n"
     assert "dateformat=DMY" in load("unclear.csv", unclear, succeeds=False)
     assert "COPY" not in load("unclear.csv", unclear, "dateformat=DMY preview=true")
+    assert "dateformat=excel" in load("serial.csv", "time,v\n45322.25,1\n", succeeds=False)
+    load("serial.csv", "time,v\n45322.25,1\n", "time=time dateformat=excel")
+    expect("SELECT time::text FROM serial", [("2024-01-31 06:00:00+00",)])
     assert "line 3" in load("ragged.csv", "a,b\n1,2\n1,2,3\n", succeeds=False)
     assert "dropped again" in load("forced.csv", "a,b\nx,2\n", "time=a", succeeds=False)
     for table in ["unclear", "ragged", "forced"]:

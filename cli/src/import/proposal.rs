@@ -231,7 +231,7 @@ async fn survey(source: &Source) -> Result<(usize, Vec<Survey>), String> {
 /// Finds the column that has a time in every row.
 ///
 /// # Errors
-/// If there is none, but a column of texts is named as one.
+/// If there is none, but a column is named as one.
 fn find_time(columns: &[Field], surveys: &[Survey], rows: usize) -> Result<Option<usize>, String> {
     let rank = |at: &usize| {
         TIME_NAMES.iter().position(|name| columns[*at].name().eq_ignore_ascii_case(name))
@@ -243,13 +243,13 @@ fn find_time(columns: &[Field], surveys: &[Survey], rows: usize) -> Result<Optio
     let is_date = |at: &usize| *columns[*at].data_type() == DataType::Date32;
     let candidates = (0..columns.len()).filter(has_times);
     let found = candidates.min_by_key(|at| (is_date(at), rank(at).unwrap_or(usize::MAX)));
-    let named =
-        (0..columns.len()).find(|at| rank(at).is_some() && !columns[*at].data_type().is_numeric());
+    let named = (0..columns.len()).find(|at| rank(at).is_some());
     match (found, named) {
         (None, Some(at)) => Err(format!(
             "ERROR:  22007: column \"{}\" does not have a time that can be read in every row\n\
-             HINT:  add dateformat=DMY, dateformat=MDY or timestampformat='PATTERN'; \
-             time=COLUMN names the time, and time= makes a table without one",
+             HINT:  add dateformat=DMY, dateformat=MDY or timestampformat='PATTERN', or remove lines of units \
+             and totals; for numbers add time=COLUMN with precision=s or dateformat=excel; \
+             time= makes a table without a time",
             columns[at].name()
         )),
         _ => Ok(found),
