@@ -22,6 +22,8 @@ use crate::types::TypeConfig;
 const SILENCE_MS: std::ops::Range<u64> = 350..LEASE_MS;
 /// Where others still hear of a leader they are asked again after so many.
 const AGAIN_MS: std::ops::Range<u64> = 100..250;
+/// A candidate that met a longer log stands again after so many, when that member has had its turn.
+const BEHIND_MS: std::ops::Range<u64> = 3 * LEASE_MS..4 * LEASE_MS;
 
 /// What a member knows of the leader's signs of life.
 #[derive(Debug)]
@@ -61,6 +63,12 @@ impl Elections {
     /// Notes a granted vote: the candidate gets a whole election timeout to win and say so.
     pub(crate) fn note_vote(&self) {
         self.wait_on(SILENCE_MS);
+    }
+
+    /// Notes that a voter has a longer log than this candidate. Each new term of a candidate that
+    /// cannot win would end the election of one that can.
+    pub(crate) fn note_longer_log(&self) {
+        self.wait_on(BEHIND_MS);
     }
 
     /// Keeps the member from standing, or lets it again.

@@ -185,7 +185,9 @@ impl Group {
             large_read: Weak::new(),
             large_until: Arc::default(),
         };
-        let links = Links { network: config.network.clone(), member };
+        let elections = Arc::<Elections>::default();
+        let links =
+            Links { network: config.network.clone(), member, elections: Arc::clone(&elections) };
         let raft = Raft::new(member, Arc::clone(&config.raft), links, log, machine).await;
         let raft = raft.map_err(|error| Error::Stopped(error.to_string()))?;
         if let Err(error) = begin(&raft, member, origin).await {
@@ -214,7 +216,6 @@ impl Group {
         };
         let proposer = propose_all(stages, queue, stopped);
         let proposer = tokio::spawn(proposer);
-        let elections = Arc::<Elections>::default();
         let candidate = config.network.clone().map(|network| {
             let (elections, raft) = (Arc::clone(&elections), raft.clone());
             tokio::spawn(async move { elections.watch(raft, member, network).await })

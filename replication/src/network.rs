@@ -15,6 +15,7 @@ use openraft::raft::{AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteR
 use openraft::{AnyError, BasicNode, OptionalSend, Snapshot};
 use parking_lot::Mutex;
 
+use crate::elections::Elections;
 use crate::error::{Error, Result};
 use crate::group::Group;
 use crate::machine::Image;
@@ -117,6 +118,7 @@ impl Pieces {
 pub(crate) struct Links {
     pub(crate) network: Option<Network>,
     pub(crate) member: u64,
+    pub(crate) elections: Arc<Elections>,
 }
 
 /// openraft's way to one member.
@@ -216,8 +218,14 @@ impl RaftNetwork<TypeConfig> for Link {
         request: VoteRequest<u64>,
         option: RPCOption,
     ) -> std::result::Result<VoteResponse<u64>, Failed> {
+        let own_log = request.last_log_id;
         match self.ask(&Message::Vote(request), option.hard_ttl()).await {
-            Ok(Reply::Vote(response)) => Ok(response),
+            Ok(Reply::Vote(response)) => {
+                if response.last_log_id > own_log {
+                    self.links.elections.note_longer_log();
+                }
+                Ok(response)
+            }
             Ok(_) => Err(RPCError::Unreachable(unreachable(&unexpected_reply()))),
             Err(error) => Err(RPCError::Unreachable(unreachable(&error))),
         }

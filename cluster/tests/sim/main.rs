@@ -28,8 +28,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use world::{Report, Sabotage};
 
-/// Seeds that once found something: a hole in a log, a proposer that waited for ever, a stale read.
-const FOUND: [u64; 6] = [718, 761, 838, 899, 9, 2982];
+/// Seeds that once found something: a hole in a log, a proposer that waited for ever, a stale read,
+/// elections without end.
+const FOUND: [u64; 7] = [718, 761, 838, 899, 9, 2982, 4660];
 
 /// Simulates one seed on a thread of its own.
 fn simulate(seed: u64, sabotage: Sabotage) -> Report {
