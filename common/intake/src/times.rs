@@ -1,6 +1,6 @@
 //! Times in files: numbers whose unit is not named, the order of day and month, patterns.
 //!
-//! Calendars and zones are the caller's: each text is brought into a form that its [`ParseTime`] reads.
+//! Calendars and zones are the caller's: each text is brought into a form that its `ParseTime` reads.
 //! Invariant: all values of one reader have the same unit and the same order of day and month.
 
 use std::ops::RangeInclusive;

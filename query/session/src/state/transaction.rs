@@ -109,7 +109,7 @@ impl Session {
         self.transaction.lock().state
     }
 
-    /// Starts a transaction unless one is open. It ends with [`Self::commit_implicit`] or
+    /// Starts a transaction unless one is open. It ends with `query`'s `commit_implicit` or
     /// [`Self::fail_transaction`].
     pub fn begin_implicit(&self) {
         if self.is_in_block() {
