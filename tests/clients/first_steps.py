@@ -116,6 +116,11 @@ def import_files():
 
     assert "would replace each other" in load("twice.csv", AIR + "01.02.2024 07:00;b;9\n")
     expect("SELECT count(*) FROM twice", [(5,)])
+    load("offsets.csv", "time,s,v\n2024-01-01T00:00:00Z,a,1\n2024-01-01T01:30:00+01:30,a,2\n")
+    expect("SELECT count(*) FROM offsets", [(2,)])
+    keys = '{"v": 1}\n' * 30_000 + '{"v": 1, "late": 5}\n'
+    assert 'key "late"' in load("keys.ndjson", keys, succeeds=False)
+    assert "COPY 30001" in load("keys.ndjson", keys, "names='late='")
     load("split.csv", "Date,Time,v\n2024-01-31,06:00,1\n2024-01-31,07:30,2\n")
     expect("SELECT max(time)::text FROM split", [("2024-01-31 07:30:00+00",)])
     assert "tags: device_id" in load("epoch.ndjson", '{"ts": 1706680800, "device_id": 7, "v": 1.5}\n')

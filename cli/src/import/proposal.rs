@@ -7,7 +7,7 @@ use arrow::datatypes::{DataType, Field};
 
 use crate::import::arguments::Arguments;
 use crate::import::source::{Batch, Source};
-use crate::import::times::wall_time_ns;
+use crate::import::times::{timestamp_ns, wall_time_ns};
 use crate::quoting;
 
 /// Names that say that a column holds the time, the most telling first.
@@ -189,14 +189,18 @@ impl Proposal {
     }
 
     async fn repeats_key(&self, source: &Source) -> Result<bool, String> {
-        let key: Vec<usize> =
-            self.time.iter().chain(&self.clock).chain(&self.tags).copied().collect();
         let mut keys = HashSet::new();
         for batch in source.batches()? {
             let batch = batch?;
             for row in 0..batch.rows_count() {
-                let values = key.iter().map(|at| batch.cell(row, *at).unwrap_or_default());
-                if !keys.insert(hash_of(values)) {
+                let cell = |at: &usize| batch.cell(row, *at).unwrap_or_default();
+                let time =
+                    self.time.iter().chain(&self.clock).map(cell).collect::<Vec<_>>().join(" ");
+                // One time can be written in several ways.
+                let time = timestamp_ns(&time).map_or(time, |ns| ns.to_string());
+                if !keys
+                    .insert(hash_of([time.as_str()].into_iter().chain(self.tags.iter().map(cell))))
+                {
                     return Ok(true);
                 }
             }

@@ -83,6 +83,7 @@ impl Source {
         let wanted: Vec<usize> = (0..self.columns.len()).collect();
         let opened = self.table.open(input, &schema, &wanted);
         let mut batches = opened.map_err(|error| self.describe(&error))?;
+        batches.refuse_other_keys();
         Ok(std::iter::from_fn(move || {
             next_batch(&mut file, &mut batches).map_err(|error| self.describe(&error)).transpose()
         }))

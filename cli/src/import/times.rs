@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use chrono::{Datelike, NaiveDate, NaiveTime};
 use model::calendar::Calendar;
+use model::time::{HOUR_NS, MINUTE_NS};
 
 /// Dates such as `31.1.2024` arrive in the first form: the reader of the file reorders them.
 const DATES: [&str; 8] = [
@@ -25,6 +26,17 @@ pub(super) fn calendar(_zone: Option<&str>) -> Calendar {
 
 /// Reads a date, perhaps with a time of day and a zone, as if it were in UTC.
 pub(super) fn wall_time_ns(text: &str) -> Option<i64> {
+    Some(read(text)?.0)
+}
+
+/// Reads the same, and applies an offset such as `+01:00`.
+pub(super) fn timestamp_ns(text: &str) -> Option<i64> {
+    let (wall_ns, offset_ns) = read(text)?;
+    wall_ns.checked_sub(offset_ns)
+}
+
+/// Returns the wall time and the offset from UTC.
+fn read(text: &str) -> Option<(i64, i64)> {
     let (date, rest) = DATES.iter().find_map(|form| {
         NaiveDate::parse_and_remainder(text, form).ok().filter(|(date, _)| date.year() >= 1_000)
     })?;
@@ -32,12 +44,22 @@ pub(super) fn wall_time_ns(text: &str) -> Option<i64> {
     let time =
         TIMES_OF_DAY.iter().find_map(|form| NaiveTime::parse_and_remainder(&rest, form).ok());
     let (time, zone) = time.unwrap_or((NaiveTime::MIN, &rest));
-    is_zone(zone.trim()).then(|| date.and_time(time).and_utc().timestamp_nanos_opt())?
+    Some((date.and_time(time).and_utc().timestamp_nanos_opt()?, offset_ns(zone.trim())?))
 }
 
-fn is_zone(text: &str) -> bool {
-    match text.trim_start_matches("UTC").trim_start_matches("GMT").strip_prefix(['+', '-']) {
-        Some(offset) => offset.bytes().all(|byte| byte.is_ascii_digit() || byte == b':'),
-        None => text.len() <= 4 && text.bytes().all(|byte| byte.is_ascii_uppercase()),
+/// Returns the offset of a zone, 0 for one that has only a name, and `None` for other texts.
+fn offset_ns(zone: &str) -> Option<i64> {
+    let signed = zone.trim_start_matches("UTC").trim_start_matches("GMT");
+    let Some(offset) = signed.strip_prefix(['+', '-']) else {
+        return (zone.len() <= 4 && zone.bytes().all(|byte| byte.is_ascii_uppercase()))
+            .then_some(0);
+    };
+    if !offset.bytes().all(|byte| byte.is_ascii_digit() || byte == b':') {
+        return None;
     }
+    let (hours, minutes) =
+        offset.split_once(':').or_else(|| offset.split_at_checked(2)).unwrap_or((offset, ""));
+    let number = |digits: &str| i64::from(digits.parse::<u8>().unwrap_or(0));
+    let ns = number(hours) * HOUR_NS + number(minutes) * MINUTE_NS;
+    Some(if signed.starts_with('-') { -ns } else { ns })
 }

@@ -8,6 +8,7 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use chrono::DateTime;
 use model::calendar::Calendar;
 use model::input_error::{Error, Result};
+use model::sqlstate;
 
 use crate::cells::{Cell, CellBuilder, CellReader};
 use crate::examine::{Examined, Margins, examine};
@@ -71,6 +72,7 @@ pub struct Batches {
     /// The line of each row of the current batch.
     lines: Vec<u64>,
     bytes: usize,
+    refuses_other_keys: bool,
 }
 
 impl TextTable {
@@ -129,7 +131,15 @@ impl TextTable {
         });
         let outputs = outputs.collect();
         let schema = Arc::new(schema.project(wanted)?);
-        Ok(Batches { parser, options, schema, outputs, lines: Vec::new(), bytes: 0 })
+        Ok(Batches {
+            parser,
+            options,
+            schema,
+            outputs,
+            lines: Vec::new(),
+            bytes: 0,
+            refuses_other_keys: false,
+        })
     }
 
     /// Places a header by name. A table whose columns were declared under other names reads by position.
@@ -156,6 +166,11 @@ impl TextTable {
 }
 
 impl Batches {
+    /// Makes a key of JSON that has no column an error, instead of skipping it.
+    pub fn refuse_other_keys(&mut self) {
+        self.refuses_other_keys = true;
+    }
+
     /// Returns where the bytes go.
     pub fn input(&mut self) -> &mut Input {
         match &mut self.parser {
@@ -196,6 +211,13 @@ impl Batches {
             Parser::Json(objects) => {
                 if !objects.advance(&self.options)? {
                     return Ok(false);
+                }
+                if let Some(key) = objects.unknown_key().filter(|_| self.refuses_other_keys) {
+                    let message = format!("key \"{key}\" is not in the rows that gave the columns");
+                    let hint = format!(
+                        "move such a row to the start of the file, or leave the key out with names='{key}='"
+                    );
+                    return Err(Error::new(sqlstate::UNDEFINED_COLUMN, message).hint(hint));
                 }
                 self.bytes += objects.records.text.len();
                 for output in &mut self.outputs {

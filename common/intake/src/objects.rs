@@ -53,6 +53,11 @@ impl PlacedObjects {
         Self { records, members, columns, places, ends, unknown: None, constants }
     }
 
+    /// Returns the first key of the current object that has no column.
+    pub(crate) fn unknown_key(&self) -> Option<&str> {
+        self.unknown.map(|at| &self.records.text[self.records.members[at].key.clone()])
+    }
+
     pub(crate) fn advance(&mut self, options: &Options) -> Result<bool> {
         if !self.records.advance()? {
             return Ok(false);
