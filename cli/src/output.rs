@@ -7,6 +7,8 @@ use std::process::{Command, Stdio};
 
 /// The pager where neither `PSQL_PAGER` nor `PAGER` names one: it ends by itself after one page.
 const PAGER: &str = "less -FSRX";
+/// What a shell reports of a program that SIGPIPE ends. Not 0, because the rest of a script has not run.
+const CLOSED_PIPE_STATUS: i32 = 141;
 
 /// Takes answers.
 #[derive(Default)]
@@ -38,7 +40,7 @@ impl Output {
     }
 }
 
-/// Standard output. If its pipe is closed, as `head` does, the program ends quietly with 0.
+/// Standard output. If its pipe is closed, as `head` does, the program ends quietly.
 pub(crate) struct Stdout;
 
 impl Write for Stdout {
@@ -53,7 +55,7 @@ impl Write for Stdout {
 
 fn exit_if_closed(error: &io::Error) {
     if error.kind() == io::ErrorKind::BrokenPipe {
-        std::process::exit(0);
+        std::process::exit(CLOSED_PIPE_STATUS);
     }
 }
 

@@ -121,7 +121,9 @@ fn both_programs_end_quietly_on_a_closed_pipe() {
         drop(reader);
         let mut command = Command::new(binary(program));
         let output = command.args(arguments).stdout(Stdio::from(writer)).output().unwrap();
-        assert!(output.status.success() && output.stderr.is_empty(), "{arguments:?}: {output:?}");
+        let status = if program == "cnosdb" { 0 } else { 141 };
+        assert_eq!(output.status.code(), Some(status), "{arguments:?}: {output:?}");
+        assert!(output.stderr.is_empty(), "{arguments:?}: {output:?}");
     }
 }
 
