@@ -87,6 +87,7 @@ fn main() -> ExitCode {
                 && test("a_follower_that_pauses", &[("CNOSDB_PAUSES", "50")])
                 && test("random_transactions_are", &[("CNOSDB_SCRIPT_STATEMENTS", "50000")])
                 && test("random_statements_are", &[("CNOSDB_COMPARED_STATEMENTS", "100000")])
+                && test("recorded_statements_keep", &[("CNOSDB_RECORD_SAMPLE", "1000000")])
                 && test("random_selects_are", &[("CNOSDB_INFLUXQL_SELECTS", "10000")])
                 && test("transfers_survive", &[("CNOSDB_SLOW_LINK_SECONDS", "35")])
                 && test("hostile_bodies", &[("CNOSDB_HOSTILE_BODIES", "10000")])

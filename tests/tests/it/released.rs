@@ -1,9 +1,10 @@
 //! What every released version stored opens in this one, with the same answers (tests/released).
+//! Statements that 0.2.0 answered keep their names, types and rows (tests/record).
 
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
-use tests::Server;
+use tests::{Server, binary};
 
 use crate::clients::python;
 
@@ -62,4 +63,18 @@ fn backups_of_released_versions_are_restored_with_the_same_answers() {
         run("restore", &server, &version);
         check(server, folder.path(), &version);
     }
+}
+
+/// `CNOSDB_RECORD_SAMPLE` sets how many cases are played, `CNOSDB_RANDOM_SEED` which.
+#[test]
+fn recorded_statements_keep_their_names_types_and_rows() {
+    let folder = tempfile::tempdir().unwrap();
+    let set = |name: &str, usual: &str| std::env::var(name).unwrap_or_else(|_| usual.to_owned());
+    let arguments = [
+        text(&binary("cnosdb")),
+        format!("--sample={}", set("CNOSDB_RECORD_SAMPLE", "1000")),
+        format!("--seed={}", set("CNOSDB_RANDOM_SEED", "1")),
+        format!("--failures={}", text(&folder.path().join("failures"))),
+    ];
+    assert!(python("../record/check.py", &arguments).ends_with(" 0 different\n"));
 }
