@@ -8,9 +8,9 @@ ADD ${ARCHIVE} /opt/
 RUN ln -s /opt/cnosdb-*/bin/* /usr/local/bin/
 USER cnosdb
 ENV CNOSDB_DATA_DIR=/var/lib/cnosdb CNOSDB_CONFIG=/opt/container.toml \
-    CNOSDB_PG_ADDR=0.0.0.0:5432 CNOSDB_HTTP_ADDR=0.0.0.0:8902
+    CNOSDB_PG_ADDR=0.0.0.0:5432 CNOSDB_HTTP_ADDR=0.0.0.0:8902 CNOSDB_STATUS_ADDR=0.0.0.0:8904
 COPY --chown=root container.toml /opt/container.toml
 VOLUME /var/lib/cnosdb
-EXPOSE 5432 8902
+EXPOSE 5432 8902 8904
 HEALTHCHECK --start-period=30s CMD ["cnosdb-cli", "ready"]
 CMD ["cnosdb", "run"]

@@ -2,25 +2,41 @@
 
 use std::time::Duration;
 
+use model::sqlstate::CANNOT_CONNECT_NOW;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// PostgreSQL's `SSLRequest`, the one message that is answered before a user is named.
-const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
+/// A `StartupMessage` without a user. Every server refuses it, and the SQLSTATE tells why.
+const STARTUP: &[u8] = b"\0\0\0\x19\0\x03\0\0database\0cnosdb\0\0";
+/// The most bytes of the refusal that are read.
+const ANSWER_BYTES_MAX: u64 = 4_096;
 
 /// Returns why the server is not ready, if it is not.
 pub(crate) async fn check(host: &str, port: u16) -> Result<(), String> {
     let answer = async {
         let mut socket = TcpStream::connect((host, port)).await?;
-        socket.write_all(&SSL_REQUEST).await?;
-        socket.read_u8().await
+        socket.write_all(STARTUP).await?;
+        let mut answer = Vec::new();
+        socket.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
+        std::io::Result::Ok(answer)
     };
     let problem = match tokio::time::timeout(TIMEOUT, answer).await {
-        Ok(Ok(b'S' | b'N')) => return Ok(()),
-        Ok(Ok(_)) => "it does not speak PostgreSQL's protocol".to_owned(),
+        Ok(Ok(answer)) => match sqlstate_of(&answer) {
+            Some(code) if code == CANNOT_CONNECT_NOW.as_bytes() => {
+                "it is starting or stopping".to_owned()
+            }
+            Some(_) => return Ok(()),
+            None => "it does not speak PostgreSQL's protocol".to_owned(),
+        },
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("no answer within {} s", TIMEOUT.as_secs()),
     };
     Err(format!("{host}:{port} is not ready: {problem}"))
+}
+
+/// Returns the SQLSTATE of an `ErrorResponse`: its type, its length, and then fields that end in 0.
+fn sqlstate_of(message: &[u8]) -> Option<&[u8]> {
+    let fields = message.strip_prefix(b"E")?.get(4..)?;
+    fields.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(b"C"))
 }

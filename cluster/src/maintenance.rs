@@ -10,14 +10,18 @@
 //! - `stopped_log`: the log of a stopped node, and what can be saved of a damaged one
 //! - `own_files`: small files of a node, replaced whole
 //! - `metrics`: metrics of this node's data
+//! - `health`: what the probes of a node measure
+//! - `stopping`: the hand-over of leads before a stop
 
 pub(crate) mod compaction;
 pub(crate) mod disk_space;
 pub(crate) mod end_bucket;
 pub(crate) mod expiry;
+pub(crate) mod health;
 pub(crate) mod metrics;
 pub(crate) mod own_files;
 pub(crate) mod quarantine;
 pub(crate) mod retention_clock;
 pub(crate) mod stopped_log;
+pub(crate) mod stopping;
 pub(crate) mod upkeep;

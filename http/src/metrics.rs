@@ -1,6 +1,8 @@
 //! What was done over HTTP, counted; and `/metrics`, which gives it with what the database measures of
 //! itself, as OpenMetrics 1.0 or in Prometheus' text format 0.0.4.
 
+mod status;
+
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -69,6 +71,19 @@ impl Metrics {
         self.bytes.get_or_create(&vec![("path", path.to_owned())]).inc_by(bytes as u64);
     }
 
+    /// Answers with these counters, the metrics of the process and `measures`, in the format that
+    /// the headers of the request prefer.
+    fn answer(&self, measures: Vec<Metric>, headers: &HeaderMap) -> Result<Response, Failure> {
+        let text = self.text([measures_of_process(), measures].concat());
+        let text = text.map_err(|_| Failure::bad_request("the numbers could not be written"))?;
+        let (kind, text) = if prefers_plain_text(headers) {
+            ("text/plain; version=0.0.4; charset=utf-8", plain_text(&text))
+        } else {
+            ("application/openmetrics-text; version=1.0.0; charset=utf-8", text)
+        };
+        Ok(([(CONTENT_TYPE, kind)], text).into_response())
+    }
+
     /// Writes all numbers as text.
     fn text(&self, measures: Vec<Metric>) -> Result<String, std::fmt::Error> {
         let mut registry = Registry::with_prefix(PREFIX);
@@ -107,17 +122,9 @@ impl Metrics {
 pub(crate) async fn scrape(call: AuthenticatedRequest) -> Result<Response, Failure> {
     call.session.check_watches()?;
     let shared = &call.shared;
-    let mut measures = measures_of_process();
-    measures.push(Metric::memory("http_bodies", shared.bodies.held_bytes() as f64));
+    let mut measures = vec![Metric::memory("http_bodies", shared.bodies.held_bytes() as f64)];
     measures.extend(shared.database.measures().await);
-    let text = shared.metrics.text(measures);
-    let text = text.map_err(|_| Failure::bad_request("the numbers could not be written"))?;
-    let (kind, text) = if prefers_plain_text(&call.headers) {
-        ("text/plain; version=0.0.4; charset=utf-8", plain_text(&text))
-    } else {
-        ("application/openmetrics-text; version=1.0.0; charset=utf-8", text)
-    };
-    Ok(([(CONTENT_TYPE, kind)], text).into_response())
+    shared.metrics.answer(measures, &call.headers)
 }
 
 /// Returns whether `Accept` ranks Prometheus' text format above OpenMetrics.
@@ -152,12 +159,13 @@ fn plain_text(open_metrics: &str) -> String {
     text
 }
 
-/// Returns what the system knows of this process; nothing where it does not say.
+/// Returns the version of this process, and its memory if the system tells it.
 fn measures_of_process() -> Vec<Metric> {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let pages = statm.split(' ').nth(1).and_then(|pages| pages.parse::<f64>().ok());
-    // Linux gives it in pages of 4 KiB.
-    let bytes = pages.map(|pages| pages * 4_096.0);
-    let measure = |bytes| Metric::gauge("process_resident_bytes", "Memory of this process", bytes);
-    bytes.map(measure).into_iter().collect()
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let resident = status.lines().find_map(|line| {
+        let kib = line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB")?.parse::<f64>().ok()?;
+        Some(Metric::gauge("process_resident_bytes", "Memory of this process", kib * 1_024.0))
+    });
+    let build = Metric::gauge("build_info", "The version of the server, as a label", 1.0);
+    resident.into_iter().chain([build.with("version", env!("CARGO_PKG_VERSION"))]).collect()
 }

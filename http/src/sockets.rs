@@ -6,18 +6,16 @@ use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
-/// How long what was begun may take to end when a port is closed.
-const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait when the system gives no socket.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A port that is served.
 pub(crate) struct Port {
     stop: CancellationToken,
-    serving: JoinHandle<()>,
+    serving: AbortOnDropHandle<()>,
 }
 
 impl Port {
@@ -27,16 +25,15 @@ impl Port {
         F: Future<Output = ()> + Send + 'static,
     {
         let stop = CancellationToken::new();
-        let serving = tokio::spawn(serve(stop.clone()));
+        let serving = AbortOnDropHandle::new(tokio::spawn(serve(stop.clone())));
         Self { stop, serving }
     }
 
-    /// Takes nothing more, and waits for what was begun.
+    /// Takes nothing more, and waits for what was begun. The caller limits the wait.
     pub(crate) async fn close(self) {
         self.stop.cancel();
-        let mut serving = self.serving;
-        if tokio::time::timeout(STOP_TIMEOUT, &mut serving).await.is_err() {
-            serving.abort();
+        if let Err(error) = self.serving.await {
+            tracing::error!(%error, "the task of a port panicked");
         }
     }
 }

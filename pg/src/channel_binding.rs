@@ -1,10 +1,6 @@
 //! What binds a login to its encrypted channel: the hash of the server's certificate (`tls-server-end-point`, RFC 5929).
 
-use std::path::Path;
-
 use ring::digest::{self, Algorithm, SHA256, SHA384, SHA512};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 
 /// Algorithms of signatures, as a certificate names them, and the hash that belongs to each.
 const SIGNATURES: [(&[u8], &Algorithm); 6] = [
@@ -19,11 +15,10 @@ const SIGNATURES: [(&[u8], &Algorithm); 6] = [
 ];
 
 /// Returns what logins are bound to; `None` for a certificate whose signature the standard names no hash for.
-pub fn end_point(certificate: &Path) -> Option<Vec<u8>> {
-    let der = CertificateDer::pem_file_iter(certificate).ok()?.next()?.ok()?;
-    let algorithm = signature(&der)?;
+pub(crate) fn end_point(der: &[u8]) -> Option<Vec<u8>> {
+    let algorithm = signature(der)?;
     let hash = SIGNATURES.iter().find(|(name, _)| *name == algorithm)?.1;
-    Some(digest::digest(hash, &der).as_ref().to_vec())
+    Some(digest::digest(hash, der).as_ref().to_vec())
 }
 
 /// Returns the name of the algorithm that a certificate is signed with: the certificate holds what is signed, then the
@@ -36,7 +31,7 @@ fn signature(certificate: &[u8]) -> Option<&[u8]> {
 }
 
 /// Splits off the content of the first element of DER: its kind, its length, its content.
-fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(crate) fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = der.get(1..)?.split_first()?;
     let (length, rest) = match length {
         short @ 0..0x80 => (usize::from(*short), rest),

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::{Sink, SinkExt};
+use model::sqlstate::{ADMIN_SHUTDOWN, CANNOT_CONNECT_NOW, INVALID_AUTHORIZATION_SPECIFICATION};
 use parking_lot::Mutex;
 use pgwire::api::auth::{
     ServerParameterProvider, StartupHandler, finish_authentication,
@@ -35,8 +36,10 @@ use tokio::net::TcpStream;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::codec::{Framed, FramedParts};
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::auth::{BINDING_MECHANISM, Challenge, MECHANISM, mock_verifier};
+use crate::certificate::Certificate;
 use crate::extended::WireStatement;
 use crate::inbox::{Inbox, Incoming};
 use crate::outlet::Outlet;
@@ -48,7 +51,7 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a client that does not read can delay the end of its connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest message before the login, and after it.
-const STARTUP_BYTES_MAX: usize = 8 << 10;
+pub(crate) const STARTUP_BYTES_MAX: usize = 8 << 10;
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// Rows are gathered to so many bytes before they are sent.
 const SEND_BYTES: usize = 64 << 10;
@@ -61,6 +64,8 @@ pub(crate) type Socket = Framed<Outlet, PgWireMessageServerCodec<WireStatement>>
 pub(crate) struct Connection {
     pub(crate) shared: Arc<Shared>,
     peer: SocketAddr,
+    /// The server's certificate when the client connected.
+    certificate: Option<Arc<Certificate>>,
     login: Mutex<Login>,
     session: OnceLock<Arc<Session>>,
     /// Rows on their way in.
@@ -69,7 +74,7 @@ pub(crate) struct Connection {
     pub(crate) statement_names: Mutex<HashSet<String>>,
     /// What a cancel request must name, while the session lives.
     key: OnceLock<(i32, Vec<u8>)>,
-    permit: OnceLock<tokio::sync::OwnedSemaphorePermit>,
+    permit: OnceLock<(tokio::sync::OwnedSemaphorePermit, TaskTrackerToken)>,
 }
 
 enum Login {
@@ -100,13 +105,14 @@ pub(crate) fn wire_error(error: impl Into<Error>) -> PgWireError {
     user_error(error.into(), "ERROR")
 }
 
-fn fatal(sqlstate: &'static str, message: impl Into<String>) -> PgWireError {
+pub(crate) fn fatal(sqlstate: &'static str, message: impl Into<String>) -> PgWireError {
     user_error(Error::new(sqlstate, message), "FATAL")
 }
 
 impl Connection {
     pub(crate) fn new(shared: Arc<Shared>, peer: SocketAddr) -> Self {
         Self {
+            certificate: shared.certificates.as_ref().map(|newest| Arc::clone(&newest.borrow())),
             shared,
             peer,
             login: Mutex::new(Login::Start),
@@ -145,7 +151,20 @@ impl Connection {
 
     /// Returns what a login can be bound to.
     fn end_point(&self, client: &impl ClientInfo) -> Option<&[u8]> {
-        self.shared.end_point.as_deref().filter(|_| client.is_secure())
+        self.certificate.as_ref()?.end_point().filter(|_| client.is_secure())
+    }
+
+    /// Refuses a client whatever user it names.
+    fn check_admission(&self, client: &impl ClientInfo) -> PgWireResult<()> {
+        if self.shared.drain.is_cancelled() {
+            return Err(fatal(CANNOT_CONNECT_NOW, "the database system is shutting down"));
+        }
+        if self.shared.requires_tls && !client.is_secure() {
+            let message = "this server requires TLS (security.require_tls)";
+            let error = Error::new(INVALID_AUTHORIZATION_SPECIFICATION, message);
+            return Err(user_error(error.hint("connect with sslmode=verify-full"), "FATAL"));
+        }
+        Ok(())
     }
 
     /// Opens the session and applies what the client asked for when it connected.
@@ -178,6 +197,7 @@ impl Connection {
             }
         }
         drop(session.take_reports());
+        let permit = (permit, self.shared.open_sessions.token());
         let first = self.session.set(Arc::new(session)).is_ok() && self.permit.set(permit).is_ok();
         if first { Ok(()) } else { Err(fatal("08P01", "a second login")) }
     }
@@ -211,6 +231,7 @@ impl Connection {
         let login = std::mem::replace(&mut *self.login.lock(), Login::Done);
         match (login, message) {
             (Login::Start, PgWireFrontendMessage::Startup(startup)) => {
+                self.check_admission(client)?;
                 let params = startup_params(client, &startup).await?;
                 let user = params.get("user").cloned().unwrap_or_default();
                 // If it cannot be confirmed, each statement says so.
@@ -406,7 +427,7 @@ impl CancelHandler for Connection {
     }
 }
 
-async fn close_fatally(socket: &mut Socket, error: PgWireError) {
+pub(crate) async fn close_fatally(socket: &mut Socket, error: PgWireError) {
     let mut info: ErrorInfo = error.into();
     info.severity = "FATAL".to_owned();
     info.severity_nonlocalized = Some("FATAL".to_owned());
@@ -460,6 +481,9 @@ impl Connection {
         let (limit, late) = session.idle_timeout().filter(|_| is_ready).unzip();
         let deadline = limit.map(|limit| Instant::now() + limit);
         let listens = is_ready && socket.transaction_status() == TransactionStatus::Idle;
+        let is_idle = listens && session.transaction_state() == query::TransactionState::Idle;
+        let shut_down =
+            || fatal(ADMIN_SHUTDOWN, "terminating connection due to administrator command");
         loop {
             self.check_not_terminated()?;
             tokio::select! {
@@ -467,10 +491,8 @@ impl Connection {
                 incoming = inbox.next(socket, MESSAGE_BYTES_MAX, session.client_encoding()) => {
                     return Ok(incoming);
                 }
-                () = self.shared.stop.cancelled() => {
-                    let message = "terminating connection due to administrator command";
-                    return Err(fatal("57P01", message));
-                }
+                () = self.shared.stop.cancelled() => return Err(shut_down()),
+                () = self.shared.drain.cancelled(), if is_idle => return Err(shut_down()),
                 () = session.notified(), if listens => {
                     let send = async {
                         self.send_notifications(socket).await?;
@@ -577,25 +599,27 @@ fn with_outlet(socket: Framed<MaybeTls, PgWireMessageServerCodec<WireStatement>>
     socket
 }
 
+/// Starts TLS if the client asks for it. Returns `None` if the connection must end.
+pub(crate) async fn open_socket(
+    tcp: TcpStream,
+    tls: Option<TlsAcceptor>,
+) -> std::io::Result<Option<Socket>> {
+    let Some(socket) = negotiate_tls::<WireStatement>(tcp, tls).await? else { return Ok(None) };
+    // Bytes from before the handshake may be anybody's.
+    let is_tampered = socket.is_secure() && !socket.read_buffer().is_empty();
+    Ok((!is_tampered).then(|| with_outlet(socket)))
+}
+
 /// Serves one client.
 ///
 /// # Errors
 /// What the socket says.
-pub(crate) async fn serve(
-    tcp: TcpStream,
-    tls: Option<TlsAcceptor>,
-    connection: Arc<Connection>,
-) -> std::io::Result<()> {
+pub(crate) async fn serve(tcp: TcpStream, connection: Arc<Connection>) -> std::io::Result<()> {
     let watch = std::net::TcpStream::from(tcp.as_fd().try_clone_to_owned()?);
     let deadline = Instant::now() + STARTUP_TIMEOUT;
-    let negotiated = timeout_at(deadline, negotiate_tls::<WireStatement>(tcp, tls)).await;
-    let Ok(negotiated) = negotiated else { return Ok(()) };
-    let Some(socket) = negotiated? else { return Ok(()) };
-    if socket.is_secure() && !socket.read_buffer().is_empty() {
-        // Sent before the handshake, by who knows whom.
-        return Ok(());
-    }
-    let mut socket = with_outlet(socket);
+    let tls = connection.certificate.as_ref().map(|certificate| certificate.acceptor());
+    let Ok(opened) = timeout_at(deadline, open_socket(tcp, tls)).await else { return Ok(()) };
+    let Some(mut socket) = opened? else { return Ok(()) };
     let mut inbox = Inbox::new(&mut socket);
     // Whether the client was told that it may ask, and has not begun to.
     let mut is_ready = false;

@@ -7,6 +7,8 @@
 //! | `inbox`      | messages as they come, statements made UTF-8                           |
 //! | `outlet`     | names and messages in the client's encoding                            |
 //! | `auth`       | SCRAM-SHA-256 and loopback trust                                       |
+//! | `starting`   | the refusal of clients while the node starts                           |
+//! | `certificate` | the server's certificate, which can be renewed                        |
 //! | `channel_binding` | what binds a login to its encrypted channel                       |
 //! | `simple`     | the simple query protocol                                              |
 //! | `extended`   | parse, bind, describe, execute                                         |
@@ -19,6 +21,7 @@
 //! Invariant: nothing a client sends before it has proved who it is reaches a session.
 
 mod auth;
+mod certificate;
 mod channel_binding;
 mod connection;
 mod copy;
@@ -30,8 +33,10 @@ mod inbox;
 mod outlet;
 mod server;
 mod simple;
+mod starting;
 mod types;
 
-pub use channel_binding::end_point;
+pub use certificate::{Certificate, CertificateError, Certificates, renewing_acceptor};
 pub use pgwire::tokio::TlsAcceptor;
-pub use server::{PgConfig, PgServer, tls_acceptor};
+pub use server::{PgConfig, PgServer};
+pub use starting::refuse_while_starting;

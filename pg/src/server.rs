@@ -1,22 +1,20 @@
 //! Accepts connections, limits how many there are, and stops them.
 
 use std::collections::HashMap;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use pgwire::api::RandomPidSecretKeyGenerator;
-use pgwire::tokio::TlsAcceptor;
 use query::{CancelHandle, QueryRuntime};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
+use crate::certificate::Certificates;
 use crate::connection::{Connection, serve};
 
 /// Sockets that are open at once, logged in or not.
@@ -24,7 +22,7 @@ const SOCKETS_OVER_SESSIONS: usize = 64;
 /// How long connections may take to end when the server stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait when the system gives no socket.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A client that has vanished loses its session and locks after two minutes.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(60))
@@ -37,9 +35,9 @@ pub struct PgConfig {
     /// Sessions at once.
     pub sessions_max: usize,
     /// Encrypts connections whose clients ask for it.
-    pub tls: Option<TlsAcceptor>,
-    /// What logins over encrypted connections can be bound to: see [`crate::end_point`].
-    pub end_point: Option<Vec<u8>>,
+    pub certificates: Option<Certificates>,
+    /// Whether clients that do not ask for it are refused.
+    pub requires_tls: bool,
     /// Secret of this installation, so that unknown users look like known ones.
     pub mock_secret: [u8; 32],
 }
@@ -50,8 +48,14 @@ pub(crate) struct Shared {
     pub(crate) cancels: Mutex<HashMap<(i32, Vec<u8>), CancelHandle>>,
     pub(crate) pids: RandomPidSecretKeyGenerator,
     pub(crate) mock_secret: [u8; 32],
-    pub(crate) end_point: Option<Vec<u8>>,
+    pub(crate) certificates: Option<Certificates>,
+    pub(crate) requires_tls: bool,
     pub(crate) sessions: Arc<Semaphore>,
+    /// Has a token for each session.
+    pub(crate) open_sessions: TaskTracker,
+    /// Refuses logins, and ends each session once it is idle outside of a transaction.
+    pub(crate) drain: CancellationToken,
+    /// Ends each session that waits for its client.
     pub(crate) stop: CancellationToken,
 }
 
@@ -69,13 +73,24 @@ impl PgServer {
             cancels: Mutex::default(),
             pids: RandomPidSecretKeyGenerator::default(),
             mock_secret: config.mock_secret,
-            end_point: config.end_point,
+            certificates: config.certificates,
+            requires_tls: config.requires_tls,
+            open_sessions: TaskTracker::new(),
+            drain: CancellationToken::new(),
             sessions: Arc::new(Semaphore::new(config.sessions_max)),
             stop: CancellationToken::new(),
         });
         let sockets = Arc::new(Semaphore::new(config.sessions_max + SOCKETS_OVER_SESSIONS));
-        let accepting = tokio::spawn(accept(listener, Arc::clone(&shared), config.tls, sockets));
+        let accepting = tokio::spawn(accept(listener, Arc::clone(&shared), sockets));
         Self { shared, accepting }
+    }
+
+    /// Refuses new sessions, and returns once the others have ended. Each ends as soon as it is idle
+    /// outside of a transaction. Cancel requests are still served.
+    pub async fn drain(&self) {
+        self.shared.drain.cancel();
+        self.shared.open_sessions.close();
+        self.shared.open_sessions.wait().await;
     }
 
     /// Ends all connections.
@@ -87,12 +102,7 @@ impl PgServer {
     }
 }
 
-async fn accept(
-    listener: TcpListener,
-    shared: Arc<Shared>,
-    tls: Option<TlsAcceptor>,
-    sockets: Arc<Semaphore>,
-) {
+async fn accept(listener: TcpListener, shared: Arc<Shared>, sockets: Arc<Semaphore>) {
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -115,9 +125,8 @@ async fn accept(
                     tracing::warn!(%peer, %error, "a connection has no TCP keepalive");
                 }
                 let connection = Arc::new(Connection::new(Arc::clone(&shared), peer));
-                let tls = tls.clone();
                 connections.spawn(async move {
-                    if let Err(error) = serve(tcp, tls, Arc::clone(&connection)).await {
+                    if let Err(error) = serve(tcp, Arc::clone(&connection)).await {
                         tracing::debug!(%peer, %error, "connection ended");
                     }
                     connection.close().await;
@@ -134,30 +143,4 @@ async fn accept(
     if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {
         connections.abort_all();
     }
-}
-
-/// Makes the acceptor of TLS connections from a certificate chain and its key, in PEM, for clients
-/// that speak `protocol` (its name in ALPN, RFC 7301).
-///
-/// # Errors
-/// Files that cannot be read or do not fit each other.
-pub fn tls_acceptor(
-    certificate: &Path,
-    private_key: &Path,
-    protocol: &str,
-) -> Result<TlsAcceptor, String> {
-    let at = |path: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_file_iter(certificate)
-        .and_then(Iterator::collect)
-        .map_err(|error| at(certificate, &error))?;
-    let key = PrivateKeyDer::from_pem_file(private_key).map_err(|error| at(private_key, &error))?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let mut config = rustls::ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
-        .with_no_client_auth()
-        .with_single_cert(chain, key)
-        .map_err(|error| at(certificate, &error))?;
-    config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
-    Ok(TlsAcceptor::from(Arc::new(config)))
 }

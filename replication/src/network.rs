@@ -303,6 +303,11 @@ pub trait Members: Send + Sync + 'static {
     fn admit(&self) -> Result<()> {
         Ok(())
     }
+
+    /// Returns whether these members accept a lead that is handed to them.
+    fn may_lead(&self) -> bool {
+        true
+    }
 }
 
 /// The service that takes what other members say.
@@ -317,6 +322,14 @@ impl<M: Members> RaftService<M> {
     /// own.
     pub fn new(members: M, network: Network) -> Self {
         Self { members, network }
+    }
+
+    async fn take_lead(&self, group: &Group) -> Result<Reply> {
+        if !self.members.may_lead() {
+            return Err(Error::NotReady("the node is stopping".to_owned()));
+        }
+        group.raft.trigger().elect().await.map_err(|error| Error::Stopped(error.to_string()))?;
+        Ok(Reply::Done)
     }
 
     async fn answer(&self, request: &Bytes) -> Result<Reply> {
@@ -373,10 +386,7 @@ impl<M: Members> RaftService<M> {
                 let piece = group.files()?.read_piece(&part, offset, len).await;
                 Reply::Piece(piece.map_err(|error| stopped(&error))?)
             }
-            Message::Elect => {
-                group.raft.trigger().elect().await.map_err(|error| stopped(&error))?;
-                Reply::Done
-            }
+            Message::Elect => self.take_lead(group).await?,
             Message::Leads(vote) => {
                 let is_current = vote >= group.raft.metrics().borrow().vote;
                 if !is_current {

@@ -33,6 +33,12 @@ pub(crate) struct Flags {
     /// Address senders of OpenTSDB's lines connect to.
     #[arg(long, env = "CNOSDB_OPENTSDB_ADDR")]
     opentsdb_addr: Option<String>,
+    /// Address of probes and metrics, without a login.
+    #[arg(long, env = "CNOSDB_STATUS_ADDR")]
+    status_addr: Option<String>,
+    /// File of SQL that is run once for a cluster.
+    #[arg(long, env = "CNOSDB_INIT_SQL")]
+    init_sql: Option<String>,
     #[command(flatten)]
     cluster: ClusterFlags,
     /// Log filter, such as `info` or `info,cluster=debug`.
@@ -71,9 +77,12 @@ struct ClusterFlags {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
     pub(crate) data_dir: PathBuf,
+    pub(crate) init_sql: String,
     pub(crate) pg: Pg,
     pub(crate) http: Http,
     pub(crate) opentsdb: Opentsdb,
+    pub(crate) status: Status,
+    pub(crate) shutdown: Shutdown,
     pub(crate) security: Security,
     pub(crate) memory: Memory,
     pub(crate) storage: Storage,
@@ -115,6 +124,20 @@ pub(crate) struct Opentsdb {
     pub(crate) connections_max: usize,
 }
 
+/// The port of probes and metrics.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Status {
+    pub(crate) addr: String,
+}
+
+/// How a node stops.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Shutdown {
+    pub(crate) seconds: u32,
+}
+
 /// Who may connect, and how.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -122,6 +145,7 @@ pub(crate) struct Security {
     pub(crate) certificate: String,
     pub(crate) private_key: String,
     pub(crate) allow_plaintext: bool,
+    pub(crate) require_tls: bool,
 }
 
 /// Files outside of the database.
@@ -163,6 +187,12 @@ pub(crate) struct Cluster {
     pub(crate) join: Vec<String>,
     pub(crate) roles: Vec<String>,
     pub(crate) secret_file: String,
+    pub(crate) ca_file: String,
+    pub(crate) certificate: String,
+    pub(crate) private_key: String,
+    pub(crate) rejoin: bool,
+    pub(crate) default_replicas: u32,
+    pub(crate) round_trip_ms: u64,
     pub(crate) name: String,
     pub(crate) zone: String,
     pub(crate) silence_seconds: u64,
@@ -210,7 +240,26 @@ impl Cluster {
         Ok(roles)
     }
 
+    fn check_options(&self) -> Result<(), String> {
+        let files = [&self.ca_file, &self.certificate, &self.private_key];
+        let problem = if files.iter().any(|file| file.is_empty() != self.ca_file.is_empty()) {
+            "cluster.ca_file, cluster.certificate and cluster.private_key go together"
+        } else if self.rejoin && self.join.is_empty() {
+            "cluster.rejoin needs cluster.join: name the nodes to join"
+        } else if self.default_replicas == 0 {
+            "cluster.default_replicas must be at least 1"
+        } else if self.default_replicas > 1 && !self.is_joined() {
+            "cluster.default_replicas above 1 needs cluster.rpc_addr: a single node has one replica"
+        } else if !(1..=300).contains(&self.round_trip_ms) {
+            "cluster.round_trip_ms must be between 1 and 300"
+        } else {
+            return Ok(());
+        };
+        Err(problem.to_owned())
+    }
+
     fn check(&self) -> Result<(), String> {
+        self.check_options()?;
         let roles = self.roles()?;
         if !self.is_joined() {
             let all = NodeRoles { meta: true, data: true, query: true };
@@ -353,6 +402,12 @@ pub(crate) fn load(flags: &Flags) -> Result<Config, String> {
     if let Some(addr) = &flags.opentsdb_addr {
         config.opentsdb.addr.clone_from(addr);
     }
+    if let Some(addr) = &flags.status_addr {
+        config.status.addr.clone_from(addr);
+    }
+    if let Some(file) = &flags.init_sql {
+        config.init_sql.clone_from(file);
+    }
     config.cluster.take(&flags.cluster);
     if let Some(filter) = &flags.log {
         config.log.filter.clone_from(filter);
@@ -360,6 +415,26 @@ pub(crate) fn load(flags: &Flags) -> Result<Config, String> {
     config.expand_paths()?;
     config.check()?;
     Ok(config)
+}
+
+/// Returns the password that `root` gets when a cluster is founded.
+///
+/// # Errors
+/// Two passwords, or a file without one.
+pub(crate) fn root_password() -> Result<Option<String>, String> {
+    let variable = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
+    let given = variable("CNOSDB_ROOT_PASSWORD");
+    let Some(file) = variable("CNOSDB_ROOT_PASSWORD_FILE") else { return Ok(given) };
+    if given.is_some() {
+        return Err("set only one of CNOSDB_ROOT_PASSWORD and CNOSDB_ROOT_PASSWORD_FILE".to_owned());
+    }
+    let at = |error: &dyn std::fmt::Display| format!("CNOSDB_ROOT_PASSWORD_FILE: {file}: {error}");
+    let text = std::fs::read_to_string(&file).map_err(|error| at(&error))?;
+    // Editors add a byte order mark and a line break. Blanks may be part of a password.
+    match text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']) {
+        "" => Err(at(&"it is empty; write the password into it")),
+        password => Ok(Some(password.to_owned())),
+    }
 }
 
 /// Reads the defaults, and what a file puts over them.
@@ -434,10 +509,14 @@ impl Config {
     fn expand_paths(&mut self) -> Result<(), String> {
         self.data_dir = expand_home("data_dir", &self.data_dir)?;
         for (setting, path) in [
+            ("init_sql", &mut self.init_sql),
             ("files.folder", &mut self.files.folder),
             ("security.certificate", &mut self.security.certificate),
             ("security.private_key", &mut self.security.private_key),
             ("cluster.secret_file", &mut self.cluster.secret_file),
+            ("cluster.ca_file", &mut self.cluster.ca_file),
+            ("cluster.certificate", &mut self.cluster.certificate),
+            ("cluster.private_key", &mut self.cluster.private_key),
         ] {
             *path = expand_home(setting, Path::new(path))?.to_string_lossy().into_owned();
         }
@@ -463,12 +542,36 @@ impl Config {
         if self.security.certificate.is_empty() != self.security.private_key.is_empty() {
             return Err("security.certificate and security.private_key go together".to_owned());
         }
+        self.check_required_tls()?;
+        self.status_addr()?;
         self.stores.read()?;
         self.log.check()?;
         self.cluster.check()?;
         self.pg_addr()?;
         self.opentsdb_addr()?;
         self.http_addr().map(|_| ())
+    }
+
+    fn check_required_tls(&self) -> Result<(), String> {
+        let remedy = if self.security.certificate.is_empty() {
+            "set security.certificate and security.private_key"
+        } else if !self.opentsdb.addr.is_empty() {
+            "leave opentsdb.addr empty, because that port has no TLS"
+        } else {
+            return Ok(());
+        };
+        if self.security.require_tls {
+            return Err(format!("security.require_tls is true: {remedy}"));
+        }
+        Ok(())
+    }
+
+    /// Returns the address of the status port, if there is to be one.
+    pub(crate) fn status_addr(&self) -> Result<Option<SocketAddr>, String> {
+        if self.status.addr.is_empty() {
+            return Ok(None);
+        }
+        address("status", &self.status.addr).map(Some)
     }
 
     /// Returns the address of the PostgreSQL front end.

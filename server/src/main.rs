@@ -1,12 +1,17 @@
 //! The binary `cnosdb`: reads its settings, starts a node, stops it when told to.
 
 mod catalog;
+mod certificate;
 mod config;
+mod health;
+mod init_sql;
 mod log_repair;
 mod membership;
 mod memory;
 mod node;
 mod output;
+mod ports;
+mod signals;
 mod tools;
 
 use std::io::IsTerminal;
@@ -82,7 +87,7 @@ fn main() -> ExitCode {
         CommandKind::Repair(arguments) => tools::mend(&arguments),
         CommandKind::Catalog(arguments) => catalog::run(&arguments),
         CommandKind::Run(flags) => config::load(&flags).and_then(|config| {
-            if config.memory.bytes != 0 {
+            if config.memory.bytes != 0 || memory::is_limited_by_group() {
                 memory::bound_allocator();
             }
             run(config)
@@ -101,6 +106,8 @@ fn main() -> ExitCode {
 }
 
 fn run(config: Config) -> Result<(), String> {
+    // Every node checks it, although only the founder uses it.
+    config::root_password()?;
     start_log(&config)?;
     raise_open_files_limit();
     // A connection that panics ends alone; one line of it is enough.
@@ -145,38 +152,18 @@ fn threads(name: &str) -> Result<Runtime, String> {
 
 async fn serve(config: Config, queries: Handle) -> Result<(), String> {
     // Before anything listens, so that no signal is missed.
-    let stop = stop_signal()?;
-    tokio::pin!(stop);
+    let mut signals = signals::Signals::listen()?;
+    let starting = Box::pin(node::Node::start(config, queries, signals.hangups()));
     // A node of a cluster may wait for others while it starts.
     let node = tokio::select! {
-        started = node::Node::start(config, queries) => started?,
-        () = &mut stop => return Ok(()),
+        started = starting => started?,
+        () = signals.next_stop() => return Ok(()),
     };
     node.announce();
-    stop.await;
+    signals.next_stop().await;
     tracing::info!("stopping");
-    node.stop().await;
+    node.stop(signals.next_stop()).await;
     Ok(())
-}
-
-fn stop_signal() -> Result<impl Future<Output = ()>, String> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let at = |error: std::io::Error| format!("listen to signals: {error}");
-    let mut terminate = signal(SignalKind::terminate()).map_err(at)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(at)?;
-    // Hooks of logrotate and certbot send it, and by default it would end the process.
-    let mut hangup = signal(SignalKind::hangup()).map_err(at)?;
-    Ok(async move {
-        loop {
-            tokio::select! {
-                _ = terminate.recv() => break,
-                _ = interrupt.recv() => break,
-                Some(()) = hangup.recv() => {
-                    tracing::warn!("SIGHUP is ignored: settings and certificates need a restart");
-                }
-            }
-        }
-    })
 }
 
 fn start_log(config: &Config) -> Result<(), String> {

@@ -79,6 +79,11 @@ pub(crate) fn shares(config: &Config) -> Result<Shares, String> {
     })
 }
 
+/// Returns whether a control group limits the memory of the process, as in most containers.
+pub(crate) fn is_limited_by_group() -> bool {
+    group_limit(Path::new("/")).is_some()
+}
+
 /// Begins the program anew with an allocator that keeps little of what was freed. Otherwise it keeps that for ten
 /// seconds, which is faster, and the process may exceed its budget meanwhile.
 pub(crate) fn bound_allocator() {
@@ -96,23 +101,31 @@ pub(crate) fn bound_allocator() {
 /// limit of resources says so. `root` is `/`, elsewhere in tests.
 fn available(root: &Path) -> u64 {
     let read = |path: &str| fs::read_to_string(root.join(path)).unwrap_or_default();
-    let machine = read("proc/meminfo").lines().find_map(|line| {
-        let kib = line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB")?;
-        kib.trim().parse::<u64>().ok()?.checked_mul(1_024)
-    });
     let limits = read("proc/self/limits");
     let soft_limit = |name: &str| {
         let line = limits.lines().find_map(|line| line.strip_prefix(name))?;
         line.split_whitespace().next()?.parse::<u64>().ok()
     };
-    let all = [machine, soft_limit("Max data size"), soft_limit("Max address space")];
-    let groups = groups(&read("proc/self/cgroup"));
-    let of_group = |folder: PathBuf| {
-        let text = fs::read_to_string(root.join(folder)).ok()?;
-        text.trim().parse::<u64>().ok()
-    };
-    let least = all.into_iter().flatten().chain(groups.into_iter().filter_map(of_group)).min();
-    least.unwrap_or(BYTES_UNKNOWN)
+    let (data, addresses) = (soft_limit("Max data size"), soft_limit("Max address space"));
+    let all = [machine_bytes(root), group_limit(root), data, addresses];
+    all.into_iter().flatten().min().unwrap_or(BYTES_UNKNOWN)
+}
+
+fn machine_bytes(root: &Path) -> Option<u64> {
+    fs::read_to_string(root.join("proc/meminfo")).ok()?.lines().find_map(|line| {
+        let kib = line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB")?;
+        kib.trim().parse::<u64>().ok()?.checked_mul(1_024)
+    })
+}
+
+/// Returns the lowest limit of the process's control groups, if it is below the machine's memory.
+/// The first version of control groups writes "no limit" as a huge number.
+fn group_limit(root: &Path) -> Option<u64> {
+    let read = |path: PathBuf| fs::read_to_string(root.join(path)).ok();
+    let files = groups(&read("proc/self/cgroup".into())?);
+    let least =
+        files.into_iter().filter_map(|file| read(file)?.trim().parse::<u64>().ok()).min()?;
+    machine_bytes(root).is_none_or(|machine| least < machine).then_some(least)
 }
 
 /// Returns the files that hold the limits of the control groups a process is in: its own and those above.
@@ -167,6 +180,9 @@ mod tests {
         put("proc/self/cgroup", "9:cpu:/a\n4:memory:/a\n");
         put("sys/fs/cgroup/memory/a/memory.limit_in_bytes", "2147483648\n");
         assert_eq!(available(root.path()), 2 << 30);
+        assert_eq!(group_limit(root.path()), Some(2 << 30));
+        put("sys/fs/cgroup/memory/a/memory.limit_in_bytes", "9223372036854771712\n");
+        assert_eq!(group_limit(root.path()), None);
     }
 
     #[test]

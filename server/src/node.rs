@@ -6,23 +6,34 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{ClusterConfig, ClusterNode};
+use cluster::{Cluster, ClusterConfig, ClusterNode};
 use http::{HttpConfig, HttpServer, TelnetConfig, TelnetServer};
 use model::{ErrorKind, NodeId, SystemClock};
-use pg::{PgConfig, PgServer, tls_acceptor};
+use pg::{Certificates, PgConfig, PgServer};
 use query::{DatabaseConfig, FilesConfig, QueryRuntime, Scheduler, UsageKeeper};
 use ring::rand::SecureRandom;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep_until, timeout};
 use tskv::disk::{Disk, OsDisk, read_file, write_new_file};
 use tskv::wal::{WalConfig, WalWriter};
 
+use crate::certificate;
 use crate::config::Config;
+use crate::health::Health;
+use crate::init_sql::InitSql;
 use crate::membership::Membership;
 use crate::memory::{self, Shares};
+use crate::ports::{Listeners, StartingPorts, https_acceptor};
 
 /// The version of the data directory's layout.
 const FORMAT: &str = "1\n";
+/// How long one round of hand-overs may take. It must leave time for the transactions of clients.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long a stop waits for the queries of other nodes. An open cursor there may last for hours.
+const REMOTE_SCANS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running node.
 pub(crate) struct Node {
@@ -30,6 +41,13 @@ pub(crate) struct Node {
     cluster: ClusterNode,
     front: Option<FrontEnds>,
     scheduler: Scheduler,
+    health: Arc<Health>,
+    /// The task of `health`, which is among `tasks`.
+    monitor: AbortHandle,
+    status_addr: Option<SocketAddr>,
+    shutdown_timeout: Duration,
+    /// The status port, the monitor, and the renewal of the certificate.
+    tasks: JoinSet<()>,
     /// Held while the node runs: two processes on one directory would destroy it.
     _lock: File,
 }
@@ -37,7 +55,8 @@ pub(crate) struct Node {
 /// What clients connect to.
 struct FrontEnds {
     pg: PgServer,
-    http: HttpServer,
+    /// `None` once the node stops.
+    http: Option<HttpServer>,
     /// OpenTSDB's lines, where they have a port.
     telnet: Option<TelnetServer>,
     addr: SocketAddr,
@@ -46,76 +65,76 @@ struct FrontEnds {
     usage: UsageKeeper,
 }
 
-/// The ports of clients, taken before anything slow begins.
-struct Listeners {
-    pg: (TcpListener, SocketAddr),
-    http: (TcpListener, SocketAddr),
-    telnet: Option<(TcpListener, SocketAddr)>,
-}
-
-impl Listeners {
-    async fn open(config: &Config) -> Result<Self, String> {
-        let telnet = match config.opentsdb_addr()? {
-            Some(addr) => Some(listen(addr).await?),
-            None => None,
-        };
-        let (pg, http) = (listen(config.pg_addr()?).await?, listen(config.http_addr()?).await?);
-        Ok(Self { pg, http, telnet })
-    }
-}
-
 impl Node {
-    /// Starts everything; clients can connect when this returns. `queries` are the threads of queries.
+    /// Starts everything; clients can connect when this returns. `queries` are the threads of queries,
+    /// and `hangups` changes with each SIGHUP.
     ///
     /// # Errors
     /// One line that says what is wrong.
-    pub(crate) async fn start(config: Config, queries: Handle) -> Result<Self, String> {
+    pub(crate) async fn start(
+        config: Config,
+        queries: Handle,
+        hangups: watch::Receiver<()>,
+    ) -> Result<Self, String> {
         let disk: Arc<dyn Disk> = Arc::new(OsDisk);
-        let tls = (tls(&config, "postgresql")?, tls(&config, "http/1.1")?);
-        check_reach(config.pg_addr()?, &config)?;
-        check_reach(config.http_addr()?, &config)?;
-        if let Some(addr) = config.opentsdb_addr()? {
-            check_is_closed(addr, &config)?;
-        }
+        let mut tasks = JoinSet::new();
+        let certificates = certificate::watch_files(&config.security, hangups, &mut tasks)?;
+        check_client_addresses(&config)?;
+        let init_sql = InitSql::read(&config)?;
         let lock = claim(&*disk, &config.data_dir)?;
-        let serves_clients = config.cluster.roles()?.query;
-        let listeners = if serves_clients { Some(Listeners::open(&config).await?) } else { None };
+        let health = Arc::new(Health::new(certificates.clone()));
+        let status_addr = open_status_port(&config, &health, &mut tasks).await?;
+        let ports = match config.cluster.roles()?.query {
+            true => Some(StartingPorts::open(&config, certificates.clone()).await?),
+            false => None,
+        };
         let shares = memory::shares(&config)?;
+        health.set_starting("opening the catalog, which needs a majority of its nodes");
         let membership = Membership::start(&config, &*disk).await?;
-        let clock = Arc::new(SystemClock);
+        health.set_starting("replaying the write-ahead log");
         let cluster = ClusterNode::open(
             cluster_config(&config, &shares, membership.node()),
             membership.client(),
-            (disk, Arc::<SystemClock>::clone(&clock)),
+            (disk, Arc::new(SystemClock)),
             membership.network(),
         );
         let cluster = cluster.await.map_err(|error| not_opened(&error, &config.data_dir))?;
         // Where no clients are served, too: stages of other nodes' queries run here.
         let database = QueryRuntime::new(
             (membership.client(), cluster.cluster()),
-            clock,
-            &DatabaseConfig {
-                memory_bytes: shares.queries,
-                spill_bytes: config.query.spill_bytes,
-                spill_dir: config.data_dir.join("spill"),
-                files: files_config(&config)?,
-                audit: config.data_dir.join("audit.log"),
-                stale_catalog: config.cluster.stale_catalog,
-            },
+            Arc::new(SystemClock),
+            &database_config(&config, &shares)?,
             queries,
             membership.stage_network(),
         );
         let database = database.map_err(|error| error.to_string())?;
         membership.mount_stages(&database);
+        if let Some(init_sql) = init_sql {
+            health.set_starting("running init_sql");
+            init_sql.run(Arc::clone(&database)).await?;
+        }
         let scheduler = Scheduler::start(Arc::clone(&database));
-        let front = match listeners {
-            Some(listeners) => {
-                let usage = database.keep_usage().await.map_err(|error| error.to_string())?;
-                Some(FrontEnds::start(&config, shares.bodies, (database, usage), listeners, tls)?)
+        let front = match ports {
+            Some(ports) => {
+                let database = Arc::clone(&database);
+                Some(FrontEnds::start(&config, shares.bodies, database, ports, certificates).await?)
             }
             None => None,
         };
-        Ok(Self { membership, cluster, front, scheduler, _lock: lock })
+        health.set_starting("asking the other nodes what it has missed");
+        let monitor = tasks.spawn(Arc::clone(&health).monitor(database));
+        Ok(Self {
+            membership,
+            cluster,
+            front,
+            scheduler,
+            health,
+            monitor,
+            status_addr,
+            shutdown_timeout: Duration::from_secs(config.shutdown.seconds.into()),
+            tasks,
+            _lock: lock,
+        })
     }
 
     /// Says how to connect.
@@ -129,6 +148,9 @@ impl Node {
         let mut lines = Vec::new();
         if let Some(rpc) = rpc {
             lines.push(format!("Node {node} listens for other nodes on {rpc}"));
+        }
+        if let Some(addr) = self.status_addr {
+            lines.push(format!("Probes and metrics are on http://{addr}"));
         }
         if let Some(front) = &self.front {
             let (host, port) = (front.addr.ip(), front.addr.port());
@@ -145,57 +167,128 @@ impl Node {
         }
     }
 
-    /// Stops everything, last started first.
-    pub(crate) async fn stop(self) {
+    /// Hands over what the node leads, lets clients finish, and stops everything, last started first.
+    /// The waiting ends early once `hurry` does.
+    pub(crate) async fn stop(mut self, hurry: impl Future<Output = ()>) {
+        self.health.set_stopping();
+        let deadline = Instant::now() + self.shutdown_timeout;
         self.scheduler.close().await;
-        if let Some(front) = self.front {
-            if let Some(telnet) = front.telnet {
-                telnet.close().await;
+        let (cluster, mut front) = (self.cluster.cluster(), self.front);
+        let finished = async {
+            hand_over(&cluster).await;
+            if let Some(front) = &mut front {
+                front.drain().await;
             }
-            front.http.close().await;
-            front.pg.close().await;
-            front.usage.close().await;
+            // Statements may have woken replica sets that this node leads.
+            hand_over(&cluster).await;
+            if timeout(REMOTE_SCANS_TIMEOUT, cluster.wait_for_remote_scans()).await.is_err() {
+                tracing::warn!("queries of other nodes still read from this one");
+            }
+        };
+        tokio::select! {
+            () = finished => {}
+            () = sleep_until(deadline) => tracing::warn!("shutdown.seconds are over: the node stops now"),
+            () = hurry => tracing::warn!("a second signal: the node stops now"),
+        }
+        drop(cluster);
+        self.monitor.abort();
+        if let Some(front) = front {
+            front.close().await;
         }
         self.membership.stop_serving().await;
         self.cluster.close().await;
         self.membership.close().await;
+        self.tasks.shutdown().await;
     }
 }
 
 impl FrontEnds {
-    fn start(
+    async fn start(
         config: &Config,
         bodies_bytes_max: usize,
-        (database, usage): (Arc<QueryRuntime>, UsageKeeper),
-        listeners: Listeners,
-        (pg_tls, http_tls): (Option<pg::TlsAcceptor>, Option<pg::TlsAcceptor>),
+        database: Arc<QueryRuntime>,
+        ports: StartingPorts,
+        certificates: Option<Certificates>,
     ) -> Result<Self, String> {
+        let usage = database.keep_usage().await.map_err(|error| error.to_string())?;
         let mut mock_secret = [0; 32];
         let filled = ring::rand::SystemRandom::new().fill(&mut mock_secret);
         filled.map_err(|_| "no randomness".to_owned())?;
         let Listeners { pg: (listener, addr), http: (http_listener, http_addr), telnet } =
-            listeners;
+            ports.into_listeners().await;
         let connections_max = config.http.connections_max;
         let (own_names, cors_origins) = (own_names(config), config.http.cors_origins.clone());
         let http = HttpConfig {
             connections_max,
             bodies_bytes_max,
-            tls: http_tls,
+            tls: certificates.clone().map(https_acceptor),
             own_names,
             cors_origins,
             keep_backslashes: config.http.keep_backslashes,
             token_audience: Some(config.http.token_audience.clone()).filter(|one| !one.is_empty()),
         };
-        let http = HttpServer::start(http_listener, Arc::clone(&database), http);
-        let end_point = pg_tls.as_ref().and(pg::end_point(Path::new(&config.security.certificate)));
-        let sessions_max = config.pg.connections_max;
-        let pg = PgConfig { sessions_max, tls: pg_tls, end_point, mock_secret };
+        let http = Some(HttpServer::start(http_listener, Arc::clone(&database), http));
+        let (sessions_max, requires_tls) = (config.pg.connections_max, config.security.require_tls);
+        let pg = PgConfig { sessions_max, certificates, requires_tls, mock_secret };
         let (telnet, telnet_addr) = telnet
             .map(|(listener, addr)| (start_telnet(config, listener, &database), addr))
             .unzip();
         let pg = PgServer::start(listener, database, pg);
         Ok(Self { pg, http, telnet, addr, http_addr, telnet_addr, usage })
     }
+
+    /// Takes no new clients, and waits for running requests and open transactions.
+    async fn drain(&mut self) {
+        let (http, telnet) = (self.http.take(), self.telnet.take());
+        let http = async {
+            if let Some(http) = http {
+                http.close().await;
+            }
+        };
+        let telnet = async {
+            if let Some(telnet) = telnet {
+                telnet.close().await;
+            }
+        };
+        tokio::join!(self.pg.drain(), http, telnet);
+    }
+
+    /// Ends what is left.
+    async fn close(self) {
+        drop((self.http, self.telnet));
+        self.pg.close().await;
+        self.usage.close().await;
+    }
+}
+
+async fn hand_over(cluster: &Cluster) {
+    match timeout(HAND_OVER_TIMEOUT, cluster.hand_over_leads()).await {
+        Ok(kept) => tracing::debug!(kept, "leads were handed over"),
+        Err(_) => tracing::warn!("some leads were not handed over in time"),
+    }
+}
+
+/// Opens the status port, if the settings ask for one. Returns its address.
+async fn open_status_port(
+    config: &Config,
+    health: &Arc<Health>,
+    tasks: &mut JoinSet<()>,
+) -> Result<Option<SocketAddr>, String> {
+    let Some(addr) = config.status_addr()? else { return Ok(None) };
+    let (listener, addr) = listen(addr).await?;
+    let (probed, measured) = (Arc::clone(health), Arc::clone(health));
+    tasks.spawn(HttpServer::serve_status(
+        listener,
+        move || probed.unready_reason(),
+        move || Arc::clone(&measured).measure(),
+    ));
+    Ok(Some(addr))
+}
+
+fn check_client_addresses(config: &Config) -> Result<(), String> {
+    check_reach(config.pg_addr()?, config)?;
+    check_reach(config.http_addr()?, config)?;
+    config.opentsdb_addr()?.map_or(Ok(()), |addr| check_is_closed(addr, config))
 }
 
 /// Says why the data does not open, and what helps.
@@ -252,8 +345,7 @@ pub(crate) fn check_reach(addr: SocketAddr, config: &Config) -> Result<(), Strin
     if !addr.ip().is_loopback() && security.certificate.is_empty() && !security.allow_plaintext {
         return Err(format!(
             "{addr} can be reached from other machines: set security.certificate and \
-             security.private_key, or, for the port for nodes and for closed networks, \
-             security.allow_plaintext = true"
+             security.private_key, or, in a closed network, security.allow_plaintext = true"
         ));
     }
     Ok(())
@@ -264,15 +356,6 @@ pub(crate) async fn listen(addr: SocketAddr) -> Result<(TcpListener, SocketAddr)
     let listener = TcpListener::bind(addr).await.map_err(at)?;
     let addr = listener.local_addr().map_err(at)?;
     Ok((listener, addr))
-}
-
-fn tls(config: &Config, protocol: &str) -> Result<Option<pg::TlsAcceptor>, String> {
-    let security = &config.security;
-    if security.certificate.is_empty() {
-        return Ok(None);
-    }
-    let (certificate, key) = (Path::new(&security.certificate), Path::new(&security.private_key));
-    tls_acceptor(certificate, key, protocol).map(Some)
 }
 
 /// Takes the data directory for this process alone and checks its format.
@@ -304,6 +387,17 @@ fn claim(disk: &dyn Disk, data_dir: &Path) -> Result<File, String> {
         }
         Err(error) => Err(at(&error)),
     }
+}
+
+fn database_config(config: &Config, shares: &Shares) -> Result<DatabaseConfig, String> {
+    Ok(DatabaseConfig {
+        memory_bytes: shares.queries,
+        spill_bytes: config.query.spill_bytes,
+        spill_dir: config.data_dir.join("spill"),
+        files: files_config(config)?,
+        audit: config.data_dir.join("audit.log"),
+        stale_catalog: config.cluster.stale_catalog,
+    })
 }
 
 fn files_config(config: &Config) -> Result<FilesConfig, String> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -43,6 +44,7 @@ const EXPIRY_ROUNDS: u32 = 60;
 pub(crate) struct Signals {
     wanted: Notify,
     done: Notify,
+    is_stopping: AtomicBool,
 }
 
 /// What this node holds of a database, for people.
@@ -69,7 +71,9 @@ impl Chores {
     fn begin(&mut self, cluster: &Arc<Cluster>, rounds: u32) {
         let seen = Arc::clone(&self.seen);
         self.begin_one("sleep", cluster, |node| async move { node.close_idle().await });
-        self.begin_one("life", cluster, |node| async move { node.give_sign_of_life().await });
+        if !cluster.signals.is_stopping() {
+            self.begin_one("life", cluster, |node| async move { node.give_sign_of_life().await });
+        }
         self.begin_one("members", cluster, |node| async move { node.keep_members().await });
         self.begin_one("replace", cluster, |node| async move {
             node.replace_vnodes(&mut *seen.lock().await).await;
@@ -119,6 +123,15 @@ impl Chores {
 }
 
 impl Signals {
+    /// Ends the node's heartbeats, and makes it refuse leads.
+    pub(crate) fn begin_stopping(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn flush_wanted(&self) {
         self.wanted.notify_one();
     }

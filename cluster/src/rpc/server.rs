@@ -110,6 +110,11 @@ impl PinnedResources {
         self.pins.expire(now);
     }
 
+    /// Returns whether a scan is pinned for another node.
+    pub(crate) fn has_scans(&self) -> bool {
+        !self.scans.lock().is_empty()
+    }
+
     /// Lets go of everything.
     pub(crate) fn clear(&self) {
         self.locks.clear();
@@ -690,5 +695,9 @@ impl Members for VnodeMembers {
     fn admit(&self) -> replication::Result<()> {
         let admitted = self.0.upgrade().map_or(Ok(()), |cluster| cluster.wal.admit());
         admitted.map_err(|error| replication::Error::NotReady(error.to_string()))
+    }
+
+    fn may_lead(&self) -> bool {
+        self.0.upgrade().is_some_and(|cluster| !cluster.signals.is_stopping())
     }
 }

@@ -10,6 +10,27 @@ fn passes(script: &str) {
     assert!(python(script, &[binary]).ends_with("ok\n"));
 }
 
+/// Runs the tests of `lifecycle.py` whose names have a word.
+fn lifecycle_passes(word: &str) {
+    let binary = binary("cnosdb").to_str().unwrap().to_owned();
+    assert!(python("lifecycle.py", &[binary, word.to_owned()]).ends_with("ok\n"));
+}
+
+#[test]
+fn a_node_starts_renews_its_certificate_and_stops_as_its_settings_say() {
+    lifecycle_passes("test_alone");
+}
+
+#[test]
+fn a_node_without_its_majority_is_live_and_not_ready() {
+    lifecycle_passes("test_majority");
+}
+
+#[test]
+fn a_leader_hands_over_before_it_stops() {
+    lifecycle_passes("test_hand_over");
+}
+
 #[test]
 fn odd_names_pass_through_statements_dumps_and_protocols() {
     passes("odd_names.py");

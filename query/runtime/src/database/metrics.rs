@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;
+use meta::ScheduleKind;
+use model::time::SECOND_NS;
 
 use crate::database::QueryRuntime;
 
@@ -123,6 +125,8 @@ impl QueryRuntime {
                     .map(|measure| measure.with("kind", kind)),
                 );
             }
+            measures.extend(self.disk_measures());
+            measures.extend(self.backup_measures());
             measures.extend(self.wal_measures());
             measures.extend(self.vnode_measures().await);
             measures
@@ -149,6 +153,41 @@ impl QueryRuntime {
                 if leads { status.behind() as f64 } else { 0.0 },
             ),
         ]
+    }
+
+    fn disk_measures(&self) -> Vec<Metric> {
+        let Some((free, size)) = self.cluster().disk_space() else { return Vec::new() };
+        vec![
+            Metric::gauge("disk_free_bytes", "Free space on the disk of the data", free as f64),
+            Metric::gauge("disk_size_bytes", "Size of that disk", size as f64),
+        ]
+    }
+
+    /// Measures the scheduled backups, as the catalog records them.
+    fn backup_measures(&self) -> Vec<Metric> {
+        let catalog = self.catalog();
+        let seconds = |ns: i64| (ns / SECOND_NS) as f64;
+        let mut measures = Vec::new();
+        for schedule in catalog.active_schedules() {
+            let (definition, progress) = (&schedule.definition, &schedule.progress);
+            if definition.kind != ScheduleKind::Backup {
+                continue;
+            }
+            let tenant = catalog.tenant_by_id(definition.tenant).map_or("", |tenant| &tenant.name);
+            let of = |name, help, value| {
+                let measure = Metric::gauge(name, help, value);
+                measure.with("tenant", tenant).with("schedule", &definition.name)
+            };
+            let has_failed = f64::from(u8::from(progress.error.is_some()));
+            let interval = seconds(definition.every_ns);
+            measures.push(of("backup_failed", "Whether the last run failed", has_failed));
+            measures.push(of("backup_interval_seconds", "Time between runs", interval));
+            measures.extend(progress.succeeded.map(|due| {
+                let age = seconds(self.now_ns().saturating_sub(due));
+                of("backup_age_seconds", "Time since the last good backup was due", age)
+            }));
+        }
+        measures
     }
 
     fn cache_measures(&self) -> impl Iterator<Item = Metric> {
