@@ -65,7 +65,7 @@ pub use read::table_snapshot::TableSnapshot;
 pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
 pub use replicas::balance::stranded_replicas;
 use replicas::lost_entries;
-pub use replicas::members::ReplicaChecksum;
+pub use replicas::members::{ReplicaChecksum, lacks_majority};
 pub use replicas::replica_set::{VnodeLogStore, VnodeMachine};
 use replicas::vnodes::Vnodes;
 pub use rowstore::{
@@ -220,7 +220,7 @@ impl ClusterNode {
             let way = network
                 .as_ref()
                 .map(|network| Network::new(Arc::clone(&network.transport), VNODES, config.node));
-            let groups = way.clone().map_or_else(GroupConfig::alone, GroupConfig::networked);
+            let groups = group_config(way.clone(), network.as_ref());
             let series_cache = Arc::new(SeriesCache::new(config.series_cache_bytes));
             let decoded_cache = Arc::new(DecodedCache::new(config.decoded_cache_bytes));
             let space = DiskSpace::new(
@@ -292,6 +292,13 @@ impl ClusterNode {
             self.cluster.vnodes.close_all().await;
             self.cluster.wal.close().await;
         })
+    }
+}
+
+fn group_config(way: Option<Network>, network: Option<&NodeNetwork>) -> GroupConfig {
+    match way.zip(network) {
+        Some((way, network)) => GroupConfig::distant(way, network.transport.round_trip()),
+        None => GroupConfig::alone(),
     }
 }
 

@@ -29,14 +29,13 @@ use crate::error::{Error, Result};
 use crate::limits::{ObjectLimits, Rates};
 pub use buckets::pause_before_bucket;
 use buckets::{begin_end, create_bucket, create_table_set, end_bucket, reset_replica_set};
-pub(crate) use databases::default_options;
-use databases::{define_database, new_database};
+use databases::{define_database, new_database, options_within};
 use model::time::MINUTE_NS;
-pub use nodes::cluster_number;
 use nodes::{
     add_vnode, alter_node, give_up_vnode, leave_vnode, prefer_vnode, rebuild_vnode, register_node,
-    remove_node, remove_vnode, vnode_joined,
+    register_successor, remove_node, remove_vnode, vnode_joined,
 };
+pub use nodes::{cluster_number, is_removal};
 use policies::define_policy;
 use tables::{alter_table, create_table, drop_table};
 use tenants::{define_tenant, new_tenant};
@@ -108,9 +107,8 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
     match command {
         Command::All(_) | Command::Commit(_) | Command::Settle(_) => return Err(nested()),
         Command::EnableTransactions => changes.counters.transactions = true,
-        Command::EnableFormats(version) => {
-            changes.counters.formats = catalog.counters.formats.max(version)
-        }
+        Command::EnableFormats(version) => changes.counters.enable_formats(version),
+        Command::SetDefaultReplicas(count) => changes.counters.default_replicas = count,
         Command::ReserveTable => return Ok(reserve_table(changes)),
         Command::WithId { id, create } => create_with_id(catalog, id, *create, changes)?,
         Command::ExpectBuckets { database, newest } => expect_buckets(catalog, database, newest)?,
@@ -164,6 +162,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         | Command::RecordProgress(_) => schedules::define_schedule(catalog, command, changes)?,
         Command::GiveUpVnode { .. }
         | Command::RegisterNode(_)
+        | Command::RegisterSuccessor(_)
         | Command::AlterNode { .. }
         | Command::RemoveNode { .. }
         | Command::AddVnode { .. }
@@ -239,6 +238,7 @@ fn change_nodes(catalog: &Catalog, command: Command, changes: &mut Changes) -> R
     match command {
         Command::GiveUpVnode { vnode } => give_up_vnode(catalog, vnode, changes)?,
         Command::RegisterNode(node) => return register_node(catalog, node, changes),
+        Command::RegisterSuccessor(node) => return register_successor(catalog, node, changes),
         Command::AlterNode { node, change } => alter_node(catalog, node, change, changes)?,
         Command::RemoveNode { node } => remove_node(catalog, node, changes)?,
         Command::AddVnode { replica_set, node, replaces } => {
@@ -305,7 +305,8 @@ fn bootstrap(catalog: &Catalog, verifier: Option<String>, changes: &mut Changes)
         (None, ObjectLimits::default(), Rates::new()),
         changes,
     );
-    new_database(tenant, FIRST_DATABASE.to_owned(), default_options(), changes);
+    let options = options_within(catalog, &ObjectLimits::default());
+    new_database(tenant, FIRST_DATABASE.to_owned(), options, changes);
     let comment = "system admin".to_owned();
     create_user(
         catalog,
@@ -326,6 +327,7 @@ mod tests {
     use model::schema::COLUMNS_MAX;
     use model::{Codec, ColumnId, ColumnKind, DatabaseId, NodeId, TableId, TimeRange};
 
+    use super::databases::default_options;
     use super::*;
     use crate::catalog::NodeRoles;
     use crate::command::{

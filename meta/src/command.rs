@@ -1,5 +1,7 @@
 //! What may be asked to change, as versioned bytes, and what is answered.
 
+mod nodes;
+
 use bytes::Bytes;
 use model::ordinary::{OrdinaryTable, Relation};
 use model::{
@@ -9,12 +11,13 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{
-    DatabaseOptions, Downsample, GrantObject, Level, Materialized, NodeRoles, NodeState,
-    PlacementTerms, Progress, Role, ScheduleDefinition, SystemRole, TtlGrace,
+    DatabaseOptions, Downsample, GrantObject, Level, Materialized, PlacementTerms, Progress, Role,
+    ScheduleDefinition, SystemRole, TtlGrace,
 };
 use crate::commits::Commit;
 use crate::error::{Error, Result};
 use crate::limits::{ObjectLimits, Rates};
+pub use nodes::{NewNode, NodeChange};
 
 const VERSION: u8 = 1;
 /// The most commands that are done together.
@@ -392,6 +395,10 @@ pub enum Command {
     },
     /// Takes a node in; one that is known by its identity gets its address and labels.
     RegisterNode(NewNode),
+    /// The same for a node that replaces the one with its name and address, if there is one.
+    RegisterSuccessor(NewNode),
+    /// Sets `REPLICA` of the databases that are created without one.
+    SetDefaultReplicas(u32),
     /// Changes a node.
     AlterNode {
         /// Which.
@@ -471,27 +478,6 @@ impl Command {
     }
 }
 
-/// A node to be taken in.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewNode {
-    /// The number its data directory got when it was made.
-    pub identity: String,
-    /// The id it has; `None` for one that never joined.
-    #[serde(default)]
-    pub known_as: Option<NodeId>,
-    /// Where other nodes reach it, `host:port`.
-    pub addr: String,
-    /// What people call it.
-    pub name: String,
-    /// What fails together with it.
-    pub zone: String,
-    /// What it does.
-    pub roles: NodeRoles,
-    /// What it can read.
-    #[serde(default)]
-    pub reads: Formats,
-}
-
 /// The newest version of each format that a node reads. What older nodes do not read is written only once all
 /// nodes do; nodes of package version 0.1.0 say nothing of it, which is 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -532,15 +518,12 @@ impl Formats {
     pub const LONG_BUCKETS: u32 = 5;
     /// The first version in which only the limit of columns bounds the tags of a table.
     pub const MANY_TAGS: u32 = 5;
-}
-
-/// A change of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum NodeChange {
-    /// Another address.
-    Address(String),
-    /// Whether it gets and keeps vnodes.
-    State(NodeState),
+    /// The first version whose nodes use TLS. Once it is enabled, plain connections are refused.
+    pub const NODE_TLS: u32 = 5;
+    /// The first version in which nodes are replaced, retire, and return under their old number.
+    pub const SUCCESSION: u32 = 5;
+    /// The first version in which a placement policy names the data center of the leaders.
+    pub const LEADER_REGION: u32 = 5;
 }
 
 /// A user to be made.
@@ -756,6 +739,8 @@ impl Command {
                 | Self::BeginEnd { .. }
                 | Self::EndBucket { .. }
                 | Self::RegisterNode(_)
+                | Self::RegisterSuccessor(_)
+                | Self::SetDefaultReplicas(_)
                 | Self::AlterNode { .. }
                 | Self::VnodeJoined { .. }
                 | Self::LeaveVnode { .. }

@@ -15,6 +15,9 @@
 //! | `client`  | what the rest of the program talks to                                   |
 //! | `lease`   | the lease that keeps a cached catalog current                           |
 //! | `node`    | a node's part: a member of the group, or a follower of one              |
+//! | `discovery` | whether a node that starts joins a cluster or founds one              |
+//! | `votes`   | which members vote                                                      |
+//! | `stewardship` | what the leader changes by itself: formats, defaults, lost nodes    |
 //! | `service` | what members do for other nodes                                         |
 //! | `placement` | which nodes get new vnodes                                            |
 //! | `limits`  | what a tenant may have and ask for                                      |
@@ -30,6 +33,7 @@ mod catalog;
 mod client;
 mod command;
 mod commits;
+mod discovery;
 mod error;
 mod excerpt;
 mod lease;
@@ -40,11 +44,13 @@ mod placement;
 mod rates;
 mod rocks_log;
 mod service;
+mod stewardship;
 mod store;
 mod timetable;
 mod verify;
+mod votes;
 
-pub use apply::{FIRST_DATABASE, FIRST_TENANT, cluster_number, pause_before_bucket};
+pub use apply::{FIRST_DATABASE, FIRST_TENANT, cluster_number, is_removal, pause_before_bucket};
 pub use backup::{dump, restore};
 pub use catalog::{
     Bucket, Catalog, CustomRole, Database, DatabaseOptions, Grant, GrantObject, Level, Node,
@@ -60,6 +66,7 @@ pub use command::{
     NewUser, NodeChange, Reply, TenantChange, UserChange,
 };
 pub use commits::Commit;
+pub use discovery::{Discovery, Newcomer, Start};
 pub use error::{Error, Result};
 pub use excerpt::Excerpt;
 pub use limits::{ObjectLimits, Rate, RateGroup, Rates};
@@ -68,6 +75,7 @@ pub use node::{MetaNode, fetch_catalog, register};
 pub use placement::NodeLoad;
 pub use rocks_log::cut;
 pub use service::NodeReport;
+pub use stewardship::LeaderSettings;
 pub use store::MetaStore;
 pub use timetable::{Outcome, Run, Timetable};
 pub use verify::{Damage, read_catalog, verify};

@@ -1,6 +1,6 @@
 //! A node's part in the catalog: a member of the meta group, or a follower of one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,20 +16,20 @@ use tokio::task::JoinHandle;
 
 use crate::catalog::Catalog;
 use crate::client::MetaClient;
-use crate::command::{Command, NewNode, Reply};
+use crate::command::{Command, Reply};
 use crate::error::{Error, Result};
 use crate::lease::{CACHE, CacheService};
 use crate::machine::{MetaMachine, catalog_of, changed};
 use crate::service::{
     COMMAND_TIMEOUT, Event, META, MetaService, Request, Response, decode, encode,
 };
+use crate::stewardship::{self, LeaderSettings};
 use crate::store::MetaStore;
+use crate::votes::{keep_votes, wait_for_seat};
 
 /// The service that meta members speak to each other by.
 const META_RAFT: &str = "meta-raft";
-/// The most members; more nodes than these follow.
-const MEMBERS_MAX: usize = 5;
-/// How often the member that leads looks who should be one.
+/// How often a member looks at the length of its log.
 const ROUND: Duration = Duration::from_millis(500);
 /// The log of a member is purged when it has so many entries that a snapshot does not cover.
 const LOG_ENTRIES: u64 = 1_000;
@@ -37,8 +37,6 @@ const LOG_ENTRIES: u64 = 1_000;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a new member waits for its vote before it serves clients without one.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the leader waits for a new member's log before it leaves the promotion to a later round.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(400);
 /// A member sends an event each second. After this long without one, another member is followed.
 const EVENT_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// A pause before another member is asked.
@@ -80,6 +78,7 @@ impl MetaNode {
         node: NodeId,
         founds: bool,
         network: &'a NodeNetwork,
+        settings: LeaderSettings,
     ) -> BoxFuture<'a, Result<Self>> {
         Box::pin(async move {
             let NodeNetwork { transport, services } = network;
@@ -90,7 +89,7 @@ impl MetaNode {
                 Origin::Added
             };
             // Before the group opens: a member that is known may speak to others at once.
-            let config = GroupConfig::networked(way.clone());
+            let config = GroupConfig::distant(way.clone(), transport.round_trip());
             let store = open_store(folder).await?;
             let machine = Arc::new(MetaMachine::open(store.clone())?);
             let mut tasks =
@@ -99,13 +98,15 @@ impl MetaNode {
             let group = Arc::new(group.map_err(|error| Error::Unavailable(error.to_string()))?);
             let member = OnlyMember { node, group: Arc::clone(&group) };
             services.offer(META_RAFT, Arc::new(RaftService::new(member, way)));
-            let (catalog, transport) = (machine.watch(), Some(Arc::clone(transport)));
+            let (catalog, transport) = (machine.watch(), || Arc::clone(transport));
             let service =
-                Arc::new(MetaService::new(node, Arc::clone(&group), &machine, transport.clone()));
+                Arc::new(MetaService::new(node, Arc::clone(&group), &machine, Some(transport())));
             services.offer(META, Arc::<MetaService>::clone(&service));
-            tasks.push(tokio::spawn(keep_members(Arc::clone(&group), catalog.clone())));
+            let votes = keep_votes(Arc::clone(&service), transport(), settings.lost_after);
+            tasks.push(tokio::spawn(votes));
             tasks.push(tokio::spawn(keep_log_short(Arc::clone(&group), catalog.clone())));
-            let client = MetaClient::new(catalog, Some(service), transport);
+            let client = MetaClient::new(catalog, Some(Arc::clone(&service)), Some(transport()));
+            tasks.push(tokio::spawn(stewardship::run(service, client.clone(), settings)));
             tasks.push(start_lease(&client, node, network));
             Ok(Self { group: Some(group), machine: Some(machine), client, tasks })
         })
@@ -124,6 +125,22 @@ impl MetaNode {
         Self { group: None, machine: None, client, tasks }
     }
 
+    /// Waits until no task of this process has the catalog in `folder` open any more.
+    ///
+    /// # Errors
+    /// It stays open, or is damaged.
+    pub async fn wait_until_closed(folder: &Path) -> Result<()> {
+        let deadline = tokio::time::Instant::now() + JOIN_TIMEOUT;
+        loop {
+            match open_store(folder).await {
+                Err(Error::Unavailable(_)) if tokio::time::Instant::now() < deadline => {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                opened => return opened.map(drop),
+            }
+        }
+    }
+
     /// Returns a client of this node.
     pub fn client(&self) -> MetaClient {
         self.client.clone()
@@ -138,14 +155,19 @@ impl MetaNode {
         Box::pin(async move {
             let mut catalog = self.client.watch();
             let known = catalog.wait_for(|catalog| catalog.node(node).is_some());
-            let known = tokio::time::timeout(JOIN_TIMEOUT, known)
-                .map(|known| known.ok()?.ok().map(|catalog| keepers(&catalog).contains(&node.0)));
+            let is_successor = tokio::time::timeout(JOIN_TIMEOUT, known).map(|known| {
+                known.ok()?.ok().map(|catalog| catalog.replaced_by(node).next().is_some())
+            });
             let late = || Error::Unavailable("no meta member sent the catalog in time".to_owned());
-            let is_keeper = known.await.ok_or_else(late)?;
-            if let Some(group) = self.group.as_ref().filter(|_| is_keeper)
-                && let Err(error) = group.wait_for_vote(VOTE_TIMEOUT).await
+            // Once a successor is ready, the next node may be replaced.
+            let patience = match is_successor.await.ok_or_else(late)? {
+                true => JOIN_TIMEOUT,
+                false => VOTE_TIMEOUT,
+            };
+            if let Some(service) = &self.client.here
+                && !wait_for_seat(service, patience).await
             {
-                tracing::warn!(%error, "this node has no vote in the catalog's group yet");
+                tracing::warn!("this node has no vote in the catalog's group yet");
             }
             Ok(())
         })
@@ -212,7 +234,7 @@ impl Members for OnlyMember {
 async fn keep_addresses(transport: Arc<dyn Transport>, mut catalog: watch::Receiver<Arc<Catalog>>) {
     loop {
         let now = Arc::clone(&catalog.borrow_and_update());
-        for node in now.nodes().filter(|node| !node.addr.is_empty()) {
+        for node in now.nodes() {
             transport.set_address(node.id, &node.addr);
         }
         if catalog.changed().await.is_err() {
@@ -231,66 +253,6 @@ async fn keep_log_short(group: Arc<Group>, mut catalog: watch::Receiver<Arc<Cata
             tracing::warn!(%error, "the catalog's log is not purged for now");
         }
     }
-}
-
-/// Makes members of the nodes that are to keep the catalog, and lets those go that are not.
-async fn keep_members(group: Arc<Group>, catalog: watch::Receiver<Arc<Catalog>>) {
-    let mut round = tokio::time::interval(ROUND);
-    loop {
-        round.tick().await;
-        if !group.leads() {
-            continue;
-        }
-        let now = Arc::clone(&catalog.borrow());
-        if let Err(error) = change_members(&group, &now).await {
-            tracing::warn!(%error, "the members that keep the catalog stay as they are for now");
-        }
-    }
-}
-
-/// Returns the nodes that are to vote.
-fn keepers(catalog: &Catalog) -> BTreeSet<u64> {
-    let able = catalog.nodes().filter(|node| node.roles.meta);
-    able.take(MEMBERS_MAX).map(|node| node.id.0).collect()
-}
-
-async fn change_members(group: &Group, catalog: &Catalog) -> replication::Result<()> {
-    let wanted = keepers(catalog);
-    let status = group.status();
-    if wanted.is_empty() {
-        return Ok(());
-    }
-    for node in &wanted {
-        if status.members.iter().all(|one| one.member != *node) {
-            tracing::info!(node, "a node begins to keep the catalog");
-            group.add_learner(*node, NodeId(*node)).await?;
-            if let Err(error) = group.wait_for_member(*node, CATCH_UP_TIMEOUT).await {
-                tracing::debug!(node, %error, "the node gets its vote later");
-            }
-        }
-    }
-    let status = group.status();
-    let last = status.last_index.unwrap_or(0);
-    let fit = status.members.iter().filter(|one| {
-        let caught_up = one.matched.is_some_and(|matched| matched + 8 >= last);
-        wanted.contains(&one.member) && (one.votes || caught_up)
-    });
-    let voters: BTreeSet<u64> = fit.map(|one| one.member).collect();
-    let now = status.members.iter().filter(|one| one.votes).map(|one| one.member);
-    if !voters.is_empty() && voters != now.collect() {
-        tracing::info!(?voters, "the members that keep the catalog change");
-        group.set_voters(voters).await?;
-    }
-    let gone: BTreeSet<u64> = status
-        .members
-        .iter()
-        .filter(|one| !one.votes && !wanted.contains(&one.member))
-        .map(|one| one.member)
-        .collect();
-    if !gone.is_empty() {
-        group.remove_learners(gone).await?;
-    }
-    Ok(())
 }
 
 /// Keeps a cache up to date by following one member after another.
@@ -338,17 +300,16 @@ async fn follow_one(
     Ok(())
 }
 
-/// Registers a node with a cluster whose nodes listen on `addresses`. Returns its id.
+/// Submits a registration to a cluster whose nodes listen on `addresses`. Returns the node's id.
 ///
 /// # Errors
 /// `Refused` by the cluster; `Unavailable` where nobody answers.
 pub fn register<'a>(
     transport: &'a dyn Transport,
     addresses: &'a [String],
-    node: &'a NewNode,
+    command: Command,
 ) -> BoxFuture<'a, Result<NodeId>> {
     Box::pin(async move {
-        let command = Command::RegisterNode(node.clone());
         let request = encode(&Request::Submit { command, passed_on: false });
         let mut failed = "no address to join was given".to_owned();
         for addr in addresses {
@@ -385,7 +346,12 @@ pub fn fetch_catalog<'a>(
             match asked.and_then(|answer| decode(&answer)) {
                 Ok(Response::Rows(rows)) => {
                     let rows: Vec<Bytes> = rows.into_iter().map(Bytes::from).collect();
-                    return catalog_of(&rows).map_err(|error| Error::Corrupt(error.to_string()));
+                    let catalog = catalog_of(&rows);
+                    let catalog = catalog.map_err(|error| Error::Corrupt(error.to_string()))?;
+                    if catalog.nodes().next().is_some() {
+                        return Ok(catalog);
+                    }
+                    failed = format!("{addr} has no catalog yet");
                 }
                 Ok(other) => failed = format!("{addr} answered {other:?}"),
                 Err(error) => failed = format!("{addr}: {error}"),

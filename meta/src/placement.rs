@@ -108,6 +108,11 @@ impl PlacementTerms {
         named(&self.data_centers, node.data_center()) && named(&self.racks, node.rack())
     }
 
+    /// Returns whether a node is in the data center that is named for leaders.
+    pub fn prefers_as_leader(&self, node: &Node) -> bool {
+        self.leader.as_deref() == Some(node.data_center())
+    }
+
     /// Returns whether a node may have a replica beside those that others have.
     pub fn allows_beside<'a>(
         &self,
@@ -140,6 +145,13 @@ pub(crate) fn choose(
     let nodes = (0..candidates.len()).filter_map(turn).filter_map(|node| catalog.node(*node));
     let nodes: Vec<&Node> = nodes.map(AsRef::as_ref).collect();
     let mut chosen: Vec<&Node> = Vec::with_capacity(replicas);
+    // The first replica leads. A restore may bring such a policy to members that would ignore it.
+    if let Some(terms) = policy.map(|policy| &policy.terms)
+        && catalog.uses_formats(Formats::LEADER_REGION)
+    {
+        chosen
+            .extend(nodes.iter().find(|node| terms.prefers_as_leader(node) && terms.allows(node)));
+    }
     // First those of other zones, then, where that is allowed, any.
     for apart in [true, false] {
         for node in &nodes {
@@ -199,6 +211,7 @@ mod tests {
                 roles: NodeRoles { meta: true, data: true, query: true },
                 state: NodeState::Ready,
                 reads: Formats::OWN,
+                is_replaced: false,
             }));
         }
         catalog
@@ -243,7 +256,7 @@ mod tests {
         let terms = |rule, data_centers: &[&str]| PlacementTerms {
             rule,
             data_centers: data_centers.iter().map(|name| (*name).to_owned()).collect(),
-            racks: Vec::new(),
+            ..PlacementTerms::default()
         };
         let racks = terms(PlacementRule::RackAware, &["x"]);
         assert_eq!(chosen(&catalog, Some(racks.clone()), 0, 2).unwrap(), [1, 3]);
@@ -253,6 +266,16 @@ mod tests {
         assert_eq!(chosen(&catalog, Some(centers.clone()), 0, 3).unwrap(), [1, 4, 5]);
         assert!(chosen(&catalog, Some(centers), 0, 4).is_err());
         assert!(chosen(&catalog, Some(terms(PlacementRule::Simple, &["x"])), 0, 3).is_ok());
+    }
+
+    #[test]
+    fn the_first_replica_is_in_the_data_center_of_the_leaders() {
+        let mut catalog = nodes_in(&["x/1", "y/1", "z/1", "y/2"]);
+        catalog.counters.enable_formats(Formats::LEADER_REGION);
+        let (rule, leader) = (PlacementRule::DcAware, Some("y".to_owned()));
+        let terms = PlacementTerms { rule, leader, ..PlacementTerms::default() };
+        assert_eq!(chosen(&catalog, Some(terms.clone()), 0, 3).unwrap(), [2, 1, 3]);
+        assert_eq!(chosen(&catalog, Some(terms), 2, 3).unwrap(), [4, 3, 1]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! What meta members do for other nodes: change the catalog, let it be followed, know who is alive.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -15,14 +15,15 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
-use crate::catalog::Catalog;
-use crate::command::{self, Command};
+use crate::catalog::{Catalog, Node};
+use crate::command::{self, Command, Formats, Reply};
 use crate::error::{Error, Result};
 use crate::lease::grants::Grants;
 use crate::limits::RateGroup;
 use crate::machine::{Answer, CatalogChange, MetaMachine, Row, decode_answer};
 use crate::placement::{self, NodeLoad};
 use crate::rates::Buckets;
+use crate::votes::voters_of;
 
 /// The service's name.
 pub(crate) const META: &str = "meta";
@@ -30,6 +31,8 @@ pub(crate) const META: &str = "meta";
 pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node that gave no sign of life for so long is taken for dead.
 pub(crate) const SILENCE: Duration = Duration::from_secs(5);
+/// A node can be replaced once it has missed two heartbeats.
+const REPLACEABLE_AFTER: Duration = Duration::from_millis(2_500);
 /// A member without a leader for so long lets no one follow it: what it knows may be old.
 const LEADERLESS_MAX: u32 = 3;
 /// After so long without an answer one looks whether somebody else leads.
@@ -54,6 +57,8 @@ pub(crate) enum Request {
     },
     /// All rows, as the member asked knows them.
     Rows,
+    /// Which members vote? Only the leader answers, and it is not passed on.
+    Voters,
 }
 
 /// What the leader does about leases before it tells its version.
@@ -75,6 +80,7 @@ pub(crate) enum Response {
         nodes: Vec<NodeReport>,
     },
     Rows(Vec<Vec<u8>>),
+    Voters(BTreeSet<u64>),
     Version(u64),
     /// A lease is granted, for a cache that has this version.
     Leased(u64),
@@ -120,7 +126,7 @@ pub(crate) enum Event {
 /// A meta member, as other nodes see it.
 #[derive(Debug)]
 pub(crate) struct MetaService {
-    node: NodeId,
+    pub(crate) node: NodeId,
     pub(crate) group: Arc<Group>,
     catalog: watch::Receiver<Arc<Catalog>>,
     /// The group keeps it: once that is closed nobody does.
@@ -186,7 +192,7 @@ impl MetaService {
             Request::Version { passed_on, lease } => {
                 (passed_on, Request::Version { passed_on: true, lease })
             }
-            Request::Rows => (true, Request::Rows),
+            request @ (Request::Rows | Request::Voters) => (true, request),
         };
         let leader = self.group.status().leader.map(|(_, node)| node);
         let leader = leader.filter(|leader| *leader != self.node && !passed_on);
@@ -221,7 +227,7 @@ impl MetaService {
         self.group.leading_term().inspect(|term| self.grants.note_term(*term))
     }
 
-    fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         let leads = self.note_term().is_some();
         let mut since = self.leads_since.lock();
         if leads && since.is_none() {
@@ -240,6 +246,23 @@ impl MetaService {
         let heard = self.alive.lock().get(&node).is_some_and(|(at, _)| at.elapsed() < SILENCE);
         let new = self.leads_since.lock().is_none_or(|since| since.elapsed() < SILENCE);
         heard || new || node == self.node
+    }
+
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        Arc::clone(&self.catalog.borrow())
+    }
+
+    /// Returns for how long this leader has not heard from a node.
+    pub(crate) fn silence_of(&self, node: NodeId) -> Duration {
+        let heard = self.alive.lock().get(&node).map(|(at, _)| *at);
+        let since = heard.or(*self.leads_since.lock()).filter(|_| node != self.node);
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Returns what a node has said that it reads: lately, or else when it joined.
+    pub(crate) fn formats_of(&self, node: &Node) -> Formats {
+        let load = self.load(node.id);
+        if load == NodeLoad::default() { node.reads } else { load.reads }
     }
 
     /// Returns what a node carries, as far as this member has heard.
@@ -275,6 +298,10 @@ impl MetaService {
                 Response::Drawn(self.buckets.draw(rates, (tenant, group), wanted))
             }
             Request::Version { lease, .. } => self.version(lease).await,
+            Request::Voters => match self.group.status() {
+                status if status.settled => Response::Voters(voters_of(&status)),
+                _ => Response::Unknown("the voters are changing".to_owned()),
+            },
             Request::Rows => match self.rows_and_changes() {
                 Ok((rows, _)) => Response::Rows(rows.iter().map(|row| row.to_vec()).collect()),
                 Err(error) => Response::Unknown(error.to_string()),
@@ -303,6 +330,9 @@ impl MetaService {
             return Response::Answer(Answer { outcome: Err(error), version: 0 });
         }
         let catalog = self.catalog.borrow().clone();
+        if let Err(error) = self.admit_node(&catalog, &command) {
+            return Response::Answer(Answer { outcome: Err(error), version: 0 });
+        }
         let placed = match &mut command {
             Command::CreateBucket { nodes, database, .. }
             | Command::CreateTableSet { nodes, database } => Some((*database, nodes)),
@@ -326,9 +356,35 @@ impl MetaService {
             Ok(Err(replication::Error::NotLeader { .. })) => Response::NoLeader,
             Ok(Err(error)) => Response::Unknown(error.to_string()),
             Ok(Ok(answer)) => match decode_answer(&answer) {
-                Ok(answer) => Response::Answer(answer),
+                Ok(answer) => {
+                    self.note_query_node(&command, &answer);
+                    Response::Answer(answer)
+                }
                 Err(error) => Response::Unknown(error.to_string()),
             },
+        }
+    }
+
+    /// Lets no node replace one that is alive.
+    fn admit_node(&self, catalog: &Catalog, command: &Command) -> Result<()> {
+        if let Command::RegisterSuccessor(new) = command
+            && let Some(old) = catalog.predecessor_of(new)
+            && self.silence_of(old.id) < REPLACEABLE_AFTER
+        {
+            let message = format!("node {} has this name and address, and is not silent", old.id);
+            return Err(Error::Unavailable(message));
+        }
+        Ok(())
+    }
+
+    /// Counts a registration as a heartbeat of a query node, which would otherwise be removed at once.
+    fn note_query_node(&self, command: &Command, answer: &Answer) {
+        if let Command::RegisterNode(new) | Command::RegisterSuccessor(new) = command
+            && let Ok(Reply::Node(node)) = answer.outcome
+            && new.roles.is_query_only()
+        {
+            let load = self.load(node);
+            self.alive.lock().insert(node, (Instant::now(), load));
         }
     }
 
@@ -365,7 +421,16 @@ async fn next_event(changes: &mut broadcast::Receiver<CatalogChange>) -> Option<
 
 impl Service for MetaService {
     fn call(self: Arc<Self>, request: Bytes) -> BoxFuture<'static, replication::transport::Answer> {
-        async move { Ok(encode(&self.answer(decode(&request)?).await)) }.boxed()
+        async move {
+            let request = decode(&request)?;
+            // The founder must be the first to register: it has taken the number 1 already.
+            if matches!(request, Request::Submit { .. }) && self.catalog().nodes().next().is_none()
+            {
+                return Ok(encode(&Response::NoLeader));
+            }
+            Ok(encode(&self.answer(request).await))
+        }
+        .boxed()
     }
 
     fn stream(self: Arc<Self>, _request: Bytes) -> Answers {

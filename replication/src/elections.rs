@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use crate::group::{LEASE_MS, Metrics};
 use crate::network::{Network, node_of};
 use crate::runtime::Runtime;
+use crate::transport::RoundTrip;
 use crate::types::TypeConfig;
 
 /// After so many milliseconds without a leader a member asks the others; chosen anew each time, so that members differ.
@@ -27,7 +28,10 @@ const BEHIND_MS: std::ops::Range<u64> = 3 * LEASE_MS..4 * LEASE_MS;
 
 /// What a member knows of the leader's signs of life.
 #[derive(Debug)]
-pub(crate) struct Elections(Mutex<State>);
+pub(crate) struct Elections {
+    state: Mutex<State>,
+    pub(crate) round_trip: RoundTrip,
+}
 
 #[derive(Debug)]
 struct State {
@@ -41,23 +45,23 @@ struct State {
     images: usize,
 }
 
-fn after(ms: std::ops::Range<u64>) -> Instant {
-    Instant::now() + Duration::from_millis(Runtime::thread_rng().gen_range(ms))
-}
-
-impl Default for Elections {
-    fn default() -> Self {
-        let due = after(SILENCE_MS);
-        Self(Mutex::new(State { heard: None, due, is_still: false, images: 0 }))
-    }
+fn after(ms: std::ops::Range<u64>, round_trip: RoundTrip) -> Instant {
+    let ms = round_trip.stretch_ms(Runtime::thread_rng().gen_range(ms));
+    Instant::now() + Duration::from_millis(ms)
 }
 
 impl Elections {
+    pub(crate) fn new(round_trip: RoundTrip) -> Self {
+        let due = after(SILENCE_MS, round_trip);
+        let state = Mutex::new(State { heard: None, due, is_still: false, images: 0 });
+        Self { state, round_trip }
+    }
+
     /// Notes a sign of life of a leader.
     pub(crate) fn note_leader(&self) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         state.heard = Some(Instant::now());
-        state.due = after(SILENCE_MS);
+        state.due = after(SILENCE_MS, self.round_trip);
     }
 
     /// Notes a granted vote: the candidate gets a whole election timeout to win and say so.
@@ -73,34 +77,35 @@ impl Elections {
 
     /// Keeps the member from standing, or lets it again.
     pub(crate) fn quiesce(&self, still: bool) {
-        self.0.lock().is_still = still;
+        self.state.lock().is_still = still;
     }
 
     /// Notes that an image is taken from now on, or no more.
     pub(crate) fn take_image(&self, begins: bool) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         state.images = if begins { state.images + 1 } else { state.images.saturating_sub(1) };
-        state.due = after(SILENCE_MS);
+        state.due = after(SILENCE_MS, self.round_trip);
     }
 
     /// Returns whether the member knows of a leader that is alive.
     pub(crate) fn hears_leader(&self, metrics: &Metrics) -> bool {
+        let lease_ms = self.round_trip.stretch_ms(LEASE_MS);
         if metrics.state.is_leader() {
-            return metrics.millis_since_quorum_ack.is_some_and(|ms| ms < LEASE_MS);
+            return metrics.millis_since_quorum_ack.is_some_and(|ms| ms < lease_ms);
         }
-        let heard = self.0.lock().heard;
-        heard.is_some_and(|heard| heard.elapsed() < Duration::from_millis(LEASE_MS))
+        let heard = self.state.lock().heard;
+        heard.is_some_and(|heard| heard.elapsed() < Duration::from_millis(lease_ms))
     }
 
     fn wait_on(&self, ms: std::ops::Range<u64>) {
-        self.0.lock().due = after(ms);
+        self.state.lock().due = after(ms, self.round_trip);
     }
 
     /// Stands for election whenever a leader is missed.
     pub(crate) async fn watch(&self, raft: Raft<TypeConfig>, member: u64, network: Network) {
         loop {
             let (due, is_held) = {
-                let state = self.0.lock();
+                let state = self.state.lock();
                 (state.due, state.is_still || state.images > 0)
             };
             if Instant::now() < due {
@@ -118,7 +123,7 @@ impl Elections {
             }
             let may_stand = nobody_hears(&metrics, member, &network).await;
             // A leader or a candidate has spoken while the others were asked.
-            if self.0.lock().due != due {
+            if self.state.lock().due != due {
                 continue;
             }
             if may_stand {

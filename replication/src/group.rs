@@ -21,6 +21,7 @@ use crate::log::{Durable, LogStore, RaftLog, told};
 use crate::machine::{Files, Machine, RaftMachine};
 use crate::network::{Links, Network, node_entry, node_of};
 use crate::transfer::{LARGE_BYTES, announce};
+use crate::transport::RoundTrip;
 use crate::types::{Commands, TypeConfig};
 
 /// Proposals that may wait for the next entry.
@@ -50,6 +51,7 @@ pub(crate) type Metrics = openraft::RaftMetrics<u64, BasicNode>;
 pub struct GroupConfig {
     raft: Arc<Config>,
     network: Option<Network>,
+    round_trip: RoundTrip,
 }
 
 fn raft_config() -> Config {
@@ -74,22 +76,27 @@ impl GroupConfig {
             enable_tick: false,
             ..raft_config()
         };
-        Self { raft: Arc::new(raft), network: None }
+        Self { raft: Arc::new(raft), network: None, round_trip: RoundTrip::NEAR }
     }
 
     /// Settings of groups whose members may be on several nodes.
     pub fn networked(network: Network) -> Self {
+        Self::distant(network, RoundTrip::NEAR)
+    }
+
+    /// The same for nodes that are up to `round_trip` apart.
+    pub fn distant(network: Network, round_trip: RoundTrip) -> Self {
         // openraft takes the interval for the deadline of a heartbeat too, so it must outlast a round
-        // trip. A leader's loss is noticed within 0.6 to 1.4 s.
+        // trip. Between near nodes, a leader's loss is noticed within 0.6 to 1.4 s.
         let raft = Config {
-            heartbeat_interval: 200,
-            election_timeout_min: 350,
-            election_timeout_max: LEASE_MS,
+            heartbeat_interval: round_trip.stretch_ms(200),
+            election_timeout_min: round_trip.stretch_ms(350),
+            election_timeout_max: round_trip.stretch_ms(LEASE_MS),
             // `Elections` does that.
             enable_elect: false,
             ..raft_config()
         };
-        Self { raft: Arc::new(raft), network: Some(network) }
+        Self { raft: Arc::new(raft), network: Some(network), round_trip }
     }
 }
 
@@ -185,7 +192,7 @@ impl Group {
             large_read: Weak::new(),
             large_until: Arc::default(),
         };
-        let elections = Arc::<Elections>::default();
+        let elections = Arc::new(Elections::new(config.round_trip));
         let links =
             Links { network: config.network.clone(), member, elections: Arc::clone(&elections) };
         let raft = Raft::new(member, Arc::clone(&config.raft), links, log, machine).await;

@@ -1,14 +1,22 @@
-//! Nodes over gRPC: HTTP/2 on connections that begin by proving knowledge of the cluster's secret.
+//! Nodes over gRPC: HTTP/2 within TLS, on connections that begin with a proof of the cluster's secret.
 //!
-//! | module      | holds                                             |
-//! |-------------|---------------------------------------------------|
-//! | `handshake` | the mutual proof before the first byte of HTTP/2  |
-//! | `client`    | two connections to each node                      |
-//! | `server`    | the port that other nodes call                    |
+//! | module       | holds                                                        |
+//! |--------------|--------------------------------------------------------------|
+//! | `secrets`    | the secrets of the cluster                                   |
+//! | `tls`        | raw keys and certificates                                    |
+//! | `handshake`  | TLS and the mutual proof, before the first byte of HTTP/2    |
+//! | `hints`      | the addresses that nodes have told in handshakes             |
+//! | `connection` | a proven connection, which ends when its secret is dropped   |
+//! | `client`     | two connections to each node                                 |
+//! | `server`     | the port that other nodes call                               |
 
 mod client;
+mod connection;
 mod handshake;
+mod hints;
+mod secrets;
 mod server;
+mod tls;
 
 use bytes::{Buf, BufMut, Bytes};
 use tonic::Status;
@@ -16,8 +24,11 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 use crate::transport::copy_in_place;
 pub use client::GrpcTransport;
-pub use handshake::{SECRET_BYTES_MIN, Secret};
+pub use handshake::Handshaker;
+pub use hints::NodeNumber;
+pub use secrets::{SECRET_BYTES_MIN, Secrets};
 pub use server::{Mounts, RpcServer};
+pub use tls::{CertificateFiles, Tls};
 
 /// Window of a stream and of a connection: what may be under way unread.
 const STREAM_WINDOW: u32 = 4 << 20;

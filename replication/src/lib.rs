@@ -18,7 +18,7 @@
 //! | `network` | openraft's links over a transport, and the service they call |
 //! | `transfer` | appends that take longer than a heartbeat                  |
 //! | `transport` | the seam between nodes: calls and streams to services     |
-//! | `grpc`    | nodes over gRPC, behind the cluster's secret                |
+//! | `grpc`    | nodes over gRPC, within TLS and behind the cluster's secret |
 //! | `suite`   | openraft's own storage tests, for the owners' logs          |
 //!
 //! Change a byte in `codec`: also touch docs/formats/raft.md; in `messages` or `grpc`:

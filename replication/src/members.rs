@@ -296,17 +296,18 @@ impl Group {
                     others.and_then(|others| others.get(&target)).and_then(|id| id.index());
                 matched == metrics.last_log_index
             };
-            self.wait(caught_up, LAST_ENTRIES_TIMEOUT).await?;
+            let round_trip = self.elections.round_trip;
+            self.wait(caught_up, round_trip.stretch(LAST_ENTRIES_TIMEOUT)).await?;
             let voters = self.status().members.iter().filter(|one| one.votes).count();
             let silent = (voters > 3).then(|| Silent::new(self));
             // A leader that is new refuses its vote for the time of a lease; then once more is enough.
             for _ in 0..HAND_OVER_TRIES {
                 if silent.is_some() {
-                    tokio::time::sleep(LEASE).await;
+                    tokio::time::sleep(round_trip.stretch(LEASE)).await;
                 }
                 network.elect((node, target)).await?;
                 let took = move |metrics: &Metrics| metrics.current_leader == Some(target);
-                match self.wait(took, ELECTION_TIMEOUT).await {
+                match self.wait(took, round_trip.stretch(ELECTION_TIMEOUT)).await {
                     Err(Error::NotReady(_)) if self.leads() => {}
                     Err(Error::NotReady(_)) => {
                         self.wait(|metrics| metrics.current_leader.is_some(), HAND_OVER_TIMEOUT)

@@ -37,6 +37,39 @@ pub fn copy_in_place<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
     if bytes >= LARGE_BYTES && has_other_threads() { block_in_place(work) } else { work() }
 }
 
+/// The longest round trip between two nodes, which heartbeats and elections allow for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RoundTrip {
+    ms: u64,
+}
+
+impl RoundTrip {
+    /// The round trip for which the constants of this crate were chosen.
+    pub const NEAR: Self = Self { ms: 50 };
+    /// Each so many milliseconds beyond [`Self::NEAR`] add a timeout's own length to it. The silence
+    /// before an election, 350 ms at least, thus stays above four round trips.
+    const MS_PER_LENGTH: u64 = 80;
+
+    /// Makes a round trip of so many milliseconds. A shorter one than [`Self::NEAR`] changes nothing.
+    pub fn from_millis(ms: u64) -> Self {
+        Self { ms: ms.max(Self::NEAR.ms) }
+    }
+
+    /// Returns how long it takes.
+    pub fn duration(self) -> Duration {
+        Duration::from_millis(self.ms)
+    }
+
+    /// Lengthens a timeout that was chosen for [`Self::NEAR`].
+    pub fn stretch(self, timeout: Duration) -> Duration {
+        Duration::from_millis(self.stretch_ms(timeout.as_millis() as u64))
+    }
+
+    pub(crate) fn stretch_ms(self, ms: u64) -> u64 {
+        ms + ms * (self.ms - Self::NEAR.ms) / Self::MS_PER_LENGTH
+    }
+}
+
 /// Why a call gave no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
@@ -96,8 +129,18 @@ pub trait Transport: Send + Sync + std::fmt::Debug + 'static {
         self.call(node, service, request, patience)
     }
 
-    /// Says where a node is reached; a connection to elsewhere is let go of.
+    /// Sets the address of a node, and drops connections to another one. Empty: it has none.
     fn set_address(&self, _node: NodeId, _addr: &str) {}
+
+    /// Returns the addresses of the members of a cluster that last connected, in either direction.
+    fn recent_peers(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns the longest round trip to another node.
+    fn round_trip(&self) -> RoundTrip {
+        RoundTrip::NEAR
+    }
 
     /// Asks a service of whoever listens on an address. In an error the node is named 0. A transport
     /// between nodes of known numbers refuses.

@@ -146,6 +146,9 @@ impl Health {
 
 /// Returns what the replicas of a node that has just started still lack.
 async fn own_replicas_problem(cluster: &Cluster) -> Option<String> {
+    if cluster.catalog().awaits_replicas(cluster.node()) {
+        return Some("taking over the replicas of the node that it replaces".to_owned());
+    }
     match cluster.lagging_replicas().await {
         0 => None,
         lagging => Some(format!("replicas that have not caught up: {lagging}")),

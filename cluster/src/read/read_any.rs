@@ -1,4 +1,4 @@
-//! Reads from any replica: this node's where it has one, else one that follows; and a second where the first
+//! Reads from any replica: this node's where it has one, else the nearest; and a second where the first
 //! takes longer than it usually does.
 
 use std::collections::{HashMap, VecDeque};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
-use meta::{Bucket, ReplicaSet, VnodePlace};
+use meta::{Bucket, Catalog, ReplicaSet, VnodePlace};
 use model::NodeId;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -30,6 +30,8 @@ const USUAL: Duration = Duration::from_millis(100);
 const ANSWERS_MIN: usize = 16;
 /// Sooner than this no second one is asked.
 const USUAL_MIN: Duration = Duration::from_millis(5);
+/// Answers that differ by less than this may be equally near.
+const PACE_STEP: Duration = Duration::from_millis(20);
 
 /// How long nodes took to open scans lately.
 #[derive(Debug, Default)]
@@ -43,6 +45,13 @@ impl OpenTimes {
             times.pop_front();
         }
         times.push_back(took);
+    }
+
+    /// Ranks a node by its last answers. Nodes of one network rank alike, and so share the reads; a
+    /// node that was never asked is tried.
+    fn pace(&self, node: NodeId) -> u128 {
+        let fastest = self.0.lock().get(&node).and_then(|times| times.iter().min().copied());
+        fastest.map_or(0, |time| time.as_millis() / PACE_STEP.as_millis())
     }
 
     /// Returns within what time 95 of 100 answers of a node come.
@@ -83,8 +92,18 @@ impl Cluster {
         // Who led last may be all that is left.
         let leader = self.vnodes.leader_hint(set.id).filter(|_| stale != UNCONFIRMED);
         let mut places: Vec<&VnodePlace> = set.vnodes.iter().filter(fit).collect();
-        places.retain(|place| Some(place.node) != leader);
-        places.sort_by_key(|place| self.vnodes.is_suspected(place.node));
+        let catalog = self.meta.catalog();
+        let distance_to = |node| distance(&catalog, self.config.node, node);
+        // The leader is spared, unless it is nearer than all others.
+        let followers = places.iter().filter(|place| Some(place.node) != leader);
+        let nearest = followers.map(|place| distance_to(place.node)).min();
+        places.retain(|place| {
+            Some(place.node) != leader || nearest.is_some_and(|near| distance_to(place.node) < near)
+        });
+        places.sort_by_cached_key(|place| {
+            let node = place.node;
+            (self.vnodes.is_suspected(node), distance_to(node), self.open_times.pace(node))
+        });
         let first = tokio::time::timeout(TIMEOUT, self.first_to_open(&places, request, stale));
         first.await.unwrap_or(Ok(None))
     }
@@ -135,6 +154,15 @@ impl Cluster {
             times.note(node, begun.elapsed());
             Some(Scan::There(Box::new(RemoteScan::new(peers, node, info))))
         }))
+    }
+}
+
+/// Returns 0 for nodes of one zone, 1 within a data center, and 2 otherwise.
+fn distance(catalog: &Catalog, from: NodeId, to: NodeId) -> u8 {
+    match catalog.node(from).zip(catalog.node(to)) {
+        Some((from, to)) if from.zone == to.zone => 0,
+        Some((from, to)) if from.data_center() == to.data_center() => 1,
+        _ => 2,
     }
 }
 

@@ -19,6 +19,8 @@ const LOG_TARGET: &str = "cluster::balance";
 
 /// A node that gave a sign of life within this time may be given the lead.
 const HEARTBEAT_AGE_MAX: Duration = Duration::from_millis(1_500);
+/// So many leads may return to their preferred data center in one round.
+const RETURNS_MAX: usize = 32;
 /// What differs by less than this is even.
 const UNEVEN: usize = 2;
 
@@ -44,7 +46,7 @@ impl Cluster {
             reports.any(|one| one.was_heard_within(HEARTBEAT_AGE_MAX) && !one.load.is_full())
         };
         let full = self.wal.admit().is_err();
-        let catalog = self.meta.catalog();
+        let (catalog, mut returned) = (self.meta.catalog(), 0);
         for (member, hosted) in self.vnodes.open_now() {
             let Some((_, set)) = catalog.replica_set_of(VnodeId(member)) else { continue };
             if !hosted.group.leads() {
@@ -72,7 +74,8 @@ impl Cluster {
                     tracing::debug!(target: LOG_TARGET, %error, "the lead stays where it is")
                 }
             }
-            if !full {
+            returned += 1;
+            if !full && (returned >= RETURNS_MAX || !is_preferred(&catalog, set, heir.node)) {
                 return;
             }
         }
@@ -126,7 +129,12 @@ pub(crate) fn target(
             && set.vnodes.iter().all(|place| place.node != node.id)
             && is_allowed(catalog, set, going, node)
     });
-    let best = fit.min_by_key(|node| (zones.contains(node.zone.as_str()), held.get(&node.id)));
+    let mut staying = set.vnodes.iter().filter(|place| Some(place.id) != going);
+    let has_preferred = staying.any(|place| is_preferred(catalog, set, place.node));
+    let best = fit.min_by_key(|node| {
+        let may_lead = has_preferred || is_preferred(catalog, set, node.id);
+        (!may_lead, zones.contains(node.zone.as_str()), held.get(&node.id))
+    });
     best.map(|node| node.id)
 }
 
@@ -165,6 +173,33 @@ fn is_allowed(catalog: &Catalog, set: &ReplicaSet, going: Option<VnodeId>, node:
     policy.is_none_or(|policy| policy.terms.allows_beside(node, others))
 }
 
+/// Returns whether a node is in the data center that a set's placement policy names for leaders.
+fn is_preferred(catalog: &Catalog, set: &ReplicaSet, node: NodeId) -> bool {
+    let policy =
+        catalog.replica_set(set.id).and_then(|(bucket, _)| catalog.policy_of(bucket.database));
+    policy
+        .zip(catalog.node(node))
+        .is_some_and(|(policy, node)| policy.terms.prefers_as_leader(node))
+}
+
+/// Returns whether a replica or a lead would leave the data center that is named for leaders.
+fn leaves_preferred(catalog: &Catalog, set: &ReplicaSet, from: NodeId, to: NodeId) -> bool {
+    is_preferred(catalog, set, from) && !is_preferred(catalog, set, to)
+}
+
+/// Returns a vnode that should lead its set because of its data center, and is not the first yet.
+fn preferred_leader(catalog: &Catalog, seen: &Seen) -> Option<VnodeId> {
+    catalog.policies().find(|policy| policy.terms.leader.is_some())?;
+    catalog.replica_sets().find_map(|(_, set)| {
+        let first = set.vnodes.first()?;
+        let is_better = |place: &&VnodePlace| {
+            leaves_preferred(catalog, set, place.node, first.node)
+                && catalog.node(place.node).is_some_and(|node| takes(node, seen))
+        };
+        set.vnodes.iter().find(is_better).map(|place| place.id)
+    })
+}
+
 fn zones<'a>(
     catalog: &'a Catalog,
     places: impl Iterator<Item = &'a VnodePlace>,
@@ -192,6 +227,9 @@ fn next_step(catalog: &Catalog, seen: &Seen) -> Option<Step> {
     if !places.all(|place| place.state.stays()) {
         return None;
     }
+    if let Some(vnode) = preferred_leader(catalog, seen) {
+        return Some(Step::Lead { vnode });
+    }
     let counts = catalog.vnodes_by_node();
     let nodes = catalog.nodes().filter(|node| takes(node, seen));
     let held: BTreeMap<NodeId, usize> =
@@ -211,6 +249,7 @@ fn next_step(catalog: &Catalog, seen: &Seen) -> Option<Step> {
             let mut then = zones(catalog, stay);
             then.insert(catalog.node(to)?.zone.as_str());
             let fits = place_on(set, to).is_none()
+                && !leaves_preferred(catalog, set, from, to)
                 && is_allowed(catalog, set, Some(vnode), catalog.node(to)?)
                 && then.len() >= zones(catalog, set.vnodes.iter()).len();
             // Of those that fit the newest, for that is where rows come.
@@ -224,7 +263,7 @@ fn next_step(catalog: &Catalog, seen: &Seen) -> Option<Step> {
         let shared = catalog.replica_sets().filter_map(|(bucket, set)| {
             let led = set.vnodes.first().is_some_and(|first| first.node == from);
             let (_, vnode) = place_on(set, to)?;
-            led.then_some((bucket.times.max, vnode))
+            (led && !leaves_preferred(catalog, set, from, to)).then_some((bucket.times.max, vnode))
         });
         if let Some((_, vnode)) = shared.max_by_key(|(newest, _)| *newest) {
             return Some(Step::Lead { vnode });

@@ -216,6 +216,12 @@ impl Cluster {
             }
             return Ok(());
         };
+        // The search for a leader would take its whole deadline, while all other sets wait.
+        if lacks_majority(set, |node| {
+            !seen.silent.contains_key(&node) && !is_replaced(catalog, node)
+        }) {
+            return Err(Error::internal("most of its vnodes are on silent nodes"));
+        }
         let staying: Vec<_> = set.vnodes.iter().filter(|place| !leaves(place)).collect();
         let replicas = (database.options.replicas as usize).min(set.vnodes.len());
         let joined = staying.iter().filter(|place| place.state.counts()).count();
@@ -417,6 +423,17 @@ impl Cluster {
         let summed = summed.map_err(Error::internal)??;
         summed.ok_or_else(|| Error::internal("another checksum was asked for meanwhile"))
     }
+}
+
+/// Returns whether too few of a set's nodes are alive for it to have a leader.
+pub fn lacks_majority(set: &ReplicaSet, is_alive: impl Fn(NodeId) -> bool) -> bool {
+    // Vnodes that come or go may or may not vote; the doubt counts in favour of the set.
+    let alive = set.vnodes.iter().filter(|place| is_alive(place.node)).count();
+    alive * 2 <= set.vnodes.iter().filter(|place| place.state.stays()).count()
+}
+
+fn is_replaced(catalog: &Catalog, node: NodeId) -> bool {
+    catalog.node(node).is_some_and(|node| node.is_replaced)
 }
 
 /// Makes the error of a vnode that is not there.

@@ -103,9 +103,10 @@ impl Cluster {
             return Err(Error::internal("not all members have all, or they change"));
         };
         let others = set.vnodes.iter().filter(|place| place.node != self.config.node);
+        let patience = peers.0.round_trip().stretch(QUIESCE_TIMEOUT);
         let asked = others.map(|place| async move {
             let request = Request::Sleep { vnode: place.id, term: status.term, index };
-            let asked = peers.ask(place.node, &request, &[], QUIESCE_TIMEOUT).await;
+            let asked = peers.ask(place.node, &request, &[], patience).await;
             done(asked.map_err(|error| not_answered(&error))?.0)
         });
         join_all(asked).await.into_iter().collect()

@@ -17,6 +17,7 @@ mod bank;
 mod clients;
 mod entropy;
 mod faults;
+mod founding;
 mod invariants;
 mod node;
 mod rows;

@@ -137,8 +137,9 @@ pub(super) fn check_age(tenant: &Tenant, keep: Span) -> Result<()> {
 }
 
 /// Returns the options of a database made without any, as far as a tenant's limits let them be.
-pub(super) fn options_within(limits: &ObjectLimits) -> DatabaseOptions {
+pub(super) fn options_within(catalog: &Catalog, limits: &ObjectLimits) -> DatabaseOptions {
     let mut options = default_options();
+    options.replicas = catalog.default_replicas_within(limits);
     if let Some(days) = limits.retention_days {
         options.ttl = Span::Ns(i64::from(days).saturating_mul(DAY_NS));
         options.vnode_duration_ns = (i64::from(days) / 12).max(1).saturating_mul(DAY_NS);
@@ -147,7 +148,7 @@ pub(super) fn options_within(limits: &ObjectLimits) -> DatabaseOptions {
 }
 
 /// Returns the options of a database created without any.
-pub(crate) fn default_options() -> DatabaseOptions {
+pub(super) fn default_options() -> DatabaseOptions {
     DatabaseOptions {
         ttl: Span::Infinite,
         shards: 1,

@@ -11,6 +11,9 @@ use crate::error::{Error, Result};
 
 /// The most nodes of a cluster.
 const NODES_MAX: usize = 1_000;
+/// What a node is told after its number if it was removed. Older leaders use the same words.
+const REMOVED: &str =
+    "was removed from the cluster; with an empty data directory it joins as a new node";
 
 fn refuse<T>(kind: ErrorKind, message: impl Into<String>) -> Result<T> {
     Err(Error::refused(kind, message))
@@ -28,13 +31,8 @@ fn version_of(table: &TableSchema) -> u32 {
     }
 }
 
-pub(super) fn register_node(
-    catalog: &Catalog,
-    new: NewNode,
-    changes: &mut Changes,
-) -> Result<Reply> {
-    let NewNode { identity, known_as, addr, name, zone, roles, reads } = new;
-    check_name("node", &name)?;
+/// Refuses a node that does not read all that the catalog holds.
+fn check_formats(catalog: &Catalog, name: &str, reads: Formats) -> Result<()> {
     let mut tables = catalog.all_databases().flat_map(|database| catalog.tables(database.id));
     if let Some(table) = tables.find(|table| reads.catalog < version_of(table)) {
         let message =
@@ -61,6 +59,17 @@ pub(super) fn register_node(
             format!("node \"{name}\" does not read the formats that the cluster uses: upgrade it");
         return refuse(ErrorKind::Conflict, message);
     }
+    Ok(())
+}
+
+pub(super) fn register_node(
+    catalog: &Catalog,
+    new: NewNode,
+    changes: &mut Changes,
+) -> Result<Reply> {
+    let NewNode { identity, known_as, addr, name, zone, roles, reads } = new;
+    check_name("node", &name)?;
+    check_formats(catalog, &name, reads)?;
     // Whoever listens there now is the node that asks: one with an empty directory, say.
     let others = catalog.nodes().filter(|node| node.identity != identity);
     for other in others.filter(|node| !addr.is_empty() && node.addr == addr) {
@@ -68,13 +77,16 @@ pub(super) fn register_node(
     }
     let known = catalog.nodes().find(|node| node.identity == identity);
     let (id, state) = match known {
+        // Its directory is back before it was removed, perhaps with the last copy of some rows.
+        Some(known) if known.is_replaced => (known.id, NodeState::Ready),
         Some(known) => (known.id, known.state),
         None if known_as.is_some_and(|id| id.0 <= catalog.counters.node) => {
             let id = known_as.unwrap_or_default();
-            let message = format!(
-                "node {id} was removed from the cluster; with an empty data directory it joins as a new node"
-            );
-            return refuse(ErrorKind::Conflict, message);
+            let may_return = roles.is_query_only() && catalog.uses_formats(Formats::SUCCESSION);
+            if !may_return || catalog.node(id).is_some() {
+                return refuse(ErrorKind::Conflict, format!("node {id} {REMOVED}"));
+            }
+            (id, NodeState::Ready)
         }
         None if catalog.nodes().count() >= NODES_MAX => {
             return refuse(ErrorKind::LimitReached, format!("a cluster has {NODES_MAX} nodes"));
@@ -87,12 +99,32 @@ pub(super) fn register_node(
             (NodeId(changes.counters.node), NodeState::Ready)
         }
     };
-    let node = Node { id, identity, addr, name, zone, roles, state, reads };
+    let node = Node { id, identity, addr, name, zone, roles, state, reads, is_replaced: false };
     // Older members do not know `reads`, and all must agree on whether the catalog's version rises.
     if known.is_none_or(|known| Node { reads, ..Node::clone(known) } != node) {
         changes.put(Entity::Node(node));
     }
     Ok(Reply::Node(id))
+}
+
+pub(super) fn register_successor(
+    catalog: &Catalog,
+    new: NewNode,
+    changes: &mut Changes,
+) -> Result<Reply> {
+    let predecessor = catalog.predecessor_of(&new).cloned();
+    let reply = register_node(catalog, new, changes)?;
+    if let Some(old) = predecessor {
+        // A node that drains has its replicas rebuilt at once.
+        let (addr, state) = (String::new(), NodeState::Draining);
+        changes.put(Entity::Node(Node { addr, state, is_replaced: true, ..old }));
+    }
+    Ok(reply)
+}
+
+/// Returns whether a registration was refused because the node has been removed.
+pub fn is_removal(error: &Error) -> bool {
+    matches!(error, Error::Refused { message, .. } if message.ends_with(REMOVED))
 }
 
 /// Returns the number that tells a cluster from others, of the identity of the node that began it.
@@ -128,7 +160,7 @@ pub(super) fn remove_node(catalog: &Catalog, id: NodeId, changes: &mut Changes) 
         let message = format!("node {id} holds {vnodes} vnodes: drain it first");
         return refuse(ErrorKind::Conflict, message);
     }
-    if node.roles.meta && catalog.nodes().filter(|node| node.roles.meta).count() == 1 {
+    if node.keeps_catalog() && catalog.nodes().filter(|node| node.keeps_catalog()).count() == 1 {
         return refuse(
             ErrorKind::Conflict,
             format!("node {id} is the last that keeps the catalog"),

@@ -61,6 +61,12 @@ fn check_terms(terms: &PlacementTerms) -> Result<()> {
         let message = format!("a placement policy names at most {NAMES_MAX} of each");
         return Err(Error::refused(ErrorKind::LimitReached, message));
     }
+    let is_allowed =
+        |name: &&String| terms.data_centers.is_empty() || terms.data_centers.contains(name);
+    if let Some(leader) = terms.leader.as_ref().filter(|leader| !is_allowed(leader)) {
+        let message = format!("leader \"{leader}\" is none of the data centers that dc names");
+        return Err(Error::refused(ErrorKind::InvalidInput, message));
+    }
     Ok(())
 }
 

@@ -26,7 +26,7 @@ pub(super) fn define_tenant(
             check_name("tenant", &name)?;
             check_free("tenant", &name, catalog.named_tenant(&name).map(|one| one.drop_at))?;
             let tenant = new_tenant(name, comment, (drop_after_ns, limits, rates), changes);
-            let options = options_within(&limits);
+            let options = options_within(catalog, &limits);
             new_database(tenant, FIRST_DATABASE.to_owned(), options, changes);
         }
         Command::AlterTenant { tenant, change } => alter_tenant(catalog, tenant, change, changes)?,

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Catalog;
+use crate::limits::ObjectLimits;
 
 /// Ids handed out so far, of each kind; the next is one higher.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,12 +37,19 @@ pub(crate) struct Counters {
     /// The version of the formats that all nodes were found to read, from version 5 on.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) formats: u32,
+    /// `REPLICA` of databases that are created without one; 0 means 1.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) default_replicas: u32,
     /// Added to a session in the ids of new rows of ordinary tables: restored rows may have all lower numbers.
     #[serde(default)]
     pub(crate) row_sessions_skipped: u64,
 }
 
 impl Counters {
+    pub(crate) fn enable_formats(&mut self, version: u32) {
+        self.formats = self.formats.max(version);
+    }
+
     /// Returns the counters with so many ids of each kind left out, but for the cluster, which stays itself.
     pub(crate) fn raised(self, by: u32) -> Self {
         let (one, other) =
@@ -60,6 +68,7 @@ impl Counters {
             cluster: self.cluster,
             transactions: self.transactions,
             formats: self.formats,
+            default_replicas: self.default_replicas,
             row_sessions_skipped: self.row_sessions_skipped,
             policy: one(self.policy),
             schedule: one(self.schedule),
@@ -75,6 +84,16 @@ impl Catalog {
     /// Returns whether `Command::EnableFormats` has allowed a version of the formats. Apply may depend on it.
     pub fn uses_formats(&self, version: u32) -> bool {
         self.counters.formats >= version
+    }
+
+    /// Returns `REPLICA` of the databases that are created without one.
+    pub fn default_replicas(&self) -> u32 {
+        self.counters.default_replicas.max(1)
+    }
+
+    /// Returns the same as far as the limits of a tenant allow.
+    pub fn default_replicas_within(&self, limits: &ObjectLimits) -> u32 {
+        self.default_replicas().min(limits.replicas.unwrap_or(u32::MAX)).max(1)
     }
 }
 

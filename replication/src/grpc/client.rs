@@ -6,26 +6,31 @@
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, FutureExt};
+use futures::future::{BoxFuture, FutureExt, select_ok};
 use futures::stream::StreamExt;
 use hyper_util::rt::TokioIo;
 use model::NodeId;
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 use tower::service_fn;
 
-use super::handshake::{self, Secret};
+use super::connection::Connection;
+use super::handshake::Handshaker;
 use super::{BytesCodec, CONNECTION_WINDOW, STREAM_WINDOW};
-use crate::transport::{Answer, Answers, CallError, MESSAGE_BYTES_MAX, Transport};
+use crate::transport::{Answer, Answers, CallError, MESSAGE_BYTES_MAX, RoundTrip, Transport};
 
-/// How long a connection may take to come about.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The address that the catalog lists is tried this much earlier than a hint.
+const HINT_DELAY: Duration = Duration::from_millis(100);
+/// What a handshake may take beyond the round trip without a warning.
+const ROUND_TRIP_SLACK: Duration = Duration::from_millis(25);
+const NO_ADDRESS: &str = "its address is not known";
 /// A silent connection is asked for a sign of life this often, and given up as long after.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// From this size on a request takes the connection for large messages.
@@ -34,14 +39,27 @@ const BULK_BYTES: usize = 64 << 10;
 /// The way to other nodes by gRPC. Clones share their connections.
 #[derive(Clone)]
 pub struct GrpcTransport {
-    secret: Secret,
+    handshaker: Arc<Handshaker>,
+    runtime: Handle,
     nodes: Arc<Mutex<HashMap<NodeId, Peer>>>,
 }
 
 struct Peer {
     addr: String,
+    /// The handshaker's generation when the channels were made.
+    generation: u64,
     control: Channel,
     bulk: Channel,
+}
+
+/// Where the connections to one node go.
+struct Route {
+    handshaker: Arc<Handshaker>,
+    /// 0: any node at the address.
+    node: NodeId,
+    /// Empty if the catalog lists none.
+    addr: String,
+    slow_handshakes: AtomicU32,
 }
 
 impl std::fmt::Debug for GrpcTransport {
@@ -60,28 +78,36 @@ struct NotConnected {
 }
 
 impl GrpcTransport {
-    /// Makes a transport that knows no node yet.
-    pub fn new(secret: Secret) -> Self {
-        Self { secret, nodes: Arc::default() }
+    /// Makes a transport that knows no node yet. Its connections run on the present runtime.
+    pub fn new(handshaker: Arc<Handshaker>) -> Self {
+        Self { handshaker, runtime: Handle::current(), nodes: Arc::default() }
     }
 
-    fn channel(&self, addr: &str) -> Channel {
-        let secret = self.secret.clone();
-        let to = addr.to_owned();
+    fn new_peer(&self, node: NodeId, addr: &str) -> Peer {
+        let route = self.route(node, addr);
+        Peer {
+            addr: addr.to_owned(),
+            generation: self.handshaker.generation(),
+            control: self.channel(Arc::clone(&route)),
+            bulk: self.channel(route),
+        }
+    }
+
+    fn route(&self, node: NodeId, addr: &str) -> Arc<Route> {
+        let (handshaker, addr) = (Arc::clone(&self.handshaker), addr.to_owned());
+        Arc::new(Route { handshaker, node, addr, slow_handshakes: AtomicU32::new(0) })
+    }
+
+    fn channel(&self, route: Arc<Route>) -> Channel {
         let connect = service_fn(move |_| {
-            let (secret, addr) = (secret.clone(), to.clone());
+            let route = Arc::clone(&route);
             async move {
-                let connected = async {
-                    let mut stream = TcpStream::connect(&addr).await?;
-                    stream.set_nodelay(true)?;
-                    handshake::connect(&mut stream, &secret).await?;
-                    Ok(TokioIo::new(stream))
-                };
-                let in_time = tokio::time::timeout(CONNECT_TIMEOUT, connected).await;
-                let late = |_| Err(io::Error::from(io::ErrorKind::TimedOut));
-                in_time.unwrap_or_else(late).map_err(|error| NotConnected { addr, error })
+                let connected = route.connect().await.map(TokioIo::new);
+                connected.map_err(|error| NotConnected { addr: route.addr.clone(), error })
             }
         });
+        // The caller may run on the threads of queries, where heartbeats would wait.
+        let _runtime = self.runtime.enter();
         // The connector knows where to go; the name is only for the requests' header.
         Endpoint::from_static("http://node")
             .http2_keep_alive_interval(KEEP_ALIVE)
@@ -102,9 +128,54 @@ impl GrpcTransport {
     }
 
     fn channel_of(&self, node: NodeId, which: fn(&Peer) -> &Channel) -> Result<Channel, CallError> {
-        let found = self.nodes.lock().get(&node).map(|peer| which(peer).clone());
-        let reason = || "its address is not known".to_owned();
-        found.ok_or_else(|| CallError::Unreachable { node, reason: reason() })
+        let mut nodes = self.nodes.lock();
+        let unknown = || CallError::Unreachable { node, reason: NO_ADDRESS.to_owned() };
+        let peer = nodes.get_mut(&node).ok_or_else(unknown)?;
+        // Requests under way end on the old connections. So none is left when their secret is dropped.
+        if peer.generation != self.handshaker.generation() {
+            *peer = self.new_peer(node, &peer.addr);
+        }
+        Ok(which(peer).clone())
+    }
+}
+
+impl Route {
+    /// Connects to the listed address, or to the one that the node itself has told.
+    async fn connect(&self) -> io::Result<Connection> {
+        let hint = self.handshaker.hint(self.node).filter(|hint| *hint != self.addr);
+        let listed = async {
+            if self.addr.is_empty() {
+                return Err(io::Error::other(NO_ADDRESS));
+            }
+            self.handshaker.connect(&self.addr, self.node).await
+        };
+        let opened = match hint {
+            None => listed.await?,
+            Some(hint) => {
+                let hinted = async {
+                    tokio::time::sleep(HINT_DELAY).await;
+                    self.handshaker.connect(&hint, self.node).await
+                };
+                select_ok([listed.boxed(), hinted.boxed()]).await?.0
+            }
+        };
+        if let Some(measured) = opened.round_trip {
+            self.check_round_trip(measured);
+        }
+        Ok(opened.connection)
+    }
+
+    fn check_round_trip(&self, measured: Duration) {
+        if measured <= self.handshaker.round_trip().duration() + ROUND_TRIP_SLACK {
+            self.slow_handshakes.store(0, Ordering::Relaxed);
+        } else if self.slow_handshakes.fetch_add(1, Ordering::Relaxed) == 1 {
+            // One slow handshake may be a busy node; this is the second in a row.
+            tracing::warn!(
+                node = %self.node,
+                ?measured,
+                "a round trip takes longer than cluster.round_trip_ms: raise it on all nodes"
+            );
+        }
     }
 }
 
@@ -197,9 +268,15 @@ impl Transport for GrpcTransport {
         if nodes.get(&node).is_some_and(|peer| peer.addr == addr) {
             return;
         }
-        let peer =
-            Peer { addr: addr.to_owned(), control: self.channel(addr), bulk: self.channel(addr) };
-        nodes.insert(node, peer);
+        nodes.insert(node, self.new_peer(node, addr));
+    }
+
+    fn recent_peers(&self) -> Vec<String> {
+        self.handshaker.recent_hints()
+    }
+
+    fn round_trip(&self) -> RoundTrip {
+        self.handshaker.round_trip()
     }
 
     fn call_address(
@@ -209,7 +286,8 @@ impl Transport for GrpcTransport {
         request: Bytes,
         patience: Duration,
     ) -> BoxFuture<'static, Answer> {
-        call(self.channel(addr), NodeId(0), service, request, patience).boxed()
+        call(self.channel(self.route(NodeId(0), addr)), NodeId(0), service, request, patience)
+            .boxed()
     }
 
     fn stream(

@@ -1,125 +1,450 @@
-//! The proof that both ends of a connection know the cluster's secret.
+//! The start of a connection between nodes: TLS, and within it a mutual proof of the cluster's secret.
 //!
-//! Three passes, mutual, with fresh numbers of both ends (ISO/IEC 9798-4, mechanism 4, HMAC-SHA-256):
-//! nothing recorded can be played again, and the secret is never sent. Both ends say which cluster they
-//! are of, where they know: a node that lost its directory and began another one is let in nowhere.
-// FORMAT: docs/formats/rpc.md, v1
+//! Each proof covers the TLS exporter (RFC 9266), so it is worthless on any other connection. It also
+//! covers the cluster, both nodes and the prover's address: a connection never reaches another node
+//! than the one that was meant.
+// FORMAT: docs/formats/rpc.md, v2
+
+mod plain;
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use model::NodeId;
+use parking_lot::Mutex;
 use ring::hmac;
-use ring::rand::{SecureRandom, SystemRandom};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
-/// The fewest bytes of a secret.
-pub const SECRET_BYTES_MIN: usize = 32;
+use super::connection::{Connection, Socket};
+use super::hints::{Hints, NodeNumber};
+use super::secrets::Secrets;
+use super::tls::Tls;
+use crate::transport::RoundTrip;
+use plain::Plain;
 
-const GREETING: &[u8; 8] = b"CNOSRPC1";
-const NONCE: usize = 32;
-const PROOF: usize = 32;
-const CLUSTER: usize = 8;
-/// How long an unproven connection may take.
+const GREETING: &[u8; 8] = b"CNOSRPC2";
+const EXPORTER_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
+const PROOF_BYTES: usize = 32;
+/// The most bytes that an end may send before it has proven anything.
+const HELLO_BYTES_MAX: usize = 1_024;
+/// rustls reads 4 KiB at a time, which would be one system call each.
+const READ_BUFFER_BYTES: usize = 64 << 10;
+/// How long a connection may take until it is proven.
 const TIMEOUT: Duration = Duration::from_secs(2);
+const OTHER_SECRET: &str = "the two ends do not have the same secret";
 
-/// What the nodes of a cluster know and nobody else does, and which cluster it is.
-#[derive(Clone)]
-pub struct Secret {
-    key: Arc<hmac::Key>,
-    /// The number that tells the cluster from others; 0 where it is not known yet.
-    cluster: Arc<AtomicU64>,
+type Tcp = BufReader<TcpStream>;
+type Binding = [u8; 32];
+
+/// Opens and accepts the connections of one node.
+pub struct Handshaker {
+    advertised: String,
+    round_trip: RoundTrip,
+    number: Mutex<NodeNumber>,
+    secrets: Mutex<Arc<Secrets>>,
+    tls: Mutex<Tls>,
+    /// Counts the changes of secrets and certificates.
+    generation: AtomicU64,
+    /// Older nodes read their secret only at start, so this one is never reloaded.
+    plain_key: hmac::Key,
+    /// Cancelled once plain connections are refused.
+    plain_refused: CancellationToken,
+    hints: Hints,
 }
 
-impl std::fmt::Debug for Secret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("***")
-    }
+/// A connection that this node has opened.
+pub(super) struct Opened {
+    pub(super) connection: Connection,
+    /// How long the exchange of proofs took, if it was measured.
+    pub(super) round_trip: Option<Duration>,
 }
 
-impl Secret {
-    /// Makes a secret of at least [`SECRET_BYTES_MIN`] bytes; `None` of fewer.
-    pub fn new(bytes: &[u8]) -> Option<Self> {
-        let key = || Arc::new(hmac::Key::new(hmac::HMAC_SHA256, bytes));
-        (bytes.len() >= SECRET_BYTES_MIN).then(|| Self { key: key(), cluster: Arc::default() })
+/// What an end says about itself, under its proof.
+struct Hello {
+    own: NodeNumber,
+    /// The node that it takes the other end for; 0: any.
+    other: NodeId,
+    addr: String,
+}
+
+impl Handshaker {
+    /// Makes the handshaker of a node that other nodes reach at `advertised`.
+    pub fn new(secrets: Secrets, tls: Tls, advertised: String, round_trip: RoundTrip) -> Self {
+        let plain_refused = CancellationToken::new();
+        if tls.demands_certificates {
+            plain_refused.cancel();
+        }
+        Self {
+            advertised,
+            round_trip,
+            number: Mutex::default(),
+            plain_key: secrets.whole().clone(),
+            secrets: Mutex::new(Arc::new(secrets)),
+            tls: Mutex::new(tls),
+            generation: AtomicU64::new(0),
+            plain_refused,
+            hints: Hints::default(),
+        }
     }
 
-    /// Says which cluster it is; 0: not known.
-    pub fn set_cluster(&self, cluster: u64) {
-        self.cluster.store(cluster, Ordering::Release);
+    /// Returns the address at which other nodes reach this one.
+    pub fn advertised(&self) -> &str {
+        &self.advertised
     }
 
-    /// Returns what proves the secret, and the number of the cluster.
-    fn prove(&self, side: &str, ours: &[u8], theirs: &[u8]) -> Vec<u8> {
-        let cluster = self.cluster.load(Ordering::Acquire).to_le_bytes();
-        let message = [GREETING, side.as_bytes(), ours, theirs, &cluster].concat();
-        [hmac::sign(&self.key, &message).as_ref(), &cluster].concat()
+    /// Sets which node this is.
+    pub fn set_number(&self, number: NodeNumber) {
+        *self.number.lock() = number;
     }
 
-    fn check(&self, side: &str, (provers, ours): (&[u8], &[u8]), proof: &[u8]) -> io::Result<()> {
-        let refuse = |kind, message: &str| Err(io::Error::new(kind, message));
-        let Some((proof, cluster)) = proof.split_last_chunk::<CLUSTER>() else {
-            return refuse(io::ErrorKind::InvalidData, "a proof of another length");
+    /// Replaces the secrets, and closes the connections of those that are dropped.
+    pub fn set_secrets(&self, mut secrets: Secrets) {
+        let mut current = self.secrets.lock();
+        secrets.succeed(&current);
+        *current = Arc::new(secrets);
+        self.generation.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Replaces the certificates.
+    pub fn set_tls(&self, tls: Tls) {
+        *self.tls.lock() = tls;
+        self.generation.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Closes the plain connections, and refuses new ones in both directions.
+    pub fn require_tls(&self) {
+        self.plain_refused.cancel();
+    }
+
+    pub(super) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    pub(super) fn round_trip(&self) -> RoundTrip {
+        self.round_trip
+    }
+
+    /// Returns the address that a node of this cluster told last.
+    pub(super) fn hint(&self, node: NodeId) -> Option<String> {
+        let cluster = self.number.lock().cluster;
+        self.hints.address_of(NodeNumber { cluster, node })
+    }
+
+    pub(super) fn recent_hints(&self) -> Vec<String> {
+        self.hints.recent()
+    }
+
+    /// Connects to `node` at an address; to any node there if `node` is 0.
+    pub(super) async fn connect(&self, addr: &str, node: NodeId) -> io::Result<Opened> {
+        let (tls, secrets) = (self.tls.lock().clone(), Arc::clone(&self.secrets.lock()));
+        self.in_time(Box::pin(async {
+            let mut tcp = buffered(TcpStream::connect(addr).await?)?;
+            tcp.write_all(GREETING).await?;
+            let mut socket = match tls.connector.connect(tls.name_for(addr)?, tcp).await {
+                Ok(socket) => socket,
+                // An older node closes the connection when it reads the greeting.
+                Err(error) if was_closed(&error) && !self.plain_refused.is_cancelled() => {
+                    return self.connect_plain(addr).await;
+                }
+                Err(error) => return Err(tls_failed(&error)),
+            };
+            let binding = socket.get_ref().1.export_keying_material([0; 32], EXPORTER_LABEL, None);
+            let binding = binding.map_err(io::Error::other)?;
+            let (ours, secret, begun) = (self.hello(node), secrets.first(), Instant::now());
+            send(&mut socket, &ours.sign(&secret.key, "client", &binding)).await?;
+            let (theirs, proof) = receive(&mut socket).await.map_err(|error| tls_failed(&error))?;
+            let message = proven("server", &binding, &theirs);
+            hmac::verify(&secret.key, &message, &proof).map_err(|_| denied(OTHER_SECRET))?;
+            let theirs = self.meet(&ours, &theirs)?;
+            check_node(node, theirs.own.node)?;
+            let connection = Connection::new(socket, &secret.dropped);
+            Ok(Opened { connection, round_trip: Some(begun.elapsed()) })
+        }))
+        .await
+    }
+
+    async fn connect_plain(&self, addr: &str) -> io::Result<Opened> {
+        let mut tcp = buffered(TcpStream::connect(addr).await?)?;
+        self.plain().connect(&mut tcp).await?;
+        Ok(Opened { connection: Connection::new(tcp, &self.plain_refused), round_trip: None })
+    }
+
+    /// Accepts a connection. The error's kind is `AddrNotAvailable` if another node was meant.
+    pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<Connection> {
+        self.in_time(Box::pin(async {
+            let (mut tcp, mut greeting) = (buffered(stream)?, [0; GREETING.len()]);
+            tcp.read_exact(&mut greeting).await?;
+            match &greeting {
+                GREETING => self.accept_tls(tcp).await,
+                plain::GREETING if self.plain_refused.is_cancelled() => Err(denied(
+                    "the other end uses no TLS, which this cluster requires: upgrade it",
+                )),
+                plain::GREETING => {
+                    self.plain().accept(&mut tcp).await?;
+                    Ok(Connection::new(tcp, &self.plain_refused))
+                }
+                _ => Err(denied("the other end is no node of this version")),
+            }
+        }))
+        .await
+    }
+
+    async fn accept_tls(&self, tcp: Tcp) -> io::Result<Connection> {
+        let acceptor = self.tls.lock().acceptor.clone();
+        let mut socket = acceptor.accept(tcp).await.map_err(|error| tls_failed(&error))?;
+        let binding = socket.get_ref().1.export_keying_material([0; 32], EXPORTER_LABEL, None);
+        let binding = binding.map_err(io::Error::other)?;
+        let (theirs, proof) = receive(&mut socket).await?;
+        let secrets = Arc::clone(&self.secrets.lock());
+        let Some(secret) = secrets.signer_of(&proven("client", &binding, &theirs), &proof) else {
+            // A proof that cannot be right tells the caller why, and nothing about this node.
+            send(&mut socket, &[0; PROOF_BYTES]).await?;
+            return Err(denied(OTHER_SECRET));
         };
-        let message = [GREETING, side.as_bytes(), provers, ours, cluster].concat();
-        if hmac::verify(&self.key, &message, proof).is_err() {
-            let message = "the two ends do not have the same secret";
-            return refuse(io::ErrorKind::PermissionDenied, message);
-        }
-        let (theirs, own) = (u64::from_le_bytes(*cluster), self.cluster.load(Ordering::Acquire));
-        if theirs != 0 && own != 0 && theirs != own {
-            let message = "the other end is of another cluster that has the same secret";
-            return refuse(io::ErrorKind::PermissionDenied, message);
-        }
-        Ok(())
+        let ours = self.hello(Hello::decode(&theirs)?.own.node);
+        send(&mut socket, &ours.sign(&secret.key, "server", &binding)).await?;
+        let theirs = self.meet(&ours, &theirs)?;
+        check_node(theirs.other, ours.own.node)?;
+        Ok(Connection::new(socket, &secret.dropped))
+    }
+
+    /// Reads the proven hello of the other end, refuses another cluster, and notes the address.
+    fn meet(&self, ours: &Hello, theirs: &[u8]) -> io::Result<Hello> {
+        let theirs = Hello::decode(theirs)?;
+        check_cluster(ours.own.cluster, theirs.own.cluster)?;
+        self.hints.note(theirs.own, &theirs.addr);
+        Ok(theirs)
+    }
+
+    fn hello(&self, other: NodeId) -> Hello {
+        Hello { own: *self.number.lock(), other, addr: self.advertised.clone() }
+    }
+
+    fn plain(&self) -> Plain<'_> {
+        Plain { key: &self.plain_key, cluster: self.number.lock().cluster }
+    }
+
+    async fn in_time<T>(&self, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the handshake takes too long");
+        tokio::time::timeout(self.round_trip.stretch(TIMEOUT), step).await.map_err(late)?
     }
 }
 
-fn nonce() -> io::Result<[u8; NONCE]> {
-    let mut nonce = [0; NONCE];
-    SystemRandom::new().fill(&mut nonce).map_err(|_| io::Error::other("no randomness"))?;
-    Ok(nonce)
+impl Hello {
+    /// Returns its bytes, followed by their proof.
+    fn sign(&self, key: &hmac::Key, side: &str, binding: &Binding) -> Vec<u8> {
+        let mut bytes =
+            [self.own.cluster, self.own.node.0, self.other.0].map(u64::to_le_bytes).concat();
+        bytes.extend(self.addr.as_bytes());
+        let proof = hmac::sign(key, &proven(side, binding, &bytes));
+        bytes.extend(proof.as_ref());
+        bytes
+    }
+
+    fn decode(mut bytes: &[u8]) -> io::Result<Self> {
+        let mut number = || {
+            let (number, rest) = bytes.split_first_chunk().ok_or_else(malformed)?;
+            bytes = rest;
+            io::Result::Ok(u64::from_le_bytes(*number))
+        };
+        let own = NodeNumber { cluster: number()?, node: NodeId(number()?) };
+        let other = NodeId(number()?);
+        let addr = std::str::from_utf8(bytes).map_err(|_| malformed())?.to_owned();
+        Ok(Self { own, other, addr })
+    }
 }
 
-async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the handshake takes too long");
-    tokio::time::timeout(TIMEOUT, step).await.map_err(timed_out)?
+/// Returns the bytes that a proof covers.
+fn proven(side: &str, binding: &Binding, hello: &[u8]) -> Vec<u8> {
+    [GREETING, side.as_bytes(), binding, hello].concat()
 }
 
-/// The end that connects.
-pub(super) async fn connect(stream: &mut TcpStream, secret: &Secret) -> io::Result<()> {
-    in_time(async {
-        let ours = nonce()?;
-        stream.write_all(&[&GREETING[..], &ours].concat()).await?;
-        let mut answer = [0; NONCE + PROOF + CLUSTER];
-        let other = "the other end is no port for nodes, or refuses this one";
-        let refused = |error: io::Error| io::Error::new(error.kind(), other);
-        stream.read_exact(&mut answer).await.map_err(refused)?;
-        let (theirs, proof) = answer.split_at(NONCE);
-        secret.check("server", (theirs, &ours), proof)?;
-        stream.write_all(&secret.prove("client", &ours, theirs)).await
-    })
-    .await
+async fn send(socket: &mut impl Socket, bytes: &[u8]) -> io::Result<()> {
+    let length = u16::try_from(bytes.len()).map_err(|_| malformed())?;
+    socket.write_all(&[&length.to_le_bytes(), bytes].concat()).await?;
+    socket.flush().await
 }
 
-/// The end that is called.
-pub(super) async fn accept(stream: &mut TcpStream, secret: &Secret) -> io::Result<()> {
-    in_time(async {
-        let mut hello = [0; GREETING.len() + NONCE];
-        stream.read_exact(&mut hello).await?;
-        let (greeting, theirs) = hello.split_at(GREETING.len());
-        if greeting != GREETING {
-            let message = "the other end is no node of this version";
-            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+/// Returns the bytes of a hello, and their proof.
+async fn receive(socket: &mut impl Socket) -> io::Result<(Vec<u8>, Vec<u8>)> {
+    let length = usize::from(socket.read_u16_le().await?);
+    if !(PROOF_BYTES..=HELLO_BYTES_MAX).contains(&length) {
+        return Err(malformed());
+    }
+    let mut hello = vec![0; length];
+    socket.read_exact(&mut hello).await?;
+    let proof = hello.split_off(length - PROOF_BYTES);
+    Ok((hello, proof))
+}
+
+fn buffered(stream: TcpStream) -> io::Result<Tcp> {
+    stream.set_nodelay(true)?;
+    Ok(BufReader::with_capacity(READ_BUFFER_BYTES, stream))
+}
+
+fn check_cluster(ours: u64, theirs: u64) -> io::Result<()> {
+    if ours != 0 && theirs != 0 && ours != theirs {
+        return Err(denied("the other end is of another cluster that has the same secret"));
+    }
+    Ok(())
+}
+
+fn check_node(wanted: NodeId, found: NodeId) -> io::Result<()> {
+    let message = match found {
+        _ if wanted.0 == 0 || wanted == found => return Ok(()),
+        NodeId(0) => format!("a node that has not joined has the address of node {wanted}"),
+        _ => format!("node {found} has the address of node {wanted}"),
+    };
+    Err(io::Error::new(io::ErrorKind::AddrNotAvailable, message))
+}
+
+fn was_closed(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
+}
+
+fn tls_failed(error: &io::Error) -> io::Error {
+    let remedy = match was_closed(error) {
+        true => "the other end has stopped, or is of a version without TLS",
+        false => "cluster.ca_file must be set on all nodes or on none",
+    };
+    io::Error::new(error.kind(), format!("TLS between nodes: {error} ({remedy})"))
+}
+
+fn denied(message: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, message)
+}
+
+fn malformed() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "the handshake has a malformed message")
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Returns a file with one secret for each letter.
+    fn secrets(letters: &str) -> Secrets {
+        let lines: Vec<String> = letters.chars().map(|one| one.to_string().repeat(32)).collect();
+        Secrets::parse(lines.join("\n").as_bytes()).unwrap()
+    }
+
+    fn node(letters: &str, cluster: u64, node: u64) -> Handshaker {
+        let (tls, addr) = (Tls::with_raw_key().unwrap(), format!("node{node}:1"));
+        let handshaker = Handshaker::new(secrets(letters), tls, addr, RoundTrip::from_millis(300));
+        handshaker.set_number(NodeNumber { cluster, node: NodeId(node) });
+        handshaker
+    }
+
+    async fn listen() -> (TcpListener, String) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = listener.local_addr().unwrap().to_string();
+        (listener, addr)
+    }
+
+    /// Returns both ends, or the caller's error. The two must agree.
+    async fn shake(from: &Handshaker, to: &Handshaker, node: u64) -> io::Result<[Connection; 2]> {
+        let (listener, addr) = listen().await;
+        let accepted = async { to.accept(listener.accept().await?.0).await };
+        let (opened, accepted) = tokio::join!(from.connect(&addr, NodeId(node)), accepted);
+        assert_eq!(opened.is_ok(), accepted.is_ok());
+        Ok([opened?.connection, accepted?])
+    }
+
+    async fn carries([from, to]: &mut [Connection; 2]) -> bool {
+        from.write_u8(7).await.is_ok() && from.flush().await.is_ok() && to.read_u8().await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn another_secret_cluster_or_node_is_refused_with_the_reason() {
+        let caller = node("a", 7, 1);
+        for (called, reason) in [
+            (node("b", 7, 2), "same secret"),
+            (node("a", 8, 2), "another cluster"),
+            (node("a", 7, 3), "node 3 has the address of node 2"),
+            (node("a", 0, 0), "has not joined"),
+        ] {
+            let error = shake(&caller, &called, 2).await.err().unwrap().to_string();
+            assert!(error.contains(reason), "{error}");
         }
-        let ours = nonce()?;
-        let proof = secret.prove("server", &ours, theirs);
-        stream.write_all(&[&ours[..], &proof].concat()).await?;
-        let mut proof = [0; PROOF + CLUSTER];
-        stream.read_exact(&mut proof).await?;
-        secret.check("client", (theirs, &ours), &proof)
-    })
-    .await
+    }
+
+    #[tokio::test]
+    async fn both_ends_learn_the_address_of_the_other() {
+        let (one, two) = (node("a", 7, 1), node("a", 7, 2));
+        shake(&one, &two, 0).await.unwrap();
+        assert_eq!(one.hint(NodeId(2)).unwrap(), "node2:1");
+        assert_eq!(two.hint(NodeId(1)).unwrap(), "node1:1");
+    }
+
+    #[tokio::test]
+    async fn a_connection_lasts_until_its_secret_is_dropped() {
+        let (one, two) = (node("a", 7, 1), node("ba", 7, 2));
+        let mut ends = shake(&one, &two, 2).await.unwrap();
+        two.set_secrets(secrets("cab"));
+        assert!(carries(&mut ends).await);
+        two.set_secrets(secrets("b"));
+        assert!(!carries(&mut ends).await);
+    }
+
+    #[tokio::test]
+    async fn a_proof_is_worthless_on_another_connection() {
+        let (one, two, relay) = (node("a", 7, 1), node("a", 7, 2), Tls::with_raw_key().unwrap());
+        let ((front, front_addr), (back, back_addr)) = (listen().await, listen().await);
+        let relayed = async {
+            let mut tcp = front.accept().await?.0;
+            tcp.read_exact(&mut [0; 8]).await?;
+            let mut inner = relay.acceptor.accept(tcp).await?;
+            let mut tcp = TcpStream::connect(&back_addr).await?;
+            tcp.write_all(GREETING).await?;
+            let mut outer = relay.connector.connect(relay.name_for("")?, tcp).await?;
+            tokio::io::copy_bidirectional(&mut inner, &mut outer).await
+        };
+        let accepted = async { two.accept(back.accept().await?.0).await };
+        let (opened, accepted, _relayed) =
+            tokio::join!(one.connect(&front_addr, NodeId(2)), accepted, Box::pin(relayed));
+        assert!(opened.is_err());
+        assert_eq!(accepted.err().unwrap().to_string(), OTHER_SECRET);
+    }
+
+    #[tokio::test]
+    async fn plain_connections_end_and_are_refused_once_tls_is_required() {
+        let (old, new) = (node("a", 7, 1), node("a", 7, 2));
+        let shake_plain = async || {
+            let (listener, addr) = listen().await;
+            let accepted = async { new.accept(listener.accept().await?.0).await };
+            let (opened, accepted) = tokio::join!(old.connect_plain(&addr), accepted);
+            io::Result::Ok([opened?.connection, accepted?])
+        };
+        let mut ends = shake_plain().await.unwrap();
+        assert!(carries(&mut ends).await);
+        new.require_tls();
+        assert!(!carries(&mut ends).await);
+        assert!(shake_plain().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_caller_falls_back_for_an_older_node_until_tls_is_required() {
+        let (new, old) = (node("a", 7, 1), node("a", 7, 2));
+        let (listener, addr) = listen().await;
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let (mut tcp, mut greeting) = (buffered(stream).unwrap(), [0; 8]);
+                tcp.read_exact(&mut greeting).await.unwrap();
+                if &greeting == plain::GREETING {
+                    old.plain().accept(&mut tcp).await.unwrap();
+                }
+            }
+        });
+        assert!(new.connect(&addr, NodeId(2)).await.is_ok());
+        new.require_tls();
+        assert!(new.connect(&addr, NodeId(2)).await.is_err());
+    }
 }

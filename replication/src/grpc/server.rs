@@ -2,8 +2,6 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -12,8 +10,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, BoxStream, StreamExt};
 use parking_lot::RwLock;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -21,12 +18,12 @@ use tonic::body::Body;
 use tonic::codegen::{Service as TowerService, http};
 use tonic::server::{Grpc, ServerStreamingService, UnaryService};
 use tonic::transport::Server;
-use tonic::transport::server::Connected;
 use tonic::{Request, Response, Status};
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
-use super::handshake::{self, Secret};
+use super::connection::Connection;
+use super::handshake::Handshaker;
 use super::{BytesCodec, CONNECTION_WINDOW, STREAM_WINDOW};
 use crate::transport::{CallError, MESSAGE_BYTES_MAX, Services};
 
@@ -89,12 +86,12 @@ impl RpcServer {
     /// Serves what `services` and `mounts` offer, now and later, to whoever knows the secret.
     pub fn start(
         listener: TcpListener,
-        secret: Secret,
+        handshaker: Arc<Handshaker>,
         (services, mounts): (Services, Mounts),
     ) -> Self {
         let stop = CancellationToken::new();
         let (proven, mut connections) = mpsc::channel(UNPROVEN_MAX);
-        let accepting = tokio::spawn(accept_all(listener, secret, proven, stop.clone()));
+        let accepting = tokio::spawn(accept_all(listener, handshaker, proven, stop.clone()));
         let incoming = stream::poll_fn(move |context| connections.poll_recv(context));
         let stopped = stop.clone();
         let serving = tokio::spawn(async move {
@@ -121,6 +118,10 @@ impl RpcServer {
         Box::pin(async move {
             self.stop.cancel();
             self.accepting.abort();
+            // The port is free once this task has ended.
+            if self.accepting.await.is_err_and(|error| error.is_panic()) {
+                tracing::error!("the port for other nodes panicked");
+            }
             if tokio::time::timeout(STOP_TIMEOUT, &mut self.serving).await.is_err() {
                 self.serving.abort();
             }
@@ -130,8 +131,8 @@ impl RpcServer {
 
 async fn accept_all(
     listener: TcpListener,
-    secret: Secret,
-    proven: mpsc::Sender<Proven>,
+    handshaker: Arc<Handshaker>,
+    proven: mpsc::Sender<Connection>,
     stop: CancellationToken,
 ) {
     let unproven = Arc::new(Semaphore::new(UNPROVEN_MAX));
@@ -141,7 +142,7 @@ async fn accept_all(
             accepted = listener.accept() => accepted,
             () = stop.cancelled() => return,
         };
-        let (mut stream, from) = match accepted {
+        let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "a connection of another node is not accepted");
@@ -149,67 +150,24 @@ async fn accept_all(
                 continue;
             }
         };
-        let (secret, proven) = (secret.clone(), proven.clone());
+        let (handshaker, proven) = (Arc::clone(&handshaker), proven.clone());
         tokio::spawn(async move {
             let _place = place;
-            let shaken = async {
-                stream.set_nodelay(true)?;
-                handshake::accept(&mut stream, &secret).await
-            };
-            if let Err(error) = shaken.await {
-                tracing::warn!(%from, %error, "a connection to the port for nodes is refused");
-            } else if proven.send(Proven { stream, from }).await.is_err() {
-                tracing::debug!("the port for nodes is closed");
+            match handshaker.accept(stream).await {
+                Ok(connection) => {
+                    if proven.send(connection).await.is_err() {
+                        tracing::debug!("the port for nodes is closed");
+                    }
+                }
+                // Other nodes go on calling the node that had this address before.
+                Err(error) if error.kind() == std::io::ErrorKind::AddrNotAvailable => {
+                    tracing::debug!(%from, %error, "a connection was meant for another node");
+                }
+                Err(error) => {
+                    tracing::warn!(%from, %error, "a connection to the port for nodes is refused");
+                }
             }
         });
-    }
-}
-
-/// A connection whose other end knows the secret.
-struct Proven {
-    stream: TcpStream,
-    from: SocketAddr,
-}
-
-impl Connected for Proven {
-    type ConnectInfo = SocketAddr;
-
-    fn connect_info(&self) -> SocketAddr {
-        self.from
-    }
-}
-
-impl AsyncRead for Proven {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
-    }
-}
-
-impl AsyncWrite for Proven {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<std::io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_flush(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }
 

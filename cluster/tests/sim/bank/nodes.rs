@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{Cluster, ClusterConfig, ClusterNode};
-use meta::{Command, Formats, MetaClient, MetaNode, NewNode, NodeRoles};
+use meta::{Command, Formats, LeaderSettings, MetaClient, MetaNode, NewNode, NodeRoles};
 use model::NodeId;
 use model::clock::SetClock;
 use parking_lot::Mutex;
@@ -92,8 +92,10 @@ impl Nodes {
         let network = NodeNetwork { transport: Arc::new(wire), services: services.clone() };
         self.wires.plug_in(id, services.clone(), power.clone());
         let folder = self.catalogs.path().join(id.to_string());
+        let never = Duration::from_secs(3_600);
+        let settings = LeaderSettings { lost_after: never, default_replicas: 1 };
         let meta = loop {
-            match MetaNode::open_member(&folder, id, id == ALL[0], &network).await {
+            match MetaNode::open_member(&folder, id, id == ALL[0], &network, settings).await {
                 // A task of its last life still holds the store.
                 Err(error) if error.to_string().contains("LOCK") => {
                     sleep(Duration::from_secs(1)).await
@@ -101,7 +103,6 @@ impl Nodes {
                 opened => break opened.unwrap(),
             }
         };
-        let never = Duration::from_secs(3_600);
         let config = ClusterConfig {
             data_dir: "data".into(),
             node: id,

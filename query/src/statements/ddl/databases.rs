@@ -3,8 +3,8 @@
 pub(crate) mod ttl;
 
 use meta::{Catalog, Command, DatabaseChange, DatabaseOptions, Downsample, Precision, Retention};
-use model::PolicyId;
 use model::time::{Span, exact_span};
+use model::{PolicyId, TenantId};
 use sql::statement::definition::{AlterDatabaseOption, Definition, DropSpelling};
 use values::error::{Error, Result};
 
@@ -35,7 +35,7 @@ pub(super) async fn define_database(session: &Session, definition: &Definition) 
             if *if_not_exists && catalog.database(tenant, name).is_some() {
                 return Ok(skip(session, "database", name, "already exists", "CREATE DATABASE"));
             }
-            let options = options_of(options, &catalog)?;
+            let options = options_of(options, &catalog, tenant)?;
             check_replicas(options.replicas, &catalog)?;
             if options.windows_off || !options.downsample.is_off() {
                 check_nodes(session, "WINDOWS or DOWNSAMPLE").await?;
@@ -227,12 +227,14 @@ fn check_replicas(replicas: u32, catalog: &Catalog) -> Result<()> {
 pub(crate) fn options_of(
     options: &[AlterDatabaseOption],
     catalog: &Catalog,
+    tenant: TenantId,
 ) -> Result<DatabaseOptions> {
+    let limits = catalog.tenant_by_id(tenant).map(|tenant| tenant.limits).unwrap_or_default();
     let mut read = DatabaseOptions {
         ttl: Span::Infinite,
         shards: 1,
         vnode_duration_ns: 0,
-        replicas: 1,
+        replicas: catalog.default_replicas_within(&limits),
         precision: Precision::Ns,
         strict_write: false,
         max_memcache_bytes: None,
@@ -303,7 +305,7 @@ mod tests {
     #[test]
     fn buckets_follow_the_ttl_where_nothing_is_said() {
         let duration = |ttl| {
-            options_of(&[AlterDatabaseOption::Ttl(ttl)], &Catalog::default())
+            options_of(&[AlterDatabaseOption::Ttl(ttl)], &Catalog::default(), TenantId(1))
                 .unwrap()
                 .vnode_duration_ns
         };

@@ -102,7 +102,9 @@ pub(crate) async fn create_database(
     };
     let own = if policy.name.is_empty() { FIRST_POLICY } else { &policy.name };
     check_name(own)?;
-    let (catalog, terms) = (session.catalog(), Terms::new(policy)?);
+    let (catalog, tenant) = (session.catalog(), session.identity().tenant);
+    let defaults = options_of(&[], &catalog, tenant)?;
+    let terms = Terms::new(policy, defaults.replicas)?;
     if let Ok(database) = database(session, name) {
         if catalog.retention_policies(&database).is_empty() {
             let policy = PolicyOptions { name: own.to_owned(), default: true, ..policy.clone() };
@@ -113,9 +115,8 @@ pub(crate) async fn create_database(
             && default.is_some_and(|default| Terms::of(default).fulfil(policy));
         return if is_same { Ok(()) } else { Err(conflict()) };
     }
-    let (options, mut retention) = terms.stored(&catalog, options_of(&[], &catalog)?);
+    let (options, mut retention) = terms.stored(&catalog, defaults);
     retention.name = (own != FIRST_POLICY).then(|| own.to_owned());
-    let tenant = session.identity().tenant;
     let mut commands = vec![Command::CreateDatabase { tenant, name: name.to_owned(), options }];
     commands.extend((!retention.is_unset()).then(|| Command::DefineRetention {
         tenant,
@@ -147,7 +148,7 @@ pub(crate) async fn create_policy(
 ) -> Result<()> {
     session.check(Need::Govern)?;
     check_name(&policy.name)?;
-    let terms = Terms::new(policy)?;
+    let terms = Terms::new(policy, session.catalog().default_replicas())?;
     let (database, catalog) = (database(session, name)?, session.catalog());
     if let Some(existing) = catalog.retention_policy(&database, Some(&policy.name)) {
         if Terms::of(existing) != terms {
@@ -225,11 +226,11 @@ pub(crate) async fn drop_policy(session: &Session, name: &str, policy: &str) -> 
 }
 
 impl Terms {
-    fn new(policy: &PolicyOptions) -> Result<Self> {
+    fn new(policy: &PolicyOptions, default_replicas: u32) -> Result<Self> {
         let duration_ns = checked_duration(policy.duration.unwrap_or(0))?;
         let shard_duration_ns = shard_duration_ns(policy.shard_duration, duration_ns);
-        Self { duration_ns, shard_duration_ns, replication: policy.replication.unwrap_or(1) }
-            .checked()
+        let replication = policy.replication.unwrap_or(default_replicas);
+        Self { duration_ns, shard_duration_ns, replication }.checked()
     }
 
     fn of(holder: &Database) -> Self {

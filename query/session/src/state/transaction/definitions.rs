@@ -85,7 +85,9 @@ impl Session {
     /// Refuses what a node of an older version would not read.
     pub async fn check_all_read(&self, reads: impl Fn(meta::Formats) -> bool) -> Result<()> {
         let catalog = self.catalog();
-        if catalog.nodes().count() < 2 {
+        // No older node is listed then, so a node that is down holds nothing up.
+        let are_upgraded = catalog.uses_formats(meta::Formats::OWN.catalog);
+        if are_upgraded || catalog.nodes().count() < 2 {
             return Ok(());
         }
         let (_, reports) = self.database().meta().nodes().await.map_err(storage_error)?;
