@@ -4,20 +4,18 @@
 //! |-------------|---------------------------------------------------|
 //! | `arguments` | the file, the table and the options as typed      |
 //! | `source`    | the columns and rows of the file                  |
-//! | `times`     | which texts are times                             |
-//! | `proposal`  | the choice of time, tags and types, and their SQL |
+//! | `proposal`  | the table that `intake` proposes, and its SQL     |
 //!
 //! Invariant: a key is proposed only if it keeps every row, as far as `proposal` checks; a failed load leaves no table.
 
 mod arguments;
 mod proposal;
 mod source;
-mod times;
 
 use crate::client::{Client, until_interrupted};
 use crate::output::{print_error, print_line};
 use arguments::Arguments;
-use proposal::Proposal;
+use proposal::{copy_statement, copy_text, create_table, propose};
 use source::Source;
 
 /// Runs `\import` with what was typed behind it.
@@ -25,19 +23,19 @@ pub(crate) async fn run(client: &Client, typed: &str) -> Result<(), String> {
     let arguments = Arguments::parse(typed)?;
     let mut source = Source::open(&arguments)?;
     let proposal = tokio::select! {
-        proposal = Proposal::of(&mut source, &arguments) => proposal,
+        proposal = propose(&mut source, &arguments) => proposal,
         _ = tokio::signal::ctrl_c() => Err("canceled".to_owned()),
     };
     source.notices.iter().for_each(|notice| print_error(format_args!("NOTICE:  {notice}")));
     let (proposal, table) = (proposal?, &arguments.table);
-    let create = proposal.create_table(table);
-    print_line(format_args!("-- {}\n{create};", proposal.reason));
+    let create = create_table(&proposal, table);
+    print_line(format_args!("-- {}\n{create};", proposal.reason()));
     if arguments.is_preview {
         return Ok(());
     }
     client.run(&create).await?;
-    let copy = format!("COPY {table} ({}) FROM STDIN{}", proposal.names(), proposal.copy_options);
-    let pieces = source.batches()?.map(|batch| Ok(proposal.copy_text(&batch?).into()));
+    let copy = copy_statement(&proposal, &source, &arguments);
+    let pieces = source.batches()?.map(|batch| Ok(copy_text(&proposal, &batch?).into()));
     match until_interrupted(client.canceller(), client.copy_pieces(&copy, pieces)).await {
         Ok(rows) => {
             print_line(format_args!("COPY {rows}"));

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use intake::options::{Options, switch};
+use intake::proposal::Choices;
 
 use crate::quoting;
 
@@ -19,9 +20,7 @@ pub(super) struct Arguments {
     pub(super) reading: Options,
     /// The options that say how times are written, which the server needs too.
     pub(super) time_options: Vec<(String, String)>,
-    /// The column of the time, empty for none; `None` to have one proposed.
-    pub(super) time: Option<String>,
-    pub(super) tags: Option<Vec<String>>,
+    pub(super) choices: Choices,
     pub(super) is_preview: bool,
 }
 
@@ -38,8 +37,7 @@ impl Arguments {
             table,
             reading: Options::default(),
             time_options: Vec::new(),
-            time: None,
-            tags: None,
+            choices: Choices::default(),
             is_preview: false,
         };
         arguments.set("normalize_names", "true")?;
@@ -53,10 +51,10 @@ impl Arguments {
 
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         match name {
-            "time" => self.time = Some(value.to_owned()),
+            "time" => self.choices.time = Some(value.to_owned()),
             "tags" => {
                 let tags = value.split(',').map(str::trim).filter(|tag| !tag.is_empty());
-                self.tags = Some(tags.map(str::to_owned).collect());
+                self.choices.tags = Some(tags.map(str::to_owned).collect());
             }
             "preview" => self.is_preview = switch(name, value).map_err(|error| error.message)?,
             _ if READING.split(", ").any(|known| known == name) => {

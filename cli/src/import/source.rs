@@ -3,15 +3,13 @@
 use std::fs::File;
 use std::io::Read;
 
-use arrow::array::{Array, AsArray, StringArray};
-use arrow::compute::cast;
-use arrow::datatypes::{DataType, Field, Schema};
+use arrow::datatypes::{DataType, Field};
 use intake::batches::{Batches, TextKind, TextTable};
 use intake::input::{Input, SAMPLE_BYTES};
+use intake::proposal::{TextBatch, calendar};
 use intake::types::Inference;
 
 use crate::import::arguments::Arguments;
-use crate::import::times::calendar;
 
 const PIECE_BYTES: u64 = 256 << 10;
 
@@ -22,20 +20,6 @@ pub(super) struct Source {
     pub(super) columns: Vec<Field>,
     /// What was guessed or skipped.
     pub(super) notices: Vec<String>,
-}
-
-/// Rows as texts that the server reads, by column.
-pub(super) struct Batch(Vec<StringArray>);
-
-impl Batch {
-    pub(super) fn rows_count(&self) -> usize {
-        self.0.first().map_or(0, Array::len)
-    }
-
-    pub(super) fn cell(&self, row: usize, column: usize) -> Option<&str> {
-        let values = &self.0[column];
-        values.is_valid(row).then(|| values.value(row))
-    }
 }
 
 impl Source {
@@ -71,14 +55,10 @@ impl Source {
     }
 
     /// Reads the file from its start. Timestamps stay as they are written.
-    pub(super) fn batches(&self) -> Result<impl Iterator<Item = Result<Batch, String>>, String> {
-        let as_read = |column: &Field| match column.data_type() {
-            DataType::Timestamp(..) | DataType::Null => {
-                Field::new(column.name(), DataType::Utf8, true)
-            }
-            _ => column.clone(),
-        };
-        let schema = Schema::new(self.columns.iter().map(as_read).collect::<Vec<_>>());
+    pub(super) fn batches(
+        &self,
+    ) -> Result<impl Iterator<Item = Result<TextBatch, String>>, String> {
+        let schema = TextBatch::schema_for(&self.columns);
         let (mut file, input) = self.sample()?;
         let wanted: Vec<usize> = (0..self.columns.len()).collect();
         let opened = self.table.open(input, &schema, &wanted);
@@ -113,14 +93,10 @@ impl Source {
     }
 }
 
-fn next_batch(file: &mut File, batches: &mut Batches) -> intake::Result<Option<Batch>> {
+fn next_batch(file: &mut File, batches: &mut Batches) -> intake::Result<Option<TextBatch>> {
     loop {
         if let Some(batch) = batches.next_batch()? {
-            let mut texts = Vec::new();
-            for column in batch.columns() {
-                texts.push(cast(column, &DataType::Utf8)?.as_string::<i32>().clone());
-            }
-            return Ok(Some(Batch(texts)));
+            return TextBatch::of(&batch).map(Some);
         }
         if batches.input().has_ended() {
             return Ok(None);

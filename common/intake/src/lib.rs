@@ -17,6 +17,7 @@
 //! | `clock`, `replaced`         | the hour that clocks repeat; rows that replace each other    |
 //! | `decoder`, `objects`        | delimited text and JSON to such rows                         |
 //! | `types`, `batches`          | columns and rows of external tables                          |
+//! | `proposal`                  | the time, tags and types of a new table for a file           |
 //! | `influx`                    | the files of InfluxDB 1.x; line protocol                     |
 //!
 //! Add an option: also touch docs/files.md.
@@ -39,6 +40,7 @@ pub mod names;
 mod numbers;
 pub mod objects;
 pub mod options;
+pub mod proposal;
 mod records;
 pub mod replaced;
 pub mod report;

@@ -47,7 +47,7 @@ pub struct Destination {
 pub type Places = Vec<Option<usize>>;
 
 /// Returns a name in lower case, with `_` between its words.
-pub(crate) fn folded(name: &str) -> String {
+pub fn folded(name: &str) -> String {
     let lower = name.to_lowercase();
     let words = lower.split(|c: char| c.is_whitespace() || "-._".contains(c));
     words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("_")

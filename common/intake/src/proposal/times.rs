@@ -20,7 +20,7 @@ const DATES: [&str; 8] = [
 const TIMES_OF_DAY: [&str; 4] = ["%I:%M:%S%.f %p", "%I:%M %p", "%H:%M:%S%.f", "%H:%M"];
 
 /// Returns a calendar that ignores zones.
-pub(super) fn calendar(_zone: Option<&str>) -> Calendar {
+pub fn calendar(_zone: Option<&str>) -> Calendar {
     Calendar { parse: Arc::new(wall_time_ns), unit_ns: 1 }
 }
 
