@@ -4,6 +4,7 @@
 //! what there is; a role of the tenant may do what it inherits and what was granted to it.
 
 pub(crate) mod login_delay;
+pub mod profile;
 pub mod public_key;
 pub mod scram;
 
@@ -169,7 +170,7 @@ mod tests {
             Statement::Compact(_) => "compact",
             Statement::Lock(_) => "lock",
             Statement::Maintain(tag, _) => tag,
-            Statement::Kill(_) => "kill",
+            Statement::Kill(..) => "kill",
             Statement::CreateTemporary(_) => "create temp table",
             Statement::CreateTableAs(_) => "create table as",
             Statement::Nodes(_) => "nodes",

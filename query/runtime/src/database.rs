@@ -145,7 +145,7 @@ impl QueryRuntime {
             template = stages.in_template(template)?;
         }
         let (running, usage) = (Arc::default(), Usage::default());
-        let (listeners, backends) = messages::receive(cluster.relay(), &meta);
+        let (listeners, backends) = messages::receive(cluster.relay(), &meta, &running);
         Ok(Arc::new(Self {
             meta,
             cluster,

@@ -400,11 +400,7 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
         ("LOCK", _) => tables::lock(p),
         ("COMPACT", _) => compact(p),
         ("KILL", "JOB") => nodes::kill_job(p),
-        ("KILL", _) => {
-            p.advance_token();
-            take(p, "QUERY");
-            Ok(Statement::Kill(u64::from(count(p, "KILL")?)))
-        }
+        ("KILL", _) => kill(p),
         ("EXECUTE", _) => prepared::execute(p),
         ("DECLARE", _) => prepared::declare(p),
         ("FETCH" | "MOVE", _) => prepared::fetch(p, first == "MOVE"),
@@ -640,6 +636,15 @@ fn insert(p: &mut Parser<'_>) -> Parsed<Statement> {
     }
 }
 
+/// Reads `KILL [QUERY] id [ON NODE id]`.
+fn kill(p: &mut Parser<'_>) -> Parsed<Statement> {
+    p.advance_token();
+    take(p, "QUERY");
+    let id = u64::from(count(p, "KILL")?);
+    let node = if take_all(p, &["ON", "NODE"]) { Some(count(p, "NODE")?) } else { None };
+    Ok(Statement::Kill(id, node.map(u64::from)))
+}
+
 fn show(p: &mut Parser<'_>) -> Parsed<Statement> {
     p.advance_token();
     let what = word(p, 0);
@@ -673,6 +678,8 @@ fn show(p: &mut Parser<'_>) -> Parsed<Statement> {
         "JOBS" => Show::Jobs,
         "PLACEMENT" if take(p, "POLICIES") || take(p, "POLICYS") => Show::Policies,
         "PLACEMENT_POLICIES" | "PLACEMENT_POLICYS" => Show::Policies,
+        "CREATE" if take(p, "TABLE") => Show::CreateTable(object_name(p)?),
+        "ALL" if take(p, "QUERIES") => Show::AllQueries,
         "ALL" => Show::Settings,
         "TIME" if take(p, "ZONE") => Show::Setting("timezone".to_owned()),
         "TRANSACTION" if take_all(p, &["ISOLATION", "LEVEL"]) => {

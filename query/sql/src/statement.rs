@@ -53,8 +53,8 @@ pub enum Statement {
     Backup(Box<backups::BackupStatement>),
     /// Compacts files.
     Compact(Compacted),
-    /// Stops a statement.
-    Kill(u64),
+    /// Stops a statement, on the node that is named or else on this one.
+    Kill(u64, Option<u64>),
     /// Changes nodes, and which of them hold what.
     Nodes(NodeStatement),
     /// Moves rows in or out.
@@ -376,8 +376,12 @@ pub enum Show {
     Database(String),
     /// A table's columns.
     Table(Vec<String>),
+    /// The statements that make a table or a view.
+    CreateTable(Vec<String>),
     /// Statements that run.
     Queries,
+    /// Statements that run on any node.
+    AllQueries,
     /// Schedules of the tenant.
     Schedules,
     /// The series of a table.

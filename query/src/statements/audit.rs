@@ -37,7 +37,8 @@ fn told(statement: &Statement) -> Option<String> {
             format!("CREATE TABLE {} AS {}", dotted(&table.name), table.query)
         }
         Statement::Truncate(truncate) => truncate.to_string(),
-        Statement::Kill(id) => format!("KILL QUERY {id}"),
+        Statement::Kill(id, None) => format!("KILL QUERY {id}"),
+        Statement::Kill(id, Some(node)) => format!("KILL QUERY {id} ON NODE {node}"),
         _ => return None,
     };
     if text.len() > TEXT_BYTES_MAX {

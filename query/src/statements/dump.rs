@@ -1,4 +1,4 @@
-//! The catalog as the statements that make it: SHOW DDL.
+//! The catalog as the statements that make it: SHOW DDL and SHOW CREATE TABLE.
 //!
 //! Run in their order, in the tenants that `\change_tenant` names, they make tenants, users, roles, databases,
 //! tables, sequences and views as they are here. Passwords are told as their verifiers.
@@ -10,14 +10,14 @@ use datafusion::arrow::datatypes::DataType;
 use meta::{Catalog, Database, GrantObject, PlacementPolicy, Tenant, User, View};
 use model::time::{Span, exact_span};
 use model::{Codec, Column, ColumnKind, TableSchema};
-use ordinary_tables::written::dump::{Numbers, statements};
+use ordinary_tables::written::dump::{Numbers, statements, statements_of_table};
 use values::error::{Error, Result};
 use values::quoting;
 
 use crate::statements::ddl::{comments, enums};
 use crate::statements::temporary::define::sql_type_of;
 use catalog::external::{ExternalParts, external_parts};
-use runtime::access::Need;
+use runtime::access::{Need, Object};
 use session::Session;
 use session::planning::files::CLAUSES;
 
@@ -41,6 +41,27 @@ pub(crate) async fn ddl_lines(session: &Session, tenants: &[String]) -> Result<V
             numbers.insert(one.id, database.sequences().state(database.cluster(), one).await?);
         }
         tenant_lines(&catalog, tenant, &numbers, &mut lines);
+    }
+    Ok(lines.into_iter().map(|line| vec![line]).collect())
+}
+
+/// Returns the statements that make one table or view.
+pub(crate) fn create_table_lines(session: &Session, name: &[String]) -> Result<Vec<Vec<String>>> {
+    session.check(Need::See)?;
+    let (catalog, (database, own)) = (session.catalog(), session.split_table(name)?);
+    let database = session.user_database(&database)?;
+    let relation = catalog.relation(database.id, own);
+    let mut lines = Vec::new();
+    if let Some(view) = catalog.view(database.id, own) {
+        if view.external {
+            // Its location is not among what all members see.
+            session.check(Need::Read(Object::database(database.id)))?;
+        }
+        lines.extend(view_line(&catalog, view));
+    } else if let Some((id, table)) = relation.and_then(|one| Some((one.id, one.ordinary()?))) {
+        lines = statements_of_table(&catalog, id, table);
+    } else {
+        table_lines(&quoting::name(&database.name), &session.user_table(name)?.1, &mut lines);
     }
     Ok(lines.into_iter().map(|line| vec![line]).collect())
 }

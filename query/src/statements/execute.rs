@@ -229,7 +229,8 @@ async fn run_by_kind(
         Statement::ExplainExecute(asked) => Box::pin(explain::explain(session, asked)).await,
         Statement::Lock(names) => lock::lock(session, names),
         Statement::Maintain(tag, names) => lock::maintain(session, tag, names),
-        Statement::Kill(id) => running::kill(session, *id),
+        Statement::Kill(id, None) => running::kill(session, *id),
+        Statement::Kill(id, Some(node)) => Box::pin(running::kill_on(session, *id, *node)).await,
         Statement::Nodes(statement) => Box::pin(nodes::change(session, statement)).await,
         Statement::Show(shown) => Box::pin(show::show(session, shown)).await,
         Statement::Prepare(name, types, statement) => {

@@ -14,7 +14,7 @@ use crate::statements::dump::constraints;
 use crate::statements::materialized;
 use crate::statements::output::Output;
 use crate::statements::policies;
-use crate::statements::running::query_lines;
+use crate::statements::running::{all_query_columns, all_query_lines, query_lines};
 use crate::statements::schedules;
 use crate::statements::series;
 use crate::statements::{jobs, nodes};
@@ -29,7 +29,7 @@ use session::state::notice::Notice;
 /// Returns the columns of what is shown.
 pub(crate) fn schema(shown: &Show) -> SchemaRef {
     let names: &[&str] = match shown {
-        Show::Ddl(_) => &["ddl"],
+        Show::Ddl(_) | Show::CreateTable(_) => &["ddl"],
         Show::Databases => &["database_name"],
         Show::Tables(_) => &["table_name"],
         Show::RefreshPolicy { function, .. } => &[*function],
@@ -51,6 +51,7 @@ pub(crate) fn schema(shown: &Show) -> SchemaRef {
         ],
         Show::Schedules => &schedules::COLUMNS,
         Show::Queries => &running::COLUMNS,
+        Show::AllQueries => &all_query_columns(),
         Show::Series(_) => &["key"],
         Show::TagValues(..) => &["key", "value"],
         Show::TagKeys(..) => &["table_name", "key"],
@@ -111,7 +112,9 @@ pub(crate) async fn show(session: &Arc<Session>, shown: &Show) -> Result<Output>
         Show::TagKeys(..) | Show::FieldKeys(..) => series::key_lines(session, shown)?,
         Show::Ddl(tenants) => dump::ddl_lines(session, tenants).await?,
         Show::Schedules => schedules::schedule_lines(session)?,
+        Show::CreateTable(name) => dump::create_table_lines(session, name)?,
         Show::Queries => query_lines(session)?,
+        Show::AllQueries => all_query_lines(session).await?,
         Show::Compactions => compaction_lines(session).await?,
         Show::Nodes => nodes::node_lines(session).await?,
         Show::Replicas => nodes::replica_lines(session).await?,
@@ -136,6 +139,8 @@ fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
         | Show::Jobs
         | Show::Policies
         | Show::Queries
+        | Show::AllQueries
+        | Show::CreateTable(_)
         | Show::Schedules
         | Show::Series(_)
         | Show::TagValues(..)

@@ -58,6 +58,14 @@ pub fn statements(catalog: &Catalog, database: DatabaseId, numbers: &Numbers) ->
     lines
 }
 
+/// Returns the statements that make one table with its indexes and foreign keys.
+pub fn statements_of_table(catalog: &Catalog, id: TableId, table: &OrdinaryTable) -> Vec<String> {
+    let mut lines = Vec::new();
+    table_statements(catalog, id, table, &mut lines);
+    foreign_keys(catalog, id, table, &mut lines);
+    lines
+}
+
 /// Returns the name, the type with its constraints, and the kind of each column.
 pub fn described(catalog: &Catalog, table: &OrdinaryTable) -> Vec<[String; 3]> {
     let line = |column: &OrdinaryColumn| {

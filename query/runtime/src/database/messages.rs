@@ -1,4 +1,4 @@
-//! What sessions send to those on other nodes: notifications and signals.
+//! What sessions send to those on other nodes: notifications, signals, and questions about running statements.
 // FORMAT: docs/formats/rpc.md, v1
 
 use std::sync::Arc;
@@ -6,7 +6,8 @@ use std::sync::Arc;
 use cluster::Relay;
 use execution::storage_error::storage_error;
 use meta::MetaClient;
-use model::{TenantId, UserId};
+use model::{NodeId, TenantId, UserId};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use values::error::{Error, Result};
 
@@ -14,6 +15,7 @@ use crate::access::Identity;
 use crate::database::QueryRuntime;
 use crate::database::backends::{Backends, Signal, Signalled, is_of_node};
 use crate::database::notifications::{Listeners, Notification};
+use crate::database::running::AllRunning;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "instance::database::messages";
@@ -31,6 +33,17 @@ enum Message {
         pid: i32,
         signal: Signal,
     },
+    /// Is answered with the rows of SHOW QUERIES.
+    ListQueries {
+        tenant: TenantId,
+        user: UserId,
+    },
+    /// Is answered with whether the statement was found.
+    KillQuery {
+        tenant: TenantId,
+        user: UserId,
+        id: u64,
+    },
 }
 
 fn encode(message: &impl Serialize) -> String {
@@ -38,14 +51,27 @@ fn encode(message: &impl Serialize) -> String {
 }
 
 /// Makes this node's listeners and connections, and passes the messages of other nodes to them.
-pub(super) fn receive(relay: &Arc<Relay>, meta: &MetaClient) -> (Arc<Listeners>, Arc<Backends>) {
+pub(super) fn receive(
+    relay: &Arc<Relay>,
+    meta: &MetaClient,
+    running: &Arc<AllRunning>,
+) -> (Arc<Listeners>, Arc<Backends>) {
     let made = (Arc::new(Listeners::new(Arc::downgrade(relay))), Arc::<Backends>::default());
     let ((listeners, backends), catalog) = (made.clone(), meta.watch());
+    let running = Arc::clone(running);
     relay.receive_with(move |message| {
         match serde_json::from_str(message) {
             Ok(Message::Signal { tenant, user, pid, signal }) => {
                 let catalog = Arc::clone(&catalog.borrow());
                 return encode(&backends.signal(&catalog, Identity { user, tenant }, pid, signal));
+            }
+            Ok(Message::ListQueries { tenant, user }) => {
+                let catalog = Arc::clone(&catalog.borrow());
+                return encode(&running.lines(&catalog, Identity { user, tenant }));
+            }
+            Ok(Message::KillQuery { tenant, user, id }) => {
+                let catalog = Arc::clone(&catalog.borrow());
+                return encode(&running.kill(&catalog, Identity { user, tenant }, id));
             }
             Ok(Message::Notify { tenant, notification }) => {
                 listeners.deliver(tenant, &[notification])
@@ -84,4 +110,45 @@ pub async fn signal(
             Err(error.hint("owners of the tenant may signal other users, administrators everyone"))
         }
     }
+}
+
+/// Lists the statements that a user may see on a node.
+///
+/// # Errors
+/// 57P03 if the node does not answer, 0A000 if its version cannot.
+pub async fn list_queries(
+    database: &QueryRuntime,
+    from: Identity,
+    node: NodeId,
+) -> Result<Vec<Vec<String>>> {
+    ask(database, node, &Message::ListQueries { tenant: from.tenant, user: from.user }).await
+}
+
+/// Cancels a statement on a node. Returns whether the user may see one with that id there.
+///
+/// # Errors
+/// As [`list_queries`].
+pub async fn kill_query(
+    database: &QueryRuntime,
+    from: Identity,
+    node: NodeId,
+    id: u64,
+) -> Result<bool> {
+    ask(database, node, &Message::KillQuery { tenant: from.tenant, user: from.user, id }).await
+}
+
+async fn ask<T: DeserializeOwned>(
+    database: &QueryRuntime,
+    node: NodeId,
+    message: &Message,
+) -> Result<T> {
+    let answer =
+        database.cluster().relay().ask(node, encode(message)).await.map_err(storage_error)?;
+    // A node answers a message that it does not know with nothing.
+    if answer.is_empty() {
+        let error =
+            Error::unsupported(format!("asking the older version on node {node} for its queries"));
+        return Err(error.hint("upgrade that node, or connect to it"));
+    }
+    serde_json::from_str(&answer).map_err(Error::internal)
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use meta::Catalog;
 use model::{TenantId, UserId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -142,6 +143,31 @@ impl AllRunning {
         self.ended.lock().clone()
     }
 
+    fn visible(&self, catalog: &Catalog, who: Identity) -> Vec<Arc<Running>> {
+        let governs = check(catalog, who, Need::Govern).is_ok();
+        self.of(who.tenant, (!governs).then_some(who.user))
+    }
+
+    /// Lists the statements that a user may see.
+    pub(crate) fn lines(&self, catalog: &Catalog, who: Identity) -> Vec<Vec<String>> {
+        let state = |one: &Running| {
+            if one.token.is_cancelled() {
+                "canceled".to_owned()
+            } else if one.waits.load(Ordering::Acquire) {
+                "waiting for new buckets".to_owned()
+            } else {
+                one.progress.get().map_or_else(|| "running".to_owned(), ToString::to_string)
+            }
+        };
+        self.visible(catalog, who).iter().map(|one| one.told(&state(one))).collect()
+    }
+
+    /// Cancels a statement that a user may see. Returns whether there is one with that id.
+    pub fn kill(&self, catalog: &Catalog, who: Identity, id: u64) -> bool {
+        let found = self.visible(catalog, who).into_iter().find(|one| one.id == id);
+        found.inspect(|one| one.token.cancel()).is_some()
+    }
+
     /// Returns those of a tenant, the oldest first.
     fn of(&self, tenant: TenantId, user: Option<UserId>) -> Vec<Arc<Running>> {
         // Upgraded all at once: one that ends here must not be dropped under the lock it then takes.
@@ -207,8 +233,7 @@ impl Running {
 
 /// Returns the statements of the tenant that a user may see and stop: an owner all, others their own.
 pub fn visible(database: &QueryRuntime, who: Identity) -> Vec<Arc<Running>> {
-    let governs = check(&database.catalog(), who, Need::Govern).is_ok();
-    database.running().of(who.tenant, (!governs).then_some(who.user))
+    database.running().visible(&database.catalog(), who)
 }
 
 /// Lists the copies a user may see: the numbers of their connections, and how far they are.
@@ -219,14 +244,5 @@ pub fn copies(database: &QueryRuntime, who: Identity) -> Vec<(i32, Arc<CopyProgr
 
 /// Lists the statements a user may see.
 pub fn lines(database: &QueryRuntime, who: Identity) -> Vec<Vec<String>> {
-    let state = |one: &Running| {
-        if one.token.is_cancelled() {
-            "canceled".to_owned()
-        } else if one.waits.load(Ordering::Acquire) {
-            "waiting for new buckets".to_owned()
-        } else {
-            one.progress.get().map_or_else(|| "running".to_owned(), ToString::to_string)
-        }
-    };
-    visible(database, who).iter().map(|one| one.told(&state(one))).collect()
+    database.running().lines(&database.catalog(), who)
 }

@@ -1,0 +1,55 @@
+//! A summary of a user's privileges, by which a client hides what would be refused. It decides nothing.
+
+use meta::{Catalog, Level, Role, Tenant, User};
+use serde::Serialize;
+
+use crate::access::{Identity, Need, check, may_enter};
+
+/// What a user is and may do.
+#[derive(Clone, Debug, Serialize)]
+pub struct Profile {
+    pub name: String,
+    pub is_admin: bool,
+    pub has_password: bool,
+    pub must_change_password: bool,
+    /// The tenants that the user may enter.
+    pub tenants: Vec<TenantProfile>,
+}
+
+/// What a user may do in one tenant.
+#[derive(Clone, Debug, Serialize)]
+pub struct TenantProfile {
+    pub name: String,
+    pub is_owner: bool,
+    /// Whether the user may write to at least one table or database.
+    pub may_write: bool,
+}
+
+impl Profile {
+    /// Returns the profile of a user, if there is one of that name.
+    pub fn of(catalog: &Catalog, user: &str) -> Option<Self> {
+        let user = catalog.user(user)?;
+        let tenants = catalog.tenants().filter(|one| one.drop_at.is_none() && may_enter(user, one));
+        Some(Self {
+            name: user.name.clone(),
+            is_admin: user.admin,
+            has_password: user.verifier.is_some(),
+            must_change_password: user.must_change_password,
+            tenants: tenants.map(|tenant| TenantProfile::of(catalog, user, tenant)).collect(),
+        })
+    }
+}
+
+impl TenantProfile {
+    fn of(catalog: &Catalog, user: &User, tenant: &Tenant) -> Self {
+        let who = Identity { user: user.id, tenant: tenant.id };
+        let is_owner = check(catalog, who, Need::Govern).is_ok();
+        let role = match tenant.members.get(&user.id) {
+            Some(Role::Custom(name)) => tenant.roles.get(name),
+            _ => None,
+        };
+        let has_grant =
+            role.is_some_and(|role| role.grants.iter().any(|grant| grant.level >= Level::Write));
+        Self { name: tenant.name.clone(), is_owner, may_write: is_owner || has_grant }
+    }
+}
