@@ -1,5 +1,5 @@
 //! Who asks: HTTP basic, `Token user:password`, or the parameters `u` and `p`, checked against the SCRAM
-//! verifier; or a token signed by the user's key (`Bearer`), or that key itself.
+//! verifier; or a token signed by the user's key (`Bearer`), or that key itself; or the token of a login.
 //! A check that succeeded is remembered for a while, for it costs thousands of hashes.
 
 use std::collections::HashMap;
@@ -17,6 +17,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::failure::Failure;
+use crate::login::{LoginTokens, TOKEN_PREFIX};
 use crate::origin::OwnNames;
 
 /// The header that brings a private key: its PEM in base64.
@@ -89,6 +90,7 @@ pub(crate) struct Authenticator {
     pub(crate) own_names: OwnNames,
     /// What `aud` of signed tokens must name, if anything.
     audience: Option<String>,
+    pub(crate) login_tokens: LoginTokens,
     remembered: Mutex<HashMap<Remembered, Instant>>,
 }
 
@@ -97,8 +99,9 @@ impl Authenticator {
         database: Arc<QueryRuntime>,
         own_names: OwnNames,
         audience: Option<String>,
+        login_tokens: LoginTokens,
     ) -> Self {
-        Self { database, own_names, audience, remembered: Mutex::default() }
+        Self { database, own_names, audience, login_tokens, remembered: Mutex::default() }
     }
 
     /// Opens a session for who asks.
@@ -122,12 +125,15 @@ impl Authenticator {
     }
 
     /// Returns who asks, proved.
-    async fn user(
+    pub(crate) async fn user(
         &self,
         headers: &HeaderMap,
         parameters: &Parameters,
         peer: SocketAddr,
     ) -> Result<String, Failure> {
+        if let Some(token) = bearer(headers).and_then(|token| token.strip_prefix(TOKEN_PREFIX)) {
+            return self.login_tokens.user_of(&self.database, token);
+        }
         if let Some(token) = bearer(headers) {
             let user = user_of(token).ok_or_else(unreadable)?;
             let (audience, now_ns) = (self.audience.as_deref(), self.database.now_ns());
@@ -172,7 +178,22 @@ impl Authenticator {
         Err(Failure::new(StatusCode::UNAUTHORIZED, "28000", message))
     }
 
-    fn needs_no_password(&self, user: &str, peer: SocketAddr) -> bool {
+    /// Checks the user and the password of a login form.
+    pub(crate) async fn check_form(
+        &self,
+        headers: &HeaderMap,
+        user: &str,
+        password: &str,
+        peer: SocketAddr,
+    ) -> Result<(), Failure> {
+        if self.needs_no_password(user, peer) {
+            return self.own_names.refuse_strangers(headers);
+        }
+        self.own_names.refuse_other_pages(headers)?;
+        self.check(user, Some(password), peer).await
+    }
+
+    pub(crate) fn needs_no_password(&self, user: &str, peer: SocketAddr) -> bool {
         peer.ip().is_loopback() && matches!(self.database.verifier(user), Some(None))
     }
 

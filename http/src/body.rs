@@ -101,27 +101,54 @@ impl Bodies {
         if announced > BODY_BYTES_MAX as u64 {
             return Err(too_large());
         }
-        let (begun, mut last) = (Instant::now(), Instant::now());
         let mut held = BodyReservation { free: Arc::clone(&self.free), permit: None };
-        let mut bytes = BytesMut::new();
-        loop {
-            let pace = Duration::from_secs((bytes.len() / PACE) as u64);
-            let until = (begun + pace).min(last) + TIMEOUT;
-            let Ok(chunk) = timeout_at(until, chunks.next()).await else {
-                let message = format!("the body comes slower than {PACE} bytes a second");
-                return Err(Failure::new(StatusCode::REQUEST_TIMEOUT, "08006", message));
-            };
-            last = Instant::now();
-            let Some(chunk) = chunk else { return Ok((bytes.freeze(), held)) };
-            let chunk = chunk.map_err(|error| {
-                Failure::bad_request(format!("the body could not be read: {error}"))
-            })?;
+        let (mut pace, mut bytes) = (Pace::begin(), BytesMut::new());
+        while let Some(chunk) = pace.next_chunk(chunks).await? {
             if bytes.len() + chunk.len() > BODY_BYTES_MAX {
                 return Err(too_large());
             }
             held.grow_to(bytes.len() + chunk.len())?;
             bytes.extend_from_slice(&chunk);
         }
+        Ok((bytes.freeze(), held))
+    }
+}
+
+/// Reads the chunks of a body, and gives up on one that comes too slowly.
+pub(crate) struct Pace {
+    begun: Instant,
+    bytes: usize,
+}
+
+impl Pace {
+    pub(crate) fn begin() -> Self {
+        Self { begun: Instant::now(), bytes: 0 }
+    }
+
+    /// Returns how many bytes have come.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the next chunk, or `None` at the end.
+    ///
+    /// # Errors
+    /// 408 for a body that comes too slowly, 400 for one that breaks off.
+    pub(crate) async fn next_chunk(
+        &mut self,
+        chunks: &mut BodyDataStream,
+    ) -> Result<Option<Bytes>, Failure> {
+        let earned = Duration::from_secs((self.bytes / PACE) as u64);
+        let until = (self.begun + earned).min(Instant::now()) + TIMEOUT;
+        let Ok(chunk) = timeout_at(until, chunks.next()).await else {
+            let message = format!("the body comes slower than {PACE} bytes a second");
+            return Err(Failure::new(StatusCode::REQUEST_TIMEOUT, "08006", message));
+        };
+        let chunk = chunk.transpose().map_err(|error| {
+            Failure::bad_request(format!("the body could not be read: {error}"))
+        })?;
+        self.bytes += chunk.as_ref().map_or(0, Bytes::len);
+        Ok(chunk)
     }
 }
 

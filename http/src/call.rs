@@ -12,6 +12,7 @@ use query::{QueryRuntime, Session};
 
 use crate::auth::{Authenticator, Parameters};
 use crate::body::{Bodies, BodyReservation, discard, unpacked};
+use crate::console::ConsoleConfig;
 use crate::failure::Failure;
 use crate::metrics::Metrics;
 use crate::prometheus::metadata::Described;
@@ -25,6 +26,7 @@ pub(crate) struct Shared {
     pub(crate) bodies: Bodies,
     pub(crate) described: Described,
     pub(crate) backslashes: Backslashes,
+    pub(crate) console: ConsoleConfig,
 }
 
 /// Who a connection is with.
@@ -69,7 +71,7 @@ impl FromRequest<Arc<Shared>> for AuthenticatedRequest {
 }
 
 /// Reads the head of a request, and opens a session for its user.
-async fn enter(
+pub(crate) async fn enter(
     head: &Parts,
     shared: &Shared,
 ) -> Result<(PeerAddr, Parameters, Arc<Session>), Failure> {

@@ -22,6 +22,10 @@
 //! | `route`   | the route of a request, and what it moves, counted                    |
 //! | `ping`    | says that the server is there                                         |
 //! | `sql`     | the SQL route                                                         |
+//! | `script`, `import` | several statements in one session; an uploaded file          |
+//! | `json_lines` | the answers of those two, as lines of JSON                         |
+//! | `login`   | a token for a password; who is asking                                 |
+//! | `console` | the files of the web console                                          |
 //! | `form`    | the forms that rows are given in, as HTTP names them                  |
 //! | `notices` | a session's notices and warnings, as headers                          |
 //! | `failure` | errors as status and JSON, in the dialect of the route                |
@@ -31,10 +35,14 @@
 mod auth;
 mod body;
 mod call;
+mod console;
 mod cors;
 mod failure;
 mod form;
+mod import;
 mod influxql;
+mod json_lines;
+mod login;
 mod metrics;
 mod notices;
 mod opentsdb;
@@ -45,12 +53,15 @@ mod profile;
 mod prometheus;
 mod request_id;
 mod route;
+mod script;
 mod server;
 mod sockets;
 mod sql;
 mod telnet;
 mod write;
 
+pub use console::{ConsoleConfig, ConsoleFiles};
+pub use login::LoginSecrets;
 pub use server::{HttpConfig, HttpServer};
 pub use telnet::{TelnetConfig, TelnetServer};
 

@@ -31,6 +31,10 @@ const THREADS_MAX: usize = 8;
 #[derive(Clone, Copy)]
 pub(crate) struct InLargePieces;
 
+/// Marks a response whose pieces must reach the client at once, which a compressor would hold back.
+#[derive(Clone, Copy)]
+pub(crate) struct Uncompressed;
+
 /// Returns how many pieces of an answer are worked on at once.
 pub(crate) fn threads() -> usize {
     tokio::runtime::Handle::current().metrics().num_workers().clamp(2, THREADS_MAX)
@@ -150,7 +154,8 @@ pub(crate) async fn answers(request: Request, next: Next) -> Response {
         return response;
     };
     let is_small = response.body().size_hint().exact().is_some_and(|size| size < PACKED_FROM);
-    if is_small || response.headers().contains_key(CONTENT_ENCODING) {
+    let is_urgent = response.extensions().get::<Uncompressed>().is_some();
+    if is_small || is_urgent || response.headers().contains_key(CONTENT_ENCODING) {
         return response;
     }
     let (coding, packer) = packer;

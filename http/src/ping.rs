@@ -28,14 +28,15 @@ impl FromRequestParts<Arc<Shared>> for Anybody {
     }
 }
 
-/// What a person sees who opens the port in a browser.
-const INDEX: &str = concat!(
+/// What `/` answers to a client that is not sent to the console.
+pub(crate) const INDEX: &str = concat!(
     "CnosDB ",
     env!("CARGO_PKG_VERSION"),
     ", a time-series SQL database that speaks PostgreSQL.
 
 This is its HTTP port. For SQL, connect cnosdb-cli, psql or a driver to its PostgreSQL port (5432 by default).
 
+GET  /console/       the web console
 POST /api/v1/sql     run SQL
 POST /api/v1/write   write line protocol
 GET  /query          InfluxQL
@@ -46,10 +47,6 @@ GET  /metrics        metrics for Prometheus
 docs/http.md in the manual describes all routes.
 "
 );
-
-pub(crate) async fn index(_: Anybody) -> &'static str {
-    INDEX
-}
 
 pub(crate) async fn ours(_: Anybody) -> Response {
     json_response(&json!({ "status": "healthy", "version": env!("CARGO_PKG_VERSION") }))

@@ -24,7 +24,9 @@ use tower::ServiceExt;
 use crate::auth::Authenticator;
 use crate::body::Bodies;
 use crate::call::{PeerAddr, Shared};
+use crate::console::ConsoleConfig;
 use crate::failure::Dialect;
+use crate::login::LoginTokens;
 use crate::metrics::Metrics;
 use crate::origin::OwnNames;
 use crate::prometheus::api;
@@ -32,8 +34,8 @@ use crate::prometheus::metadata::Described;
 use crate::route::{Purpose, Routes};
 use crate::sockets::{Port, accept};
 use crate::{
-    cors, influxql, metrics, opentsdb, pack, ping, profile, prometheus, request_id, route, sql,
-    write,
+    console, cors, import, influxql, login, metrics, opentsdb, pack, ping, profile, prometheus,
+    request_id, route, script, sql, write,
 };
 
 /// How long a TLS handshake may take.
@@ -60,6 +62,8 @@ pub struct HttpConfig {
     pub keep_backslashes: bool,
     /// What `aud` of signed tokens must name; `None` if it is not read.
     pub token_audience: Option<String>,
+    /// The web console and its logins.
+    pub console: ConsoleConfig,
 }
 
 /// Returns all paths that are served: what for, for whose clients, and by what.
@@ -96,10 +100,16 @@ fn routes() -> Vec<(&'static str, Purpose, Dialect, MethodRouter<Arc<Shared>>)> 
         ("/api/put", Write, OpenTsdb, post(opentsdb::put)),
         ("/api/version", Watch, OpenTsdb, get(ping::opentsdb)),
         ("/api/v1/sql", Query, Own, post(sql::run)),
+        ("/api/v1/script", Query, Own, post(script::run)),
+        ("/api/v1/import", Write, Own, post(import::run)),
+        ("/api/v1/login", Watch, Own, post(login::sign_in).get(login::identify)),
         ("/api/v1/dump/sql/ddl", Query, Own, get(sql::dump_ddl)),
         ("/metrics", Watch, Own, get(metrics::scrape)),
         ("/debug/pprof/profile", Watch, Own, get(profile::cpu)),
-        ("/", Watch, Own, get(ping::index)),
+        ("/", Watch, Own, get(console::root)),
+        ("/console", Watch, Own, get(console::add_slash)),
+        ("/console/", Watch, Own, get(console::page)),
+        ("/console/{name}", Watch, Own, get(console::asset)),
         ("/api/v1/ping", Watch, Own, get(ping::ours)),
         ("/ping", Watch, Influx1, get(ping::influxdb)),
         ("/health", Watch, Influx2, get(ping::health)),
@@ -120,8 +130,14 @@ impl HttpServer {
             routes.iter().map(|(path, purpose, dialect, _)| (*path, *purpose, *dialect)).collect();
         let metrics = Metrics::default();
         let own_names = OwnNames::new(config.own_names.clone(), config.cors_origins.clone());
-        let doorkeeper =
-            Authenticator::new(Arc::clone(&database), own_names, config.token_audience.clone());
+        let console = config.console.clone();
+        let tokens = LoginTokens::new(console.secrets.clone());
+        let doorkeeper = Authenticator::new(
+            Arc::clone(&database),
+            own_names,
+            config.token_audience.clone(),
+            tokens,
+        );
         let counted = Routes { known, metrics: metrics.clone() };
         let bodies = Bodies::new(config.bodies_bytes_max);
         let described = Described::default();
@@ -133,6 +149,7 @@ impl HttpServer {
             .layer(from_fn(pack::answers))
             .layer(from_fn_with_state(counted, route::count))
             .layer(from_fn_with_state(config.cors_origins.as_slice().into(), cors::allow))
+            .layer(from_fn(login::omit_challenge))
             .layer(from_fn(request_id::name))
             .with_state(Arc::new(Shared {
                 doorkeeper,
@@ -141,6 +158,7 @@ impl HttpServer {
                 bodies,
                 described,
                 backslashes,
+                console,
             }));
         Self(Port::open(|stop| serve(listener, routes, config, stop)))
     }

@@ -28,4 +28,5 @@ pub(crate) mod series;
 pub(crate) mod show;
 pub(crate) mod temporary;
 pub(crate) mod transaction;
+pub(crate) mod upload;
 pub(crate) mod views;

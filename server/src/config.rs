@@ -111,6 +111,7 @@ pub(crate) struct Http {
     pub(crate) cors_origins: Vec<String>,
     pub(crate) keep_backslashes: bool,
     pub(crate) token_audience: String,
+    pub(crate) console: String,
 }
 
 /// The port of OpenTSDB's lines.

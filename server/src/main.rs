@@ -3,6 +3,7 @@
 mod catalog;
 mod certificate;
 mod config;
+mod console;
 mod health;
 mod init_sql;
 mod log_repair;

@@ -61,6 +61,7 @@ struct FrontEnds {
     telnet: Option<TelnetServer>,
     addr: SocketAddr,
     http_addr: SocketAddr,
+    console_url: Option<String>,
     telnet_addr: Option<SocketAddr>,
     usage: UsageKeeper,
 }
@@ -81,6 +82,7 @@ impl Node {
         let certificates = certificate::watch_files(&config.security, hangups, &mut tasks)?;
         check_client_addresses(&config)?;
         let init_sql = InitSql::read(&config)?;
+        crate::console::check(&config.http.console)?;
         let lock = claim(&*disk, &config.data_dir)?;
         let health = Arc::new(Health::new(certificates.clone()));
         let status_addr = open_status_port(&config, &health, &mut tasks).await?;
@@ -155,6 +157,8 @@ impl Node {
         if let Some(front) = &self.front {
             let (host, port) = (front.addr.ip(), front.addr.port());
             lines.push(format!("HTTP listens on http://{}", front.http_addr));
+            lines
+                .extend(front.console_url.iter().map(|url| format!("The web console is at {url}")));
             if let Some(addr) = front.telnet_addr {
                 lines.push(format!("OpenTSDB's lines are taken on {addr}"));
             }
@@ -216,6 +220,9 @@ impl FrontEnds {
         filled.map_err(|_| "no randomness".to_owned())?;
         let Listeners { pg: (listener, addr), http: (http_listener, http_addr), telnet } =
             ports.into_listeners().await;
+        let scheme = if certificates.is_some() { "https" } else { "http" };
+        let console_url =
+            (config.http.console != "off").then(|| format!("{scheme}://{http_addr}/"));
         let connections_max = config.http.connections_max;
         let (own_names, cors_origins) = (own_names(config), config.http.cors_origins.clone());
         let http = HttpConfig {
@@ -224,6 +231,7 @@ impl FrontEnds {
             tls: certificates.clone().map(https_acceptor),
             own_names,
             cors_origins,
+            console: crate::console::config(config, addr.port()),
             keep_backslashes: config.http.keep_backslashes,
             token_audience: Some(config.http.token_audience.clone()).filter(|one| !one.is_empty()),
         };
@@ -234,7 +242,7 @@ impl FrontEnds {
             .map(|(listener, addr)| (start_telnet(config, listener, &database), addr))
             .unzip();
         let pg = PgServer::start(listener, database, pg);
-        Ok(Self { pg, http, telnet, addr, http_addr, telnet_addr, usage })
+        Ok(Self { pg, http, telnet, addr, http_addr, console_url, telnet_addr, usage })
     }
 
     /// Takes no new clients, and waits for running requests and open transactions.

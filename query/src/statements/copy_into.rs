@@ -5,6 +5,7 @@ mod lines;
 
 use std::sync::Arc;
 
+use blob_store::Location;
 use datafusion::arrow::datatypes::SchemaRef;
 use intake::options::switch;
 use object_store::ObjectStoreExt;
@@ -27,6 +28,15 @@ use session::write::ordinary::{load, table_named};
 
 /// Runs COPY INTO, on the threads of queries: files are unpacked and read there.
 pub(crate) async fn copy_into(session: &Arc<Session>, copy: &CopyInto) -> Result<Output> {
+    copy_from(session, copy, None).await
+}
+
+/// Runs COPY INTO. A table is loaded from `uploaded`, if that is given, and the URL only names the file.
+pub(crate) async fn copy_from(
+    session: &Arc<Session>,
+    copy: &CopyInto,
+    uploaded: Option<Location>,
+) -> Result<Output> {
     if let CopyIntoWhat::Table { table, .. } = &copy.what
         && let Ok((_, table)) = session.user_table(table)
     {
@@ -37,7 +47,7 @@ pub(crate) async fn copy_into(session: &Arc<Session>, copy: &CopyInto) -> Result
     let run = async move {
         match &copy.what {
             CopyIntoWhat::Table { table, columns } => {
-                import(&session, &copy, (table, columns)).await
+                import(&session, &copy, (table, columns), uploaded).await
             }
             CopyIntoWhat::Location(source) => export(&session, &copy, source).await,
             CopyIntoWhat::Database(name) => Box::pin(influxdb::import(&session, &copy, name)).await,
@@ -54,6 +64,7 @@ pub(crate) async fn import(
     session: &Arc<Session>,
     copy: &CopyInto,
     (table, columns): (&[String], &[String]),
+    uploaded: Option<Location>,
 ) -> Result<Output> {
     if session.temporary.named(table).is_some() {
         return Err(Error::unsupported("COPY into a temporary table").hint("use INSERT"));
@@ -64,15 +75,19 @@ pub(crate) async fn import(
         None => session.user_table(table)?,
     };
     session.check(Need::Write(Object::table(database.id, table.id)))?;
-    session.check(Need::Govern)?;
+    if uploaded.is_none() {
+        session.check(Need::Govern)?;
+    }
     let Options { format, is_preview, .. } = Options::of(copy)?;
     let mut form = FileForm::of(&format, &copy.url)?;
     if ordinary.is_some() {
         refuse_value_options(&form.reading)?;
     }
     session.complete_options(&mut form.reading);
-    let location =
-        locate(session.database(), session.identity(), &copy.url, &copy.connection).await?;
+    let location = match uploaded {
+        Some(location) => location,
+        None => locate(session.database(), session.identity(), &copy.url, &copy.connection).await?,
+    };
     let files = location.objects().await.map_err(files_error)?;
     if files.is_empty() {
         return Err(Error::new("58P01", format!("there is no file at \"{}\"", copy.url)));

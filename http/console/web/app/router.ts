@@ -1,0 +1,33 @@
+// The screen that the address names. Routes stand after `#`, so that the console works under any path.
+
+import { signal } from "@preact/signals";
+
+export interface Route {
+  path: string;
+  parameters: URLSearchParams;
+}
+
+function current(): Route {
+  const [path = "", ...query] = location.hash.replace(/^#\/?/, "").split("?");
+  return { path, parameters: new URLSearchParams(query.join("?")) };
+}
+
+export const route = signal(current());
+
+addEventListener("hashchange", () => {
+  route.value = current();
+});
+
+export function linkTo(path: string, parameters?: Record<string, string>): string {
+  return `#/${path}${parameters ? `?${new URLSearchParams(parameters)}` : ""}`;
+}
+
+export function navigate(path: string, parameters?: Record<string, string>): void {
+  location.hash = linkTo(path, parameters);
+}
+
+/** Changes the route without an entry in the browser's history. */
+export function redirect(path: string): void {
+  history.replaceState(null, "", linkTo(path));
+  route.value = current();
+}

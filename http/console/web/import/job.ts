@@ -1,0 +1,158 @@
+// Runs an import. It goes on while the user looks at other screens, and ends by saying exactly what is stored.
+
+import { effect, signal } from "@preact/signals";
+import { type Failure, failureOf, type Parameters, request } from "../api/request";
+import type { Notice } from "../api/result";
+import { changes, runScript } from "../api/script";
+import { owner } from "../app/storage";
+import type { Table } from "../schema/catalog";
+import { counted } from "../text/format";
+import { name } from "../text/quote";
+import { type Progress, type UploadAnswer, upload } from "./upload";
+
+export interface Ending {
+  /** What is in the database now. */
+  stored: string;
+  failure?: Failure;
+  notices: Notice[];
+  table?: Table;
+}
+
+export interface Job {
+  progress: Progress;
+  /** Set while stopping leaves a known state. */
+  cancel?: () => void;
+}
+
+export interface TableImport {
+  table: Table;
+  /** The statement that makes the table, unless it exists. */
+  create?: string;
+  parameters: Parameters;
+}
+
+export const chosenFile = signal<File | undefined>(undefined);
+export const job = signal<Job | undefined>(undefined);
+export const ending = signal<Ending | undefined>(undefined);
+
+const NOTHING = "Nothing was stored.";
+/** The end of a hint, where the server says which rows of a failed load it has stored. */
+const KEPT = /(?:^|; )([^;]* are kept.*)/;
+/** Line protocol is sent in pieces of about this size. */
+const PIECE_BYTES = 4 << 20;
+
+/** Returns false while another file is being imported. */
+export function takeFile(file: File | undefined): boolean {
+  if (job.peek()) return false;
+  ending.value = undefined;
+  chosenFile.value = file;
+  return true;
+}
+
+effect(() => {
+  void owner.value;
+  takeFile(undefined);
+});
+
+addEventListener("beforeunload", (event) => job.peek() && event.preventDefault());
+
+async function run(work: () => Promise<Ending>): Promise<void> {
+  ending.value = undefined;
+  job.value = { progress: { phase: "sending", share: 0 } };
+  const ended = await work();
+  changes.value += 1;
+  ending.value = ended;
+  job.value = undefined;
+}
+
+/** Says what a load that failed has left in a table that existed before. */
+function storedAfter({ failure, wasSent }: UploadAnswer): string {
+  if (wasSent && failure?.isUnanswered)
+    return "The answer was lost, so some rows may be stored. In a table with tags, importing the file again makes no duplicates.";
+  const kept = KEPT.exec(failure?.hint ?? "")?.[1];
+  if (kept) return `A part of the file was stored: ${kept}.`;
+  const isOfFile = /^(22|23|42|0A|28|3F)/.test(failure?.sqlstate ?? "") && !failure?.message.includes(" are kept");
+  return !wasSent || isOfFile ? NOTHING : "The load was interrupted, so some rows may be stored.";
+}
+
+export function importTable(file: File, { table, create, parameters }: TableImport): Promise<void> {
+  return run(async () => {
+    const full = name(table.database, table.name);
+    const refused = create === undefined ? undefined : (await runScript(create)).failure;
+    if (refused) return { stored: NOTHING, failure: refused, notices: [] };
+    const stopper = new AbortController();
+    const report = (progress: Progress): void => {
+      // A table that existed would keep an unknown part of the file.
+      job.value = {
+        progress,
+        cancel: create !== undefined || progress.phase === "sending" ? () => stopper.abort() : undefined,
+      };
+    };
+    const answer = await upload(
+      file,
+      { ...parameters, db: table.database, table: table.name, name: file.name },
+      stopper.signal,
+      report,
+    );
+    const { failure, notices, results } = answer;
+    if (!failure)
+      return { stored: `Imported ${counted(results[0]?.changed ?? 0, "row")} into ${table.name}.`, notices, table };
+    if (create === undefined) return { stored: storedAfter(answer), failure, notices };
+    const left = (await runScript(`DROP TABLE ${full}`)).failure;
+    if (left)
+      return { stored: `${storedAfter(answer)} The new table could not be dropped: ${left.message}`, failure, notices };
+    failure.hint = failure.hint?.replace(KEPT, "") || undefined;
+    return { stored: `${NOTHING} The new table was dropped again.`, failure, notices: [] };
+  });
+}
+
+/** Returns the piece of whole lines that begins at an offset, and how many lines it has. */
+async function pieceAt(file: File, offset: number): Promise<{ piece: Blob; lines: number }> {
+  const bytes = new Uint8Array(await file.slice(offset, offset + PIECE_BYTES).arrayBuffer());
+  const isLast = offset + bytes.length >= file.size;
+  const length = isLast ? bytes.length : bytes.lastIndexOf(10) + 1 || bytes.length;
+  let lines = bytes[length - 1] === 10 ? 0 : 1;
+  for (let at = 0; at < length; at++) if (bytes[at] === 10) lines += 1;
+  return { piece: file.slice(offset, offset + length), lines };
+}
+
+export function importLines(file: File, database: string, precision: string): Promise<void> {
+  return run(async () => {
+    let [offset, stored, isCancelled] = [0, 0, false];
+    const cancel = (): void => {
+      isCancelled = true;
+    };
+    const soFar = (): string =>
+      stored > 0 ? `The first ${counted(stored, "line")} of the file were stored.` : NOTHING;
+    try {
+      // It stops only between two pieces, so that what is stored is known.
+      while (offset < file.size && !isCancelled) {
+        job.value = { progress: { phase: "loading", share: offset / file.size, rows: stored }, cancel };
+        const { piece, lines } = await pieceAt(file, offset);
+        await request("api/v1/write", { db: database, precision, strict: "true" }, { method: "POST", body: piece });
+        [offset, stored] = [offset + piece.size, stored + lines];
+      }
+    } catch (error) {
+      const failure = failureOf(error);
+      const notices = (failure.lines ?? []).map(
+        ({ line, reason }): Notice => ({ severity: "WARNING", message: `Line ${stored + line}: ${reason}` }),
+      );
+      const taken = Number(/were not taken, (\d+) were/.exec(failure.message)?.[1] ?? 0);
+      const before = stored > 0 ? `${soFar()} ` : "";
+      if (failure.isUnanswered)
+        return {
+          stored: `${before}The answer to the next piece was lost. Importing the file again makes no duplicates of lines that have a time.`,
+          failure,
+          notices,
+        };
+      return {
+        stored: taken > 0 ? `${before}Of the next piece, ${counted(taken, "line was", "lines were")} stored.` : soFar(),
+        failure,
+        notices,
+      };
+    }
+    if (offset < file.size)
+      return { stored: soFar(), failure: failureOf(new DOMException("", "AbortError")), notices: [] };
+    return { stored: `Imported ${counted(stored, "line")} into the database ${database}.`, notices: [] };
+  });
+}

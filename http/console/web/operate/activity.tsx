@@ -1,0 +1,124 @@
+// The activity screen: statements that run on any node, slow ones that have ended, and what the tenant has used.
+
+import type { JSX } from "preact";
+import { tenant } from "../api/request";
+import type { NamedRow } from "../api/result";
+import { isAdmin, login, rights } from "../app/session";
+import { duration } from "../text/format";
+import { literal } from "../text/quote";
+import { Button, Note, Page } from "../ui/parts";
+import { openForm } from "../ui/statement_form";
+import { List, type ListColumn, Listing, useRows } from "./listing";
+
+const RUNNING_MS = 1000;
+const LISTS_MS = 10_000;
+/** Short statements without a text, such as the SHOW that fills this list, are left out. */
+const BRIEF_SECONDS = 4;
+
+const COLUMNS: ListColumn[] = [
+  {
+    name: "query_text",
+    title: "Statement",
+    show: (text, { query_type }) => <code>{text === "…" ? `${query_type} …` : text}</code>,
+  },
+  { name: "user_name", title: "User" },
+  { name: "database_name", title: "Database" },
+  { name: "state" },
+  { name: "duration", format: "number", show: (seconds) => duration(Number(seconds) * 1000) },
+];
+
+const USAGE = {
+  coord_queries: "queries",
+  coord_writes: "writes",
+  coord_data_in: "bytes_in",
+  coord_data_out: "bytes_out",
+  vnode_disk_storage: "on_disk",
+};
+
+function usageStatement(): string {
+  const parts = Object.entries(USAGE).map(
+    ([table, kind]) => `SELECT tenant, database, '${kind}' AS kind, value FROM usage_schema.${table}`,
+  );
+  const sums = Object.values(USAGE).map((kind) => `coalesce(sum(value) FILTER (WHERE kind = '${kind}'), 0) AS ${kind}`);
+  return `SELECT database,\n  ${sums.join(",\n  ")}\nFROM (\n  ${parts.join("\n  UNION ALL ")}\n) AS used\nWHERE tenant = ${literal(tenant.value)} AND database <> ''\nGROUP BY 1 ORDER BY 1`;
+}
+
+function killButton({ node_id, query_id, query_text }: NamedRow): JSX.Element {
+  const form = {
+    title: "Kill a statement",
+    verb: "Kill",
+    isDangerous: true,
+    explanation: query_text?.slice(0, 300),
+    statements: () => [`KILL QUERY ${Number(query_id)} ON NODE ${Number(node_id)}`],
+    done: "The statement is being stopped",
+  };
+  return (
+    <Button
+      label="Kill"
+      description={`Kill query ${query_id} on node ${node_id}`}
+      look="quiet"
+      onClick={() => openForm(form)}
+    />
+  );
+}
+
+export function ActivityScreen(): JSX.Element {
+  const all = useRows("SHOW ALL QUERIES", RUNNING_MS);
+  const isListed = (row: NamedRow): boolean =>
+    row.state !== "no answer" && (row.query_type !== "OTHER" || Number(row.duration) >= BRIEF_SECONDS);
+  const running = all.value?.filter(isListed).sort((one, other) => Number(other.duration) - Number(one.duration));
+  const node = login.value?.server.node_id;
+  const usage: ListColumn[] = [
+    { name: "database" },
+    { name: "queries", format: "number" },
+    { name: "writes", format: "number" },
+    { name: "bytes_in", title: "Written", format: "bytes" },
+    { name: "bytes_out", title: "Returned", format: "bytes" },
+    { name: "on_disk", title: "In files", format: "bytes" },
+  ];
+  return (
+    <Page
+      title="Activity"
+      subtitle={
+        rights.value?.is_owner
+          ? `The statements of the tenant ${tenant.value}, on all nodes.`
+          : "Your own statements, on all nodes."
+      }
+    >
+      {all.value
+        ?.filter(({ state }) => state === "no answer")
+        .map(({ node_id, query_text }) => (
+          <Note key={node_id} tone="warning">
+            The statements of node {node_id} are missing: {query_text}
+          </Note>
+        ))}
+      <List
+        title="Running statements"
+        statement="SHOW ALL QUERIES"
+        rows={{ ...all, value: running }}
+        columns={[{ name: "node_id", title: "Node" }, ...COLUMNS]}
+        empty="Nothing is running."
+        rowActions={killButton}
+        keyOf={(row) => `${row.node_id} ${row.query_id}`}
+      />
+      {isAdmin.value && (
+        <Listing
+          title="Slow statements"
+          subtitle={`Those that took 10 s or more on node ${node}`}
+          statement="SELECT * FROM cluster_schema.sql_history ORDER BY CAST(query_id AS bigint) DESC"
+          everyMs={LISTS_MS}
+          columns={[...COLUMNS, { name: "tenant_name", title: "Tenant" }]}
+          empty="No statement was slow."
+        />
+      )}
+      <Listing
+        title="Usage"
+        subtitle={`Of the tenant, on node ${node}`}
+        statement={usageStatement()}
+        everyMs={LISTS_MS}
+        columns={usage}
+        empty="Nothing was used yet."
+      />
+    </Page>
+  );
+}

@@ -1,0 +1,172 @@
+// The screen of backups: those of one store, and the forms that take, verify, restore and drop them.
+
+import { signal } from "@preact/signals";
+import type { JSX } from "preact";
+import type { NamedRow } from "../api/result";
+import { load, store as remember } from "../app/storage";
+import { databases } from "../schema/catalog";
+import { literal, name } from "../text/quote";
+import { useLoaded } from "../ui/hooks";
+import { Button, Labelled, Note, Page } from "../ui/parts";
+import { type Field, openDropForm, openForm } from "../ui/statement_form";
+import { Schedules } from "./cluster";
+import { Badge, List, type ListColumn, useRows } from "./listing";
+
+const SCHEDULES_MS = 10_000;
+
+const store = signal(load("backup-store", "backups/"));
+
+const COLUMNS: ListColumn[] = [
+  { name: "backup_name", title: "Name" },
+  { name: "taken_at", title: "Taken (UTC)", show: (time) => time.slice(0, 19) },
+  {
+    name: "database_name",
+    title: "Holds",
+    show: (database, { error, tenant_name }) =>
+      error ? <Badge tone="bad">{error}</Badge> : database ? `${tenant_name}.${database}` : <b>everything</b>,
+  },
+  { name: "schedule_name", title: "Schedule" },
+  { name: "bytes", title: "Size", format: "bytes" },
+  { name: "sent_bytes", title: "Sent", format: "bytes" },
+];
+
+function backupStatement(database: string): string {
+  return `BACKUP ${database ? `DATABASE ${name(database)}` : "ALL"} TO ${literal(store.peek())}`;
+}
+
+function whatField(names: string[]): Field {
+  return {
+    label: "What",
+    isOptional: true,
+    choices: [
+      ["", "Everything: all tenants and users"],
+      ...names.map((own): [string, string] => [own, `The database ${own}`]),
+    ],
+  };
+}
+
+function take(names: string[]): void {
+  openForm({
+    title: "Take a backup",
+    verb: "Back up",
+    explanation: "Writers go on meanwhile. Only files that the store lacks are sent.",
+    fields: { database: whatField(names) },
+    statements: ({ database }) => [backupStatement(database)],
+    done: "The backup is taken",
+  });
+}
+
+function schedule(names: string[]): void {
+  openForm({
+    title: "Schedule backups",
+    verb: "Schedule",
+    fields: {
+      database: whatField(names),
+      every: { label: "Every", initial: "1 day" },
+      keep: { label: "Keep for", initial: "30 days", isOptional: true, help: "Empty keeps all." },
+    },
+    statements: ({ database, every, keep }) => [
+      `${backupStatement(database)} EVERY ${literal(every)}${keep ? ` KEEP ${literal(keep)}` : ""}`,
+    ],
+    done: "The backups are scheduled",
+  });
+}
+
+function restore({ backup_name = "", database_name: held = "" }: NamedRow): void {
+  const database = held || "public";
+  openForm({
+    title: "Restore under a new name",
+    verb: "Restore",
+    explanation: "Nothing that exists is changed, and nothing is visible before the restore is complete.",
+    fields: {
+      database: { label: "Database in the backup", initial: database, choices: held ? [held] : undefined },
+      table: { label: "Only this table", isOptional: true, help: "Empty restores the whole database." },
+      target: { label: "New name", initial: `${database}_restored` },
+    },
+    statements: ({ database, table, target }) => {
+      const what = table
+        ? `TABLE ${name(database, table)} AS ${name(database, target)}`
+        : `DATABASE ${name(database)} AS ${name(target)}`;
+      return [`RESTORE ${what} FROM ${literal(store.peek())} BACKUP ${literal(backup_name)}`];
+    },
+    done: "The restore is complete",
+  });
+}
+
+function backupActions(row: NamedRow): JSX.Element {
+  const own = row.backup_name ?? "";
+  const which = `BACKUP ${literal(own)} FROM ${literal(store.value)}`;
+  const verify = (): void =>
+    openForm({
+      title: "Verify a backup",
+      verb: "Verify",
+      explanation: "Every object is read, and compared with its checksum.",
+      statements: () => [`VERIFY ${which}`],
+      done: "The backup is whole",
+    });
+  return (
+    <>
+      <Button label="Restore" description={`Restore ${own}`} look="quiet" onClick={() => restore(row)} />
+      <Button label="Verify" description={`Verify ${own}`} look="quiet" onClick={verify} />
+      <Button
+        label="Drop"
+        description={`Drop ${own}`}
+        look="quiet"
+        onClick={() => openDropForm("backup", own, `DROP ${which}`)}
+      />
+    </>
+  );
+}
+
+export function BackupsScreen(): JSX.Element {
+  const names = useLoaded("databases", databases).value;
+  const statement = `SHOW BACKUPS FROM ${literal(store.value)}`;
+  const [backups, schedules] = [useRows(statement), useRows("SHOW SCHEDULES", SCHEDULES_MS)];
+  const chooseStore = (event: Event): void => {
+    store.value = (event.currentTarget as HTMLInputElement).value.trim() || "backups/";
+    remember("backup-store", store.value);
+  };
+  const actions = (
+    <>
+      <Button label="Schedule backups" icon="clock" isDisabled={!names} onClick={() => schedule(names ?? [])} />
+      <Button
+        label="Take a backup"
+        icon="archive"
+        look="primary"
+        isDisabled={!names}
+        onClick={() => take(names ?? [])}
+      />
+    </>
+  );
+  return (
+    <Page
+      title="Backups"
+      subtitle="Each backup has one moment for all shards, and stays whole when others are dropped."
+      actions={actions}
+    >
+      <div class="card fields">
+        <Labelled label="Store" help="The name of a store in the server's settings, or a folder such as backups/.">
+          {(id) => <input id={id} defaultValue={store.value} spellcheck={false} onChange={chooseStore} />}
+        </Labelled>
+      </div>
+      {store.value.includes("/") && !store.value.includes("://") && (
+        <Note tone="plain">
+          By default this folder is in the data directory of one node, and is lost with its disk. For real backups, name
+          a store in the settings.
+        </Note>
+      )}
+      <List
+        title="Backups"
+        statement={statement}
+        rows={{ ...backups, value: backups.value?.slice().reverse() }}
+        columns={COLUMNS}
+        empty="This store has no backup yet."
+        rowActions={backupActions}
+      />
+      <Schedules
+        rows={{ ...schedules, value: schedules.value?.filter(({ kind }) => kind === "backup") }}
+        empty="No backup is scheduled."
+      />
+    </Page>
+  );
+}

@@ -1,0 +1,66 @@
+// What the browser keeps of queries: the history, saved queries and pinned charts. None of it holds a secret.
+
+import { newId, StoredList } from "../app/storage";
+import { languageOf } from "../languages/all";
+import type { ChartSetup } from "../result/chart";
+import { hasSecret, spanOf, statementsOf } from "../text/tokens";
+import type { TimeRange } from "../time/range";
+
+export interface Query {
+  language: string;
+  database: string;
+  text: string;
+  range: TimeRange;
+}
+
+export interface HistoryEntry extends Query {
+  at: number;
+  hasFailed: boolean;
+}
+
+export interface SavedQuery extends Query {
+  id: string;
+  title: string;
+  chart: ChartSetup;
+}
+
+const HISTORY_MAX = 200;
+const HISTORY_CHARACTERS_MAX = 10_000;
+
+export const queryHistory = new StoredList<HistoryEntry>("history");
+export const savedQueries = new StoredList<SavedQuery>("saved");
+export const pinnedCharts = new StoredList<SavedQuery>("pinned");
+
+/** Returns a text without its statements that hold a password or a key. */
+export function withoutSecrets({ language, text }: Pick<Query, "language" | "text">): string {
+  const tokens = languageOf(language).tokens(text);
+  if (!hasSecret(tokens)) return text;
+  const statements = statementsOf(tokens);
+  const harmless = statements.filter((statement) => !hasSecret(statement));
+  const isInComment = tokens.some((token) => hasSecret([token]));
+  if (harmless.length === statements.length && !isInComment) return text;
+  // Rebuilt from the tokens, which leaves out the comments too.
+  const written = harmless.map((statement) =>
+    statement
+      .map((token, at) => (at > 0 && spanOf(statement.slice(at - 1, at)).to < token.from ? " " : "") + token.text)
+      .join(""),
+  );
+  return written.map((statement) => `${statement};`).join("\n");
+}
+
+export function remember({ language, database, text, range }: Query, hasFailed: boolean): void {
+  if (text.length > HISTORY_CHARACTERS_MAX || withoutSecrets({ language, text }) !== text) return;
+  const isOther = (old: Query): boolean => old.text !== text || old.language !== language || old.database !== database;
+  const entry = { language, database, text, range, at: Date.now(), hasFailed };
+  queryHistory.change((entries) => [entry, ...entries.filter(isOther)].slice(0, HISTORY_MAX));
+}
+
+/** Adds a query to a list, in place of one with the same title. Returns whether it will outlast the page. */
+export function keep(list: StoredList<SavedQuery>, query: Omit<SavedQuery, "id">): boolean {
+  const { title, language, database, range, chart } = query;
+  const kept = { id: newId(), title, language, database, range, chart, text: withoutSecrets(query) };
+  const isReplaced = (old: SavedQuery): boolean => old.title === title;
+  return list.change((all) =>
+    all.some(isReplaced) ? all.map((old) => (isReplaced(old) ? kept : old)) : [...all, kept],
+  );
+}

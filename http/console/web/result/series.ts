@@ -1,0 +1,143 @@
+// Turns a result into series: time on x, and a line for each number column and each set of texts. This is the only
+// place where values become numbers of JavaScript.
+
+import { pause } from "../api/request";
+import { isNumber, isTime, type Result } from "../api/result";
+import { instantOf, SECOND_MS } from "../time/zone";
+
+export const SERIES_MAX = 100;
+/** Rows that are converted between two pauses. */
+const STEP_ROWS = 8000;
+/** In a series with a steady interval, a distance of more intervals than this is a gap. */
+const GAP_INTERVALS = 1.5;
+const STEADY_SHARE = 0.8;
+
+export interface Series {
+  label: string;
+  /** A value for each time of the chart: `null` is a gap, and `undefined` means that the series has no row then. */
+  values: (number | null | undefined)[];
+  /** Returns the exact value at an index of the chart's times. */
+  textAt: (index: number) => string | null | undefined;
+}
+
+export interface ChartData {
+  times: number[];
+  series: Series[];
+  /** How many series are beyond the limit. */
+  omittedSeries: number;
+  /** How many rows have the time and the texts of a later one. */
+  hiddenRows: number;
+  /** Whether the times have no zone, so that they are shown as they are written. */
+  isWallTime: boolean;
+}
+
+interface Group {
+  label: string;
+  rows: number[];
+}
+
+function timeColumn({ columns }: Result): number {
+  const named = columns.findIndex((column) => column.name === "time" && (isTime(column) || isNumber(column)));
+  return named >= 0 ? named : columns.findIndex(isTime);
+}
+
+export function isChartable(result: Result): boolean {
+  const time = timeColumn(result);
+  return time >= 0 && result.columns.some((column, at) => at !== time && isNumber(column));
+}
+
+/** Returns the times at which a steady series misses a point. */
+function gapsOf(times: Float64Array): number[] {
+  const distances = times.subarray(1).map((time, at) => time - (times[at] ?? 0));
+  const sample = distances.slice(0, 2000).sort();
+  const usual = sample[sample.length >> 1] ?? 0;
+  const steady = sample.filter((distance) => Math.abs(distance - usual) <= usual / 8).length;
+  if (usual === 0 || steady < sample.length * STEADY_SHARE) return [];
+  const gaps: number[] = [];
+  distances.forEach((distance, at) => {
+    if (distance > usual * GAP_INTERVALS) gaps.push((times[at] ?? 0) + usual);
+  });
+  return gaps;
+}
+
+function indexOf(sorted: number[], time: number): number {
+  let [low, high] = [0, sorted.length - 1];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if ((sorted[middle] ?? 0) < time) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** Reads the time of each row, and groups the rows by their texts. */
+async function groupRows(result: Result, time: number): Promise<{ instants: Float64Array; groups: Group[] }> {
+  const { columns, rows } = result;
+  const texts = columns.flatMap((column, at) => (isNumber(column) || isTime(column) ? [] : [at]));
+  // A text that all rows share tells no series apart.
+  const telling = texts.filter((at) => rows.some((row) => row[at] !== rows[0]?.[at]));
+  // Grafana's queries give the time as seconds.
+  const isSeconds = columns.some((column, at) => at === time && isNumber(column));
+  const [instants, groups] = [new Float64Array(rows.length), new Map<string, Group>()];
+  for (const [at, row] of rows.entries()) {
+    if (at % STEP_ROWS === STEP_ROWS - 1) await pause();
+    const instant = isSeconds ? Number(row[time] ?? Number.NaN) * SECOND_MS : instantOf(row[time] ?? "");
+    if (!(Math.abs(instant) < 8e15)) continue;
+    instants[at] = instant;
+    const values = telling.map((column) => row[column]);
+    const key = JSON.stringify(values);
+    const group = groups.get(key) ?? {
+      label: values.map((value) => (value === "" ? "''" : (value ?? "NULL"))).join(", "),
+      rows: [],
+    };
+    groups.set(key, group);
+    group.rows.push(at);
+  }
+  return { instants, groups: [...groups.values()] };
+}
+
+export async function chartDataOf(result: Result): Promise<ChartData> {
+  const { columns, rows } = result;
+  const time = timeColumn(result);
+  const numbers = columns.flatMap((column, at) => (at !== time && isNumber(column) ? [at] : []));
+  const { instants, groups } = await groupRows(result, time);
+  // Sorted, so that a series keeps its colour when the range changes.
+  const drawn = groups.slice(0, Math.ceil(SERIES_MAX / numbers.length));
+  drawn.sort((one, other) => one.label.localeCompare(other.label, "en", { numeric: true }));
+  const gaps = drawn.map((group) => gapsOf(Float64Array.from(group.rows, (row) => instants[row] ?? 0).sort()));
+  await pause();
+  const all = new Float64Array(drawn.reduce((sum, group, at) => sum + group.rows.length + (gaps[at]?.length ?? 0), 0));
+  let filled = 0;
+  for (const group of drawn) for (const row of group.rows) all[filled++] = instants[row] ?? 0;
+  all.set(gaps.flat(), filled);
+  const times: number[] = [];
+  for (const instant of all.sort()) if (instant !== times.at(-1)) times.push(instant);
+
+  const series: Series[] = [];
+  let hiddenRows = 0;
+  for (const [number, group] of drawn.entries()) {
+    await pause();
+    const rowAt = new Int32Array(times.length).fill(-1);
+    for (const [count, row] of group.rows.entries()) {
+      if (count % (4 * STEP_ROWS) === STEP_ROWS) await pause();
+      const index = indexOf(times, instants[row] ?? 0);
+      if (rowAt[index] !== -1) hiddenRows += 1;
+      rowAt[index] = row;
+    }
+    for (const column of numbers.slice(0, SERIES_MAX - series.length)) {
+      if (times.length > STEP_ROWS) await pause();
+      const textAt = (index: number): string | null | undefined => rows[rowAt[index] ?? -1]?.[column];
+      const values = new Array<number | null | undefined>(times.length).fill(undefined);
+      for (const gap of gaps[number] ?? []) values[indexOf(times, gap)] = null;
+      rowAt.forEach((row, index) => {
+        if (row < 0) return;
+        const value = Number(rows[row]?.[column] ?? Number.NaN);
+        values[index] = Number.isFinite(value) ? value : null;
+      });
+      const name = numbers.length > 1 || !group.label ? columns[column]?.name : "";
+      series.push({ label: [name, group.label].filter(Boolean).join(" · "), values, textAt });
+    }
+  }
+  const isWallTime = ["timestamp without time zone", "date"].includes(columns[time]?.type ?? "");
+  return { times, series, omittedSeries: groups.length * numbers.length - series.length, hiddenRows, isWallTime };
+}

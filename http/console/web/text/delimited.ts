@@ -1,0 +1,22 @@
+// Rows as CSV, TSV and JSON. As on the server, NULL is an empty field and the empty string is `""`.
+
+import { type Column, isNumber, type Row, type Value } from "../api/result";
+
+export function delimited(rows: Row[], separator: "," | "\t"): string {
+  const field = (value: Value): string => {
+    if (value === null) return "";
+    const needsQuotes = value === "" || value.includes(separator) || /["\r\n]/.test(value);
+    return needsQuotes ? `"${value.replaceAll('"', '""')}"` : value;
+  };
+  return rows.map((row) => row.map(field).join(separator)).join("\n");
+}
+
+/** Writes a list of objects. Numbers keep all their digits. */
+export function json(columns: Column[], rows: Row[]): string {
+  const member = (column: Column, value: Value): string => {
+    const isBare = isNumber(column) && value !== null && /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i.test(value);
+    return `${JSON.stringify(column.name)}:${isBare ? value : JSON.stringify(value)}`;
+  };
+  const objects = rows.map((row) => `{${columns.map((column, at) => member(column, row[at] ?? null)).join(",")}}`);
+  return `[${objects.join(",\n")}]\n`;
+}

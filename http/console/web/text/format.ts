@@ -1,0 +1,35 @@
+// Numbers, sizes and durations for people. Values of results never pass through these.
+
+const GROUPED = new Intl.NumberFormat("en-US");
+
+export function grouped(count: number): string {
+  return GROUPED.format(count);
+}
+
+/** Writes "1 row" or "1,200 rows". */
+export function counted(count: number, noun: string, plural = `${noun}s`): string {
+  return `${grouped(count)} ${count === 1 ? noun : plural}`;
+}
+
+/** Writes a number with about three digits. */
+export function rounded(value: number): string {
+  return Math.abs(value) >= 100 ? grouped(Math.round(value)) : String(Number(value.toPrecision(3)));
+}
+
+export function bytes(count: number): string {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+  const power = Math.min(units.length - 1, Math.floor(Math.log2(Math.max(1, count)) / 10));
+  return `${rounded(count / 1024 ** power)} ${units[power]}`;
+}
+
+export function duration(ms: number): string {
+  if (ms < 1) return `${rounded(ms * 1000)} µs`;
+  if (ms < 1000) return `${rounded(ms)} ms`;
+  if (ms < 120_000) return `${rounded(ms / 1000)} s`;
+  return ms < 7_200_000 ? `${Math.round(ms / 60_000)} min` : `${rounded(ms / 3_600_000)} h`;
+}
+
+/** Makes "Disk free bytes" of `disk_free_bytes`. */
+export function heading(columnName: string): string {
+  return columnName.charAt(0).toUpperCase() + columnName.slice(1).replaceAll("_", " ");
+}
