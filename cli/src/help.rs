@@ -6,10 +6,10 @@ pub(crate) const STATEMENTS: [(&str, &str); 57] = [
         "ALTER DATABASE",
         "ALTER DATABASE name SET TTL | SHARD | VNODE_DURATION | REPLICA | STRICT_WRITE | MAX_MEMCACHE_SIZE | WAL_MAX_FILE_SIZE | PLACEMENT_POLICY value",
     ),
-    ("ALTER NODE", "ALTER NODE id CORDON | UNCORDON | DRAIN | ADDRESS 'host:port'"),
+    ("ALTER NODE", "ALTER NODE id CORDON | UNCORDON | DRAIN | RETIRE | ADDRESS 'host:port'"),
     (
         "ALTER PLACEMENT POLICY",
-        "ALTER PLACEMENT POLICY [IF EXISTS] name WITH rule simple | rack_aware | dc_aware [dc 'name,…'] [rack 'name,…']",
+        "ALTER PLACEMENT POLICY [IF EXISTS] name WITH rule simple | rack_aware | dc_aware [dc 'name,…'] [rack 'name,…'] [leader 'name']",
     ),
     ("ALTER SYSTEM", "ALTER SYSTEM CONFIRM CLOCK"),
     (
@@ -50,7 +50,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 57] = [
     ("CREATE INDEX", "CREATE [UNIQUE] INDEX [name] ON t (c | (expression), …) [WHERE condition]"),
     (
         "CREATE PLACEMENT POLICY",
-        "CREATE PLACEMENT POLICY [IF NOT EXISTS] name WITH rule simple | rack_aware | dc_aware [dc 'name,…'] [rack 'name,…']",
+        "CREATE PLACEMENT POLICY [IF NOT EXISTS] name WITH rule simple | rack_aware | dc_aware [dc 'name,…'] [rack 'name,…'] [leader 'name']",
     ),
     ("CREATE ROLE", "CREATE ROLE [IF NOT EXISTS] r [INHERIT owner | member]"),
     (

@@ -283,27 +283,47 @@ pub enum Compacted {
     Vnodes(Vec<u64>),
 }
 
+/// A node, as a statement names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NodeRef {
+    /// By its number.
+    Number(model::NodeId),
+    /// By its `cluster.name`.
+    Name(String),
+}
+
+impl std::fmt::Display for NodeRef {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Number(number) => write!(f, "{number}"),
+            Self::Name(name) => f.write_str(&values::quoting::text(name)),
+        }
+    }
+}
+
 /// What is to be done with nodes and the vnodes on them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeStatement {
     /// ALTER NODE: whether it gets and keeps vnodes.
-    State(u64, meta::NodeState),
+    State(NodeRef, meta::NodeState),
     /// ALTER NODE … ADDRESS: where others reach it.
-    Address(u64, String),
+    Address(NodeRef, String),
+    /// ALTER NODE … RETIRE: it is drained and removed.
+    Retire { node: NodeRef, if_exists: bool },
     /// REMOVE NODE.
-    Remove(u64),
+    Remove(NodeRef),
     /// MOVE VNODE … TO NODE.
-    Move(u64, u64),
+    Move(u64, NodeRef),
     /// COPY VNODE … TO NODE: one replica more.
-    Copy(u64, u64),
+    Copy(u64, NodeRef),
     /// DROP VNODE: one replica less.
     Drop(u64),
     /// REPLICA ADD: one replica more of a replica set, on a node.
-    Add(u32, u64),
+    Add(u32, NodeRef),
     /// REPLICA REMOVE: the replica of a replica set on a node goes.
-    RemoveReplica(u32, u64),
+    RemoveReplica(u32, NodeRef),
     /// REPLICA PROMOTE: the replica on a node leads.
-    Promote(u32, u64),
+    Promote(u32, NodeRef),
     /// CHECKSUM GROUP.
     Checksum(u32),
     /// REPLICA DESTROY: the rows of a replica set are given up; an empty one takes its place.

@@ -241,6 +241,7 @@ fn of_nodes(statement: &NodeStatement) -> String {
         NodeStatement::Address(node, address) => {
             format!("ALTER NODE {node} ADDRESS {}", quoting::text(address))
         }
+        NodeStatement::Retire { node, .. } => format!("ALTER NODE {node} RETIRE"),
         NodeStatement::Remove(node) => format!("REMOVE NODE {node}"),
         NodeStatement::Move(vnode, node) => format!("MOVE VNODE {vnode} TO NODE {node}"),
         NodeStatement::Copy(vnode, node) => format!("COPY VNODE {vnode} TO NODE {node}"),

@@ -89,6 +89,9 @@ fn policy_line(policy: &PlacementPolicy) -> String {
             put(&mut line, format_args!(" {option} {}", quoting::text(&names.join(","))));
         }
     }
+    if let Some(leader) = &terms.leader {
+        put(&mut line, format_args!(" leader {}", quoting::text(leader)));
+    }
     line
 }
 

@@ -1,5 +1,7 @@
 //! Nodes of the cluster, and which of them hold what: shown and changed.
 
+mod retire;
+
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, StringArray};
@@ -8,7 +10,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use execution::storage_error::storage_error;
 use meta::{Bucket, Catalog, Command, NodeChange, NodeState, ReplicaSet};
 use model::{NodeId, ReplicaSetId, VnodeId, sqlstate};
-use sql::statement::NodeStatement;
+use sql::statement::{NodeRef, NodeStatement};
 use values::error::{Error, Result};
 
 use crate::statements::jobs;
@@ -85,8 +87,10 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
         Node::DropPolicy { name, if_exists } => {
             policies::drop_policy(session, name, *if_exists).await
         }
+        Node::Retire { node, if_exists } => retire::retire(session, node, *if_exists).await,
         Node::Promote(set, node) => {
-            let vnode = vnode_on(&session.catalog(), *set, *node)?;
+            let catalog = session.catalog();
+            let vnode = vnode_on(&catalog, *set, node_id(&catalog, node)?)?;
             session.database().cluster().promote(vnode).await.map_err(storage_error)?;
             Ok(Output::Done("REPLICA PROMOTE"))
         }
@@ -113,8 +117,9 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
                 return Err(Error::new(sqlstate::OBJECT_IN_USE, message).hint(DRAIN_REMEDY));
             }
             session.database().meta().submit(&command).await.map_err(storage_error)?;
-            if let Node::State(node, NodeState::Draining) = statement
-                && let Some(reason) = drain_obstacle(&catalog, NodeId(*node))
+            if let Command::AlterNode { node, change: NodeChange::State(NodeState::Draining) } =
+                command
+                && let Some(reason) = drain_obstacle(&catalog, node)
             {
                 let message =
                     format!("the drain of node {node} cannot end: {reason}; {DRAIN_REMEDY}");
@@ -123,6 +128,15 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
             Ok(Output::Done(tag))
         }
     }
+}
+
+/// Refuses a feature that nodes of 0.2.0 lack, unless all nodes are upgraded.
+pub(crate) async fn require_formats(session: &Session, version: u32, feature: &str) -> Result<()> {
+    if session.database().cluster().enable_formats(version).await {
+        return Ok(());
+    }
+    let message = format!("{feature} needs all nodes to run this version");
+    Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint("upgrade all nodes"))
 }
 
 /// Returns why a node cannot be drained as the cluster stands.
@@ -296,44 +310,63 @@ fn set_of(catalog: &Catalog, vnode: u64) -> Result<ReplicaSetId> {
     found.ok_or_else(|| no_object("vnode", vnode))
 }
 
-fn vnode_on(catalog: &Catalog, set: u32, node: u64) -> Result<VnodeId> {
+fn vnode_on(catalog: &Catalog, set: u32, node: NodeId) -> Result<VnodeId> {
     let found = catalog.replica_set(ReplicaSetId(set)).map(|(_, set)| set);
     let found = found.ok_or_else(|| no_object("replica set", set))?;
-    let place = found.vnodes.iter().find(|place| place.node.0 == node);
+    let place = found.vnodes.iter().find(|place| place.node == node);
     let message = || format!("replica set {set} has no vnode on node {node}");
-    place.map(|place| place.id).ok_or_else(|| Error::new("42704", message()))
+    place.map(|place| place.id).ok_or_else(|| Error::new(sqlstate::UNDEFINED_OBJECT, message()))
+}
+
+/// Returns the number of a node; a given number is not checked. A name means the successor while the
+/// node that it has replaced is still listed.
+fn node_id(catalog: &Catalog, node: &NodeRef) -> Result<NodeId> {
+    let name = match node {
+        NodeRef::Number(id) => return Ok(*id),
+        NodeRef::Name(name) => name,
+    };
+    let mut named: Vec<_> = catalog.nodes().filter(|one| one.name == *name).collect();
+    if named.iter().any(|one| !one.is_replaced) {
+        named.retain(|one| !one.is_replaced);
+    }
+    match named.as_slice() {
+        [] => Err(no_object("node", node).hint("SHOW NODES lists the names")),
+        [only] => Ok(only.id),
+        several => {
+            let message = format!("{} nodes have the name {node}", several.len());
+            let error = Error::new(sqlstate::INVALID_PARAMETER_VALUE, message);
+            Err(error.hint("use the number that SHOW NODES lists"))
+        }
+    }
 }
 
 /// Returns what a statement asks of the catalog, and its tag.
 fn command_of(catalog: &Catalog, statement: &NodeStatement) -> Result<(Command, &'static str)> {
     use NodeStatement as Node;
-    let add = |replica_set, node: u64, replaces| Command::AddVnode {
-        replica_set,
-        node: NodeId(node),
-        replaces,
-    };
+    let id = |node: &NodeRef| node_id(catalog, node);
+    let add = |replica_set, node, replaces| Command::AddVnode { replica_set, node, replaces };
     Ok(match statement {
         Node::State(node, state) => {
             let change = NodeChange::State(*state);
-            (Command::AlterNode { node: NodeId(*node), change }, "ALTER NODE")
+            (Command::AlterNode { node: id(node)?, change }, "ALTER NODE")
         }
         Node::Address(node, addr) => {
-            check_address(catalog, *node, addr)?;
-            let change = NodeChange::Address(addr.clone());
-            (Command::AlterNode { node: NodeId(*node), change }, "ALTER NODE")
+            let node = id(node)?;
+            check_address(catalog, node, addr)?;
+            (Command::AlterNode { node, change: NodeChange::Address(addr.clone()) }, "ALTER NODE")
         }
-        Node::Remove(node) => (Command::RemoveNode { node: NodeId(*node) }, "REMOVE NODE"),
+        Node::Remove(node) => (Command::RemoveNode { node: id(node)? }, "REMOVE NODE"),
         Node::Move(vnode, node) => {
-            (add(set_of(catalog, *vnode)?, *node, Some(VnodeId(*vnode))), "ALTER VNODE")
+            (add(set_of(catalog, *vnode)?, id(node)?, Some(VnodeId(*vnode))), "ALTER VNODE")
         }
-        Node::Copy(vnode, node) => (add(set_of(catalog, *vnode)?, *node, None), "ALTER VNODE"),
+        Node::Copy(vnode, node) => (add(set_of(catalog, *vnode)?, id(node)?, None), "ALTER VNODE"),
         Node::Drop(vnode) => {
             set_of(catalog, *vnode)?;
             (Command::LeaveVnode { vnode: VnodeId(*vnode) }, "DROP VNODE")
         }
-        Node::Add(set, node) => (add(ReplicaSetId(*set), *node, None), "REPLICA ADD"),
+        Node::Add(set, node) => (add(ReplicaSetId(*set), id(node)?, None), "REPLICA ADD"),
         Node::RemoveReplica(set, node) => {
-            (Command::LeaveVnode { vnode: vnode_on(catalog, *set, *node)? }, "REPLICA REMOVE")
+            (Command::LeaveVnode { vnode: vnode_on(catalog, *set, id(node)?)? }, "REPLICA REMOVE")
         }
         Node::Destroy(set) => {
             let (replica_set, nodes) = (ReplicaSetId(*set), Vec::new());
@@ -343,14 +376,14 @@ fn command_of(catalog: &Catalog, statement: &NodeStatement) -> Result<(Command, 
     })
 }
 
-fn check_address(catalog: &Catalog, node: u64, addr: &str) -> Result<()> {
+fn check_address(catalog: &Catalog, node: NodeId, addr: &str) -> Result<()> {
     let port = addr
         .rsplit_once(':')
         .and_then(|(host, port)| (!host.is_empty()).then(|| port.parse::<u16>().ok()).flatten());
     if port.is_none_or(|port| port == 0) {
         return Err(Error::new("22023", format!("\"{addr}\" is not an address host:port")));
     }
-    match catalog.nodes().find(|other| other.addr == addr && other.id.0 != node) {
+    match catalog.nodes().find(|other| other.addr == addr && other.id != node) {
         Some(other) => {
             Err(Error::new("42710", format!("node {} has the address {addr}", other.id)))
         }

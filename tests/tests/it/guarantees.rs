@@ -1,13 +1,18 @@
-//! What a cluster promises about definitions, snapshots, slow links and stalls (`guarantees.py`).
+//! What a cluster promises about definitions, snapshots, slow links and stalls (`guarantees.py`),
+//! about healing itself (`healing.py`), encryption (`encryption.py`) and regions (`regions.py`).
 
 use tests::binary;
 
 use crate::clients::python;
 
 fn run(classes: &[&str]) {
+    run_script("guarantees.py", classes);
+}
+
+fn run_script(script: &str, classes: &[&str]) {
     let mut arguments = vec![binary("cnosdb").display().to_string()];
     arguments.extend(classes.iter().map(|class| (*class).to_owned()));
-    let said = python("guarantees.py", &arguments);
+    let said = python(script, &arguments);
     println!("{said}");
     assert!(said.ends_with("ok\n"));
 }
@@ -35,4 +40,29 @@ fn a_large_write_crosses_a_slow_link() {
 #[test]
 fn locks_stall_nobody_for_long() {
     run(&["Stalls", "RowLocks"]);
+}
+
+#[test]
+fn equal_nodes_found_one_cluster_and_replace_lost_directories() {
+    run_script("healing.py", &["Replacement"]);
+}
+
+#[test]
+fn nodes_retire_rejoin_and_leave() {
+    run_script("healing.py", &["Leaving"]);
+}
+
+#[test]
+fn nodes_find_each_other_at_new_addresses() {
+    run_script("healing.py", &["Addresses"]);
+}
+
+#[test]
+fn traffic_between_nodes_is_encrypted_and_its_secrets_rotate() {
+    run_script("encryption.py", &[]);
+}
+
+#[test]
+fn leads_and_reads_stay_in_the_preferred_region() {
+    run_script("regions.py", &["Preferences"]);
 }

@@ -3,20 +3,28 @@
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use meta::{NodeState, PlacementRule, PlacementTerms};
+use model::sqlstate;
 use values::error::Error;
 
 use crate::parser::{Parsed, count, expect, name, skip, take, take_all};
-use crate::statement::{NodeStatement, Statement};
+use crate::statement::{NodeRef, NodeStatement, Statement};
 
-/// Reads `ALTER NODE n CORDON | UNCORDON | DRAIN | ADDRESS 'host:port'` and `ALTER SYSTEM CONFIRM CLOCK`.
+/// Reads `ALTER NODE n CORDON | UNCORDON | DRAIN | ADDRESS 'host:port'`, `ALTER NODE [IF EXISTS] n RETIRE`
+/// and `ALTER SYSTEM CONFIRM CLOCK`.
 pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     if take_all(p, &["ALTER", "SYSTEM"]) {
         return system(p);
     }
     take_all(p, &["ALTER", "NODE"]);
-    let node = u64::from(count(p, "NODE")?);
+    let if_exists = take_all(p, &["IF", "EXISTS"]);
+    let node = node_ref(p, "NODE")?;
     take(p, "SET");
-    let statement = if take(p, "CORDON") {
+    let statement = if take(p, "RETIRE") {
+        NodeStatement::Retire { node, if_exists }
+    } else if if_exists {
+        let found = p.peek_token();
+        return Err(p.expected::<()>("RETIRE", found).into());
+    } else if take(p, "CORDON") {
         NodeStatement::State(node, NodeState::Cordoned)
     } else if take(p, "UNCORDON") {
         NodeStatement::State(node, NodeState::Ready)
@@ -29,9 +37,20 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
         }
     } else {
         let found = p.peek_token();
-        return Err(p.expected::<()>("CORDON, UNCORDON, DRAIN or ADDRESS", found).into());
+        return Err(p.expected::<()>("CORDON, UNCORDON, DRAIN, RETIRE or ADDRESS", found).into());
     };
     Ok(Statement::Nodes(statement))
+}
+
+/// Reads the number of a node, or its name in quotes. Digits in quotes are a number.
+fn node_ref(p: &mut Parser<'_>, option: &str) -> Parsed<NodeRef> {
+    match p.peek_token().token {
+        Token::SingleQuotedString(name) if name.parse::<i64>().is_err() => {
+            p.advance_token();
+            Ok(NodeRef::Name(name))
+        }
+        _ => Ok(NodeRef::Number(model::NodeId(count(p, option)?.into()))),
+    }
 }
 
 fn system(p: &mut Parser<'_>) -> Parsed<Statement> {
@@ -46,7 +65,7 @@ fn system(p: &mut Parser<'_>) -> Parsed<Statement> {
 pub(super) fn remove(p: &mut Parser<'_>) -> Parsed<Statement> {
     p.advance_token();
     expect(p, "NODE")?;
-    Ok(Statement::Nodes(NodeStatement::Remove(u64::from(count(p, "NODE")?))))
+    Ok(Statement::Nodes(NodeStatement::Remove(node_ref(p, "NODE")?)))
 }
 
 /// Reads `MOVE VNODE v TO NODE n`, `COPY VNODE v TO NODE n` and `DROP VNODE v`.
@@ -62,7 +81,7 @@ pub(super) fn vnode(p: &mut Parser<'_>) -> Parsed<Statement> {
     }
     expect(p, "TO")?;
     expect(p, "NODE")?;
-    let node = u64::from(count(p, "NODE")?);
+    let node = node_ref(p, "NODE")?;
     let statement = if moves { NodeStatement::Move } else { NodeStatement::Copy };
     Ok(Statement::Nodes(statement(vnode, node)))
 }
@@ -86,7 +105,7 @@ pub(super) fn replica(p: &mut Parser<'_>) -> Parsed<Statement> {
     expect(p, "REPLICA_ID")?;
     let set = count(p, "REPLICA_ID")?;
     expect(p, "NODE_ID")?;
-    Ok(Statement::Nodes(statement(set, u64::from(count(p, "NODE_ID")?))))
+    Ok(Statement::Nodes(statement(set, node_ref(p, "NODE_ID")?)))
 }
 
 fn whole_set(p: &mut Parser<'_>, statement: fn(u32) -> NodeStatement) -> Parsed<Statement> {
@@ -114,7 +133,7 @@ pub(super) fn kill_job(p: &mut Parser<'_>) -> Parsed<Statement> {
     Ok(Statement::Nodes(NodeStatement::KillJob(p.parse_literal_string()?)))
 }
 
-/// Reads `CREATE | ALTER | DROP PLACEMENT POLICY [IF [NOT] EXISTS] p [WITH rule r [dc '…'] [rack '…']]`.
+/// Reads `CREATE | ALTER | DROP PLACEMENT POLICY [IF [NOT] EXISTS] p [WITH rule r [dc '…'] [rack '…'] [leader '…']]`.
 pub(super) fn policy(p: &mut Parser<'_>) -> Parsed<Statement> {
     let (creates, alters) = (take(p, "CREATE"), take(p, "ALTER"));
     if !creates && !alters {
@@ -161,8 +180,17 @@ fn terms(p: &mut Parser<'_>) -> Parsed<PlacementTerms> {
             }
             "dc" => terms.data_centers = names(&p.parse_literal_string()?),
             "rack" => terms.racks = names(&p.parse_literal_string()?),
+            "leader" => {
+                let mut named = names(&p.parse_literal_string()?);
+                terms.leader = named.pop();
+                if !named.is_empty() {
+                    let message = "leader names one data center";
+                    return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).into());
+                }
+            }
             other => {
-                let message = format!("a placement policy has rule, dc and rack, not {other}");
+                let message =
+                    format!("a placement policy has rule, dc, rack and leader, not {other}");
                 return Err(Error::syntax(message).into());
             }
         }

@@ -1,0 +1,129 @@
+//! `ALTER NODE … RETIRE`: drains a node, removes it, and waits until its vote has moved.
+//!
+//! The statement keeps no state. If it is cancelled the node goes on draining, and it can be repeated.
+
+use std::time::Duration;
+
+use execution::storage_error::storage_error;
+use meta::{Catalog, Command, Formats, MetaClient, Node, NodeChange, NodeReport, NodeState};
+use model::{NodeId, sqlstate};
+use session::Session;
+use sql::statement::NodeRef;
+use tokio::time::{Instant, sleep, timeout};
+use values::error::{Error, Result};
+
+use super::{DRAIN_REMEDY, SILENT_MS, drain_obstacle, no_object, node_id, require_formats};
+use crate::statements::ddl::skip;
+use crate::statements::output::Output;
+
+const TAG: &str = "ALTER NODE";
+/// How often the statement looks how far the drain is.
+const POLL: Duration = Duration::from_millis(200);
+/// How often it checks that the drain can still end.
+const CHECK_PAUSE: Duration = Duration::from_secs(5);
+/// How long the vote of a removed node may take to move.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) async fn retire(session: &Session, named: &NodeRef, if_exists: bool) -> Result<Output> {
+    let meta = session.database().meta();
+    let catalog = meta.catalog();
+    let exists = |node: &std::sync::Arc<Node>| match named {
+        NodeRef::Number(id) => node.id == *id,
+        NodeRef::Name(name) => node.name == *name,
+    };
+    if if_exists && !catalog.nodes().any(exists) {
+        let name = named.to_string();
+        return Ok(skip(session, "node", name.trim_matches('\''), "does not exist", TAG));
+    }
+    let node = catalog.node(node_id(&catalog, named)?).ok_or_else(|| no_object("node", named))?;
+    check_rest(meta, &catalog, node).await?;
+    require_formats(session, Formats::SUCCESSION, "RETIRE").await?;
+    let drain =
+        Command::AlterNode { node: node.id, change: NodeChange::State(NodeState::Draining) };
+    meta.submit(&drain).await.map_err(storage_error)?;
+    remove_once_drained(meta, node.id).await?;
+    // Whoever runs the statement may stop the node as soon as it returns.
+    let has_no_vote = async {
+        while meta.voters().await.is_none_or(|voters| voters.contains(&node.id)) {
+            sleep(POLL).await;
+        }
+    };
+    if node.roles.meta && timeout(VOTE_TIMEOUT, has_no_vote).await.is_err() {
+        let message = format!("node {} is removed, but may still vote in the catalog", node.id);
+        let error = Error::new(sqlstate::STATEMENT_COMPLETION_UNKNOWN, message);
+        return Err(error.hint("let it run until all other nodes with the role meta are ready"));
+    }
+    Ok(Output::Done(TAG))
+}
+
+async fn remove_once_drained(meta: &MetaClient, id: NodeId) -> Result<()> {
+    let mut checked_at = Instant::now();
+    loop {
+        let catalog = meta.catalog();
+        let Some(node) = catalog.node(id) else { return Ok(()) };
+        if node.state != NodeState::Draining {
+            let message = format!("node {id} does not retire: its drain was cancelled");
+            return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        let is_drained = !catalog.vnodes_by_node().contains_key(&id);
+        if is_drained || checked_at.elapsed() >= CHECK_PAUSE {
+            check_rest(meta, &catalog, node).await?;
+            checked_at = Instant::now();
+        }
+        if is_drained {
+            match meta.submit(&Command::RemoveNode { node: id }).await {
+                Ok(_) => return Ok(()),
+                // The next round shows whether it was removed, or got a replica meanwhile.
+                Err(error) => tracing::debug!(%error, "a node is not removed yet"),
+            }
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// Refuses if the other nodes could not do without this one.
+async fn check_rest(meta: &MetaClient, catalog: &Catalog, node: &Node) -> Result<()> {
+    // The catalog may elect a leader just now.
+    meta.wait_for_majority().await.map_err(storage_error)?;
+    let Ok((_, reports)) = meta.nodes().await else { return Ok(()) };
+    let refuse = |reason: String, remedy: &str| {
+        let message = format!("node {} cannot retire: {reason}", node.id);
+        Err(Error::new(sqlstate::OBJECT_IN_USE, message).hint(remedy))
+    };
+    if let Some(reason) = drain_obstacle(catalog, node.id).or_else(|| too_few_nodes(catalog, node))
+    {
+        return refuse(reason, DRAIN_REMEDY);
+    }
+    match lost_majority(catalog, node, &reports) {
+        Some(reason) => refuse(reason, "start the silent nodes, or add a node"),
+        None => Ok(()),
+    }
+}
+
+/// Returns why new buckets would find too few data nodes.
+fn too_few_nodes(catalog: &Catalog, node: &Node) -> Option<String> {
+    let stays =
+        |one: &Node| one.id != node.id && one.roles.data && one.state != NodeState::Draining;
+    let left = catalog.nodes().filter(|one| stays(one)).count();
+    let widest = catalog.all_databases().max_by_key(|database| database.options.replicas)?;
+    let (name, replicas) = (&widest.name, widest.options.replicas);
+    (node.roles.data && left < replicas as usize).then(|| {
+        format!("database \"{name}\" has REPLICA {replicas}, and {left} data nodes would be left")
+    })
+}
+
+/// Returns why the catalog would have no majority, or a replica cannot be copied.
+fn lost_majority(catalog: &Catalog, node: &Node, reports: &[NodeReport]) -> Option<String> {
+    let silence = Duration::from_millis(SILENT_MS);
+    let is_alive = |id| reports.iter().any(|one| one.node == id && one.was_heard_within(silence));
+    let keepers = || catalog.nodes().filter(|one| one.id != node.id && one.keeps_catalog());
+    let alive = keepers().filter(|one| is_alive(one.id)).count();
+    // Three of five voters suffice, however many more nodes are lost.
+    if node.roles.meta && alive < 3 && alive * 2 <= keepers().count() {
+        return Some("the catalog would be left without a majority".to_owned());
+    }
+    let sets = catalog.replica_sets().map(|(_, set)| set);
+    let mut held = sets.filter(|set| set.vnodes.iter().any(|place| place.node == node.id));
+    let lost = held.find(|set| cluster::lacks_majority(set, is_alive))?;
+    Some(format!("replica set {} has no majority from which to copy its replica", lost.id))
+}

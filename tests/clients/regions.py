@@ -1,0 +1,83 @@
+"""Clusters that span regions: where sets are led and read, and what long round trips cost.
+
+    regions.py CNOSDB_BINARY [CLASS]…
+
+The class Distance takes a minute, and prints its figures. CNOSDB_ROUND_TRIP_MS (250) is its round trip.
+"""
+
+import concurrent.futures
+import os
+import statistics
+import time
+
+import psycopg
+from clusters import rows
+from pods import NEVER, Pod, PodTest, eventually, main, start
+
+ROUND_TRIP_MS = int(os.environ.get("CNOSDB_ROUND_TRIP_MS", "250"))
+
+
+def leaders(db):
+    return [vnode for vnode in rows(db, "SHOW VNODES") if vnode["role"] == "leader"]
+
+
+class Preferences(PodTest):
+    def test_leads_return_to_their_region_and_stale_reads_take_the_nearest_replica(self):
+        pods = paris, lyon, nice = self.pods(3, zones=["paris/a", "lyon/a", "nice/a"])
+        readers = [Pod(self.cluster, "query", zone=f"{city}/b") for city in ("paris", "lyon", "nice")]
+        for pod in pods + readers:
+            pod.seeds = [] if pod is nice else [nice]
+        start(*pods, *readers)
+        db = lyon.connect()
+        with self.assertRaisesRegex(psycopg.errors.InvalidParameterValue, "leader"):
+            db.execute("CREATE PLACEMENT POLICY home WITH dc 'lyon,nice' leader 'paris'")
+        db.execute("CREATE PLACEMENT POLICY home WITH rule dc_aware leader 'paris'")
+        self.assertIn("leader 'paris'", "".join(line for (line,) in db.execute("SHOW DDL")))
+        db.execute("CREATE DATABASE d WITH SHARD 4 PLACEMENT_POLICY home; CREATE TABLE d.t (v BIGINT, TAGS(k))")
+        insert = "INSERT INTO d.t (time, k, v) SELECT now(), 'k' || i, i FROM generate_series(1, 40) AS g(i)"
+        db.execute(insert)
+        eventually(lambda: [vnode["node_id"] for vnode in leaders(db)] == [paris.id] * 4)
+        for reader, nearest in zip(readers, pods):
+            near = reader.connect()
+            near.execute("SELECT v FROM d.t; SET read_from = 'any'; SET max_staleness = '60s'")
+            eventually(lambda: f"rows_of_nodes=[{nearest.id}]" in str(near.execute("EXPLAIN ANALYZE SELECT v FROM d.t").fetchall()))  # noqa: B023
+        paris.stop()
+        db.execute(insert)
+        paris.start()
+        eventually(lambda: [vnode["node_id"] for vnode in leaders(db)] == [paris.id] * 4, 30)
+
+
+class Distance(PodTest):
+    def test_distant_nodes_hold_no_election_and_fail_over_in_time(self):
+        pods, round_trip = self.pods(3, f"round_trip_ms = {ROUND_TRIP_MS}"), ROUND_TRIP_MS / 1_000
+        for pod in pods:
+            pod.put_behind_link(round_trip)
+        start(*pods)
+        db = pods[0].connect()
+        db.execute("CREATE TABLE t (v BIGINT); INSERT INTO t VALUES (now(), 0)")
+        eventually(lambda: rows(db, "SHOW REPLICAS")[0]["location"].split(",")[0].endswith("*"))
+        (before,) = leaders(db)
+        leader = next(pod for pod in pods if pod.id == before["node_id"])
+
+        def write(pod, count, pause=0):
+            own, times = pod.connect(), []
+            for _ in range(count):
+                NEVER.wait(pause)
+                begun = time.monotonic()
+                own.execute("INSERT INTO t VALUES (clock_timestamp(), 1)")
+                times.append(time.monotonic() - begun)
+            return statistics.median(times)
+
+        lone, in_a_row = write(leader, 7, 2 * round_trip), write(leader, 15)
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            crowded = statistics.median(pool.map(write, [leader] * 8, [10] * 8))
+        self.assertEqual([vnode["term"] for vnode in leaders(db)], [before["term"]])
+        leader.stop()
+        begun = time.monotonic()
+        write(next(pod for pod in pods if pod is not leader), 1)
+        failover = time.monotonic() - begun
+        print(f"{ROUND_TRIP_MS} ms: write {lone:.3f} s, in a row {in_a_row:.3f} s, 8 writers {crowded:.3f} s, failover {failover:.1f} s")
+        self.assertLess(failover, 4 + 20 * round_trip)
+
+
+main()
