@@ -30,6 +30,7 @@ const { outputFiles, metafile } = await build({
   minify: true,
   format: "esm",
   target: ["es2022", "chrome111", "firefox121", "safari16.5"],
+  loader: { ".svg": "dataurl" },
   legalComments: "none",
   metafile: true,
   write: false,

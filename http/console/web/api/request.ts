@@ -25,8 +25,10 @@ export type Parameters = Record<string, string | string[] | undefined>;
 /** The `Authorization` header of all requests, and the tenant that they name. */
 export const authorization = signal<string | undefined>(undefined);
 export const tenant = signal("cnosdb");
-/** Set when the server stops accepting the login. */
-export const refusal = signal<Failure | undefined>(undefined);
+/** The last refusal of credentials, and the header that had them. */
+export const refusal = signal<{ failure: Failure; sentWith: string | undefined } | undefined>(undefined);
+/** Counts the forms that are running. One of them may be replacing the password, and then the login. */
+export const runningForms = signal(0);
 
 export function failureOf(error: unknown): Failure {
   if (error instanceof Failure) return error;
@@ -66,7 +68,7 @@ export function refusedWith(status: number, body: string, sentWith: string | und
   } catch {
     // A proxy answers with a page of its own.
   }
-  if (status === 401 && sentWith === authorization.peek()) refusal.value = failure;
+  if (status === 401 && sentWith === authorization.peek()) refusal.value = { failure, sentWith };
   return failure;
 }
 

@@ -24,6 +24,7 @@ export function linkTo(path: string, parameters?: Record<string, string>): strin
 
 export function navigate(path: string, parameters?: Record<string, string>): void {
   location.hash = linkTo(path, parameters);
+  route.value = current();
 }
 
 /** Changes the route without an entry in the browser's history. */

@@ -1,7 +1,7 @@
 // Who is signed in, and what they may do. The server checks every right: this only decides what is shown.
 
 import { batch, computed, effect, signal } from "@preact/signals";
-import { authorization, type Failure, failureOf, refusal, request, tenant } from "../api/request";
+import { authorization, type Failure, failureOf, refusal, request, runningForms, tenant } from "../api/request";
 import { load, owner, store } from "./storage";
 
 export interface TenantRights {
@@ -30,9 +30,6 @@ export const signOutReason = signal<Failure | undefined>(undefined);
 
 export const isAdmin = computed(() => login.value?.user.is_admin ?? false);
 export const rights = computed(() => login.value?.user.tenants.find(({ name }) => name === tenant.value));
-
-/** Requests that are under way with the old password are refused, which is then no reason to sign out. */
-let isRenewing = false;
 
 function setAuthorization(header: string | undefined): void {
   authorization.value = header;
@@ -69,7 +66,9 @@ export async function identify(): Promise<void> {
 export function startSession(): void {
   authorization.value = load<string | undefined>("authorization", undefined, "sessionStorage");
   effect(() => {
-    if (refusal.value && login.peek() && !isRenewing) signOut(refusal.value);
+    const refused = refusal.value;
+    if (!refused || runningForms.value > 0 || !login.peek()) return;
+    if (refused.sentWith === authorization.peek()) signOut(refused.failure);
   });
   void identify();
 }
@@ -81,6 +80,7 @@ export async function signIn(user: string, password: string): Promise<void> {
   // A user without a password gets no token, and is only named.
   const named = btoa(String.fromCharCode(...new TextEncoder().encode(`${user}:`)));
   setAuthorization(answer.token ? `Bearer ${answer.token}` : `Basic ${named}`);
+  refusal.value = undefined;
   signOutReason.value = undefined;
   accept(answer);
 }
@@ -92,11 +92,4 @@ export function signOut(reason?: Failure): void {
     login.value = null;
     owner.value = "";
   });
-}
-
-/** Signs in again after the user has changed their own password. */
-export async function renewLogin(user: string, password: string): Promise<void> {
-  isRenewing = true;
-  await signIn(user, password).catch((error) => signOut(failureOf(error)));
-  isRenewing = false;
 }

@@ -1,8 +1,9 @@
 // The frame around all screens, and the list of them.
 
 import type { JSX } from "preact";
-import { useEffect, useErrorBoundary, useState } from "preact/hooks";
+import { useEffect, useErrorBoundary, useLayoutEffect, useState } from "preact/hooks";
 import { failureOf, tenant } from "../api/request";
+import logo from "../icon.svg";
 import { ImportScreen, startImport } from "../import/screen";
 import { ActivityScreen } from "../operate/activity";
 import { BackupsScreen } from "../operate/backups";
@@ -96,7 +97,7 @@ function UserMenu({ user, server }: Login): JSX.Element {
 /** Takes a file that is dropped anywhere. Returns whether one is being dragged. */
 function useDrops(): boolean {
   const [isDragging, setDragging] = useState(false);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const stopper = new AbortController();
     const listen = (event: DragEvent): void => {
       if (!event.dataTransfer?.types.includes("Files")) return;
@@ -143,7 +144,7 @@ function Console({ user, server }: Login): JSX.Element {
     <>
       <header class="top">
         <span class="brand">
-          <img src="icon.svg" alt="" width={22} height={22} />
+          <img src={logo} alt="" width={22} height={22} />
           CnosDB
         </span>
         <nav aria-label="Screens">

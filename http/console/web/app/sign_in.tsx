@@ -3,6 +3,7 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Failure, failureOf } from "../api/request";
+import logo from "../icon.svg";
 import { ownPasswordForm } from "../operate/user_forms";
 import { Button, FailureNote, Labelled } from "../ui/parts";
 import { StatementFormBody } from "../ui/statement_form";
@@ -14,7 +15,7 @@ function Gate({ title, children }: { title: string; children: ComponentChildren 
   return (
     <main class="gate" ref={element}>
       <div class="card">
-        <img src="icon.svg" alt="" width={36} height={36} />
+        <img src={logo} alt="" width={36} height={36} />
         <h1>{title}</h1>
         {children}
       </div>

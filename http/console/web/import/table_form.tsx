@@ -240,7 +240,7 @@ export function TableForm({
   // The user's choices outlast a new preview that finds the same columns.
   const proposed = JSON.stringify(preview?.columns);
   const columns = edited?.of === proposed ? edited?.columns : preview?.columns;
-  const problem = columns && problemOf(columns);
+  const problem = columns && problemOf(columns, { ...preview?.detected, ...options });
   const create = columns && createStatement(database, table, columns);
   // An ordinary table has no preview, but is loaded wholly or not at all.
   const failure =

@@ -37,13 +37,26 @@ function stored(columns: FileColumn[]): FileColumn[] {
   return [...time, ...columns.filter(({ role }) => role === "tag" || role === "field")];
 }
 
-/** Returns why no table can be made of these columns, if so. */
-export function problemOf(columns: FileColumn[]): string | undefined {
+/** Returns a column that an ordinary table would refuse, because it reads values only as SQL writes them. */
+function inOtherStyle(columns: FileColumn[], reading: Record<string, string>): FileColumn | undefined {
+  const types = [
+    ...(reading.decimal_separator === "," || reading.thousands ? ["DOUBLE PRECISION"] : []),
+    ...(reading.thousands ? ["BIGINT"] : []),
+    ...(reading.dateformat || reading.timestampformat ? ["DATE", "TIMESTAMPTZ"] : []),
+  ];
+  return stored(columns).find(({ type }) => types.includes(type));
+}
+
+/** Returns why no table can be made of these columns, if so. `reading` has the options that the file is read with. */
+export function problemOf(columns: FileColumn[], reading: Record<string, string> = {}): string | undefined {
   const has = (role: FileColumn["role"]): boolean => columns.some((column) => column.role === role);
   const names = stored(columns).map((column) => column.name);
   if (names.length === 0) return "Keep at least one column.";
   if (has("tag") && !has("time")) return "Tags need a time. Choose the column that holds it.";
   if (has("tag") && !has("field")) return "A table with tags needs at least one field.";
+  const odd = has("time") ? undefined : inOtherStyle(columns, reading);
+  if (odd)
+    return `A table without a time takes numbers and dates only as SQL writes them. Choose a time, or the type TEXT for ${name(odd.source)}.`;
   if (names.includes("")) return "Each column needs a name.";
   const twice = names.find((own, at) => names.indexOf(own) !== at);
   return twice === undefined ? undefined : `Two columns have the name ${name(twice)}.`;

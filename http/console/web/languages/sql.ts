@@ -19,7 +19,7 @@ const KEYWORDS = `ADD ALL ALTER ANALYZE AND ANY AS ASC BACKUP BEGIN BETWEEN BY C
 const TYPES = "bigint boolean bytea double float8 int integer json jsonb numeric precision real text timestamptz uuid";
 
 /** The functions that completion offers. docs/sql/functions.md lists all. */
-export const SQL_FUNCTIONS = `abs approx_distinct approx_percentile_cont array_agg avg ceil coalesce concat corr count
+const SQL_FUNCTIONS = `abs approx_distinct approx_percentile_cont array_agg avg ceil coalesce concat corr count
   date_bin date_part date_trunc dense_rank exp extract first first_value floor generate_series greatest increase
   interpolate lag last last_value lead least length ln locf log lower max median min mode now nullif percentile_cont
   power random rank read_csv read_json read_parquet regexp_replace replace round row_number split_part sqrt stddev

@@ -12,7 +12,7 @@ import { List, type ListColumn, Listing, useRows } from "./listing";
 
 const RUNNING_MS = 1000;
 const LISTS_MS = 10_000;
-/** Short statements without a text, such as the SHOW that fills this list, are left out. */
+/** The statements that fill this screen are left out, unless they take longer than this. */
 const BRIEF_SECONDS = 4;
 
 const COLUMNS: ListColumn[] = [
@@ -62,10 +62,14 @@ function killButton({ node_id, query_id, query_text }: NamedRow): JSX.Element {
   );
 }
 
+function isListed({ state, query_type, query_text = "", duration }: NamedRow): boolean {
+  const isOfScreen =
+    query_type === "OTHER" || /FROM (usage_schema\.coord_queries UNION|cluster_schema\.sql_history)/.test(query_text);
+  return state !== "no answer" && (!isOfScreen || Number(duration) >= BRIEF_SECONDS);
+}
+
 export function ActivityScreen(): JSX.Element {
   const all = useRows("SHOW ALL QUERIES", RUNNING_MS);
-  const isListed = (row: NamedRow): boolean =>
-    row.state !== "no answer" && (row.query_type !== "OTHER" || Number(row.duration) >= BRIEF_SECONDS);
   const running = all.value?.filter(isListed).sort((one, other) => Number(other.duration) - Number(one.duration));
   const node = login.value?.server.node_id;
   const usage: ListColumn[] = [

@@ -30,8 +30,12 @@ const COLUMNS: ListColumn[] = [
   { name: "sent_bytes", title: "Sent", format: "bytes" },
 ];
 
-function backupStatement(database: string): string {
-  return `BACKUP ${database ? `DATABASE ${name(database)}` : "ALL"} TO ${literal(store.peek())}`;
+function isNamed(written: string): boolean {
+  return !written.includes("/");
+}
+
+function backupStatement(database: string, to = store.peek()): string {
+  return `BACKUP ${database ? `DATABASE ${name(database)}` : "ALL"} TO ${literal(to)}`;
 }
 
 function whatField(names: string[]): Field {
@@ -62,11 +66,16 @@ function schedule(names: string[]): void {
     verb: "Schedule",
     fields: {
       database: whatField(names),
+      to: {
+        label: "Store",
+        initial: isNamed(store.peek()) ? store.peek() : "",
+        help: "A schedule needs a store that the server's settings name, as [stores.NAME].",
+      },
       every: { label: "Every", initial: "1 day" },
       keep: { label: "Keep for", initial: "30 days", isOptional: true, help: "Empty keeps all." },
     },
-    statements: ({ database, every, keep }) => [
-      `${backupStatement(database)} EVERY ${literal(every)}${keep ? ` KEEP ${literal(keep)}` : ""}`,
+    statements: ({ database, to, every, keep }) => [
+      `${backupStatement(database, to)} EVERY ${literal(every)}${keep ? ` KEEP ${literal(keep)}` : ""}`,
     ],
     done: "The backups are scheduled",
   });

@@ -1,7 +1,7 @@
 // The forms for users, passwords, roles, grants and tenants.
 
-import { tenant } from "../api/request";
-import { identify, isAdmin, login, renewLogin } from "../app/session";
+import { failureOf, tenant } from "../api/request";
+import { identify, isAdmin, login, signIn, signOut } from "../app/session";
 import { literal, name } from "../text/quote";
 import type { Choice } from "../ui/parts";
 import { type Field, openForm, type StatementForm } from "../ui/statement_form";
@@ -31,7 +31,7 @@ export function ownPasswordForm(): StatementForm<"password"> {
     fields: { password: { ...PASSWORD, label: "New password" } },
     statements: ({ password }) => [setPassword(user, password)],
     done: "The password is set",
-    after: ({ password }) => renewLogin(user, password),
+    after: ({ password }) => signIn(user, password).catch((error) => signOut(failureOf(error))),
   };
 }
 

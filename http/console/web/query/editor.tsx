@@ -5,7 +5,7 @@ import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
 import { bracketMatching, HighlightStyle, syntaxHighlighting } from "@codemirror/language";
 import { type Diagnostic, setDiagnostics } from "@codemirror/lint";
 import { searchKeymap } from "@codemirror/search";
-import { Compartment, EditorState, type Extension } from "@codemirror/state";
+import { Compartment, EditorState, type Extension, type Transaction } from "@codemirror/state";
 import {
   EditorView,
   highlightActiveLine,
@@ -58,6 +58,18 @@ export function focusEditor(): void {
   shown?.view.focus();
 }
 
+/** Replaces a selection with what is typed. Chromium would copy its colour into an inline style, which is forbidden. */
+function typeOverSelection({ inputType, data }: InputEvent, view: EditorView): boolean {
+  const { state } = view;
+  const { from, to } = state.selection.main;
+  if (inputType !== "insertText" || !data || from === to || view.composing) return false;
+  const insert = (): Transaction =>
+    state.update(state.replaceSelection(data), { userEvent: "input.type", scrollIntoView: true });
+  if (!state.facet(EditorView.inputHandler).some((handle) => handle(view, from, to, data, insert)))
+    view.dispatch(insert());
+  return true;
+}
+
 function languageExtension(tab: Tab): Extension {
   const { editing, example } = languageOf(tab.language);
   return [editing(tab.database), placeholder(example)];
@@ -68,6 +80,7 @@ function newState(tab: Tab): EditorState {
     EditorView.cspNonce.of(document.querySelector<HTMLMetaElement>("meta[name=style-nonce]")?.content ?? ""),
     EditorView.contentAttributes.of({ "aria-label": "Query", tabindex: "0" }),
     EditorView.lineWrapping,
+    EditorView.domEventHandlers({ beforeinput: typeOverSelection }),
     // The query screen handles Ctrl+Enter, wherever the focus is.
     keymap.of([
       { key: "Mod-Enter", run: () => true },

@@ -78,7 +78,7 @@ function ChartActions({ tab, last }: { tab: Tab; last: Last }): JSX.Element {
         choices={KINDS.map((kind) => [kind, heading(kind)])}
         onChange={(kind) => changeTab(tab.id, { chart: { ...tab.chart, kind: kind as ChartKind } })}
       />
-      {isRepeatable({ last }) && (
+      {isRepeatable({ last }) && !last.answer.failure && (
         <Button
           label="Pin chart"
           icon="pin"
@@ -133,7 +133,7 @@ export function Outcome({ tab }: { tab: Tab }): JSX.Element {
   };
   return (
     <section class="outcome" aria-label="Outcome" aria-busy={pending !== undefined}>
-      <div class="toolbar">
+      <div class="toolbar" hidden={!last && !pending}>
         {views.length > 1 && (
           <Switch label="View" value={view} choices={views} onChange={(view) => changeTab(tab.id, { view })} />
         )}

@@ -222,7 +222,7 @@ export function QueryScreen(): JSX.Element | null {
     redirect("query");
     openQuery({ ...queryOfLink(parameters), title: "From a link" });
   }, [parameters]);
-  useEffect(() => {
+  useLayoutEffect(() => {
     addEventListener("keydown", onKeyDown);
     if (matchMedia("(pointer: fine)").matches && document.activeElement === document.body) focusEditor();
     return () => removeEventListener("keydown", onKeyDown);

@@ -15,6 +15,9 @@ export interface Step {
 
 const UNIT_MS: Record<string, number> = { ns: 1e-6, µs: 1e-3, ms: 1, s: 1000 };
 
+/** A step that does not measure its time reports one nanosecond. */
+const UNMEASURED_MS = 1e-6;
+
 export function isPlan({ columns }: Result): boolean {
   return columns.map(({ name }) => name).join() === "plan_type,plan";
 }
@@ -55,7 +58,7 @@ function Steps({ steps, total }: { steps: Step[]; total: number }): JSX.Element 
                   {rows} {rows === "1" ? "row" : "rows"}
                 </span>
               )}
-              {ms !== undefined && <span class="plan-figure">{duration(ms)}</span>}
+              {ms !== undefined && <span class="plan-figure">{ms > UNMEASURED_MS ? duration(ms) : "–"}</span>}
               {ms !== undefined && (
                 <span class="plan-share" aria-hidden="true">
                   <span style={{ width: `${(100 * ms) / (total || 1)}%` }} />

@@ -126,7 +126,7 @@ export function TablePage(): JSX.Element {
   const [database, own] = [parameters.get("db") ?? "public", parameters.get("name") ?? ""];
   const { value, failure } = useLoaded(name(database, own), async () => {
     const table = (await tables(database)).find((table) => table.name === own);
-    if (!table) throw new Failure(`There is no table ${name(database, own)}.`);
+    if (!table) throw new Failure(`There is no table ${name(database, own)} that you may read.`);
     return { table, own: await columns(table) };
   });
   const kind = value?.table.isView ? "view" : "table";

@@ -224,7 +224,7 @@ export function SchemaTree({ onChoose }: { onChoose: () => void }): JSX.Element 
                   key={item.key}
                   id={at === focus ? id : undefined}
                   role="treeitem"
-                  aria-label={item.label}
+                  aria-description={item.detail}
                   aria-level={item.level}
                   aria-expanded={item.isOpen}
                   aria-selected={at === focus}
@@ -236,7 +236,7 @@ export function SchemaTree({ onChoose }: { onChoose: () => void }): JSX.Element 
                   {item.isOpen !== undefined && <Icon name="chevron" />}
                   <Icon name={item.icon} />
                   <span>{item.label}</span>
-                  <small>{item.detail}</small>
+                  <small aria-hidden="true">{item.detail}</small>
                 </div>
               )
             );

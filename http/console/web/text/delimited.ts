@@ -11,12 +11,11 @@ export function delimited(rows: Row[], separator: "," | "\t"): string {
   return rows.map((row) => row.map(field).join(separator)).join("\n");
 }
 
-/** Writes a list of objects. Numbers keep all their digits. */
-export function json(columns: Column[], rows: Row[]): string {
+/** Writes an object for each row. Numbers keep all their digits. */
+export function jsonObjects(columns: Column[], rows: Row[]): string[] {
   const member = (column: Column, value: Value): string => {
     const isBare = isNumber(column) && value !== null && /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i.test(value);
     return `${JSON.stringify(column.name)}:${isBare ? value : JSON.stringify(value)}`;
   };
-  const objects = rows.map((row) => `{${columns.map((column, at) => member(column, row[at] ?? null)).join(",")}}`);
-  return `[${objects.join(",\n")}]\n`;
+  return rows.map((row) => `{${columns.map((column, at) => member(column, row[at] ?? null)).join(",")}}`);
 }

@@ -130,7 +130,9 @@ export function Popover({ label, text, icon, children }: PopoverProps): JSX.Elem
     if (!isOpen) return;
     const stopper = new AbortController();
     const options = { signal: stopper.signal, capture: true };
-    const leave = ({ target }: Event): void => setOpen(root.current?.contains(target as Node) ?? false);
+    const leave = ({ target }: Event): void => {
+      if (!root.current?.contains(target as Node)) setOpen(false);
+    };
     addEventListener("pointerdown", leave, options);
     addEventListener("focusin", leave, options);
     addEventListener(

@@ -2,6 +2,7 @@
 
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
+import { runningForms } from "../api/request";
 import type { Answer } from "../api/result";
 import { changes, runScript } from "../api/script";
 import { closeDialog, openDialog } from "./dialog";
@@ -104,8 +105,10 @@ export function StatementFormBody<K extends string>({
   const submit = async (event: Event): Promise<void> => {
     event.preventDefault();
     setState("running");
+    runningForms.value += 1;
     const answer = await runScript(scriptOf(form.statements(values)), { signal: stopper.current.signal });
     if (!answer.failure) await form.after?.(values);
+    runningForms.value -= 1;
     changes.value += 1;
     // The rollback of a form that failed is no news.
     if (answer.failure) answer.notices = [];
@@ -120,6 +123,9 @@ export function StatementFormBody<K extends string>({
       <div class="stack">
         <Note tone="good">{form.done}</Note>
         <Notices notices={state.notices} />
+        <footer>
+          <Button label="OK" look="primary" onClick={closeDialog} />
+        </footer>
       </div>
     );
   }

@@ -1,3 +1,0 @@
-// Style sheets are imported for esbuild, which bundles them.
-
-declare module "*.css";
