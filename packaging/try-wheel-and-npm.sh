@@ -23,6 +23,8 @@ try() {
   fi
   [ "$(psql -XAt -h 127.0.0.1 -p "$port" -U root -d cnosdb -c 'SELECT 6 * 7')" = 42 ]
   echo "The $1 package works: $SECONDS s to the first answer."
+  # Binaries that were built without npm answer 501.
+  curl --fail --silent --show-error --output /dev/null "$(sed -n 's/^The web console is at //p' "$1.out")console/"
   "$2/cnosdb-cli" -h 127.0.0.1 -p "$port" ready
   kill "$server" && wait "$server"
   server=

@@ -15,6 +15,8 @@ work=$HOME/.cache/cnosdb/console
 task=${1:-}
 path=${2:+$(realpath -m "$2")}
 
+. "$repository/scripts/packages.sh"
+ensure_node
 mkdir -p "$work"
 cd "$work"
 rm -rf web tests

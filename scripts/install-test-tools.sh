@@ -67,6 +67,8 @@ unpack() {
 to_install=()
 if has apt-get && ! has_libclang; then to_install+=(libclang-dev); fi
 has psql pg_dump pg_restore || to_install+=(postgresql-client)
+has_node || to_install+=(nodejs npm)
+has "${CNOSDB_CHROMIUM:-chromium-headless-shell}" || to_install+=(chromium-headless-shell fonts-dejavu-core)
 has openssl || to_install+=(openssl)
 has curl || to_install+=(curl)
 type -P kill >/dev/null || to_install+=(procps)

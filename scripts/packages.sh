@@ -25,3 +25,18 @@ apt_get() {
 apt_install() {
   apt_get install -y --no-install-recommends "$@" >/dev/null
 }
+
+# The web console is bundled with Node.js and npm.
+has_node() {
+  command -v npm >/dev/null && node -e 'process.exit(parseInt(process.versions.node) >= 18 ? 0 : 1)' 2>/dev/null
+}
+
+ensure_node() {
+  if ! has_node && command -v apt-get >/dev/null; then
+    echo "Installing the packages nodejs and npm, which the web console is built with…"
+    apt_get update && apt_install nodejs npm
+  fi
+  has_node && return
+  echo "The web console needs Node.js 18 or newer, and npm. CNOSDB_REQUIRE_CONSOLE=0 builds without it." >&2
+  return 1
+}

@@ -50,6 +50,8 @@ scripts/install-test-tools.sh
 cargo build --locked --workspace --all-targets
 if (($#)); then exec cargo test --locked --workspace "$@"; fi
 cargo test --locked --workspace
+echo "Running the tests of the web console in Chromium."
+scripts/console.sh test "$CARGO_TARGET_DIR/debug/cnosdb"
 # One call for each filter, because the harness of sqllogictest takes only one.
 for filter in "${mounting[@]}"; do
   echo "Running the tests $filter*, which mount a file system."

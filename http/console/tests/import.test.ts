@@ -1,0 +1,120 @@
+// From a dropped file to a table and a chart, in Chromium.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { after, before, test } from "node:test";
+import { launch, User } from "./browser";
+import { REPOSITORY, Server } from "./servers";
+
+let [server, browser]: [Server?, Awaited<ReturnType<typeof launch>>?] = [];
+
+before(async () => {
+  [server, browser] = await Promise.all([Server.start(), launch()]);
+});
+after(() => Promise.all([server.kill(), browser.close()]));
+
+const open = () => User.open(browser, `${server.url}/`);
+
+/** Returns a file with rows of 2 KB, and an invalid one at its end. */
+function endingBadly(count: number) {
+  const row = (at: number) => `${new Date(1767225600000 + at * 1000).toISOString()},a,${at}.5,${"x".repeat(2000)}\n`;
+  return `time,room,value,note\n${Array.from({ length: count }, (_, at) => row(at)).join("")}2027-01-01,a,oops,x\n`;
+}
+
+test("one drop and one click lead from an empty server to a chart of the weather", async () => {
+  const user = await open();
+  await user.role("heading", "Welcome to CnosDB").waitFor();
+  await user.drop("nyc_weather.csv", readFileSync(`${REPOSITORY}/docs/guide/data/nyc_weather.csv`, "utf8"));
+  await user.click("Import");
+  await user.sees("Imported 26,115 rows into nyc_weather.");
+  await user.chart(3);
+  assert.deepEqual(await server.sql("SELECT count(*), count(DISTINCT origin), max(temp) FROM nyc_weather"), [
+    ["26115", "3", "100.04"],
+  ]);
+  await user.leave();
+});
+
+test("so do they for a file with semicolons, decimal commas and German dates", async () => {
+  const user = await open();
+  const days = ["29.01.2026", "30.01.2026", "31.01.2026", "01.02.2026"];
+  await user.drop(
+    "Messung Januar.csv",
+    `Datum;Raum;Temperatur (°C)\n${days.map((day, at) => `${day};Küche;2${at},5\n${day};Bad;1${at},25\n`).join("")}`,
+  );
+  await user.click("Import");
+  await user.chart(2);
+  assert.deepEqual(await server.sql("SELECT * FROM messung_januar ORDER BY time DESC, raum LIMIT 1"), [
+    ["2026-02-01 00:00:00+00", "Bad", "13.25"],
+  ]);
+  await user.leave();
+});
+
+test("a doubt is shown with its remedy, and the user's choices make the table", async () => {
+  const user = await open();
+  await user.drop("doubt.csv", "date,id,Level,junk\n01/02/2026,7,1,x\n03/02/2026,7,2,y\n");
+  await user.sees(/dateformat/);
+  await user.choose("dateformat", "DMY");
+  await user.sees(/time: date/);
+  await user.choose("Use of junk", "Leave out");
+  await user.choose("Type of Level", "DOUBLE PRECISION");
+  await user.role("textbox", "Name of Level").fill('"level"');
+  await user.click("Import");
+  await user.sees("Imported 2 rows into doubt.");
+  assert.deepEqual(await server.sql(`SELECT *, """level""" / 2 FROM doubt ORDER BY time`), [
+    ["2026-02-01 00:00:00+00", "7", "1", "0.5"],
+    ["2026-02-03 00:00:00+00", "7", "2", "1"],
+  ]);
+  await user.leave();
+});
+
+test("a file without a time becomes an ordinary table, unless that would refuse its numbers", async () => {
+  const user = await open();
+  await user.drop("rooms.csv", "Room;Area\nhall;20,5\nlab;31,25\n");
+  await user.sees('the type TEXT for "Area"');
+  await user.drop("rooms.csv", "Room;Area\nhall;20.5\nlab;31.25\n");
+  await user.click("Import");
+  await user.sees("Imported 2 rows into rooms.");
+  assert.deepEqual(await server.sql("SELECT sum(area) FROM rooms"), [["51.75"]]);
+  await user.leave();
+});
+
+test("a failed import leaves no new table, and can skip the row that it failed at", async () => {
+  const user = await open();
+  // The preview sees only the first MiB.
+  await user.drop("late.csv", endingBadly(600));
+  await user.click("Import");
+  await user.role("alert").getByText("Nothing was stored.").waitFor();
+  assert.match(await user.role("alert").textContent(), /line 602/);
+  assert.ok(!(await server.sql("SHOW TABLES")).flat().includes("late"));
+  await user.role("checkbox", "Skip invalid rows").check();
+  await user.click("Import");
+  await user.sees("Imported 600 rows into late.");
+  await user.sees(/line 602/);
+  await user.leave();
+});
+
+test("a failed import into an existing table says exactly what it stored", async () => {
+  await server.sql("CREATE TABLE notes (value DOUBLE, note STRING, TAGS(room))");
+  const user = await open();
+  // The server stores each 4 MiB as it comes.
+  await user.drop("notes.csv", endingBadly(2500));
+  await user.click("Existing table");
+  await user.sees(/rows to load/);
+  await user.click("Import");
+  const [, line] = /stored: rows up to line (\d+) are kept/.exec(await user.role("alert").textContent());
+  assert.deepEqual(await server.sql("SELECT count(*) + 1 FROM notes"), [[line]]);
+  await user.leave();
+});
+
+test("line protocol is stored wholly, or refused with the numbers of its lines", async () => {
+  const user = await open();
+  await user.drop("bad.lp", "cpu,host=a usage=1 1767225600\ncpu,host=b usage=\n");
+  await user.click("Import");
+  await user.sees(/^Line 2: /);
+  await user.sees("Nothing was stored.");
+  await user.drop("export.txt", "cpu,host=a usage=2 1767225601\n");
+  await user.click("Import");
+  await user.sees("Imported 1 line into the database public.");
+  assert.deepEqual(await server.sql("SELECT * FROM cpu"), [["2026-01-01 00:00:01+00", "a", "2"]]);
+  await user.leave(/status of 400/);
+});

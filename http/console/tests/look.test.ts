@@ -1,0 +1,153 @@
+// Checks each screen with axe-core, in light and dark, and that none is wider than a phone.
+//
+// With CNOSDB_PICTURES=DIRECTORY it also saves a picture of each. `readme-light.png` there is docs/console.png.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { after, before, test } from "node:test";
+import axe from "axe-core";
+import { launch, User } from "./browser";
+import { REPOSITORY, Server } from "./servers";
+
+const [WIDE, NARROW] = [
+  { width: 1280, height: 760 },
+  { width: 400, height: 760 },
+];
+
+let [server, browser, user]: [Server?, Awaited<ReturnType<typeof launch>>?, User?] = [];
+
+before(async () => {
+  [server, browser] = await Promise.all([Server.start(), launch()]);
+  user = await User.open(browser, `${server.url}/`, { viewport: WIDE });
+  await user.page.evaluate(axe.source);
+});
+after(() => Promise.all([server.kill(), browser.close()]));
+
+async function picture(name: string) {
+  if (!process.env.CNOSDB_PICTURES) return;
+  await user.settled();
+  await user.page.locator(".toast:not(:empty)").waitFor({ state: "detached" });
+  await user.page.screenshot({ path: `${process.env.CNOSDB_PICTURES}/${name}.png` });
+}
+
+async function inspect(name: string) {
+  const { page } = user;
+  for (const colorScheme of ["dark", "light"] as const) {
+    await page.emulateMedia({ colorScheme });
+    // Only colours differ between the two.
+    const options = { resultTypes: ["violations"], ...(colorScheme === "dark" && { runOnly: ["color-contrast"] }) };
+    const { violations } = await page.evaluate(
+      (options) => globalThis.axe.run({ exclude: ".toast" }, options),
+      options,
+    );
+    const grave = violations.filter(({ impact }) => impact === "serious" || impact === "critical");
+    await picture(`${name}-${colorScheme}`);
+    assert.deepEqual(
+      grave.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`),
+      [],
+      `${name}, ${colorScheme}`,
+    );
+  }
+  await page.setViewportSize(NARROW);
+  await picture(`${name}-narrow`);
+  const overflows = await page.evaluate(() =>
+    [document.documentElement, document.querySelector("main")].map((one) => one.scrollWidth - one.clientWidth),
+  );
+  assert.deepEqual(overflows, [0, 0], `${name} is too wide`);
+  await page.setViewportSize(WIDE);
+}
+
+test("the screens of an empty server", async () => {
+  await user.role("heading", "Welcome to CnosDB").waitFor();
+  await inspect("start");
+  await user.visit("Query");
+  await user.role("treeitem", "public").waitFor();
+  await inspect("query-empty");
+  await user.visit("Pinned");
+  await inspect("pinned-empty");
+  await user.visit("Start");
+  await user.click("Create a sample");
+  await user.submit("Create");
+  await user.chart(3);
+  await user.click("Set a password");
+  await user.submit("Set password", { "New password": "secret" });
+});
+
+test("the screens of an import", async () => {
+  await user.drop("broken.csv", "date,value\n01/02/2026,1\n");
+  await user.sees(/Proposed from/);
+  await inspect("import-doubt");
+  await user.drop(
+    "nyc_weather.csv",
+    readFileSync(`${REPOSITORY}/docs/guide/data/nyc_weather.csv`, "utf8").replace(/^2013-(0[4-9]|1).*\r?\n/gm, ""),
+  );
+  await user.sees(/tags: origin/);
+  await inspect("import-preview");
+  await user.click("Import");
+  await user.chart(3);
+  await inspect("import-done");
+  await user.click("Show the table");
+  await user.role("region", "Series by tag").waitFor();
+  await user.cells("Rows");
+  await inspect("table");
+});
+
+test("the screens of queries", async () => {
+  await user.visit("Query");
+  await user.click("New tab");
+  await user.role("treeitem", "nyc_weather").click();
+  await user.role("treeitem", "temp").click();
+  await user.sees("step 3h");
+  await user.chart(3);
+  await inspect("readme");
+  await user.click("Pin chart");
+  await user.click("Pin");
+  await user.click("New tab");
+  await user.click("History");
+  await user.run("SELECT * FROM nyc_weather LIMIT 200");
+  await user.role("gridcell").nth(13).click();
+  await user.click(/^Time range/);
+  await inspect("grid");
+  await user.page.keyboard.press("Escape");
+  await user.run("EXPLAIN ANALYZE SELECT origin, avg(temp) FROM nyc_weather GROUP BY 1 ORDER BY 2");
+  await inspect("plan");
+  await user.run("SELECT 1;\nSELECT tempp FROM nyc_weather WHERE wi");
+  await user.page.keyboard.press("Control+Space");
+  await user.role("listbox", "Completions").waitFor();
+  await inspect("query-failed");
+  await user.visit("Pinned");
+  await user.chart(3);
+  await inspect("pinned");
+});
+
+test("the screens of administrators", async () => {
+  await user.visit("Backups");
+  await user.click("Take a backup");
+  await user.submit("Back up");
+  await user.role("button", /^Restore/).waitFor();
+  await inspect("backups");
+  await user.visit("Activity");
+  await user.role("region", "Usage").getByRole("cell").first().waitFor();
+  await inspect("activity");
+  await user.visit("Users");
+  await user.role("region", "Tenants").getByRole("cell").first().waitFor();
+  await inspect("users");
+  await user.click("New user");
+  await inspect("form");
+  await user.click("Cancel");
+  await user.visit("Cluster");
+  await user.sees("All is well.");
+  await inspect("cluster");
+});
+
+test("the screens without a server", async () => {
+  await server.kill();
+  await user.role("region", "Nodes").getByRole("alert").waitFor();
+  await inspect("cluster-failed");
+  await user.click("User: root");
+  await user.click("Sign out");
+  await user.signIn("root", "secret");
+  await user.role("alert").waitFor();
+  await inspect("sign-in");
+  await user.leave(/ERR_|status of 401/);
+});

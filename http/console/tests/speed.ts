@@ -1,0 +1,92 @@
+// Measures how soon the console is usable, and its longest pause with large results and schemas. The bounds are for
+// an idle machine, so `cargo xtask long` runs this and `make test` does not.
+
+import assert from "node:assert/strict";
+import { after, before, type TestContext, test } from "node:test";
+import { launch, User } from "./browser";
+import { Server } from "./servers";
+
+const [USABLE_MS_MAX, PAUSE_MS_MAX] = [1000, 100];
+
+let [server, browser]: [Server?, Awaited<ReturnType<typeof launch>>?] = [];
+
+before(async () => {
+  [server, browser] = await Promise.all([Server.start(), launch()]);
+});
+after(() => Promise.all([server.kill(), browser.close()]));
+
+const open = () => User.open(browser, `${server.url}/console/#/query`);
+
+/** Runs steps, and checks the longest task of the page in each. The browser reports only tasks above 50 ms. */
+async function measurePauses(context: TestContext, { page }: User, steps: Record<string, () => Promise<unknown>>) {
+  await page.evaluate(() => {
+    globalThis.pauses = [];
+    new PerformanceObserver((list) =>
+      globalThis.pauses.push(...list.getEntries().map(({ duration }) => duration)),
+    ).observe({ type: "longtask" });
+  });
+  let longest = 0;
+  for (const [name, step] of Object.entries(steps)) {
+    await step();
+    await page.evaluate(() => new Promise((resolve) => requestIdleCallback(resolve)));
+    const pause = Math.max(0, ...(await page.evaluate(() => globalThis.pauses.splice(0))));
+    context.diagnostic(`${name}: ${pause === 0 ? "under 50" : pause} ms`);
+    longest = Math.max(longest, pause);
+  }
+  assert.ok(longest <= PAUSE_MS_MAX, `a pause of ${longest} ms`);
+}
+
+test("the editor is usable within a second, with nothing cached", async (context) => {
+  const times: number[] = [];
+  while (times.length < 5) {
+    const user = await open();
+    const time = await user.page.waitForFunction(() => document.querySelector(".cm-content") && performance.now());
+    times.push(Math.round(await time.jsonValue()));
+    await user.leave();
+  }
+  context.diagnostic(`usable after ${times.sort((one, other) => one - other).join(", ")} ms`);
+  assert.ok(times[2] <= USABLE_MS_MAX);
+});
+
+test("200,000 rows cause no pause over 100 ms", async (context) => {
+  const user = await open();
+  await user.run(`SELECT to_timestamp(1767225600 + n / 4) AS time, 'room ' || n % 4 AS room, sin(n / 5000.0) + n % 4 AS value
+    FROM generate_series(1, 200000) AS n`);
+  const grid = user.page.locator(".grid");
+  await measurePauses(context, user, {
+    loading: () => user.click("Show up to 200,000").then(() => user.settled()),
+    scrolling: async () => {
+      for (const key of ["Control+End", "PageUp", "PageUp", "Control+Home"]) await grid.press(key);
+    },
+    charting: () => user.click("Chart").then(() => user.page.locator("canvas").waitFor()),
+  });
+  await user.sees("200,000 rows");
+  await user.leave();
+});
+
+test("10,000 tables cause no pause over 100 ms", async (context) => {
+  for (let batch = 0; batch < 10; batch++) {
+    const lines = Array.from({ length: 1000 }, (_, at) => `metric_${batch * 1000 + at},job=a value=1`);
+    assert.equal((await server.post("/api/v1/write", lines.join("\n"))).status, 200);
+  }
+  const user = await User.open(browser, `${server.url}/console/#/pinned`);
+  await measurePauses(context, user, {
+    loading: () => user.visit("Query").then(() => user.role("treeitem", "metric_0").waitFor()),
+    scrolling: () =>
+      user
+        .role("tree")
+        .press("End")
+        .then(() => user.role("treeitem", "metric_9999").waitFor()),
+    searching: () =>
+      user
+        .role("searchbox")
+        .pressSequentially("c_777")
+        .then(() => user.role("treeitem", "metric_7770").waitFor()),
+    completing: async () => {
+      await user.write("SELECT * FROM m");
+      await user.page.keyboard.press("Control+Space");
+      await user.role("listbox").waitFor();
+    },
+  });
+  await user.leave();
+});
