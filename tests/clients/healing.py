@@ -42,6 +42,7 @@ class Replacement(PodTest):
                 eventually(pod.is_ready)
             self.assertEqual([node["node_id"] for node in pod.nodes()], sorted(one.id for one in pods))
             pods[2].stop()
+            eventually(lambda: all(node["state"] != "unknown" for node in pods[0].nodes()))
             pods[0].connect().execute("CREATE TABLE after (v BIGINT)")
             if IS_WHOLE:
                 pods[2].start()
