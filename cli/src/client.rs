@@ -11,6 +11,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::{AsyncMessage, CancelToken, Config, NoTls, SimpleQueryMessage};
+use tokio_rustls::TlsConnector;
 
 use crate::errors::describe;
 use crate::output::{self, print_error};
@@ -32,6 +33,7 @@ pub(crate) struct Client {
     in_transaction: Arc<AtomicBool>,
     host: String,
     port: u16,
+    tls: Option<TlsConnector>,
     user: String,
     password: Option<String>,
     pub(crate) dbname: String,
@@ -57,12 +59,13 @@ pub(crate) struct Canceller {
     token: CancelToken,
     host: String,
     port: u16,
+    tls: Option<TlsConnector>,
 }
 
 impl Canceller {
     async fn cancel(&self) -> Result<(), String> {
-        let socket =
-            wire::connect(&self.host, self.port).await.map_err(|error| error.to_string())?;
+        let socket = wire::connect(&self.host, self.port, self.tls.as_ref()).await;
+        let socket = socket.map_err(|error| error.to_string())?;
         self.token.cancel_query_raw(socket, NoTls).await.map_err(|error| error.to_string())
     }
 }
@@ -71,6 +74,7 @@ impl Client {
     pub(crate) async fn connect(
         host: String,
         port: u16,
+        tls: Option<TlsConnector>,
         user: String,
         dbname: String,
         mut password: Option<String>,
@@ -80,7 +84,7 @@ impl Client {
         password = password.or_else(|| password::known(&login));
         if !is_known && password.is_none() {
             // Asked for only where the server wants one.
-            match Self::open(&login, None).await {
+            match Self::open(&login, tls.clone(), None).await {
                 Err(Refused { needs_password: true, message }) => {
                     password = Some(password::ask(&user).ok_or(message)?);
                 }
@@ -88,17 +92,21 @@ impl Client {
                 Ok(opened) => return Ok(opened),
             }
         }
-        Self::open(&login, password).await.map_err(|refused| refused.message)
+        Self::open(&login, tls, password).await.map_err(|refused| refused.message)
     }
 
-    async fn open(login: &Login<'_>, password: Option<String>) -> Result<Self, Refused> {
+    async fn open(
+        login: &Login<'_>,
+        tls: Option<TlsConnector>,
+        password: Option<String>,
+    ) -> Result<Self, Refused> {
         let Login { host, port, dbname, user } = *login;
         let mut config = Config::new();
         config.ssl_mode(SslMode::Disable).user(user).dbname(dbname).application_name("cnosdb-cli");
         if let Some(password) = &password {
             config.password(password);
         }
-        let socket = wire::connect(host, port).await.map_err(|error| Refused {
+        let socket = wire::connect(host, port, tls.as_ref()).await.map_err(|error| Refused {
             message: format!("connect to {host}:{port}: {error}"),
             needs_password: false,
         })?;
@@ -129,13 +137,25 @@ impl Client {
         // What is exported must not lose digits. An earlier server has no such setting, and sends them all.
         drop(client.simple_query("SET timestamp_precision = 9").await);
         let (host, user, dbname) = (host.to_owned(), user.to_owned(), dbname.to_owned());
-        Ok(Self { client, notices, in_transaction, host, port, user, password, dbname, version })
+        Ok(Self {
+            client,
+            notices,
+            in_transaction,
+            host,
+            port,
+            tls,
+            user,
+            password,
+            dbname,
+            version,
+        })
     }
 
     /// Connects anew, to another database.
     pub(crate) async fn reconnect(&self, dbname: &str) -> Result<Self, String> {
         let (host, user) = (self.host.clone(), self.user.clone());
-        Self::connect(host, self.port, user, dbname.to_owned(), self.password.clone()).await
+        let (tls, password) = (self.tls.clone(), self.password.clone());
+        Self::connect(host, self.port, tls, user, dbname.to_owned(), password).await
     }
 
     /// Returns who is connected to what.
@@ -149,7 +169,8 @@ impl Client {
     }
 
     pub(crate) fn canceller(&self) -> Canceller {
-        Canceller { token: self.client.cancel_token(), host: self.host.clone(), port: self.port }
+        let (host, tls) = (self.host.clone(), self.tls.clone());
+        Canceller { token: self.client.cancel_token(), host, port: self.port, tls }
     }
 
     pub(crate) fn is_closed(&self) -> bool {

@@ -20,6 +20,7 @@ mod ready;
 mod recovery;
 mod render;
 mod repl;
+mod tls;
 mod wire;
 
 use std::io::Read;
@@ -51,6 +52,8 @@ struct Arguments {
     /// terminal is asked if the server wants one.
     #[arg(short = 'W', long)]
     password: bool,
+    #[command(flatten)]
+    tls: tls::TlsOptions,
     /// Runs this and ends. May be given several times.
     #[arg(short, long)]
     command: Vec<String>,
@@ -138,8 +141,10 @@ async fn run(arguments: Arguments) -> ExitCode {
     } else {
         None
     };
-    let Arguments { host, port, user, dbname, command, file, format, task, .. } = arguments;
-    let client = match Client::connect(host, port, user, dbname, password).await {
+    let Arguments { host, port, tls, user, dbname, command, file, format, task, .. } = arguments;
+    let connect =
+        async { Client::connect(host, port, tls.connector()?, user, dbname, password).await };
+    let client = match connect.await {
         Ok(client) => client,
         Err(message) => {
             print_error(format_args!("cnosdb-cli: {message}"));

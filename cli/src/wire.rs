@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
+use tokio_rustls::TlsConnector;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// A message begins with its type and its length, which counts itself.
@@ -26,14 +27,20 @@ pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Socket for T {}
 
-/// Connects to a host, or to the socket in a folder.
-pub(crate) async fn connect(host: &str, port: u16) -> io::Result<Box<dyn Socket>> {
+/// Connects to a host, or to the socket in a folder, which is never encrypted.
+pub(crate) async fn connect(
+    host: &str,
+    port: u16,
+    tls: Option<&TlsConnector>,
+) -> io::Result<Box<dyn Socket>> {
     if host.starts_with('/') {
         return Ok(Box::new(UnixStream::connect(format!("{host}/.s.PGSQL.{port}")).await?));
     }
     let socket = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port))).await??;
     socket.set_nodelay(true)?;
-    Ok(Box::new(socket))
+    let Some(tls) = tls else { return Ok(Box::new(socket)) };
+    let encrypted = Box::pin(crate::tls::start(socket, host, tls));
+    Ok(Box::new(tokio::time::timeout(CONNECT_TIMEOUT, encrypted).await??))
 }
 
 /// A socket whose incoming messages are watched.

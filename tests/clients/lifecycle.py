@@ -228,6 +228,24 @@ def test_alone_a_renewed_certificate_is_used_and_a_bad_one_is_not(stack):
     assert round(node.metrics()["certificate_expiry_seconds"] / 86_400) == 20_000
 
 
+def test_alone_our_client_encrypts_and_checks_the_certificate_as_it_is_told(stack):
+    def said(*options, **host):
+        done = node.cli(*options, "-c", "SELECT 6 * 7", **host)
+        return done.stdout + done.stderr
+
+    node = Server(stack).start().ready()
+    assert "offers no TLS" in said("--sslmode=require")
+    node = Server(stack, "[security]\ncertificate = 'FOLDER/own.pem'\nprivate_key = 'FOLDER/own.key'\nrequire_tls = true")
+    for name in ["own", "other"]:
+        make_certificate(node.folder, name, 2)
+    node.start().ready()
+    verified = ["--sslmode=verify-full", f"--sslrootcert={node.folder}/own.pem"]
+    assert "requires TLS" in said() and " 42" in said("--sslmode=require") and " 42" in said(*verified)
+    assert "not valid for name" in said(*verified, host="localhost")
+    assert "invalid peer certificate" in said("--sslmode=verify-full", f"--sslrootcert={node.folder}/other.pem")
+    assert "goes with" in said("--sslmode=require", verified[1])
+
+
 def test_alone_wrong_settings_stop_the_start_with_their_names(stack):
     tls = "[security]\nrequire_tls = true\n"
     assert "security.certificate" in Server(stack, tls).refusal_to_start()

@@ -1,0 +1,127 @@
+//! TLS for the connection, with the modes that libpq calls `disable`, `require` and `verify-full`.
+//!
+//! The driver never sees it, because `wire` must read the messages in plain text. So a login is not
+//! bound to its channel.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+/// PostgreSQL's `SSLRequest`.
+const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
+
+/// The options of TLS.
+#[derive(clap::Args)]
+pub(crate) struct TlsOptions {
+    /// Whether the connection is encrypted.
+    #[arg(long, default_value = "disable")]
+    sslmode: SslMode,
+    /// PEM file of the authorities that verify-full trusts.
+    #[arg(long, required_if_eq("sslmode", "verify-full"))]
+    sslrootcert: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum SslMode {
+    /// Plain text.
+    Disable,
+    /// Encrypted, but the server may be anybody.
+    Require,
+    /// Encrypted, and the certificate must be for the host and from a trusted authority.
+    VerifyFull,
+}
+
+impl TlsOptions {
+    /// Returns what encrypts connections; `None` for plain text.
+    ///
+    /// # Errors
+    /// A file of authorities that is unusable, or would not be used.
+    pub(crate) fn connector(&self) -> Result<Option<TlsConnector>, String> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let algorithms = provider.signature_verification_algorithms;
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .expect("ring supports the default versions of TLS");
+        let builder = match (self.sslmode, &self.sslrootcert) {
+            (SslMode::Disable, None) => return Ok(None),
+            (SslMode::Require, None) => builder
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(AnyCertificate(algorithms))),
+            (SslMode::VerifyFull, Some(file)) => {
+                let at = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
+                let certificates = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
+                let certificates: Vec<_> = certificates.map_err(|error| at(&error))?;
+                let mut roots = RootCertStore::empty();
+                if roots.add_parsable_certificates(certificates).0 == 0 {
+                    return Err(at(&"it holds no certificate in PEM"));
+                }
+                builder.with_root_certificates(roots)
+            }
+            _ => return Err("--sslrootcert goes with --sslmode verify-full".to_owned()),
+        };
+        Ok(Some(TlsConnector::from(Arc::new(builder.with_no_client_auth()))))
+    }
+}
+
+/// Asks the server for TLS and starts it. It never falls back to plain text.
+pub(crate) async fn start(
+    mut socket: TcpStream,
+    host: &str,
+    connector: &TlsConnector,
+) -> io::Result<TlsStream<TcpStream>> {
+    socket.write_all(&SSL_REQUEST).await?;
+    if socket.read_u8().await? != b'S' {
+        return Err(io::Error::other("the server offers no TLS: it needs security.certificate"));
+    }
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    connector.connect(name, socket).await
+}
+
+/// Accepts every certificate whose key the server has.
+#[derive(Debug)]
+struct AnyCertificate(WebPkiSupportedAlgorithms);
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _certificate: &CertificateDer<'_>,
+        _intermediates: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signature, &self.0)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signature, &self.0)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes()
+    }
+}
