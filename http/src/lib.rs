@@ -18,6 +18,7 @@
 //! | `opentsdb` | OpenTSDB's lines and JSON                                            |
 //! | `telnet`  | OpenTSDB's lines on a port of their own                               |
 //! | `metrics` | what was done, counted; `/metrics`                                    |
+//! | `status`  | the status port; 503 while the node starts                            |
 //! | `profile` | where time goes: `/debug/pprof/profile`                               |
 //! | `route`   | the route of a request, and what it moves, counted                    |
 //! | `ping`    | says that the server is there                                         |
@@ -57,12 +58,15 @@ mod script;
 mod server;
 mod sockets;
 mod sql;
+mod status;
 mod telnet;
 mod write;
 
 pub use console::{ConsoleConfig, ConsoleFiles};
 pub use login::LoginSecrets;
+pub use metrics::HttpMetrics;
 pub use server::{HttpConfig, HttpServer};
+pub use status::{refuse_while_starting, serve_status};
 pub use telnet::{TelnetConfig, TelnetServer};
 
 /// What clients of other systems are told when they ask for the version.

@@ -1,15 +1,17 @@
 //! What was done over HTTP, counted; and `/metrics`, which gives it with what the database measures of
 //! itself, as OpenMetrics 1.0 or in Prometheus' text format 0.0.4.
 
-mod status;
+mod histogram;
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use crate::call::AuthenticatedRequest;
+use crate::call::{AuthenticatedRequest, Shared};
 use crate::failure::Failure;
 use crate::form::weighted;
+use crate::metrics::histogram::{CountedHistogram, Histograms};
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -29,6 +31,28 @@ const BUCKETS: u16 = 15;
 type Labels = Vec<(&'static str, String)>;
 type Gauges = Family<Labels, Gauge<f64, AtomicU64>>;
 type Counters = Family<Labels, Counter<f64, AtomicU64>>;
+
+/// Gives the status port the metrics of the front end, while that runs.
+#[derive(Clone, Default)]
+pub struct HttpMetrics(Arc<OnceLock<Weak<Shared>>>);
+
+impl HttpMetrics {
+    pub(crate) fn attach(&self, front_end: &Arc<Shared>) {
+        self.0.get_or_init(|| Arc::downgrade(front_end));
+    }
+
+    /// Answers a scrape with these metrics and `measures`.
+    pub(crate) fn answer(
+        &self,
+        measures: Vec<Metric>,
+        headers: &HeaderMap,
+    ) -> Result<Response, Failure> {
+        match self.0.get().and_then(Weak::upgrade) {
+            Some(shared) => answer_with_front_end(&shared, measures, headers),
+            None => Metrics::default().answer(measures, headers),
+        }
+    }
+}
 
 /// Counters of the front end.
 #[derive(Clone)]
@@ -92,6 +116,7 @@ impl Metrics {
         registry.register("http_in_bytes", "Bytes of their bodies, as sent", self.bytes.clone());
         registry.register("http_in_rows", "Rows stored over HTTP", self.rows.clone());
         let (mut gauges, mut counters) = (HashMap::new(), HashMap::new());
+        let mut histograms: HashMap<_, Histograms> = HashMap::new();
         for Metric { kind, name, help, labels, value } in measures {
             match kind {
                 MetricKind::Gauge => {
@@ -110,7 +135,14 @@ impl Metrics {
                     });
                     family.get_or_create(&labels).inc_by(value);
                 }
+                MetricKind::Histogram(buckets) => {
+                    let histogram = CountedHistogram { labels, sum: value, buckets };
+                    histograms.entry((name, help)).or_default().0.push(histogram);
+                }
             }
+        }
+        for ((name, help), family) in histograms {
+            registry.register(name, help, family);
         }
         let mut text = String::new();
         encode(&mut text, &registry)?;
@@ -121,10 +153,17 @@ impl Metrics {
 /// Answers a scrape, of administrators alone: the numbers name tenants.
 pub(crate) async fn scrape(call: AuthenticatedRequest) -> Result<Response, Failure> {
     call.session.check_watches()?;
-    let shared = &call.shared;
-    let mut measures = vec![Metric::memory("http_bodies", shared.bodies.held_bytes() as f64)];
-    measures.extend(shared.database.measures().await);
-    shared.metrics.answer(measures, &call.headers)
+    let measures = call.shared.database.measures().await;
+    answer_with_front_end(&call.shared, measures, &call.headers)
+}
+
+fn answer_with_front_end(
+    shared: &Shared,
+    mut measures: Vec<Metric>,
+    headers: &HeaderMap,
+) -> Result<Response, Failure> {
+    measures.push(Metric::memory("http_bodies", shared.bodies.held_bytes() as f64));
+    shared.metrics.answer(measures, headers)
 }
 
 /// Returns whether `Accept` ranks Prometheus' text format above OpenMetrics.

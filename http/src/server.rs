@@ -27,7 +27,7 @@ use crate::call::{PeerAddr, Shared};
 use crate::console::ConsoleConfig;
 use crate::failure::Dialect;
 use crate::login::LoginTokens;
-use crate::metrics::Metrics;
+use crate::metrics::{HttpMetrics, Metrics};
 use crate::origin::OwnNames;
 use crate::prometheus::api;
 use crate::prometheus::metadata::Described;
@@ -64,6 +64,8 @@ pub struct HttpConfig {
     pub token_audience: Option<String>,
     /// The web console and its logins.
     pub console: ConsoleConfig,
+    /// Where the status port finds the metrics of this front end.
+    pub metrics: HttpMetrics,
 }
 
 /// Returns all paths that are served: what for, for whose clients, and by what.
@@ -143,6 +145,16 @@ impl HttpServer {
         let described = Described::default();
         let backslashes =
             if config.keep_backslashes { Backslashes::Kept } else { Backslashes::Escaped };
+        let shared = Arc::new(Shared {
+            doorkeeper,
+            database,
+            metrics,
+            bodies,
+            described,
+            backslashes,
+            console,
+        });
+        config.metrics.attach(&shared);
         let routes = routes
             .into_iter()
             .fold(Router::new(), |all, (path, .., route)| all.route(path, route))
@@ -151,15 +163,7 @@ impl HttpServer {
             .layer(from_fn_with_state(config.cors_origins.as_slice().into(), cors::allow))
             .layer(from_fn(login::omit_challenge))
             .layer(from_fn(request_id::name))
-            .with_state(Arc::new(Shared {
-                doorkeeper,
-                database,
-                metrics,
-                bodies,
-                described,
-                backslashes,
-                console,
-            }));
+            .with_state(shared);
         Self(Port::open(|stop| serve(listener, routes, config, stop)))
     }
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use cluster::Cluster;
+use http::HttpMetrics;
 use meta::{Catalog, MetaClient, ReplicaSet};
 use model::time::SECOND_NS;
 use model::{Clock, NodeId, SystemClock};
@@ -28,6 +29,7 @@ const CONTACT_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// What the status port tells.
 pub(crate) struct Health {
+    pub(crate) http_metrics: HttpMetrics,
     certificates: Option<Certificates>,
     state: Mutex<State>,
 }
@@ -36,6 +38,7 @@ struct State {
     /// What the start does now; `None` once the node has caught up.
     starting: Option<String>,
     is_stopping: bool,
+    is_removed: bool,
     database: Weak<QueryRuntime>,
     /// When the catalog's leader or most data nodes last answered.
     last_contact: Option<Instant>,
@@ -54,11 +57,12 @@ impl Health {
         let state = State {
             starting: Some("opening the data directory".to_owned()),
             is_stopping: false,
+            is_removed: false,
             database: Weak::new(),
             last_contact: None,
             peers: BTreeMap::new(),
         };
-        Self { certificates, state: Mutex::new(state) }
+        Self { http_metrics: HttpMetrics::default(), certificates, state: Mutex::new(state) }
     }
 
     /// Notes what the start does now.
@@ -79,6 +83,9 @@ impl Health {
         }
         if let Some(step) = &state.starting {
             return Some(format!("starting: {step}"));
+        }
+        if state.is_removed {
+            return Some("removed from the cluster".to_owned());
         }
         let is_cut_off = state.last_contact.is_none_or(|at| at.elapsed() > CONTACT_AGE_MAX);
         is_cut_off.then(|| {
@@ -137,6 +144,7 @@ impl Health {
         if is_led == Ok(true) || reached * 2 > data_nodes().count() {
             state.last_contact = Some(at);
         }
+        state.is_removed = catalog.node(cluster.node()).is_none();
         state.peers.retain(|_, answer| answer.at.elapsed() <= CONTACT_AGE_MAX);
         for (node, round_trip) in answers {
             state.peers.insert(node, LastAnswer { at, round_trip });

@@ -9,7 +9,7 @@ use std::time::Duration;
 use cluster::{Cluster, ClusterConfig, ClusterNode};
 use http::{HttpConfig, HttpServer, TelnetConfig, TelnetServer};
 use model::{ErrorKind, NodeId, SystemClock};
-use pg::{Certificates, PgConfig, PgServer};
+use pg::{PgConfig, PgServer};
 use query::{DatabaseConfig, FilesConfig, QueryRuntime, Scheduler, UsageKeeper};
 use ring::rand::SecureRandom;
 use tokio::net::TcpListener;
@@ -87,7 +87,7 @@ impl Node {
         let health = Arc::new(Health::new(certificates.clone()));
         let status_addr = open_status_port(&config, &health, &mut tasks).await?;
         let ports = match config.cluster.roles()?.query {
-            true => Some(StartingPorts::open(&config, certificates.clone()).await?),
+            true => Some(StartingPorts::open(&config, certificates).await?),
             false => None,
         };
         let shares = memory::shares(&config)?;
@@ -119,7 +119,7 @@ impl Node {
         let front = match ports {
             Some(ports) => {
                 let database = Arc::clone(&database);
-                Some(FrontEnds::start(&config, shares.bodies, database, ports, certificates).await?)
+                Some(FrontEnds::start(&config, shares.bodies, database, ports, &health).await?)
             }
             None => None,
         };
@@ -212,14 +212,18 @@ impl FrontEnds {
         bodies_bytes_max: usize,
         database: Arc<QueryRuntime>,
         ports: StartingPorts,
-        certificates: Option<Certificates>,
+        health: &Health,
     ) -> Result<Self, String> {
         let usage = database.keep_usage().await.map_err(|error| error.to_string())?;
         let mut mock_secret = [0; 32];
         let filled = ring::rand::SystemRandom::new().fill(&mut mock_secret);
         filled.map_err(|_| "no randomness".to_owned())?;
-        let Listeners { pg: (listener, addr), http: (http_listener, http_addr), telnet } =
-            ports.into_listeners().await;
+        let Listeners {
+            certificates,
+            pg: (listener, addr),
+            http: (http_listener, http_addr),
+            telnet,
+        } = ports.into_listeners().await;
         let scheme = if certificates.is_some() { "https" } else { "http" };
         let console_url =
             (config.http.console != "off").then(|| format!("{scheme}://{http_addr}/"));
@@ -229,6 +233,7 @@ impl FrontEnds {
             connections_max,
             bodies_bytes_max,
             tls: certificates.clone().map(https_acceptor),
+            metrics: health.http_metrics.clone(),
             own_names,
             cors_origins,
             console: crate::console::config(config, addr.port()),
@@ -285,8 +290,9 @@ async fn open_status_port(
     let Some(addr) = config.status_addr()? else { return Ok(None) };
     let (listener, addr) = listen(addr).await?;
     let (probed, measured) = (Arc::clone(health), Arc::clone(health));
-    tasks.spawn(HttpServer::serve_status(
+    tasks.spawn(http::serve_status(
         listener,
+        health.http_metrics.clone(),
         move || probed.unready_reason(),
         move || Arc::clone(&measured).measure(),
     ));

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-use http::HttpServer;
 use pg::Certificates;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -16,8 +15,9 @@ use crate::node::listen;
 /// that connects as soon as the port is open relies on being served.
 const START_GRACE: Duration = Duration::from_millis(800);
 
-/// The open ports, each with its address.
+/// The open ports, each with its address, and their certificate.
 pub(crate) struct Listeners {
+    pub(crate) certificates: Option<Certificates>,
     pub(crate) pg: (TcpListener, SocketAddr),
     pub(crate) http: (TcpListener, SocketAddr),
     pub(crate) telnet: Option<(TcpListener, SocketAddr)>,
@@ -45,9 +45,10 @@ impl StartingPorts {
         let (pg, http) = (listen(config.pg_addr()?).await?, listen(config.http_addr()?).await?);
         let tls = certificates.clone().map(https_acceptor);
         let mut refusals = JoinSet::new();
-        refusals.spawn(after_grace(pg::refuse_while_starting(duplicate(&pg.0)?, certificates)));
-        refusals.spawn(after_grace(HttpServer::refuse_while_starting(duplicate(&http.0)?, tls)));
-        Ok(Self { listeners: Listeners { pg, http, telnet }, refusals })
+        refusals
+            .spawn(after_grace(pg::refuse_while_starting(duplicate(&pg.0)?, certificates.clone())));
+        refusals.spawn(after_grace(http::refuse_while_starting(duplicate(&http.0)?, tls)));
+        Ok(Self { listeners: Listeners { certificates, pg, http, telnet }, refusals })
     }
 
     /// Ends the refusals. Clients that connect from now on wait for the front ends.

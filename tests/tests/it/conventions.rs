@@ -32,6 +32,11 @@ fn a_leader_hands_over_before_it_stops() {
 }
 
 #[test]
+fn the_alerts_and_the_dashboard_fit_the_metrics_of_a_cluster() {
+    passes("monitoring.py");
+}
+
+#[test]
 fn odd_names_pass_through_statements_dumps_and_protocols() {
     passes("odd_names.py");
 }

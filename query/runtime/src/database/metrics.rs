@@ -7,14 +7,18 @@ use meta::ScheduleKind;
 use model::time::SECOND_NS;
 
 use crate::database::QueryRuntime;
+use crate::database::running::BUCKET_SECONDS;
 
 /// How a number changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum MetricKind {
     /// Up and down.
     Gauge,
     /// Up only, from the start of the process or of what is counted.
     Counter,
+    /// Observations by size: each bucket's upper bound, and how many fell into it and no lower one.
+    /// The value is their sum.
+    Histogram(Vec<(f64, u64)>),
 }
 
 /// A number, what it is called and of what it is.
@@ -115,16 +119,7 @@ impl QueryRuntime {
             measures.extend(self.catalog_measures());
             measures.extend(self.cache_measures());
             measures.extend(self.group_measures().await);
-            for (kind, ended) in self.running().ended() {
-                let (count, seconds) = (ended.count as f64, ended.seconds);
-                measures.extend(
-                    [
-                        Metric::counter("statements", "Statements that have ended", count),
-                        Metric::counter("statement_seconds", "How long they took", seconds),
-                    ]
-                    .map(|measure| measure.with("kind", kind)),
-                );
-            }
+            measures.extend(self.statement_measures());
             measures.extend(self.disk_measures());
             measures.extend(self.backup_measures());
             measures.extend(self.wal_measures());
@@ -153,6 +148,20 @@ impl QueryRuntime {
                 if leads { status.behind() as f64 } else { 0.0 },
             ),
         ]
+    }
+
+    fn statement_measures(&self) -> impl Iterator<Item = Metric> {
+        self.running().ended().into_iter().flat_map(|(kind, ended)| {
+            let buckets = BUCKET_SECONDS.into_iter().zip(ended.buckets).collect();
+            let help = "Statements that have ended, by how long they took";
+            let sum = Metric::counter("statement_duration_seconds", help, ended.seconds);
+            [
+                Metric::counter("statements", "Statements that have ended", ended.count as f64),
+                Metric::counter("statement_seconds", "How long they took", ended.seconds),
+                Metric { kind: MetricKind::Histogram(buckets), ..sum },
+            ]
+            .map(|measure| measure.with("kind", kind))
+        })
     }
 
     fn disk_measures(&self) -> Vec<Metric> {

@@ -21,6 +21,9 @@ use crate::database::QueryRuntime;
 const SLOW: Duration = Duration::from_secs(10);
 /// So many of them are kept.
 const HISTORY_MAX: usize = 1_000;
+/// The upper bounds of the buckets in which durations are counted.
+pub(crate) const BUCKET_SECONDS: [f64; 11] =
+    [0.001, 0.004, 0.016, 0.064, 0.25, 1.0, 4.0, 16.0, 64.0, 256.0, f64::INFINITY];
 
 /// A statement that runs.
 #[derive(Debug)]
@@ -91,7 +94,9 @@ impl Drop for Running {
             let mut ended = all.ended.lock();
             let totals = ended.entry(self.kind).or_default();
             totals.count += 1;
-            totals.seconds += self.since.elapsed().as_secs_f64();
+            let seconds = self.since.elapsed().as_secs_f64();
+            totals.seconds += seconds;
+            totals.buckets[BUCKET_SECONDS.partition_point(|bound| *bound < seconds)] += 1;
         }
     }
 }
@@ -111,6 +116,8 @@ pub(crate) struct Ended {
     pub count: u64,
     /// How long they took.
     pub seconds: f64,
+    /// How many fell into each of `BUCKET_SECONDS`.
+    pub buckets: [u64; BUCKET_SECONDS.len()],
 }
 
 impl AllRunning {

@@ -25,9 +25,8 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
-use crate::HttpServer;
 use crate::failure::Failure;
-use crate::metrics::Metrics;
+use crate::metrics::HttpMetrics;
 use crate::sockets::accept;
 
 /// Connections at once.
@@ -40,48 +39,46 @@ const HEADERS_BYTES_MAX: usize = 32 << 10;
 /// have sent it.
 const BODY_TIMEOUT: Duration = Duration::from_millis(200);
 
-impl HttpServer {
-    /// Serves the status port until the future is dropped. `unready` returns why the node is not
-    /// ready, if it is not.
-    pub async fn serve_status<F>(
-        listener: TcpListener,
-        unready: impl Fn() -> Option<String> + Clone + Send + Sync + 'static,
-        measure: impl Fn() -> F + Send + Sync + 'static,
-    ) where
-        F: Future<Output = Vec<Metric>> + Send + 'static,
-    {
-        let ready = move || {
-            std::future::ready(match unready() {
-                None => (StatusCode::OK, "ready\n".to_owned()),
-                Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
-            })
-        };
-        let measure = Arc::new(measure);
-        let metrics = move |headers: HeaderMap| {
-            let measured = measure();
-            async move { Metrics::default().answer(measured.await, &headers) }
-        };
-        let routes = Router::new()
-            .route("/health/live", get(|| async { "live\n" }))
-            .route("/health/ready", get(ready))
-            .route("/metrics", get(metrics));
-        serve(listener, routes, None).await;
-    }
+/// Serves the status port until the future is dropped. `unready` returns why the node is not
+/// ready, if it is not.
+pub async fn serve_status<F>(
+    listener: TcpListener,
+    front_end: HttpMetrics,
+    unready: impl Fn() -> Option<String> + Clone + Send + Sync + 'static,
+    measure: impl Fn() -> F + Send + Sync + 'static,
+) where
+    F: Future<Output = Vec<Metric>> + Send + 'static,
+{
+    let ready = move || {
+        std::future::ready(match unready() {
+            None => (StatusCode::OK, "ready\n".to_owned()),
+            Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
+        })
+    };
+    let measure = Arc::new(measure);
+    let metrics = move |headers: HeaderMap| {
+        let (measured, front_end) = (measure(), front_end.clone());
+        async move { front_end.answer(measured.await, &headers) }
+    };
+    let routes = Router::new()
+        .route("/health/live", get(|| async { "live\n" }))
+        .route("/health/ready", get(ready))
+        .route("/metrics", get(metrics));
+    serve(listener, routes, None).await;
+}
 
-    /// Answers every request with 503, until the future is dropped.
-    pub async fn refuse_while_starting(listener: TcpListener, tls: Option<TlsAcceptor>) {
-        let refuse = |request: Request| async {
-            let body = request.into_body().into_data_stream();
-            let read = body.take_while(|piece| std::future::ready(piece.is_ok())).count();
-            if tokio::time::timeout(BODY_TIMEOUT, read).await.is_err() {
-                tracing::debug!("a request is refused before its body has arrived");
-            }
-            let message = "the database system is starting up";
-            Failure::new(StatusCode::SERVICE_UNAVAILABLE, CANNOT_CONNECT_NOW, message)
-                .into_response()
-        };
-        serve(listener, Router::new().fallback(refuse), tls).await;
-    }
+/// Answers every request with 503, until the future is dropped.
+pub async fn refuse_while_starting(listener: TcpListener, tls: Option<TlsAcceptor>) {
+    let refuse = |request: Request| async {
+        let body = request.into_body().into_data_stream();
+        let read = body.take_while(|piece| std::future::ready(piece.is_ok())).count();
+        if tokio::time::timeout(BODY_TIMEOUT, read).await.is_err() {
+            tracing::debug!("a request is refused before its body has arrived");
+        }
+        let message = "the database system is starting up";
+        Failure::new(StatusCode::SERVICE_UNAVAILABLE, CANNOT_CONNECT_NOW, message).into_response()
+    };
+    serve(listener, Router::new().fallback(refuse), tls).await;
 }
 
 async fn serve(listener: TcpListener, routes: Router, tls: Option<TlsAcceptor>) {
