@@ -11,8 +11,8 @@ const USAGE: &str = "usage: cargo xtask ci | clients [CLIENT …] | long | packa
   ci        what CI runs\n\
   clients   installs PostgreSQL's clients, runs them, and writes the tables of docs/clients.md\n\
   long      crash enumeration, kill -9 and power cuts in their long forms (as root)\n\
-  package   builds for packages, or takes the binaries of a folder; makes a Debian package and an archive\n\
-  \u{20}         in target/package, installs them in a copy of this system and tries them (as root)";
+  package   builds for packages, or takes the binaries of a folder; makes a Debian package, an archive,\n\
+  \u{20}         a wheel and an npm package in target/package, installs them and tries them (as root)";
 
 fn run(program: &str, arguments: &[&str], envs: &[(&str, &str)]) -> bool {
     println!("$ {program} {}", arguments.join(" "));
@@ -29,9 +29,10 @@ fn package(binaries: Option<String>) -> bool {
     });
     let Some(binaries) = binaries else { return false };
     match package::make(Path::new(&binaries), Path::new("target/package")) {
-        Ok([deb, archive]) => {
-            let (deb, archive) = (deb.to_string_lossy(), archive.to_string_lossy());
-            run("packaging/try.sh", &[&deb, &archive], &[])
+        Ok(packages) => {
+            let [deb, archive, wheel, npm] = packages.map(|path| path.display().to_string());
+            run("packaging/try-wheel-and-npm.sh", &[&wheel, &npm], &[])
+                && run("packaging/try.sh", &[&deb, &archive], &[])
                 && run("packaging/try-container.sh", &[&archive], &[])
         }
         Err(message) => {
@@ -92,6 +93,7 @@ fn main() -> ExitCode {
                 && test("transfers_survive", &[("CNOSDB_SLOW_LINK_SECONDS", "35")])
                 && test("hostile_bodies", &[("CNOSDB_HOSTILE_BODIES", "10000")])
                 && test("backups_under_writers", &[("CNOSDB_BACKUPS", "20")])
+                && test("a_leader_hands_over", &[("CNOSDB_HAND_OVER_PAUSE_SECONDS", "0.25")])
         }
         "package" => package(std::env::args().nth(2)),
         _ => {

@@ -1,4 +1,4 @@
-//! Packages: a Debian package and an archive, of the two binaries with what belongs to them.
+//! Packages: a Debian package, an archive, a wheel and an npm package of the two binaries.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,8 +21,8 @@ Description: time-series SQL database that speaks PostgreSQL
  Prometheus, and answers any client of PostgreSQL. Runs alone or as a cluster.
 ";
 
-/// Makes both packages of the binaries in a folder; returns where they are.
-pub(crate) fn make(binaries: &Path, out: &Path) -> Result<[PathBuf; 2], String> {
+/// Makes the packages of the binaries in a folder. Returns their paths, in the order of the header.
+pub(crate) fn make(binaries: &Path, out: &Path) -> Result<[PathBuf; 4], String> {
     let version = env!("CARGO_PKG_VERSION");
     let stripped = out.join("bin");
     fs::create_dir_all(&stripped).map_err(|error| format!("{}: {error}", stripped.display()))?;
@@ -36,7 +36,16 @@ pub(crate) fn make(binaries: &Path, out: &Path) -> Result<[PathBuf; 2], String> 
     }
     let deb = debian(&stripped, out, version)?;
     let archive = archive(&stripped, out, version)?;
-    Ok([deb, archive])
+    let (wheel, npm) = wheel_and_npm(&stripped, out, version)?;
+    Ok([deb, archive, wheel, npm])
+}
+
+fn wheel_and_npm(binaries: &Path, out: &Path, version: &str) -> Result<(PathBuf, PathBuf), String> {
+    let (from, to) = (binaries.to_string_lossy(), out.to_string_lossy());
+    let glibc = format!("{}.{}", GLIBC_MAX.0, GLIBC_MAX.1);
+    let paths = output(Path::new("packaging/wheel_and_npm.py"), &[&from, &to, version, &glibc])?;
+    let (wheel, npm) = paths.trim_end().split_once('\n').ok_or("two packages were expected")?;
+    Ok((wheel.into(), npm.into()))
 }
 
 fn debian(binaries: &Path, out: &Path, version: &str) -> Result<PathBuf, String> {
