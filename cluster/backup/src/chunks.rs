@@ -1,4 +1,5 @@
-//! Chunks: pieces of files, stored under their SHA-256. Equal pieces are stored once, whichever backups name them.
+//! Chunks: pieces of files, stored under their SHA-256, or in an encrypted store under their HMAC.
+//! Equal pieces are stored once, whichever backups name them.
 //! Invariant: no byte that was read is used before its checksum was compared.
 
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ pub(crate) const CHUNK_BYTES: usize = 8 << 20;
 /// Chunks that a statement has in memory at once.
 pub(crate) const CHUNKS_AT_ONCE: usize = 4;
 
-/// A SHA-256, written in hexadecimal.
+/// A SHA-256 or an HMAC-SHA-256, written in hexadecimal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub(crate) struct Checksum([u8; 32]);
@@ -78,9 +79,14 @@ impl TryFrom<String> for Checksum {
 }
 
 impl Chunk {
-    async fn of(bytes: &Bytes) -> Result<Self> {
-        let bytes = bytes.clone();
-        blocking(move || Self { sha256: Checksum::of(&bytes), bytes: bytes.len() as u64 }).await
+    async fn of(store: &Store, bytes: &Bytes) -> Result<Self> {
+        let (keys, bytes) = (store.keys(), bytes.clone());
+        blocking(move || Self {
+            sha256: keys
+                .map_or_else(|| Checksum::of(&bytes), |keys| Checksum(keys.name_of(&bytes))),
+            bytes: bytes.len() as u64,
+        })
+        .await
     }
 
     /// Reads and checks a chunk of a backup.
@@ -88,19 +94,27 @@ impl Chunk {
         let name = self.sha256.to_string();
         let damaged =
             |what| Error::damaged(backup, format!("{}/{name} {what}", Folder::Chunks.name()));
-        let bytes = store.get(Folder::Chunks, &name, CHUNK_BYTES).await?;
+        let bytes = store.get(Folder::Chunks, &name, CHUNK_BYTES + store.seal_bytes()).await?;
         let bytes = bytes.ok_or_else(|| damaged("is missing"))?;
-        if Self::of(&bytes).await? == self {
-            Ok(bytes)
-        } else {
-            Err(damaged("has another checksum"))
-        }
+        let checked = match store.keys() {
+            Some(keys) => {
+                let opened = blocking(move || keys.open(&self.sha256.to_string(), &bytes)).await?;
+                opened.ok().map(|(content, _)| Bytes::from(content))
+            }
+            None => (Self::of(store, &bytes).await? == self).then_some(bytes),
+        };
+        let checked = checked.filter(|content| content.len() as u64 == self.bytes);
+        checked.ok_or_else(|| damaged("has another checksum"))
     }
 }
 
 /// Returns the size of each chunk in a store.
 pub(crate) async fn stored(store: &Store) -> Result<BTreeMap<Checksum, u64>> {
-    store.list(Folder::Chunks, Checksum::parse).await
+    let mut sizes = store.list(Folder::Chunks, Checksum::parse).await?;
+    for size in sizes.values_mut() {
+        *size = size.saturating_sub(store.seal_bytes() as u64);
+    }
+    Ok(sizes)
 }
 
 impl<'a> Sender<'a> {
@@ -120,9 +134,15 @@ impl<'a> Sender<'a> {
     }
 
     pub(crate) async fn send(&self, bytes: Bytes) -> Result<Chunk> {
-        let chunk = Chunk::of(&bytes).await?;
+        let chunk = Chunk::of(self.store, &bytes).await?;
         if !self.has(&chunk) {
-            self.store.put(Folder::Chunks, &chunk.sha256.to_string(), bytes).await?;
+            let object = match self.store.keys() {
+                Some(keys) => {
+                    blocking(move || keys.seal(&chunk.sha256.to_string(), &bytes)).await??.into()
+                }
+                None => bytes,
+            };
+            self.store.put(Folder::Chunks, &chunk.sha256.to_string(), object).await?;
             self.present.lock().insert(chunk.sha256, chunk.bytes);
             *self.sent_bytes.lock() += chunk.bytes;
         }
@@ -136,8 +156,9 @@ impl<'a> Sender<'a> {
         for chunk in chunks {
             // The listing of some stores lags behind their objects.
             let name = chunk.sha256.to_string();
+            let object_bytes = chunk.bytes + self.store.seal_bytes() as u64;
             if listed.get(&chunk.sha256) != Some(&chunk.bytes)
-                && self.store.size(Folder::Chunks, &name).await? != Some(chunk.bytes)
+                && self.store.size(Folder::Chunks, &name).await? != Some(object_bytes)
             {
                 return Err(self.store.lost(Folder::Chunks, &name));
             }

@@ -23,8 +23,11 @@ pub enum Error {
         reason: String,
     },
     /// A later version wrote the backup.
-    #[error("backup \"{0}\" has format {1}; this program reads format 1")]
+    #[error("backup \"{0}\" has format {1}; this program reads formats 1 and 2")]
     Newer(String, u32),
+    /// The keys of the store are not those of a backup, or only one of them has keys.
+    #[error("{0}")]
+    WrongKey(String),
     /// The store has no such backup.
     #[error("{0}")]
     NotFound(String),
@@ -48,7 +51,9 @@ impl Error {
             Self::Cluster(error) => error.kind(),
             Self::Damaged { .. } => ErrorKind::Corrupt,
             Self::NotFound(_) => ErrorKind::NotFound,
-            Self::Busy(_) | Self::Newer(..) | Self::NotUpgraded => ErrorKind::Conflict,
+            Self::Busy(_) | Self::Newer(..) | Self::WrongKey(_) | Self::NotUpgraded => {
+                ErrorKind::Conflict
+            }
         }
     }
 

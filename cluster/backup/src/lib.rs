@@ -4,6 +4,7 @@
 //! |------------|------------------------------------------------------------------|
 //! | `store`    | durable objects in a folder or a cloud                           |
 //! | `chunks`   | bytes under the name of their checksum                           |
+//! | `encryption` | the keys of an encrypted store                                 |
 //! | `lease`    | one backup or removal at a time in a store                       |
 //! | `list`     | the object that makes a backup; names of backups                 |
 //! | `contents` | the catalog and the files of a backup; its verification          |
@@ -18,6 +19,7 @@
 
 mod chunks;
 mod contents;
+mod encryption;
 mod error;
 mod lease;
 mod list;

@@ -1,14 +1,18 @@
 //! The list of a backup: a small object that is written last, and names all the rest.
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use chrono::{DateTime, NaiveDateTime};
 use serde::{Deserialize, Serialize};
 
 use crate::chunks::{Checksum, Chunk};
+use crate::encryption::{KeyId, OpenError};
 use crate::error::{Error, Result};
 use crate::store::{Folder, Store};
 
-const VERSION: u32 = 1;
+const PLAIN_VERSION: u32 = 1;
+const ENCRYPTED_VERSION: u32 = 2;
 const BYTES_MAX: usize = 1 << 20;
 /// A name is a time in UTC, so names sort by age.
 const NAME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
@@ -50,6 +54,17 @@ pub struct List {
     /// The bytes that it added to the store.
     pub sent_bytes: u64,
     pub(crate) contents: Vec<Chunk>,
+    /// The key that sealed it and all its chunks.
+    #[serde(skip)]
+    pub(crate) key: Option<KeyId>,
+}
+
+/// An encrypted list.
+// FORMAT: docs/formats/backup.md, v2
+#[derive(Serialize, Deserialize)]
+struct Envelope {
+    /// In Base64.
+    sealed: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -86,7 +101,7 @@ pub async fn list_names(store: &Store) -> Result<Vec<String>> {
 /// Reads the list of a backup.
 ///
 /// # Errors
-/// `NotFound`, `Damaged`, `Newer`; what the store says.
+/// `NotFound`, `Damaged`, `Newer`, `WrongKey`; what the store says.
 pub async fn read_list(store: &Store, name: &str) -> Result<List> {
     let file = format!("{name}{EXTENSION}");
     let bytes = match time_ms_of(name) {
@@ -97,15 +112,30 @@ pub async fn read_list(store: &Store, name: &str) -> Result<List> {
     let damaged =
         |what: &str| Error::damaged(name, format!("{}/{file} {what}", Folder::Lists.name()));
     let line = bytes.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
-    if sealed(line) != bytes {
+    if with_checksum(line) != bytes {
         return Err(damaged("has another checksum"));
     }
     let malformed = |error: serde_json::Error| damaged(&format!("is malformed: {error}"));
     let head: Versioned<serde::de::IgnoredAny> = serde_json::from_slice(line).map_err(malformed)?;
-    if head.cnosdb_backup != VERSION {
-        return Err(Error::Newer(name.to_owned(), head.cnosdb_backup));
-    }
-    let list: List = serde_json::from_slice(line).map_err(malformed)?;
+    let wrong_key = |what: &str| {
+        Error::WrongKey(format!("backup \"{name}\" in store \"{}\" {what}", store.name()))
+    };
+    let list: List = match (head.cnosdb_backup, store.keys()) {
+        (PLAIN_VERSION, None) => serde_json::from_slice(line).map_err(malformed)?,
+        // Anybody who can write to the store could have made it.
+        (PLAIN_VERSION, Some(_)) => return Err(wrong_key("is not encrypted")),
+        (ENCRYPTED_VERSION, None) => return Err(wrong_key("is encrypted")),
+        (ENCRYPTED_VERSION, Some(keys)) => {
+            let Envelope { sealed } = serde_json::from_slice(line).map_err(malformed)?;
+            let sealed = BASE64_STANDARD.decode(sealed).unwrap_or_default();
+            let (text, key) = keys.open(name, &sealed).map_err(|error| match error {
+                OpenError::UnknownKey => wrong_key("is encrypted with another key"),
+                OpenError::Changed => damaged("was changed"),
+            })?;
+            List { key: Some(key), ..serde_json::from_slice(&text).map_err(malformed)? }
+        }
+        (newer, _) => return Err(Error::Newer(name.to_owned(), newer)),
+    };
     if list.name == name { Ok(list) } else { Err(damaged("is the list of another backup")) }
 }
 
@@ -118,15 +148,23 @@ pub(crate) async fn remove_list(store: &Store, name: &str) -> Result<()> {
 }
 
 /// Appends a second line with the checksum of the first.
-fn sealed(line: &[u8]) -> Bytes {
+fn with_checksum(line: &[u8]) -> Bytes {
     [line, format!("{}\n", Checksum::of(line)).as_bytes()].concat().into()
 }
 
 impl List {
     /// Makes the backup exist.
     pub(crate) async fn write(&self, store: &Store) -> Result<()> {
-        let line = serde_json::to_string(&Versioned { cnosdb_backup: VERSION, list: self });
-        let bytes = sealed(format!("{}\n", line.map_err(Error::internal)?).as_bytes());
+        let line = match store.keys() {
+            None => serde_json::to_string(&Versioned { cnosdb_backup: PLAIN_VERSION, list: self }),
+            Some(keys) => {
+                let text = serde_json::to_vec(self).map_err(Error::internal)?;
+                let list =
+                    Envelope { sealed: BASE64_STANDARD.encode(keys.seal(&self.name, &text)?) };
+                serde_json::to_string(&Versioned { cnosdb_backup: ENCRYPTED_VERSION, list })
+            }
+        };
+        let bytes = with_checksum(format!("{}\n", line.map_err(Error::internal)?).as_bytes());
         if store.create(Folder::Lists, &format!("{}{EXTENSION}", self.name), bytes).await? {
             return Ok(());
         }

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path as FilePath;
+use std::sync::Arc;
 
-use blob_store::{Cause, Location};
+use blob_store::{Cause, Location, NamedStore};
 use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::path::Path;
@@ -14,6 +15,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use tskv::disk::{Disk, OsDisk, parent};
 
 use crate::blocking;
+use crate::encryption::{Keys, SEAL_BYTES};
 use crate::error::{Error, Result};
 
 /// The most objects of a folder: 64 TiB in whole chunks.
@@ -24,6 +26,8 @@ const OBJECTS_MAX: usize = 8 << 20;
 pub struct Store {
     location: Location,
     name: String,
+    /// Set if the backups are encrypted.
+    keys: Option<Arc<Keys>>,
 }
 
 /// A folder of a store.
@@ -57,7 +61,27 @@ pub(crate) fn random_name() -> Result<String> {
 impl Store {
     /// Uses a location, which messages call `name`.
     pub fn new(location: Location, name: &str) -> Self {
-        Self { location, name: name.to_owned() }
+        Self { location, name: name.to_owned(), keys: None }
+    }
+
+    /// Uses a store of the settings, with the keys that its key file has now.
+    ///
+    /// # Errors
+    /// A location or a key file that cannot be used.
+    pub async fn named(named: &NamedStore, name: &str) -> Result<Self> {
+        let (store, named) = (Self::new(named.locate().await?, name), named.clone());
+        let secrets = blocking(move || named.encryption_keys()).await?;
+        let secrets = secrets.map_err(|why| store.error(Cause::Store, why))?;
+        Ok(Self { keys: Keys::derive(&secrets).map(Arc::new), ..store })
+    }
+
+    pub(crate) fn keys(&self) -> Option<Arc<Keys>> {
+        self.keys.clone()
+    }
+
+    /// Returns by how many bytes the object of a chunk is longer than the chunk.
+    pub(crate) fn seal_bytes(&self) -> usize {
+        if self.keys.is_some() { SEAL_BYTES } else { 0 }
     }
 
     /// Returns what messages call it.

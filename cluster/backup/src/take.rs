@@ -106,6 +106,7 @@ async fn take_under(lease: &Lease, job: &Job, store: &Store, wanted: &Wanted) ->
         bytes: bytes_of(contents.chunks()),
         sent_bytes: taking.sender.sent_bytes(),
         contents: chunks.clone(),
+        key: store.keys().map(|keys| keys.id()),
     };
     chunks.extend(contents.chunks());
     taking.sender.confirm(chunks).await?;
@@ -120,13 +121,18 @@ async fn take_under(lease: &Lease, job: &Job, store: &Store, wanted: &Wanted) ->
 }
 
 /// Returns the images of the newest readable backup that covers this one. Without one, all files are read again.
+/// Fails if the store's keys do not fit its newest backup, so that a node with wrong settings adds none.
 async fn earlier_images(
     store: &Store,
     names: &[String],
     (cluster, scope): (u64, &Scope),
 ) -> Result<BTreeMap<ReplicaSetId, SetImage>> {
-    for name in names.iter().rev().take(EARLIER_MAX) {
+    let key = store.keys().map(|keys| keys.id());
+    for (age, name) in names.iter().rev().take(EARLIER_MAX).enumerate() {
         let opened = match read_list(store, name).await {
+            Err(error @ Error::WrongKey(_)) if age == 0 => return Err(error),
+            // A backup that shared its chunks would need the older key for ever.
+            Ok(list) if list.key != key => continue,
             Ok(list) if list.cluster == cluster && [scope, &Scope::All].contains(&&list.scope) => {
                 Backup::open(store, list).await
             }

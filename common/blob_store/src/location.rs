@@ -15,6 +15,8 @@ use crate::{clouds, s3};
 
 /// The most files that are read by one statement.
 const FILES_MAX: usize = 10_000;
+/// The shortest key for backups. Keys are not stretched, so they must be random.
+const KEY_BYTES_MIN: usize = 32;
 
 /// What of the outside the node lets its users use.
 #[derive(Clone, Debug, Default)]
@@ -40,6 +42,8 @@ pub struct NamedStore {
     pub url: String,
     /// Called for each statement, because temporary keys are replaced while the node runs.
     pub connection: ConnectionReader,
+    /// The file of the keys that encrypt its backups, one a line.
+    pub key_file: Option<PathBuf>,
 }
 
 impl std::fmt::Debug for NamedStore {
@@ -49,6 +53,26 @@ impl std::fmt::Debug for NamedStore {
 }
 
 impl NamedStore {
+    /// Reads the key file, which may block. The result is empty only if there is no such setting.
+    ///
+    /// # Errors
+    /// Why the file cannot be used. No error quotes a key.
+    pub fn encryption_keys(&self) -> std::result::Result<Vec<String>, String> {
+        let Some(file) = &self.key_file else { return Ok(Vec::new()) };
+        let at = |why: &dyn std::fmt::Display| format!("key_file {}: {why}", file.display());
+        let text = std::fs::read_to_string(file).map_err(|error| at(&error))?;
+        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+        let keys: Vec<String> = lines.filter(|line| !line.is_empty()).map(str::to_owned).collect();
+        let problem = if keys.is_empty() {
+            "it holds no key".to_owned()
+        } else if keys.iter().any(|key| key.len() < KEY_BYTES_MIN) {
+            format!("a line is shorter than {KEY_BYTES_MIN} bytes")
+        } else {
+            return Ok(keys);
+        };
+        Err(at(&format_args!("{problem}; make a key with \"openssl rand -base64 32\"")))
+    }
+
     /// Returns its place. The settings name it, so no other setting has to allow it.
     ///
     /// # Errors

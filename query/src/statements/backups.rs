@@ -210,7 +210,7 @@ async fn named_store(session: &Session, name: &str) -> Result<Store> {
         Error::new("42704", format!("store \"{name}\" does not exist on node {node}"))
             .hint(format!("name it in the settings, or write the folder as '{name}/'"))
     })?;
-    Ok(Store::new(named.locate().await.map_err(files_error)?, name))
+    Store::named(named, name).await.map_err(backup_error)
 }
 
 /// Lets the list of running statements show how far this one is.
@@ -250,6 +250,10 @@ fn backup_error(error: backup::Error) -> Error {
         backup::Error::StoreFull(_) => ("53100", "make room: what was sent is not sent again"),
         backup::Error::Damaged { .. } => ("XX001", "name another backup: SHOW BACKUPS lists them"),
         backup::Error::Newer(..) => ("0A000", "upgrade this node"),
+        backup::Error::WrongKey(_) => (
+            "55000",
+            "give the store the key_file that the backup was made with, or use another url",
+        ),
         backup::Error::Busy(_) => ("55P03", "try again when it has ended"),
         backup::Error::NotUpgraded => ("55000", "start all nodes, in the same version"),
     };

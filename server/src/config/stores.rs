@@ -1,7 +1,7 @@
 //! The stores of backups that the settings name. Their keys stay on this node.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use query::NamedStore;
@@ -20,6 +20,8 @@ struct Store {
     connection: toml::Table,
     /// A file of further options, so that the settings need not be secret.
     keys_file: Option<String>,
+    /// A file of the keys that encrypt backups.
+    key_file: Option<PathBuf>,
 }
 
 impl Stores {
@@ -49,7 +51,10 @@ impl Store {
         self.options()?;
         let (store, name) = (self.clone(), name.to_owned());
         let connection = move || store.options().map_err(|why| format!("stores.{name}: {why}"));
-        Ok(NamedStore { url: self.url.clone(), connection: Arc::new(connection) })
+        let (url, key_file) = (self.url.clone(), self.key_file.clone());
+        let named = NamedStore { url, connection: Arc::new(connection), key_file };
+        named.encryption_keys()?;
+        Ok(named)
     }
 
     /// Returns the options of the settings, and those that the file of keys has now.

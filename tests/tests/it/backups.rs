@@ -27,6 +27,11 @@ fn a_backup_in_s3_is_whole_or_absent_whatever_the_store_does() {
 }
 
 #[test]
+fn an_encrypted_backup_is_unreadable_without_its_key_and_refused_if_changed() {
+    run("encrypted.py", &[]);
+}
+
+#[test]
 fn stores_of_the_clouds_get_the_requests_and_credentials_that_they_need() {
     run("clouds.py", &[]);
 }

@@ -30,8 +30,11 @@ pub(crate) struct TestNode {
 }
 
 pub(crate) async fn store_at(folder: &Path) -> Store {
-    let named =
-        NamedStore { url: folder.display().to_string(), connection: Arc::new(|| Ok(Vec::new())) };
+    let named = NamedStore {
+        url: folder.display().to_string(),
+        connection: Arc::new(|| Ok(Vec::new())),
+        key_file: None,
+    };
     Store::new(named.locate().await.unwrap(), "test")
 }
 
