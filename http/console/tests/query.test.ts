@@ -188,6 +188,22 @@ test("HTML and quotes in names are text in the tree, the chart and the table's p
   await user.leave();
 });
 
+test("Tab takes the first completion, and Enter makes a new line instead", async () => {
+  const user = await open();
+  const text = () => user.role("textbox", "Query").innerText();
+  await user.write("SELECT * FROM ai");
+  await user.role("listbox", "Completions").waitFor();
+  await until("the list takes keys", async () => {
+    await user.role("textbox", "Query").dispatchEvent("keydown", { key: "Tab" });
+    return (await text()) === "SELECT * FROM air";
+  });
+  await user.page.keyboard.type(" AS a");
+  await user.role("listbox", "Completions").waitFor();
+  await user.page.keyboard.press("Enter");
+  assert.match(await text(), /^SELECT \* FROM air AS a\n/);
+  await user.leave();
+});
+
 test("Ctrl+Enter runs only the statement at the cursor, and Escape cancels", async () => {
   const user = await open();
   await user.run("DROP TABLE air;\nSELECT ';'", "Control+Enter");

@@ -1,5 +1,5 @@
 // Measures how soon the console is usable, and its longest pause with large results and schemas. The bounds are for
-// an idle machine, so `cargo xtask long` runs this and `make test` does not.
+// an idle machine, so `make test` does not run this: `scripts/console.sh speed` does.
 
 import assert from "node:assert/strict";
 import { after, before, type TestContext, test } from "node:test";
@@ -28,7 +28,7 @@ async function measurePauses(context: TestContext, { page }: User, steps: Record
   let longest = 0;
   for (const [name, step] of Object.entries(steps)) {
     await step();
-    await page.evaluate(() => new Promise((resolve) => requestIdleCallback(resolve)));
+    await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
     const pause = Math.max(0, ...(await page.evaluate(() => globalThis.pauses.splice(0))));
     context.diagnostic(`${name}: ${pause === 0 ? "under 50" : pause} ms`);
     longest = Math.max(longest, pause);
@@ -65,13 +65,14 @@ test("200,000 rows cause no pause over 100 ms", async (context) => {
 });
 
 test("10,000 tables cause no pause over 100 ms", async (context) => {
+  const user = await open();
+  await user.role("treeitem", "public").waitFor();
   for (let batch = 0; batch < 10; batch++) {
     const lines = Array.from({ length: 1000 }, (_, at) => `metric_${batch * 1000 + at},job=a value=1`);
     assert.equal((await server.post("/api/v1/write", lines.join("\n"))).status, 200);
   }
-  const user = await User.open(browser, `${server.url}/console/#/pinned`);
   await measurePauses(context, user, {
-    loading: () => user.visit("Query").then(() => user.role("treeitem", "metric_0").waitFor()),
+    loading: () => user.click("Reload the schema").then(() => user.role("treeitem", "metric_0").waitFor()),
     scrolling: () =>
       user
         .role("tree")

@@ -1,6 +1,14 @@
 // The editor of a tab: CodeMirror with the tab's language, and the last error underlined at its place.
 
-import { acceptCompletion, autocompletion, closeBrackets, closeBracketsKeymap } from "@codemirror/autocomplete";
+import {
+  acceptCompletion,
+  autocompletion,
+  closeBrackets,
+  closeBracketsKeymap,
+  closeCompletion,
+  moveCompletionSelection,
+  selectedCompletionIndex,
+} from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
 import { bracketMatching, HighlightStyle, syntaxHighlighting } from "@codemirror/language";
 import { type Diagnostic, setDiagnostics } from "@codemirror/lint";
@@ -43,10 +51,16 @@ effect(() => {
   for (const id of states.keys()) if (!open.has(id)) states.delete(id);
 });
 
+export function runAll(tabId: string): void {
+  if (shown) closeCompletion(shown.view);
+  void runTab(tabId);
+}
+
 /** Runs the selection, or else the statement at the cursor. */
 export function runAtCursor(tabId: string): void {
   const tab = tabById(tabId);
   if (!tab || shown?.tabId !== tabId) return;
+  closeCompletion(shown.view);
   const selection = shown.view.state.selection.main;
   const statement = (): { from: number; to: number } =>
     spanOf(statementAt(tab.text, languageOf(tab.language).tokens(tab.text), selection.head));
@@ -70,6 +84,12 @@ function typeOverSelection({ inputType, data }: InputEvent, view: EditorView): b
   return true;
 }
 
+/** Takes the chosen completion, or else the first. Without any, Tab moves the focus as everywhere. */
+function completeByTab(view: EditorView): boolean {
+  if (selectedCompletionIndex(view.state) === null) moveCompletionSelection(true)(view);
+  return acceptCompletion(view);
+}
+
 function languageExtension(tab: Tab): Extension {
   const { editing, example } = languageOf(tab.language);
   return [editing(tab.database), placeholder(example)];
@@ -84,11 +104,12 @@ function newState(tab: Tab): EditorState {
     // The query screen handles Ctrl+Enter, wherever the focus is.
     keymap.of([
       { key: "Mod-Enter", run: () => true },
-      { key: "Tab", run: acceptCompletion },
+      { key: "Tab", run: completeByTab },
     ]),
     keymap.of([...closeBracketsKeymap, ...defaultKeymap, ...historyKeymap, ...searchKeymap]),
     [lineNumbers(), highlightActiveLine(), highlightSpecialChars(), history(), bracketMatching(), closeBrackets()],
-    autocompletion({ icons: false }),
+    // Enter makes a new line, unless a completion was chosen with the arrows.
+    autocompletion({ icons: false, selectOnOpen: false }),
     syntaxHighlighting(HIGHLIGHTS),
     ofLanguage.of([]),
     EditorView.updateListener.of(

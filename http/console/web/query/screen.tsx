@@ -13,10 +13,10 @@ import { askForName } from "../ui/dialog";
 import { repeat, useLoaded } from "../ui/hooks";
 import { Button, Popover, Select } from "../ui/parts";
 import { chooseFile, confirmBriefly, copyText, saveFile } from "../ui/transfer";
-import { Editor, focusEditor, runAtCursor } from "./editor";
+import { Editor, focusEditor, runAll, runAtCursor } from "./editor";
 import { keep, savedQueries, withoutSecrets } from "./library";
 import { Outcome } from "./outcome";
-import { cancel, runAgain, runOf, runTab, setRange } from "./runs";
+import { cancel, runAgain, runOf, setRange } from "./runs";
 import { isSidebarOpen, Sidebar } from "./sidebar";
 import {
   activeId,
@@ -206,7 +206,7 @@ function onKeyDown(event: KeyboardEvent): void {
   const tab = activeTab.peek();
   if (!tab || document.querySelector("dialog")) return;
   const command = event.ctrlKey || event.metaKey ? event.key : "";
-  if (command === "Enter" && event.shiftKey) void runTab(tab.id);
+  if (command === "Enter" && event.shiftKey) runAll(tab.id);
   else if (command === "Enter") runAtCursor(tab.id);
   else if (command === "s") save(tab);
   else if (event.key === "Escape" && !event.defaultPrevented) cancel(tab.id);

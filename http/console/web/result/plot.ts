@@ -79,8 +79,10 @@ function isolatedPoints(values: (number | null | undefined)[]): number[] {
   const isolated: number[] = [];
   let [start, length] = [0, 0];
   for (let at = 0; at <= values.length; at++) {
-    if (typeof values[at] === "number") [start, length] = [at, length + 1];
-    else if (values[at] === null || at === values.length) {
+    if (typeof values[at] === "number") {
+      start = at;
+      length += 1;
+    } else if (values[at] === null || at === values.length) {
       if (length === 1) isolated.push(start);
       length = 0;
     }

@@ -7,7 +7,7 @@ import { instantOf, SECOND_MS } from "../time/zone";
 
 export const SERIES_MAX = 100;
 /** Rows that are converted between two pauses. */
-const STEP_ROWS = 8000;
+const STEP_ROWS = 4000;
 /** In a series with a steady interval, a distance of more intervals than this is a gap. */
 const GAP_INTERVALS = 1.5;
 const STEADY_SHARE = 0.8;
@@ -61,7 +61,8 @@ function gapsOf(times: Float64Array): number[] {
 }
 
 function indexOf(sorted: number[], time: number): number {
-  let [low, high] = [0, sorted.length - 1];
+  let low = 0;
+  let high = sorted.length - 1;
   while (low < high) {
     const middle = (low + high) >> 1;
     if ((sorted[middle] ?? 0) < time) low = middle + 1;
@@ -104,14 +105,22 @@ export async function chartDataOf(result: Result): Promise<ChartData> {
   // Sorted, so that a series keeps its colour when the range changes.
   const drawn = groups.slice(0, Math.ceil(SERIES_MAX / numbers.length));
   drawn.sort((one, other) => one.label.localeCompare(other.label, "en", { numeric: true }));
-  const gaps = drawn.map((group) => gapsOf(Float64Array.from(group.rows, (row) => instants[row] ?? 0).sort()));
+  const gaps: number[][] = [];
+  for (const group of drawn) {
+    await pause();
+    gaps.push(gapsOf(new Float64Array(group.rows).map((row) => instants[row] ?? 0).sort()));
+  }
   await pause();
   const all = new Float64Array(drawn.reduce((sum, group, at) => sum + group.rows.length + (gaps[at]?.length ?? 0), 0));
   let filled = 0;
   for (const group of drawn) for (const row of group.rows) all[filled++] = instants[row] ?? 0;
   all.set(gaps.flat(), filled);
+  all.sort();
+  await pause();
   const times: number[] = [];
-  for (const instant of all.sort()) if (instant !== times.at(-1)) times.push(instant);
+  all.forEach((instant, at) => {
+    if (instant !== all[at - 1]) times.push(instant);
+  });
 
   const series: Series[] = [];
   let hiddenRows = 0;
@@ -138,6 +147,8 @@ export async function chartDataOf(result: Result): Promise<ChartData> {
       series.push({ label: [name, group.label].filter(Boolean).join(" · "), values, textAt });
     }
   }
+  // Drawing follows, and gets a task of its own.
+  await pause();
   const isWallTime = ["timestamp without time zone", "date"].includes(columns[time]?.type ?? "");
   return { times, series, omittedSeries: groups.length * numbers.length - series.length, hiddenRows, isWallTime };
 }

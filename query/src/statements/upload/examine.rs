@@ -190,7 +190,9 @@ fn propose(sample: Sample, report: &Report, choices: &Choices) -> Result<FilePre
     };
     let mut proposal = match Proposal::of(survey(), choices) {
         Err(error) if error.sqlstate == sqlstate::INVALID_DATETIME_FORMAT => {
-            doubts.push(with_hint(error.into()));
+            let remedy =
+                "set the option dateformat or timestampformat, or choose the column of the time";
+            doubts.push(format!("{error}: {remedy}"));
             Proposal::of(survey(), &Choices { time: Some(String::new()), tags: None })?
         }
         other => other?,
