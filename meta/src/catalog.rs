@@ -1,6 +1,7 @@
 //! The whole catalog, in memory. A reader holds an immutable snapshot of it.
 
 mod counters;
+mod dialect;
 mod downsampling;
 mod nodes;
 mod retention;
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{ObjectLimits, Rates};
 pub(crate) use counters::Counters;
+pub use dialect::Dialect;
 pub use downsampling::{Downsample, Expiry, Retained, States, Tier};
 pub use nodes::{Node, NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms};
 pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
@@ -56,6 +58,9 @@ pub struct Tenant {
     /// Dropped: nobody enters it, and what it holds goes at this time, nanoseconds since the epoch.
     #[serde(default)]
     pub drop_at: Option<i64>,
+    /// The dialect that its sessions start with, unless their user has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dialect: Option<Dialect>,
 }
 
 /// What a member of a tenant may do.
@@ -167,6 +172,9 @@ pub struct User {
     /// The public key of the key pair it may log in by, in PEM.
     #[serde(default)]
     pub rsa_public_key: Option<String>,
+    /// The dialect that its sessions start with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dialect: Option<Dialect>,
 }
 
 /// The unit that integer times of INSERT are in.

@@ -11,8 +11,8 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{
-    DatabaseOptions, Downsample, GrantObject, Level, Materialized, PlacementTerms, Progress, Role,
-    ScheduleDefinition, SystemRole, TtlGrace,
+    DatabaseOptions, Dialect, Downsample, GrantObject, Level, Materialized, PlacementTerms,
+    Progress, Role, ScheduleDefinition, SystemRole, TtlGrace,
 };
 use crate::commits::Commit;
 use crate::error::{Error, Result};
@@ -518,6 +518,8 @@ impl Formats {
     pub const LONG_BUCKETS: u32 = 5;
     /// The first version in which only the limit of columns bounds the tags of a table.
     pub const MANY_TAGS: u32 = 5;
+    /// The first version in which users and tenants have a default dialect.
+    pub const DIALECTS: u32 = 5;
     /// The first version whose nodes use TLS. Once it is enabled, plain connections are refused.
     pub const NODE_TLS: u32 = 5;
     /// The first version in which nodes are replaced, retire, and return under their old number.
@@ -574,6 +576,8 @@ pub enum TenantChange {
     DropRole(String),
     /// What a role may do.
     Grant(String, GrantChange),
+    /// Another default dialect, or none. Needs [`Formats::DIALECTS`].
+    Dialect(Option<Dialect>),
 }
 
 /// A change of what a role may do with an object.
@@ -602,6 +606,8 @@ pub enum UserChange {
     MustChangePassword(bool),
     /// Another public key, in PEM, or none.
     RsaPublicKey(Option<String>),
+    /// Another default dialect, or none. Needs [`Formats::DIALECTS`].
+    Dialect(Option<Dialect>),
 }
 
 /// A change of a database's options.

@@ -58,7 +58,7 @@ pub use catalog::{
     ReplicaSet, Role, Schedule, ScheduleDefinition, ScheduleKind, SystemRole, Table, Tenant, User,
     View, VnodePlace, VnodeState,
 };
-pub use catalog::{Downsample, Expiry, Materialized, Retained, States, Tier};
+pub use catalog::{Dialect, Downsample, Expiry, Materialized, Retained, States, Tier};
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use client::MetaClient;
 pub use command::{

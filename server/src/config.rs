@@ -288,10 +288,11 @@ impl Cluster {
     }
 }
 
-/// Memory and disk of queries.
+/// Dialect, memory and disk of queries.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Query {
+    pub(crate) dialect: meta::Dialect,
     pub(crate) memory_bytes: usize,
     pub(crate) spill_bytes: u64,
 }

@@ -110,6 +110,7 @@ impl Node {
             membership.stage_network(),
         );
         let database = database.map_err(|error| error.to_string())?;
+        database.backends().set_default_dialect(config.query.dialect);
         membership.mount_stages(&database);
         if let Some(init_sql) = init_sql {
             health.set_starting("running init_sql");

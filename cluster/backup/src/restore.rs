@@ -7,7 +7,7 @@ pub(crate) mod table;
 
 use cluster::Staging;
 use futures::{StreamExt, TryStreamExt, stream};
-use meta::{Command, Database, Excerpt, ReplicaSet, Reply};
+use meta::{Command, Database, Excerpt, Formats, ReplicaSet, Reply};
 use model::{ErrorKind, TableId, TenantId};
 use tokio::sync::Semaphore;
 use tskv::TableIds;
@@ -61,6 +61,9 @@ impl Restore {
         into: Option<TenantId>,
     ) -> Result<Self> {
         job.check_upgraded().await?;
+        if has_dialects(&excerpt) && !job.cluster.enable_formats(Formats::DIALECTS).await {
+            return Err(Error::NotUpgraded);
+        }
         let nodes = job.cluster.ready_nodes().await?;
         job.meta.refresh().await;
         let catalog = job.meta.catalog();
@@ -118,6 +121,12 @@ impl Restore {
             }
         }
     }
+}
+
+/// Returns whether a user or a tenant has a default dialect, which nodes of 0.2.0 would drop.
+fn has_dialects(excerpt: &Excerpt) -> bool {
+    excerpt.users.iter().any(|user| user.dialect.is_some())
+        || excerpt.tenants.iter().any(|tenant| tenant.dialect.is_some())
 }
 
 /// A database comes without its schedules: their owners may be missing, and their texts name the original.

@@ -180,8 +180,12 @@ fn restore_cluster(
         changes.counters.user = changes.counters.user.max(id.0);
         // The administrator who restores is not locked out, and no password is removed.
         let is_protected = |own: &User| own.verifier.is_some() || own.rsa_public_key.is_some();
-        if !catalog.user_by_id(id).is_some_and(|own| is_protected(own)) {
-            changes.put(Entity::User(User { id, ..user.clone() }));
+        match catalog.user_by_id(id).filter(|own| is_protected(own)) {
+            None => changes.put(Entity::User(User { id, ..user.clone() })),
+            Some(own) if user.dialect.is_some() => {
+                changes.put(Entity::User(User { dialect: user.dialect, ..User::clone(own) }));
+            }
+            Some(_) => {}
         }
     }
     for policy in &excerpt.policies {

@@ -70,6 +70,7 @@ pub(super) fn new_tenant(
         limits,
         rates,
         drop_at: None,
+        dialect: None,
     }));
     id
 }
@@ -88,6 +89,7 @@ fn alter_tenant(
     let mut tenant = tenant_of(catalog, id)?.clone();
     match change {
         TenantChange::Comment(comment) => tenant.comment = comment,
+        TenantChange::Dialect(dialect) => tenant.dialect = dialect,
         TenantChange::Options { comment, drop_after_ns, unset_drop_after, limits, rates } => {
             if tenant.name == FIRST_TENANT
                 && (limits.is_some_and(|one| one != ObjectLimits::default())

@@ -17,7 +17,16 @@ pub(super) fn create_user(catalog: &Catalog, user: NewUser, changes: &mut Change
     changes.counters.user += 1;
     let id = UserId(changes.counters.user);
     let NewUser { name, verifier, admin, comment, must_change_password, rsa_public_key } = user;
-    let user = User { id, name, verifier, admin, comment, must_change_password, rsa_public_key };
+    let user = User {
+        id,
+        name,
+        verifier,
+        admin,
+        comment,
+        must_change_password,
+        rsa_public_key,
+        dialect: None,
+    };
     changes.put(Entity::User(user));
     Ok(())
 }
@@ -52,6 +61,7 @@ pub(super) fn alter_user(
         UserChange::Comment(comment) => user.comment = comment,
         UserChange::MustChangePassword(must) => user.must_change_password = must,
         UserChange::RsaPublicKey(key) => user.rsa_public_key = key,
+        UserChange::Dialect(dialect) => user.dialect = dialect,
     }
     changes.put(Entity::User(user));
     Ok(())

@@ -13,6 +13,7 @@ use cluster::{Consistency, ReadFrom};
 use expressions::functions::postgres::quoted_ident;
 use intake::encoding::Encoding;
 use intake::options::Options;
+use meta::Dialect;
 use sql::statement::{Access, ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY, READ_ONLY_DEFAULT};
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
@@ -136,6 +137,11 @@ impl Settings {
         let facts = [(SESSION_USER, user), ("is_superuser", admin)];
         let facts = facts.map(|(name, value)| (name.into(), value.to_owned()));
         Self { facts: Values::from(facts), ..Self::default() }
+    }
+
+    /// Chooses the dialect that the session has until it sets one, and after RESET.
+    pub fn set_default_dialect(&mut self, dialect: Dialect) {
+        self.facts.insert(Dialect::SETTING.into(), dialect.name().to_owned());
     }
 
     /// Changes a setting; `None` gives it its default.

@@ -216,6 +216,7 @@ fn of_user(options: &UserOptions) -> String {
         ("granted_admin", options.admin.is_some()),
         ("must_change_password", options.must_change_password.is_some()),
         ("rsa_public_key", options.rsa_public_key.is_some()),
+        (meta::Dialect::SETTING, options.dialect.is_some()),
     ];
     let set: Vec<&str> =
         set.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect();

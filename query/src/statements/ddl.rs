@@ -13,7 +13,7 @@ pub(crate) mod undecided;
 
 use std::sync::Arc;
 
-use meta::{Command, NewUser, User, UserChange};
+use meta::{Command, Dialect, Formats, NewUser, User, UserChange};
 use model::UserId;
 use sql::statement::definition::{Definition, GrantedOn, UserAction, UserOptions};
 use values::error::{Error, Result};
@@ -24,6 +24,7 @@ use crate::statements::ddl::ordinary::is_ordinary;
 use crate::statements::external;
 use crate::statements::lock;
 use crate::statements::materialized;
+use crate::statements::nodes::require_formats;
 use crate::statements::output::Output;
 use crate::statements::roles;
 use crate::statements::schedules;
@@ -163,6 +164,9 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
     match definition {
         Definition::CreateUser { name, if_not_exists, options } => {
             session.check(Need::Administer)?;
+            if options.dialect.is_some() {
+                return Err(dialect_in_create("USER"));
+            }
             if *if_not_exists && catalog.user(name).is_some() {
                 return Ok(skip(session, "user", name, "already exists", "CREATE ROLE"));
             }
@@ -181,12 +185,12 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
         Definition::AlterUser { name, action } => {
             let user = catalog.user(name).ok_or_else(|| missing("user", name));
             let own = user.as_ref().is_ok_and(|user| user.id == session.identity().user);
-            // Everyone may change the own password and key, nothing else of the own.
-            let only_proof = matches!(action, UserAction::Set(options)
+            // Everyone may change their own password, key and dialect, and nothing else.
+            let is_personal = matches!(action, UserAction::Set(options)
                 if options.admin.is_none()
                     && options.comment.is_none()
                     && options.must_change_password.is_none());
-            if !(own && only_proof) {
+            if !(own && is_personal) {
                 session.check(Need::Administer)?;
             }
             alter_user(session, user?, action).await
@@ -207,6 +211,12 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
     }
 }
 
+/// Refuses the dialect among the options of CREATE USER or CREATE TENANT.
+fn dialect_in_create(kind: &str) -> Error {
+    Error::unsupported(format!("{} in CREATE {kind}", Dialect::SETTING))
+        .hint(format!("set it afterwards with ALTER {kind}"))
+}
+
 async fn alter_user(session: &Session, user: &Arc<User>, action: &UserAction) -> Result<Output> {
     let mut changes = Vec::new();
     match action {
@@ -221,6 +231,10 @@ async fn alter_user(session: &Session, user: &Arc<User>, action: &UserAction) ->
             changes.extend(options.comment.clone().map(UserChange::Comment));
             changes.extend(options.admin.map(UserChange::Admin));
             changes.extend(options.must_change_password.map(UserChange::MustChangePassword));
+            if let Some(dialect) = options.dialect {
+                require_formats(session, Formats::DIALECTS, "a user's dialect").await?;
+                changes.push(UserChange::Dialect(dialect));
+            }
         }
     }
     let commands = changes.into_iter();

@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::str::FromStr;
 
 use datafusion::arrow::datatypes::DataType;
-use meta::{Catalog, Database, GrantObject, PlacementPolicy, Tenant, User, View};
+use meta::{Catalog, Database, Dialect, GrantObject, PlacementPolicy, Tenant, User, View};
 use model::time::{Span, exact_span};
 use model::{Codec, Column, ColumnKind, TableSchema};
 use ordinary_tables::written::dump::{Numbers, statements, statements_of_table};
@@ -33,7 +33,8 @@ pub(crate) async fn ddl_lines(session: &Session, tenants: &[String]) -> Result<V
     let wanted = |tenant: &&Tenant| tenants.is_empty() || tenants.contains(&tenant.name);
     let all: Vec<&Tenant> = catalog.tenants().map(AsRef::as_ref).collect();
     let all = all.into_iter().filter(|tenant| tenant.drop_at.is_none());
-    for tenant in all.filter(wanted).collect::<Vec<_>>() {
+    let dumped: Vec<&Tenant> = all.filter(wanted).collect();
+    for &tenant in &dumped {
         let relations = catalog.databases(tenant.id).flat_map(|one| catalog.relations(one.id));
         let sequences: Vec<_> = relations.filter(|one| one.sequence().is_some()).collect();
         let (mut numbers, database) = (Numbers::new(), session.database());
@@ -42,6 +43,9 @@ pub(crate) async fn ddl_lines(session: &Session, tenants: &[String]) -> Result<V
         }
         tenant_lines(&catalog, tenant, &numbers, &mut lines);
     }
+    // These come last, so that they do not change how the statements before them are read.
+    lines.extend(catalog.users().filter_map(|user| dialect_line("USER", &user.name, user.dialect)));
+    lines.extend(dumped.iter().filter_map(|one| dialect_line("TENANT", &one.name, one.dialect)));
     Ok(lines.into_iter().map(|line| vec![line]).collect())
 }
 
@@ -78,6 +82,12 @@ fn user_line(user: &User) -> String {
     put(&mut line, format_args!(" must_change_password = {},", user.must_change_password));
     put(&mut line, format_args!(" comment = {}", quoting::text(&user.comment)));
     line
+}
+
+/// Returns the statement that gives a user or a tenant its default dialect, if it has one.
+fn dialect_line(kind: &str, name: &str, dialect: Option<Dialect>) -> Option<String> {
+    let (name, value) = (quoting::name(name), quoting::text(dialect?.name()));
+    Some(format!("ALTER {kind} {name} SET {} = {value}", Dialect::SETTING))
 }
 
 fn policy_line(policy: &PlacementPolicy) -> String {

@@ -23,6 +23,7 @@ mod coordination;
 mod damaged_catalog;
 mod damaged_log;
 mod definitions;
+mod dialect;
 mod early_views;
 mod files;
 mod flips;

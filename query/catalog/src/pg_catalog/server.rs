@@ -9,6 +9,7 @@ use crate::pg_catalog::SystemCatalog;
 use crate::pg_catalog::exported::Exported;
 use crate::pg_catalog::objects::{ALIAS_OID, OWNER_OID, tenant_oid, user_oid};
 use crate::pg_catalog::rows::{Cell, Rows};
+use crate::settings::definition::Definition;
 use runtime::database::running;
 
 /// The tablespace of everything.
@@ -179,12 +180,14 @@ fn settings(rows: &mut Rows<'_>, system: &SystemCatalog, exported: &Exported) {
         rows.add_all(row.into_iter().map(Cell::from));
     }
     for (name, value) in set {
+        let known = Definition::find(&name).filter(|known| known.kind == "enum");
         rows.add([
             ("name", name.into()),
             ("setting", value.into()),
             ("category", "CnosDB".into()),
             ("context", "user".into()),
-            ("vartype", "string".into()),
+            ("vartype", known.map_or("string", |known| known.kind).into()),
+            ("enumvals", known.map_or(Cell::NULL, |known| Cell::array(known.choices.split(',')))),
             ("source", "default".into()),
             ("pending_restart", false.into()),
         ]);

@@ -42,6 +42,9 @@ impl Session {
         let identity = Identity { user: user.id, tenant: tenant.id };
         let entry = Entry { identity, user: user.name.clone(), tenant: entered_as, database };
         let session = Self::new(Arc::clone(shared), entry)?;
+        let dialect = user.dialect.or(tenant.dialect);
+        let dialect = dialect.unwrap_or_else(|| shared.backends().default_dialect());
+        session.settings.lock().set_default_dialect(dialect);
         if name != session.tenant {
             session.system.alias.get_or_init(|| name.to_owned());
         }

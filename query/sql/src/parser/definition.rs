@@ -2,8 +2,9 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use meta::{Downsample, Precision, SystemRole};
+use meta::{Dialect, Downsample, Precision, SystemRole};
 use model::size::parse_bytes;
+use model::sqlstate;
 use model::time::{Span, parse_span};
 use values::error::{Error, nearest};
 
@@ -116,6 +117,11 @@ fn user_options(p: &mut Parser<'_>) -> Parsed<UserOptions> {
     let mut options = UserOptions::default();
     take(p, "WITH");
     while !matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
+        if take_dialect_setting(p) {
+            options.dialect = Some(dialect_value(p)?);
+            skip(p, &Token::Comma);
+            continue;
+        }
         let option = word(p, 0);
         p.advance_token();
         skip(p, &Token::Eq);
@@ -137,6 +143,56 @@ fn user_options(p: &mut Parser<'_>) -> Parsed<UserOptions> {
         skip(p, &Token::Comma);
     }
     Ok(options)
+}
+
+/// Takes the name `cnosdb.dialect` if it is next. It may be quoted as a whole, as in PostgreSQL's dumps.
+pub(super) fn take_dialect_setting(p: &mut Parser<'_>) -> bool {
+    let is = |n: usize, wanted: &str| match &p.peek_nth_token_ref(n).token {
+        Token::Word(word) => word.value.eq_ignore_ascii_case(wanted),
+        _ => false,
+    };
+    let is_dotted = p.peek_nth_token_ref(1).token == Token::Period;
+    let token_count = if is(0, Dialect::SETTING) {
+        1
+    } else if is(0, "cnosdb") && is_dotted && is(2, "dialect") {
+        3
+    } else {
+        return false;
+    };
+    (0..token_count).for_each(|_| p.advance_token());
+    true
+}
+
+/// Reads `[= | TO] dialect | DEFAULT`; the last is `None`.
+pub(super) fn dialect_value(p: &mut Parser<'_>) -> Parsed<Option<Dialect>> {
+    if !take(p, "TO") {
+        skip(p, &Token::Eq);
+    }
+    if take(p, "DEFAULT") {
+        return Ok(None);
+    }
+    let found = p.next_token();
+    let text = match &found.token {
+        Token::SingleQuotedString(text) | Token::Number(text, _) => text.clone(),
+        Token::Word(word) => word.value.clone(),
+        _ => return Err(p.expected::<()>("a dialect", found).into()),
+    };
+    let Some(dialect) = Dialect::named(&text) else {
+        let message = format!("invalid value for parameter \"{}\": \"{text}\"", Dialect::SETTING);
+        let hint = format!("Available values: {}", Dialect::ALL.map(Dialect::name).join(", "));
+        return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).hint(hint).into());
+    };
+    Ok(Some(dialect))
+}
+
+/// Reads the setting after RESET or UNSET of a user.
+fn reset_setting(p: &mut Parser<'_>) -> Parsed<()> {
+    if take(p, "ALL") || take_dialect_setting(p) {
+        return Ok(());
+    }
+    let what = format!("a stored default of \"{}\"", object_name(p)?.join("."));
+    let hint = format!("a user stores only {}", Dialect::SETTING);
+    Err(Error::unsupported(what).hint(hint).into())
 }
 
 fn boolean(p: &mut Parser<'_>) -> Parsed<bool> {
@@ -347,6 +403,9 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
             let name = name(p)?;
             let action = if take_all(p, &["RENAME", "TO"]) {
                 UserAction::Rename(self::name(p)?)
+            } else if take(p, "RESET") || take(p, "UNSET") {
+                reset_setting(p)?;
+                UserAction::Set(UserOptions { dialect: Some(None), ..UserOptions::default() })
             } else {
                 take(p, "SET");
                 UserAction::Set(user_options(p)?)
@@ -397,6 +456,10 @@ fn alter_tenant(p: &mut Parser<'_>) -> Parsed<TenantAction> {
     }
     if take(p, "SET") {
         return Ok(TenantAction::Set(tenants::options(p)?));
+    }
+    if (take(p, "UNSET") || take(p, "RESET")) && take_dialect_setting(p) {
+        let dialect = Some(None);
+        return Ok(TenantAction::Set(TenantOptions { dialect, ..TenantOptions::default() }));
     }
     let found = p.peek_token();
     Err(p

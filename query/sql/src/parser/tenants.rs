@@ -2,12 +2,13 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use meta::{ObjectLimits, Rate, RateGroup, Rates};
+use meta::{Dialect, ObjectLimits, Rate, RateGroup, Rates};
 use model::size::parse_bytes;
 use model::time::{Span, parse_span};
 use serde_json::Value;
 use values::error::{Error, Result};
 
+use crate::parser::definition::{dialect_value, take_dialect_setting};
 use crate::parser::{Parsed, name, skip, word};
 use crate::statement::definition::TenantOptions;
 
@@ -28,9 +29,10 @@ type Parts = [Option<u64>; 6];
 pub(super) fn options(p: &mut Parser<'_>) -> Parsed<TenantOptions> {
     let mut options = TenantOptions::default();
     loop {
-        let option = name(p)?;
+        let option = if take_dialect_setting(p) { Dialect::SETTING.to_owned() } else { name(p)? };
         skip(p, &Token::Eq);
         match option.as_str() {
+            Dialect::SETTING => options.dialect = Some(dialect_value(p)?),
             "comment" => options.comment = Some(p.parse_literal_string()?),
             "drop_after" => match span(&p.parse_literal_string()?)? {
                 Span::Ns(ns) => options.drop_after = Some(ns),

@@ -256,6 +256,8 @@ pub struct TenantOptions {
     pub limits: Option<meta::ObjectLimits>,
     /// Rates to be set beside those there are; an empty map takes all away.
     pub rates: Option<meta::Rates>,
+    /// The default of `cnosdb.dialect`; `Some(None)` removes it.
+    pub dialect: Option<Option<meta::Dialect>>,
 }
 
 /// A change of a user.
@@ -276,6 +278,8 @@ pub struct UserOptions {
     pub must_change_password: Option<bool>,
     /// A public key in PEM; an empty text takes it away.
     pub rsa_public_key: Option<String>,
+    /// The default of `cnosdb.dialect`; `Some(None)` removes it.
+    pub dialect: Option<Option<meta::Dialect>>,
 }
 
 impl std::fmt::Debug for UserOptions {
@@ -288,6 +292,7 @@ impl std::fmt::Debug for UserOptions {
             .field("admin", &self.admin)
             .field("must_change_password", &self.must_change_password)
             .field("rsa_public_key", &self.rsa_public_key)
+            .field("dialect", &self.dialect)
             .finish()
     }
 }

@@ -1,13 +1,14 @@
 //! Tenants: made, changed, dropped at once or after a while, brought back.
 
-use meta::{Command, ObjectLimits, Rates, TenantChange};
+use meta::{Command, Formats, ObjectLimits, Rates, TenantChange};
 use sql::statement::definition::{Definition, TenantAction, TenantOptions};
 use values::error::{Error, Result};
 
 use crate::statements::ddl::skip;
 use crate::statements::ddl::submit;
 use crate::statements::ddl::user_id;
-use crate::statements::ddl::{missing, not_dropped};
+use crate::statements::ddl::{dialect_in_create, missing, not_dropped};
+use crate::statements::nodes::require_formats;
 use crate::statements::output::Output;
 use crate::statements::roles::role_named;
 use runtime::access::Need;
@@ -17,6 +18,9 @@ pub(super) async fn define_tenant(session: &Session, definition: &Definition) ->
     match definition {
         Definition::CreateTenant { name, if_not_exists, options } => {
             session.check(Need::Administer)?;
+            if options.dialect.is_some() {
+                return Err(dialect_in_create("TENANT"));
+            }
             if *if_not_exists && session.catalog().tenant(name).is_some() {
                 return Ok(skip(session, "tenant", name, "already exists", "CREATE TENANT"));
             }
@@ -78,7 +82,13 @@ async fn alter_tenant(session: &Session, name: &str, action: &TenantAction) -> R
         TenantAction::RemoveUser(user) => TenantChange::RemoveMember(user_id(session, user)?),
     };
     let tenant = tenant.id;
-    submit(session, Command::AlterTenant { tenant, change }, "ALTER TENANT").await
+    let mut commands = vec![Command::AlterTenant { tenant, change }];
+    if let TenantAction::Set(TenantOptions { dialect: Some(dialect), .. }) = action {
+        require_formats(session, Formats::DIALECTS, "a tenant's dialect").await?;
+        commands.push(Command::AlterTenant { tenant, change: TenantChange::Dialect(*dialect) });
+    }
+    session.submit_all(commands).await?;
+    Ok(Output::Done("ALTER TENANT"))
 }
 
 async fn drop_tenant(
