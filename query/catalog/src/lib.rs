@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use datafusion::catalog::{CatalogProvider, CatalogProviderList, SchemaProvider};
 use execution::table::BoundValues;
-use sql::parser::catalog_queries::PG_CATALOG;
+use sql::parser::PG_CATALOG;
 use values::time_zone::Zone;
 
 use crate::temporary::{TEMPORARY_SCHEMA, TemporarySchema, TemporaryTables};

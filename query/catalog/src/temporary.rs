@@ -10,11 +10,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use datafusion::catalog::{SchemaProvider, TableProvider};
-use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use parking_lot::Mutex;
 use sql::ast::quoted;
-use sql::relations::each_table;
 use values::error::{Error, Result};
 
 use crate::temporary::table::{Numbered, SavedRows, TemporaryTable};
@@ -135,28 +133,6 @@ impl TemporaryTables {
     /// Drops all.
     pub fn clear(&self) {
         self.0.lock().clear();
-    }
-
-    /// Names the schema of the temporary tables that a query names without one.
-    pub fn qualify(&self, query: &mut DfStatement) -> Result<()> {
-        if self.0.lock().is_empty() {
-            return Ok(());
-        }
-        match query {
-            DfStatement::Statement(statement) => each_table(statement, |found, factor| {
-                if let [table] = found
-                    && let ast::TableFactor::Table { name, alias, .. } = factor
-                    && self.get(table).is_some()
-                {
-                    *name = qualified(table);
-                    // Columns may be named by the table.
-                    alias.get_or_insert_with(|| alias_of(table));
-                }
-                Ok(())
-            }),
-            DfStatement::Explain(explain) => self.qualify(&mut explain.statement),
-            _ => Ok(()),
-        }
     }
 }
 

@@ -8,12 +8,14 @@
 //! | `lower` | the rule, for subqueries in expressions |
 //! | `lateral` | the same for subqueries in FROM |
 //! | `joined` | which subqueries DataFusion plans rightly: those are left to it |
+//! | `counted` | EXISTS and IN as counts, where only those become joins |
 //! | `newest` | the newest row for each outer row, by one scan |
 //! | `parameters` | outer columns of an inner query, replaced by parameters |
 //! | `shared` | volatile WITH queries, which run once for all their readers |
 //! | `inner` | the plan of an inner query, which is kept for all its runs |
 //! | `exec` | the operator |
 
+pub mod counted;
 pub mod exec;
 mod inner;
 mod joined;

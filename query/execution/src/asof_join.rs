@@ -1,7 +1,7 @@
 //! ASOF JOIN: each row of the left side with that row of the right side whose time is nearest on the
 //! side that MATCH_CONDITION names, among those whose keys are equal; NULLs where there is none.
 //!
-//! `sql::desugar` writes it as a left join whose condition calls a marker; the rule puts a node in its place.
+//! The analyzer writes it as a left join whose condition calls a marker; the rule puts a node in its place.
 
 pub mod exec;
 

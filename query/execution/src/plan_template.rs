@@ -7,10 +7,10 @@ pub mod lists;
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::expr::{Cast, Placeholder, ScalarFunction};
+use datafusion::logical_expr::expr::{Placeholder, ScalarFunction};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, Extension, Filter, LogicalPlan, ScalarFunctionArgs, ScalarUDF,
@@ -94,24 +94,6 @@ fn tests_parameters_alone(plan: &LogicalPlan) -> Result<bool> {
         Ok(TreeNodeRecursion::Continue)
     })?;
     Ok(found)
-}
-
-/// Gives a type to each parameter in a cast, for which the planner infers none: that of its value if a client sent
-/// one, else that of the cast.
-pub fn with_parameter_types(plan: LogicalPlan, sent: &[ScalarValue]) -> Result<LogicalPlan> {
-    let typed = |mut expr: Expr| {
-        if let Expr::Cast(Cast { expr: inner, field: cast }) = &mut expr
-            && let Expr::Placeholder(Placeholder { id, field: field @ None }) = inner.as_mut()
-        {
-            let value = placeholder(id).and_then(|number| sent.get(number - 1));
-            let found = value.map_or_else(|| cast.data_type().clone(), ScalarValue::data_type);
-            *field = Some(Arc::new(Field::new("", found, true)));
-            return Ok(Transformed::yes(expr));
-        }
-        Ok(Transformed::no(expr))
-    };
-    plan.transform_up_with_subqueries(|node| node.map_expressions(|expr| expr.transform_up(typed)))
-        .data()
 }
 
 /// Puts slots in the stead of an optimized plan's parameters; scans keep theirs. `None` where a parameter is

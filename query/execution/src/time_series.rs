@@ -9,21 +9,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{RecordBatch, TimestampNanosecondArray};
-use datafusion::arrow::datatypes::{
-    DataType, Field, IntervalMonthDayNano, IntervalUnit, Schema, SchemaRef, TimeUnit,
-};
+use datafusion::arrow::datatypes::{Field, IntervalMonthDayNano, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::{DFSchema, Result, ScalarValue, TableReference};
-use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::planner::{
-    PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
-};
-use datafusion::logical_expr::{
-    Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, TableType, cast,
-};
+use datafusion::common::{Result, ScalarValue};
+use datafusion::logical_expr::{Expr, LogicalPlan, TableType};
 use datafusion::physical_plan::memory::{LazyBatchGenerator, LazyMemoryExec};
 use datafusion::physical_plan::{ExecutionPlan, collect};
-use datafusion::sql::sqlparser::ast::{FunctionArg, FunctionArgExpr, TableFactor};
 use expressions::rules::newer_zones::moved;
 use parking_lot::RwLock;
 use values::error::Error;
@@ -34,67 +25,11 @@ use crate::scan_by;
 
 const BATCH_ROWS: usize = 8_192;
 
-/// Plans series of timestamps, and leaves series of integers to DataFusion.
-#[derive(Debug)]
-pub struct TimeSeriesPlanner;
-
-impl RelationPlanner for TimeSeriesPlanner {
-    fn plan_relation(
-        &self,
-        relation: TableFactor,
-        context: &mut dyn RelationPlannerContext,
-    ) -> Result<RelationPlanning> {
-        Ok(match planned(&relation, context)? {
-            Some(planned) => RelationPlanning::Planned(Box::new(planned)),
-            None => RelationPlanning::Original(Box::new(relation)),
-        })
-    }
-}
-
-fn planned(
-    relation: &TableFactor,
-    context: &mut dyn RelationPlannerContext,
-) -> Result<Option<PlannedRelation>> {
-    let TableFactor::Table { name, args: Some(args), alias, .. } = relation else {
-        return Ok(None);
-    };
-    let name = name.to_string().to_lowercase();
-    let [first, last, step] = args.args.as_slice() else { return Ok(None) };
-    if !["generate_series", "range"].contains(&name.as_str()) {
-        return Ok(None);
-    }
-    let mut plan = |argument: &FunctionArg| match argument {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => {
-            context.sql_to_expr(expr.clone(), &DFSchema::empty())
-        }
-        other => Err(Error::syntax(format!("{name} takes no argument {other}")).into()),
-    };
-    let first = plan(first)?;
-    let time = match first.get_type(&DFSchema::empty())? {
-        DataType::Timestamp(_, zone) => DataType::Timestamp(TimeUnit::Nanosecond, zone),
-        DataType::Date32 => DataType::Timestamp(TimeUnit::Nanosecond, None),
-        _ => return Ok(None),
-    };
-    let (last, step) = (plan(last)?, plan(step)?);
-    let types = [last.get_type(&DFSchema::empty())?, step.get_type(&DFSchema::empty())?];
-    if types.iter().any(DataType::is_numeric) {
-        let error =
-            Error::new("42883", format!("{name} of a timestamp and a number does not exist"));
-        return Err(error.hint(format!("write {name}(first, last, interval)")).into());
-    }
-    let arguments = LogicalPlanBuilder::empty(true).project([
-        cast(first, time.clone()).alias("first"),
-        cast(last, time.clone()).alias("last"),
-        cast(step, DataType::Interval(IntervalUnit::MonthDayNano)).alias("step"),
-    ])?;
-    let table = TimeSeries {
-        arguments: arguments.build()?,
-        includes_last: name != "range",
-        schema: Arc::new(Schema::new(vec![Field::new("value", time, false)])),
-    };
-    let name = TableReference::bare(format!("{name}()"));
-    let scan = LogicalPlanBuilder::scan(name, provider_as_source(Arc::new(table)), None)?;
-    Ok(Some(PlannedRelation::new(scan.build()?, alias.clone())))
+/// Returns the table of a series. `arguments` has one row: the first timestamp, the last one and the step.
+pub fn table(arguments: LogicalPlan, includes_last: bool) -> Arc<dyn TableProvider> {
+    let time = arguments.schema().field(0).data_type().clone();
+    let schema = Arc::new(Schema::new(vec![Field::new("value", time, false)]));
+    Arc::new(TimeSeries { arguments, includes_last, schema })
 }
 
 #[derive(Debug)]

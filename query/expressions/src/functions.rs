@@ -44,6 +44,8 @@
 //! | `geometry`        | shapes in the plane: `ST_Distance`, `ST_Contains` and the like           |
 //! | `asof_match`      | the marker around what MATCH_CONDITION of an ASOF JOIN says              |
 //! | `array_of`        | the marker around the subquery of `ARRAY(SELECT …)`                      |
+//! | `first_last`      | the names `first` and `last`                                             |
+//! | `records`         | the text of a record                                                     |
 //! | `json`            | operators and functions of JSON                                          |
 //! | `time_window`     | `time_window`                                                            |
 //!
@@ -67,6 +69,7 @@ mod downsample;
 pub mod enums;
 pub mod epoch;
 pub mod extremes;
+mod first_last;
 mod format;
 mod geometry;
 mod guarded;
@@ -83,6 +86,7 @@ mod of_texts;
 pub mod percentiles;
 pub mod postgres;
 mod quality;
+pub mod records;
 pub mod regex;
 mod repair;
 mod replaced;
@@ -97,7 +101,7 @@ pub mod texts;
 pub mod time_bucket;
 pub mod time_ordered;
 pub mod time_window;
-pub(crate) mod uuids;
+mod uuids;
 
 use std::sync::Arc;
 
@@ -113,10 +117,13 @@ use values::error::Error;
 
 pub use domains::checked as checked_domain;
 pub use epoch::EPOCH_OF;
-pub use intervals::{OVERLAPS, PgOperators};
+pub use intervals::OVERLAPS;
 pub use postgres::{DATE_BY_PATTERN, NS_OF_MINUTE, WALL_BY_PATTERN};
 pub use size_limits::check;
 pub use time_ordered::interval;
+
+/// Functions that return one of their arguments.
+pub const CHOOSING: [&str; 6] = ["coalesce", "greatest", "ifnull", "least", "nullif", "nvl"];
 
 /// Returns the scalar functions of every session.
 pub fn scalar() -> Vec<Arc<ScalarUDF>> {
@@ -152,7 +159,7 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
         [crate::rules::newer_zones::later(), crate::rules::newer_zones::earlier()].map(Arc::new),
     );
     all.push(Arc::new(crate::rules::timestamps::instant_of()));
-    all.push(Arc::new(crate::rules::whole_rows::function()));
+    all.push(records::scalar());
     all
 }
 
@@ -176,7 +183,7 @@ pub fn aggregate() -> Vec<Arc<AggregateUDF>> {
     all.push(Arc::new(statistics::aggregate()));
     all.push(Arc::new(selectors::mode()));
     all.push(Arc::new(selectors::sample()));
-    all.extend(crate::rules::first_last::aggregates());
+    all.extend(first_last::aggregates());
     all
 }
 

@@ -2,25 +2,17 @@
 
 pub mod array_orders;
 pub mod checked_arithmetic;
-pub mod computed_groups;
 pub mod correlated_keys;
 mod effects;
-pub mod enum_orders;
-pub mod first_last;
 pub mod float_join_keys;
 pub mod float_matches;
-pub mod interval_orders;
 pub mod newer_zones;
 pub mod null_lists;
 pub mod nullable_subqueries;
-pub mod numeric_sums;
-pub mod object_values;
 pub mod opaque_casts;
 pub mod ordered_inputs;
 pub mod random_once;
 pub mod sort_keys;
 pub mod text_casts;
 pub mod timestamps;
-pub mod untyped_literals;
 pub mod walk;
-pub mod whole_rows;

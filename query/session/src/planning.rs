@@ -2,49 +2,41 @@
 //!
 //! What changes a query on its way, in this order, which later passes rely on:
 //!
-//! | on         | by                                                                                             |
-//! |------------|------------------------------------------------------------------------------------------------|
-//! | its tokens | `sql::parser`: limits, LATEST ON         |
-//! | its tree   | `skip_locked`: the rows that SKIP LOCKED has locked, in the place of their table               |
-//! |            | `sql::parameters`: types that a client declared                                                |
-//! |            | `files`: tables in the place of `read_csv` and its like                                        |
-//! |            | `sql::refused`, names of temporary tables, views, how many relations, how deep, `= ANY`        |
-//! |            | `sql::rewriting`: pg_catalog, names of columns, spellings, how deep once more                  |
-//! |            | names that are not there                                                                       |
-//! | its plan   | analyzer rules, optimizer rules, physical rules, in the order of `database::template`          |
-//! |            | the cut into stages (`execution::stages`), then `execution::cancellation`                                                                      |
+//! | on         | by                                                                               |
+//! |------------|----------------------------------------------------------------------------------|
+//! | its tokens | `sql::parser`: limits, LATEST ON                                                 |
+//! | its tree   | `skip_locked`: the rows that SKIP LOCKED has locked, in the place of their table |
+//! |            | `sql::parameters`: types that a client declared                                  |
+//! |            | `files`: tables in the place of `read_csv` and its like                          |
+//! |            | `analyzer`: names and types, with the tables and views of `relations`            |
+//! | its plan   | the rules of `runtime::database::rules`                                          |
+//! |            | the cut into stages (`execution::stages`), then `execution::cancellation`        |
 //!
 //! A plan that is kept takes the place of all between the declared types and the cancellation (`plan_cache`).
 
 pub mod checked;
-mod external_names;
 pub mod files;
 pub mod integers;
-mod missing_functions;
-mod oid_arrays;
 mod origins;
 mod parameters;
 pub mod plan_cache;
+mod relations;
 mod skip_locked;
 pub mod views;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use analyzer::{Analyzed, Dialect, Parameters};
+use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use datafusion::common::{ParamValues, ScalarValue, TableReference};
+use datafusion::common::ScalarValue;
 use datafusion::error::DataFusionError;
-use datafusion::execution::context::SQLOptions;
 use datafusion::execution::{SendableRecordBatchStream, SessionState};
-use datafusion::logical_expr::{LogicalPlan, Volatility};
 use datafusion::physical_plan::stream::{
     RecordBatchReceiverStreamBuilder, RecordBatchStreamAdapter,
 };
 use datafusion::physical_plan::{EmptyRecordBatchStream, ExecutionPlan, execute_stream};
 use datafusion::sql::parser::Statement as DfStatement;
-use datafusion::sql::planner::object_name_to_table_reference;
-use datafusion::sql::sqlparser::ast::ObjectName;
 use execution::cancellation::interruptible;
 use execution::stages;
 use execution::storage_error::storage_error;
@@ -52,24 +44,13 @@ use execution::table::BoundValues;
 use execution::table::context::{ScanContext, ScanNotices, TransactionScans};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
-use model::ordinary::EnumType;
-use sql::column_names::{names, renamed};
-use sql::desugar::{any_all, with_once};
 use sql::locking::skip::skips_locked;
-use sql::nesting;
-use sql::parameters::with_types;
-use sql::refused::refuse_misread;
-use sql::relations::check_relations;
-use sql::rewriting::rewrite_query;
 use sql::statement::Statement;
 use tokio_util::sync::CancellationToken;
-use values::error::{Error, Result, nearest};
+use values::error::{Error, Result};
 use values::named::NamedColumns;
-use values::pg_type::{OID, type_oid};
-use values::types::NUMERIC;
 
-use crate::planning::missing_functions::with_stand_in;
-use crate::planning::parameters::parameters_of;
+use crate::planning::relations::Relations;
 use crate::state::Session;
 use crate::state::notice::Notice;
 use catalog::settings::STAGE_ROWS;
@@ -78,44 +59,28 @@ use runtime::database::threads::{leave_connection_thread, run_inline_first};
 /// Batches a query may be ahead of its client.
 const BATCHES_AHEAD: usize = 2;
 
-/// A query whose parameters are not known yet.
-pub struct PlannedQuery {
-    plan: LogicalPlan,
-    /// The type of each parameter.
-    pub parameters: Vec<DataType>,
-    /// The numbers of those that are arrays whose elements the plan compares with.
-    arrays: BTreeSet<usize>,
-}
+/// Gives a session its own dialect back when it is dropped.
+pub struct Imposed<'a>(&'a Session);
 
-impl PlannedQuery {
-    /// Returns "oid" in the place of each parameter that is compared with an OID; to Arrow that is an integer.
-    pub fn oid_parameters(&self) -> Vec<Option<&'static str>> {
-        if !self.parameters.contains(&DataType::Int32) {
-            return Vec::new();
-        }
-        let fields = self.plan.get_parameter_fields().unwrap_or_default();
-        let name = |(at, read_as): (usize, &DataType)| {
-            let field = fields.get(&format!("${}", at + 1))?.as_ref()?;
-            (*read_as == DataType::Int32 && type_oid(field) == OID).then_some("oid")
-        };
-        self.parameters.iter().enumerate().map(name).collect()
+impl Drop for Imposed<'_> {
+    fn drop(&mut self) {
+        self.0.imposed_dialects.lock().pop();
     }
 }
 
-/// Returns a table's columns, and the primary key of an ordinary one. The planner reports a table that is missing or may not be read.
-fn columns_and_key(state: &SessionState, table: &ObjectName) -> Option<(SchemaRef, Vec<String>)> {
-    let reference = object_name_to_table_reference(table.clone(), true).ok()?;
-    let database = state.schema_for_ref(reference.clone()).ok()?;
-    let table = database.table(reference.table()).now_or_never()?.ok()??;
-    let key =
-        table.downcast_ref::<ordinary_tables::read::OrdinaryRows>().map(|rows| rows.primary_key());
-    Some((table.schema(), key.unwrap_or_default()))
-}
+/// A plan, and the names and types of its columns for clients.
+type Ready = (Arc<dyn ExecutionPlan>, SchemaRef);
 
-fn is_volatile(state: &SessionState, function: &str) -> bool {
-    let scalar = state.scalar_functions().get(function).map(|found| found.signature());
-    let signature = scalar.or_else(|| Some(state.aggregate_functions().get(function)?.signature()));
-    signature.is_some_and(|signature| signature.volatility == Volatility::Volatile)
+/// Returns the columns of some rows under the names and types that the analyzer has found.
+fn labelled(computed: &Schema, columns: &Schema) -> SchemaRef {
+    let pairs = computed.fields().iter().zip(columns.fields());
+    let fields = pairs.map(|(own, told)| {
+        told.as_ref()
+            .clone()
+            .with_data_type(own.data_type().clone())
+            .with_nullable(own.is_nullable())
+    });
+    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
 fn is_out_of_memory(error: &DataFusionError) -> bool {
@@ -128,9 +93,17 @@ pub async fn answer(
     statement: &Statement,
     params: &[ScalarValue],
 ) -> Result<SendableRecordBatchStream> {
-    let rows = query(session, statement, params).await?;
-    let Statement::Query(query) = statement else { return Ok(rows) };
-    Ok(integers::narrowed_rows(query, rows))
+    Ok(integers::narrowed_rows(query(session, statement, params).await?))
+}
+
+/// Runs a query that the server has written, whose reader expects the types of the dialect `cnosdb`.
+pub async fn generated_query(
+    session: &Arc<Session>,
+    statement: &Statement,
+    params: &[ScalarValue],
+) -> Result<SendableRecordBatchStream> {
+    let _imposed = session.impose(Dialect::Cnosdb);
+    query(session, statement, params).await
 }
 
 /// Runs a query with parameters; what may take long on the threads of queries: one that never yields holds
@@ -213,25 +186,7 @@ pub async fn physical_plan(
     let Statement::Query(query) = query else {
         return Err(Error::internal("a query was expected"));
     };
-    session.physical_plan_in(&session.state()?, query, params, &mut Vec::new()).await
-}
-
-/// Plans a query whose parameters are not known yet. Returns their types too.
-pub async fn plan_with_parameters(
-    session: &Session,
-    query: &DfStatement,
-    declared: &[Option<DataType>],
-) -> Result<PlannedQuery> {
-    let (plan, arrays) = session.plan_in(&session.state()?, query, None).await?;
-    let mut parameters = parameters_of(&plan, declared)?;
-    for number in &arrays {
-        if let Some(found) = parameters.get_mut(number - 1)
-            && !matches!(found, DataType::List(_))
-        {
-            *found = DataType::new_list(found.clone(), true);
-        }
-    }
-    Ok(PlannedQuery { plan, parameters, arrays })
+    Ok(session.physical_plan_in(&session.state()?, query, &params).await?.0)
 }
 
 impl Session {
@@ -241,9 +196,8 @@ impl Session {
         params: Vec<ScalarValue>,
         interrupt: &CancellationToken,
     ) -> Result<SendableRecordBatchStream> {
-        let mut modifiers = Vec::new();
-        let rows = self.rows(query, params, interrupt, &mut modifiers).await?;
-        let schema = origins::with_modifiers(renamed(&rows.schema(), &names(query)), &modifiers);
+        let (rows, columns) = self.rows(query, params, interrupt).await?;
+        let schema = labelled(&rows.schema(), &columns);
         let named = NamedColumns::of(&schema);
         let schema = named.schema(&schema);
         let objects = self.names();
@@ -265,11 +219,10 @@ impl Session {
         query: &DfStatement,
         params: Vec<ScalarValue>,
         interrupt: &CancellationToken,
-        modifiers: &mut Vec<Option<i32>>,
-    ) -> Result<SendableRecordBatchStream> {
+    ) -> Result<(SendableRecordBatchStream, SchemaRef)> {
         let transaction = self.transaction_scans();
         let scans = self.scan_context(transaction.clone());
-        while let Some((plan, kept_modifiers)) = self.kept_plan(query, &params, &scans).await {
+        while let Some((plan, columns)) = self.kept_plan(query, &params, &scans).await {
             if !scans.view.confirm().await.map_err(storage_error)? {
                 continue;
             }
@@ -277,17 +230,17 @@ impl Session {
             if !plan_cache::reads_little(&plan) {
                 leave_connection_thread().await;
             }
-            *modifiers = kept_modifiers;
-            return Ok(execute_stream(interruptible(plan, interrupt)?, self.context_to_run())?);
+            return Ok((
+                execute_stream(interruptible(plan, interrupt)?, self.context_to_run())?,
+                columns,
+            ));
         }
         let (mut state, notices) =
             (self.state_to_run(&BoundValues::default())?, scans.notices.clone());
-        let plan = self.consistent_plan(&mut state, (query, &params), scans, modifiers).await?;
+        let (plan, columns) = self.consistent_plan(&mut state, (query, &params), scans).await?;
         if !stages::has_stages(&plan)? {
-            return Ok(self.telling(
-                notices,
-                execute_stream(interruptible(plan, interrupt)?, state.task_ctx())?,
-            ));
+            let rows = execute_stream(interruptible(plan, interrupt)?, state.task_ctx())?;
+            return Ok((self.telling(notices, rows), columns));
         }
         let plan = interruptible(stages::finished(plan, &mut state).await?, interrupt)?;
         let mut rows = self.telling(notices, execute_stream(plan, state.task_ctx())?);
@@ -298,15 +251,15 @@ impl Session {
             Some(Err(error)) => tracing::info!(%error, "a query is done once more, without stages"),
             Some(Ok(first)) => {
                 let rows = stream::once(async { Ok(first) }).chain(rows);
-                return Ok(Box::pin(RecordBatchStreamAdapter::new(schema, rows)));
+                return Ok((Box::pin(RecordBatchStreamAdapter::new(schema, rows)), columns));
             }
-            None => return Ok(Box::pin(EmptyRecordBatchStream::new(schema))),
+            None => return Ok((Box::pin(EmptyRecordBatchStream::new(schema)), columns)),
         }
         let (mut state, scans) = (self.state()?, self.scan_context(transaction));
         let notices = scans.notices.clone();
-        let plan = self.consistent_plan(&mut state, (query, &params), scans, modifiers).await?;
-        Ok(self
-            .telling(notices, execute_stream(interruptible(plan, interrupt)?, state.task_ctx())?))
+        let (plan, columns) = self.consistent_plan(&mut state, (query, &params), scans).await?;
+        let rows = execute_stream(interruptible(plan, interrupt)?, state.task_ctx())?;
+        Ok((self.telling(notices, rows), columns))
     }
 
     fn scan_context(&self, transaction: Option<TransactionScans>) -> Arc<ScanContext> {
@@ -323,8 +276,7 @@ impl Session {
         state: &mut SessionState,
         (query, params): (&DfStatement, &[ScalarValue]),
         scans: Arc<ScanContext>,
-        modifiers: &mut Vec<Option<i32>>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
+    ) -> Result<Ready> {
         state.config_mut().set_extension(Arc::clone(&scans));
         // The view limits the attempts.
         loop {
@@ -332,7 +284,7 @@ impl Session {
                 state.config().get_extension::<ScanContext>().unwrap_or_else(|| Arc::clone(&scans));
             // Those of a kept plan that did not fit.
             opened.notices.take();
-            let plan = self.physical_plan_in(state, query, params.to_vec(), modifiers).await?;
+            let plan = self.physical_plan_in(state, query, params).await?;
             if scans.view.confirm().await.map_err(storage_error)? {
                 self.tell_of_scans(&opened);
                 return Ok(plan);
@@ -382,200 +334,65 @@ impl Session {
         Ok(rows.parse().ok())
     }
 
-    /// Returns the columns of a plan as they will be sent: coercion may change their types. NULLs of
-    /// the parameters' types stand for the parameters.
-    pub fn coerced(&self, planned: &PlannedQuery) -> Result<SchemaRef> {
-        let state = self.state()?;
-        let stands_for = |(at, found): (usize, &DataType)| match found {
-            // It is compared with its elements.
-            DataType::List(item) if planned.arrays.contains(&(at + 1)) => {
-                ScalarValue::try_new_null(item.data_type())
-            }
-            found => ScalarValue::try_new_null(found),
-        };
-        let nulls = planned.parameters.iter().enumerate().map(stands_for);
-        let nulls = nulls.collect::<datafusion::common::Result<Vec<_>>>()?;
-        let plan = planned.plan.clone();
-        let plan = plan.replace_params_with_values(&ParamValues::from(nulls))?;
-        let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
-        let schema = oid_arrays::declared(&planned.plan, plan.schema().inner());
-        Ok(origins::noted(self, &planned.plan, &schema))
+    /// Returns the dialect in which its queries are analyzed.
+    pub fn dialect(&self) -> Dialect {
+        let imposed = self.imposed_dialects.lock().last().copied();
+        let chosen = || Dialect::named(&self.settings.lock().get(Dialect::SETTING).ok()?);
+        imposed.or_else(chosen).unwrap_or_default()
     }
 
-    /// Plans a query to be run. `modifiers` gets the type modifiers of its columns.
+    /// Analyzes queries in a dialect, whatever the setting is.
+    pub fn impose(&self, dialect: Dialect) -> Imposed<'_> {
+        self.imposed_dialects.lock().push(dialect);
+        Imposed(self)
+    }
+
+    /// Plans a query to be run.
     async fn physical_plan_in(
         &self,
         state: &SessionState,
         query: &DfStatement,
-        params: Vec<ScalarValue>,
-        modifiers: &mut Vec<Option<i32>>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let (mut plan, _) = self.plan_in(state, query, Some(&params)).await?;
-        if !params.is_empty() || !plan.get_parameter_names()?.is_empty() {
-            plan = plan.replace_params_with_values(&ParamValues::from(params))?;
-        }
-        *modifiers = origins::modifiers(self, &plan);
-        Ok(ordinary_tables::read::join_keys::physical_plan(state, &plan).await?)
+        params: &[ScalarValue],
+    ) -> Result<Ready> {
+        let Analyzed { plan, columns, .. } =
+            self.analyze(state, query, self.dialect(), Parameters::Values(params)).await?;
+        let columns = origins::with_modifiers(self, &plan, &columns);
+        Ok((ordinary_tables::read::join_keys::physical_plan(state, &plan).await?, columns))
     }
 
-    /// Plans a query. Returns the numbers of parameters that are arrays, too.
-    pub(crate) async fn plan_in(
+    /// The one way from a syntax tree to a plan.
+    pub(crate) async fn analyze(
         &self,
         state: &SessionState,
         query: &DfStatement,
-        params: Option<&[ScalarValue]>,
-    ) -> Result<(LogicalPlan, BTreeSet<usize>)> {
+        dialect: Dialect,
+        parameters: Parameters<'_>,
+    ) -> Result<Analyzed> {
         leave_connection_thread().await;
         let opened = if files::reads_files(query) {
-            Some(Box::pin(self.open_files(state, query, params.is_some())).await?)
+            Some(
+                Box::pin(self.open_files(
+                    state,
+                    query,
+                    matches!(parameters, Parameters::Values(_)),
+                ))
+                .await?,
+            )
         } else {
             None
         };
         let (state, query) =
             opened.as_ref().map_or((state, query), |opened| (&opened.state, &opened.query));
-        let (rewritten, arrays) = self.rewritten(state, query, params)?;
-        let plan = match state.statement_to_plan(rewritten).await {
-            Ok(plan) => plan,
-            Err(error) => {
-                match Box::pin(self.plan_in_lower_case(state, &error, query, params)).await {
-                    Some(plan) => plan,
-                    None => return Err(self.with_types_of_call(state, error, query, params).await),
-                }
-            }
-        };
-        let options = SQLOptions::new();
-        let options =
-            options.with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
-        options.verify_plan(&plan)?;
-        Ok((plan, arrays))
-    }
-
-    /// Writes a query as the planner reads it. Returns the numbers of parameters that are arrays, too.
-    fn rewritten(
-        &self,
-        state: &SessionState,
-        query: &DfStatement,
-        params: Option<&[ScalarValue]>,
-    ) -> Result<(DfStatement, BTreeSet<usize>)> {
-        refuse_misread(query)?;
-        let mut query = query.clone();
-        self.temporary.qualify(&mut query)?;
-        self.expand_all(&mut query)?;
-        let catalog = self.catalog();
-        if catalog.databases(self.identity().tenant).any(|database| !database.enums.is_empty()) {
-            sql::enum_casts::rewrite(&mut query, &|name| self.enum_named(&catalog, name));
-        }
-        let arrays = any_all::expand(&mut query, params, &|name| is_volatile(state, name))?;
-        let mut query = rewrite_query(query, &|table| columns_and_key(state, table))?;
-        with_once::mark(&mut query, &|name| is_volatile(state, name));
-        self.check_names(state, &query)?;
-        Ok((query, arrays))
-    }
-
-    /// Finds the type of a cast. Views and defaults name theirs without a database, so a name that the session's database
-    /// lacks means the only type of the tenant that has it.
-    fn enum_named(&self, catalog: &meta::Catalog, name: &[String]) -> Option<EnumType> {
-        let (database, bare) = self.split_table(name).ok()?;
-        let of =
-            |database: &meta::Database| database.enums.iter().find(|one| one.name == bare).cloned();
-        let tenant = self.identity().tenant;
-        catalog.database(tenant, &database).and_then(|database| of(database)).or_else(|| {
-            let mut all = catalog.databases(tenant).filter_map(|database| of(database));
-            all.next().filter(|_| name.len() == 1 && all.next().is_none())
-        })
-    }
-
-    /// Adds to the error of a function that does not exist how it was called.
-    async fn with_types_of_call(
-        &self,
-        state: &SessionState,
-        mut error: DataFusionError,
-        query: &DfStatement,
-        params: Option<&[ScalarValue]>,
-    ) -> Error {
-        let mut stood_in = with_stand_in(state, &error);
-        while let Some(state) = stood_in {
-            let Ok((rewritten, _)) = self.rewritten(&state, query, params) else { break };
-            let Err(told) = state.statement_to_plan(rewritten).await else { break };
-            stood_in = with_stand_in(&state, &told);
-            error = told;
-        }
-        error.into()
-    }
-
-    fn expand_all(&self, query: &mut DfStatement) -> Result<()> {
-        match query {
-            DfStatement::Statement(statement) => {
-                self.expand_views(statement)?;
-                check_relations(statement)?;
-                nesting::check(statement)
-            }
-            DfStatement::Explain(explain) => self.expand_all(&mut explain.statement),
-            _ => Ok(()),
-        }
-    }
-
-    /// Gives a missing tenant, database or table its own error: the planner would only say that the
-    /// table is not found.
-    fn check_names(&self, state: &SessionState, query: &DfStatement) -> Result<()> {
-        for reference in state.resolve_table_references(query)? {
-            let (catalog, schema, table) = match &reference {
-                TableReference::Bare { table } => (None, None, table),
-                TableReference::Partial { schema, table } => (None, Some(schema), table),
-                TableReference::Full { catalog, schema, table } => {
-                    (Some(catalog), Some(schema), table)
-                }
+        let relations = Relations::new(self, state);
+        // Each round finds one more table, and their number has a limit.
+        loop {
+            let error = match analyzer::analyze(query, (state, &relations), dialect, parameters) {
+                Ok(analyzed) => return Ok(analyzed),
+                Err(error) => error,
             };
-            if catalog.is_none()
-                && schema.is_none()
-                && state.table_functions().contains_key(&**table)
-            {
-                continue;
-            }
-            let catalog = catalog.map_or_else(|| self.tenant_name(), |name| name.to_string());
-            let Some(found) = state.catalog_list().catalog(&catalog) else {
-                return Err(Error::new("3D000", format!("tenant \"{catalog}\" does not exist")));
-            };
-            let schema = schema.map_or_else(|| self.database_name(), |name| name.to_string());
-            let Some(found) = found.schema(&schema) else {
-                return Err(Error::new("3F000", format!("database \"{schema}\" does not exist")));
-            };
-            if !found.table_exist(table) {
-                let error = Error::new("42P01", format!("relation \"{reference}\" does not exist"));
-                let names = found.table_names();
-                return Err(match nearest(table, names.iter().map(String::as_str)) {
-                    Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),
-                    None => error,
-                });
+            if !relations.wait().await? {
+                return Err(error);
             }
         }
-        Ok(())
-    }
-
-    /// Decides how parameters are read that are declared as numerics: exactly where they meet whole numbers, else
-    /// as doubles.
-    pub async fn with_numerics(
-        &self,
-        query: &DfStatement,
-        mut declared: Vec<Option<DataType>>,
-    ) -> Vec<Option<DataType>> {
-        let is_numeric = |declared: &Option<DataType>| *declared == Some(NUMERIC);
-        if !declared.iter().any(is_numeric) {
-            return declared;
-        }
-        let open: Vec<_> =
-            declared.iter().map(|one| one.clone().filter(|one| *one != NUMERIC)).collect();
-        let typed = with_types(query.clone(), &open);
-        // What is wrong with the query is told when it is planned for good.
-        let inferred = plan_with_parameters(self, &typed, &open).await;
-        let inferred = inferred.map(|planned| planned.parameters).unwrap_or_default();
-        let is_exact =
-            |found: &DataType| found.is_integer() || matches!(found, DataType::Decimal128(..));
-        for (at, one) in declared.iter_mut().enumerate().filter(|(_, one)| is_numeric(one)) {
-            if !inferred.get(at).is_some_and(is_exact) {
-                *one = Some(DataType::Float64);
-            }
-        }
-        declared
     }
 }

@@ -72,6 +72,8 @@ pub struct Session {
     pub actor: Actor,
     pub sequences: Arc<SessionSequences>,
     pub(crate) compiled: Compiled,
+    /// What takes the place of the setting `cnosdb.dialect` for now: the last of these.
+    pub(crate) imposed_dialects: Mutex<Vec<analyzer::Dialect>>,
 }
 
 impl std::fmt::Debug for Session {
@@ -129,6 +131,7 @@ impl Session {
             was_told_of_1970: AtomicBool::new(false),
             kept: PreparedStatements::default(),
             compiled: Compiled::default(),
+            imposed_dialects: Mutex::default(),
             actor,
         })
     }

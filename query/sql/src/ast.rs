@@ -12,6 +12,11 @@ use crate::fragment::Fragment;
 use crate::parser::fold;
 use crate::statement::Statement;
 
+/// Functions that make rows of a whole series.
+pub const REPAIRS: [&str; 3] = ["timestamp_repair", "value_fill", "value_repair"];
+/// Functions that keep the rows with the greatest or the least values.
+pub const TOPS: [&str; 2] = ["topk", "bottom"];
+
 /// Returns a query as a statement.
 pub fn of_query(query: Box<ast::Query>) -> Statement {
     let query = ast::Statement::Query(query);
@@ -141,6 +146,78 @@ pub fn parts(name: &ast::ObjectName) -> Result<Vec<String>> {
         .map(part)
         .collect::<Option<_>>()
         .ok_or_else(|| Error::syntax("a name is expected"))
+}
+
+/// Returns the name of a function and its arguments, if the call has nothing but these.
+pub fn call(function: &ast::Function) -> Option<(String, Vec<&ast::Expr>)> {
+    let [name] = function.name.0.as_slice() else { return None };
+    let ast::FunctionArguments::List(list) = &function.args else { return None };
+    let has_clauses = !list.clauses.is_empty()
+        || list.duplicate_treatment.is_some()
+        || function.filter.is_some()
+        || function.over.is_some()
+        || function.null_treatment.is_some()
+        || !function.within_group.is_empty();
+    let arguments = list.args.iter().map(plain).collect::<Option<_>>()?;
+    name.as_ident().filter(|_| !has_clauses).map(|name| (fold(name), arguments))
+}
+
+/// Returns an argument that is an expression without a name.
+pub fn plain(arg: &ast::FunctionArg) -> Option<&ast::Expr> {
+    match arg {
+        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Some(expr),
+        _ => None,
+    }
+}
+
+/// Returns whether a call decides which rows there are.
+pub fn makes_rows(function: &ast::Function) -> bool {
+    let name = function.name.to_string().to_lowercase();
+    TOPS.contains(&name.as_str()) || REPAIRS.contains(&name.as_str())
+}
+
+/// Returns the text of a literal in quotes, in parentheses or not.
+pub fn literal_text(expr: &ast::Expr) -> Option<&str> {
+    match expr {
+        ast::Expr::Value(value) => match &value.value {
+            ast::Value::SingleQuotedString(text) | ast::Value::EscapedStringLiteral(text) => {
+                Some(text)
+            }
+            _ => None,
+        },
+        ast::Expr::Nested(inner) => literal_text(inner),
+        _ => None,
+    }
+}
+
+/// Makes a literal.
+pub(crate) fn text(text: &str) -> ast::Expr {
+    ast::Expr::Value(ast::Value::SingleQuotedString(text.to_owned()).with_empty_span())
+}
+
+pub fn number(count: u64) -> ast::Expr {
+    ast::Expr::Value(ast::Value::Number(count.to_string(), false).with_empty_span())
+}
+
+/// Returns the type of the elements that an array is declared of.
+pub fn element_type(element: &ast::ArrayElemTypeDef) -> Option<&ast::DataType> {
+    match element {
+        ast::ArrayElemTypeDef::SquareBracket(element, _)
+        | ast::ArrayElemTypeDef::AngleBracket(element)
+        | ast::ArrayElemTypeDef::Parenthesis(element) => Some(element),
+        ast::ArrayElemTypeDef::None => None,
+    }
+}
+
+/// Returns the name by which a relation's columns are told from others.
+pub fn name_of(relation: &ast::TableFactor) -> Option<ast::Ident> {
+    match relation {
+        ast::TableFactor::Table { alias: Some(alias), .. }
+        | ast::TableFactor::Function { alias: Some(alias), .. }
+        | ast::TableFactor::Derived { alias: Some(alias), .. } => Some(alias.name.clone()),
+        ast::TableFactor::Table { name, .. } => name.0.last()?.as_ident().cloned(),
+        _ => None,
+    }
 }
 
 pub fn quoted(name: &str) -> ast::Ident {

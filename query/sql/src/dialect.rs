@@ -67,7 +67,8 @@ impl Dialect for Postgres {
         }))
     }
 
-    /// `x BETWEEN SYMMETRIC a AND b`, the bounds in either order.
+    /// `x BETWEEN SYMMETRIC a AND b`, the bounds in either order. And `IS DISTINCT FROM`, which binds tighter than AND:
+    /// the parser would take all that follows for its right side.
     fn parse_infix(
         &self,
         parser: &mut Parser<'_>,
@@ -75,6 +76,13 @@ impl Dialect for Postgres {
         _: u8,
     ) -> Option<Result<Expr, ParserError>> {
         let is = |at: usize, keyword: Keyword| matches!(&parser.peek_nth_token_ref(at).token, Token::Word(word) if word.keyword == keyword);
+        let not = usize::from(is(1, Keyword::NOT));
+        if is(0, Keyword::IS) && is(not + 1, Keyword::DISTINCT) && is(not + 2, Keyword::FROM) {
+            (0..not + 3).for_each(|_| parser.advance_token());
+            let make = if not == 0 { Expr::IsDistinctFrom } else { Expr::IsNotDistinctFrom };
+            let right = parser.parse_subexpr(self.prec_value(Precedence::Is));
+            return Some(right.map(|right| make(Box::new(expr.clone()), Box::new(right))));
+        }
         let negated = usize::from(is(0, Keyword::NOT));
         if !is(negated, Keyword::BETWEEN) || !is(negated + 1, Keyword::SYMMETRIC) {
             return None;

@@ -6,14 +6,13 @@ use std::ops::ControlFlow;
 use datafusion::arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Visit, VisitorMut};
-use expressions::rules::untyped_literals::CHOOSING;
+use expressions::functions::CHOOSING;
 use values::parameter::placeholder;
 use values::pg_type;
 use values::types::{NUMERIC, short_name, sql_type};
 
 use crate::ast::cast_to;
-use crate::desugar;
-use crate::desugar::integers::is_int4;
+use crate::ast::{element_type, plain};
 use crate::visit::{visit, visit_mut};
 
 /// What the place of a parameter tells of its type: PostgreSQL's short name of it, behind `_` that of an array of it.
@@ -97,6 +96,23 @@ const ARGUMENTS: [(&str, usize, usize, &str); 31] = [
     ("pg_cancel_backend", 1, 0, "int4"),
     ("pg_terminate_backend", 0, 0, "int4"),
     ("pg_terminate_backend", 2, 1, "int8"),
+];
+
+/// Functions that count or find places, in 32 bits.
+const COUNTING: [&str; 13] = [
+    "array_length",
+    "array_lower",
+    "array_ndims",
+    "array_upper",
+    "ascii",
+    "bit_length",
+    "cardinality",
+    "char_length",
+    "character_length",
+    "length",
+    "octet_length",
+    "strpos",
+    "num_nulls",
 ];
 
 impl Place {
@@ -187,7 +203,7 @@ impl Places {
 
     fn call(&mut self, name: &ast::ObjectName, args: &[ast::FunctionArg]) {
         let name = name.to_string().to_lowercase();
-        let values = || args.iter().filter_map(desugar::plain);
+        let values = || args.iter().filter_map(plain);
         if (CHOOSING.contains(&name.as_str()) || name == "generate_series")
             && values().any(is_int4)
             && values().all(|value| is_int4(value) || is_untyped(value))
@@ -270,6 +286,38 @@ impl ast::Visitor for Places {
     }
 }
 
+/// Returns whether PostgreSQL computes an expression in 32 bits, as far as its text tells.
+fn is_int4(expr: &ast::Expr) -> bool {
+    match expr {
+        ast::Expr::Value(value) => {
+            matches!(&value.value, ast::Value::Number(digits, _) if digits.parse::<i32>().is_ok())
+        }
+        ast::Expr::Nested(inner)
+        | ast::Expr::UnaryOp {
+            op: ast::UnaryOperator::Minus | ast::UnaryOperator::Plus,
+            expr: inner,
+        } => is_int4(inner),
+        ast::Expr::BinaryOp { left, op, right } => {
+            use ast::BinaryOperator::{Divide, Minus, Modulo, Multiply, Plus};
+            matches!(op, Plus | Minus | Multiply | Divide | Modulo)
+                && is_int4(left)
+                && is_int4(right)
+        }
+        ast::Expr::Cast { data_type, .. } => {
+            matches!(
+                data_type,
+                ast::DataType::Int(_) | ast::DataType::Integer(_) | ast::DataType::Int4(_)
+            )
+        }
+        ast::Expr::Position { .. } => true,
+        ast::Expr::Function(function) => {
+            let name = function.name.to_string().to_lowercase();
+            function.over.is_none() && COUNTING.contains(&name.as_str())
+        }
+        _ => false,
+    }
+}
+
 fn is_interval(expr: &ast::Expr) -> bool {
     matches!(
         expr,
@@ -304,7 +352,7 @@ fn type_name(data_type: &ast::DataType) -> Option<&'static str> {
         short_name(&whole).to_owned()
     };
     if let ast::DataType::Array(element) = data_type {
-        let name = format!("_{}", short(desugar::element_type(element)?));
+        let name = format!("_{}", short(element_type(element)?));
         return ARRAYS.into_iter().find(|known| *known == name);
     }
     let name = short(data_type);

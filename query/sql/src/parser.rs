@@ -2,7 +2,6 @@
 //! Invariant: statements are measured before they are parsed, as a deep tree cannot even be dropped.
 
 mod backups;
-pub mod catalog_queries;
 mod channels;
 mod copy;
 mod definition;
@@ -34,13 +33,16 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Whi
 use values::error::{Error, Result};
 use values::quoting;
 
-use crate::ast::select_all;
-use crate::desugar::literal_text;
+use crate::ast::{literal_text, select_all};
 use crate::dialect::DIALECT;
 use crate::statement::{
     Access, Compacted, ISOLATION, Modes, READ_ONLY, Savepoint, Show, Statement,
 };
 
+pub use with_change::is_copied;
+
+/// The schema of PostgreSQL's own tables, types and functions.
+pub const PG_CATALOG: &str = "pg_catalog";
 /// The tag of what drops the session's tables.
 pub const DISCARD_TEMP: &str = "DISCARD TEMP";
 /// Nesting the parser follows.

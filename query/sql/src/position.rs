@@ -1,9 +1,9 @@
-//! Where in a text an error is: the planner names what is missing, not its place.
+//! Where in a text an error is: at the place that the analyzer has noted, or else at the name that it is about.
 
 use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Word};
+use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer, Word};
 use model::sqlstate;
-use values::error::Error;
+use values::error::{Error, Place};
 
 use crate::dialect::DIALECT;
 
@@ -11,6 +11,9 @@ use crate::dialect::DIALECT;
 pub fn located(error: Error, text: &str) -> Error {
     if error.position.is_some() {
         return error;
+    }
+    if let Some(place) = error.place {
+        return at_place(error, text, place);
     }
     let wanted = match error.sqlstate {
         sqlstate::UNDEFINED_TABLE
@@ -37,52 +40,39 @@ pub fn located(error: Error, text: &str) -> Error {
         }
         _ => true,
     };
-    let Some((at, start)) = places.into_iter().find(fits) else { return error };
+    let Some((_, start)) = places.into_iter().find(fits) else { return error };
     let place = tokens[start].span.start;
-    let mut error = error.at(text, place.line, place.column);
-    if error.sqlstate == sqlstate::UNDEFINED_FUNCTION {
-        error.message = with_literals(&error.message, &tokens[at + 2..]);
-    }
-    error
+    error.at(text, place.line, place.column)
 }
 
-/// Gives literals among the arguments of a call the types that PostgreSQL gives them: the planner has wider ones.
-fn with_literals(message: &str, arguments: &[TokenWithSpan]) -> String {
-    let parts =
-        message.split_once('(').and_then(|(name, rest)| Some((name, rest.rsplit_once(')')?)));
-    let Some((name, (types, end))) = parts else { return message.to_owned() };
-    let mut types: Vec<&str> = types.split(", ").collect();
-    let (mut depth, mut number) = (0, 0);
-    let mut words: Vec<&Token> = Vec::new();
-    for TokenWithSpan { token, .. } in arguments {
-        match token {
-            Token::LParen | Token::LBracket => depth += 1,
-            Token::RParen | Token::RBracket if depth > 0 => depth -= 1,
-            Token::Comma | Token::RParen if depth == 0 => {
-                if let ([only], Some(found)) = (words.as_slice(), types.get_mut(number)) {
-                    *found = literal_type(only).unwrap_or(*found);
-                }
-                if *token == Token::RParen {
-                    break;
-                }
-                number += 1;
-                words.clear();
-                continue;
-            }
-            _ => {}
+/// A place that is not in the text is one of a statement that was prepared earlier.
+fn at_place(error: Error, text: &str, place: Place) -> Error {
+    let start = Location::new(place.line.into(), place.column.into());
+    let tokens = Tokenizer::new(&DIALECT, text).tokenize_with_location().unwrap_or_default();
+    let is_operator = |token: &Token| match token {
+        Token::Word(word) => [
+            Keyword::BETWEEN,
+            Keyword::ILIKE,
+            Keyword::IN,
+            Keyword::IS,
+            Keyword::LIKE,
+            Keyword::NOT,
+            Keyword::SIMILAR,
+        ]
+        .contains(&word.keyword),
+        Token::DoubleColon => false,
+        other => {
+            other.to_string().starts_with(|c| "+-*/<>=~!@#%^&|?".contains(c))
+                && !matches!(other, Token::Whitespace(_))
         }
-        words.push(token);
-    }
-    format!("{name}({}){end}", types.join(", "))
-}
-
-fn literal_type(token: &Token) -> Option<&'static str> {
-    match token {
-        Token::SingleQuotedString(_) => Some("unknown"),
-        Token::Word(word) if word.keyword == Keyword::NULL => Some("unknown"),
-        Token::Number(digits, _) if digits.parse::<i32>().is_ok() => Some("integer"),
-        Token::Number(digits, _) if digits.parse::<i64>().is_err() => Some("numeric"),
-        _ => None,
+    };
+    let found = match place.is_before_operator {
+        true => tokens.iter().find(|token| token.span.start >= start && is_operator(&token.token)),
+        false => tokens.iter().find(|token| token.span.start == start),
+    };
+    match found {
+        Some(token) => error.at(text, token.span.start.line, token.span.start.column),
+        None => error,
     }
 }
 

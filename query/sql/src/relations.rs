@@ -20,20 +20,6 @@ pub fn too_many_relations() -> Error {
     Error::new("54001", message).hint(hint)
 }
 
-/// Refuses a query that reads too many relations. What WITH names is planned anew at each mention, so that
-/// names which mention one before them twice each double the plan.
-///
-/// # Errors
-/// 54001.
-pub fn check_relations(statement: &mut ast::Statement) -> Result<()> {
-    let visit = |_: &[String], _: &mut _| Ok(());
-    let mut tables = Tables { scopes: Vec::new(), visit, visits_promql: false };
-    match visit_mut(statement, &mut tables) {
-        ControlFlow::Break(error) => Err(error),
-        ControlFlow::Continue(()) => Ok(()),
-    }
-}
-
 /// Visits the tables that are named in FROM, with the parts of their names. One may be replaced: what takes
 /// its place is not visited.
 ///
@@ -73,73 +59,37 @@ struct Tables<F> {
 struct Scope {
     names: Vec<String>,
     recursive: bool,
-    /// How many relations each of its common table expressions reads that were left: they are walked before
-    /// its body.
-    left: Vec<usize>,
-    /// How many relations it was seen to read.
-    relations: usize,
+    /// How many of its common table expressions were left: they are walked before its body.
+    left: usize,
     /// Whether it is a common table expression of the query around it.
     is_cte: bool,
 }
 
 impl<F> Tables<F> {
     fn enter(&mut self, query: &ast::Query) {
-        let is_cte =
-            self.scopes.last().is_some_and(|around| around.left.len() < around.names.len());
+        let is_cte = self.scopes.last().is_some_and(|around| around.left < around.names.len());
         let with = query.with.as_ref();
         let names = with.iter().flat_map(|with| &with.cte_tables);
         self.scopes.push(Scope {
             names: names.map(|cte| fold(&cte.alias.name)).collect(),
             recursive: with.is_some_and(|with| with.recursive),
-            left: Vec::new(),
-            relations: 0,
+            left: 0,
             is_cte,
         });
     }
 
     fn leave(&mut self) {
-        let (Some(left), around) = (self.scopes.pop(), self.scopes.last_mut()) else { return };
-        match around {
-            Some(around) if left.is_cte => around.left.push(left.relations.max(1)),
-            Some(around) => around.relations += left.relations,
-            None => {}
-        }
-    }
-
-    fn check(&self) -> Result<()> {
-        match self.scopes.last() {
-            Some(scope) if scope.relations > RELATIONS_MAX => Err(too_many_relations()),
-            _ => Ok(()),
-        }
-    }
-
-    /// Counts the relations that a name in FROM stands for.
-    fn count(&mut self, factor: &ast::TableFactor) -> Result<()> {
-        let mut read = 1;
-        if let ast::TableFactor::Derived { .. } | ast::TableFactor::NestedJoin { .. } = factor {
-            read = 0;
-        } else if let ast::TableFactor::Table { name, args: None, .. } = factor
-            && let [name] = parts(name)?.as_slice()
+        if self.scopes.pop().is_some_and(|left| left.is_cte)
+            && let Some(around) = self.scopes.last_mut()
         {
-            read = self.reads(name).unwrap_or(1);
+            around.left += 1;
         }
-        let Some(scope) = self.scopes.last_mut() else { return Ok(()) };
-        scope.relations += read;
-        self.check()
-    }
-
-    /// Returns how many relations what WITH names so reads.
-    fn reads(&self, name: &str) -> Option<usize> {
-        self.scopes.iter().rev().find_map(|scope| {
-            let at = scope.names.iter().position(|one| one == name)?;
-            scope.left.get(at).copied()
-        })
     }
 
     /// Returns whether a name without a schema means what WITH names.
     fn hide(&self, name: &str) -> bool {
         self.scopes.iter().any(|scope| {
-            let seen = if scope.recursive { scope.names.len() } else { scope.left.len() };
+            let seen = if scope.recursive { scope.names.len() } else { scope.left };
             scope.names.iter().take(seen).any(|one| one == name)
         })
     }
@@ -155,16 +105,10 @@ impl<F: FnMut(&[String], &mut ast::TableFactor) -> Result<()>> VisitorMut for Ta
 
     fn post_visit_query(&mut self, _: &mut ast::Query) -> ControlFlow<Error> {
         self.leave();
-        if let Err(error) = self.check() {
-            return ControlFlow::Break(error);
-        }
         ControlFlow::Continue(())
     }
 
     fn post_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<Error> {
-        if let Err(error) = self.count(factor) {
-            return ControlFlow::Break(error);
-        }
         let ast::TableFactor::Table { name, args, .. } = factor else {
             return ControlFlow::Continue(());
         };

@@ -5,12 +5,12 @@ use std::ops::ControlFlow;
 use datafusion::common::ScalarValue;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr, Visit};
-use expressions::rules::untyped_literals::CHOOSING;
+use expressions::functions::CHOOSING;
 use values::error::Result;
 use values::infinity::misplaced_bound;
 use values::parameter::placeholder;
 
-use crate::desugar::call;
+use crate::ast::call;
 use crate::statement::Statement;
 use crate::visit::visit_expressions;
 

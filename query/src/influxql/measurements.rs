@@ -225,7 +225,7 @@ impl Table {
         let places: Vec<_> = keys.iter().map(|key| place(key)).collect();
         let mut answers = Vec::new();
         for query in self.newest_rows(session, read.values().copied(), condition)? {
-            answers.push(planning::query(session, &query, &[]).await?);
+            answers.push(planning::generated_query(session, &query, &[]).await?);
         }
         let mut batches = futures::stream::iter(answers).flatten();
         while let Some(batch) = batches.next().await {

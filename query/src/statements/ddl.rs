@@ -58,7 +58,8 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
             define_user(session, &Def::DropUser { name, if_exists }).await
         }
         Def::CreateExternal(new) => external::create_external(session, new).await,
-        Def::CreateView { name, columns, replace, query } => {
+        Def::CreateView { name, columns, replace, dialect, query } => {
+            let _imposed = dialect.map(|dialect| session.impose(dialect));
             views::create_view(session, (name, columns), *replace, query).await
         }
         Def::DropView { names, if_exists } => views::drop_views(session, names, *if_exists).await,

@@ -30,7 +30,8 @@ const FITTING: &str = "group one series table of the same database by a window o
 pub(super) async fn define(session: &Session, statement: &MaterializedView) -> Result<Output> {
     let tag = statement.tag();
     match statement {
-        MaterializedView::Create { name, columns, if_not_exists, options, query } => {
+        MaterializedView::Create { name, columns, if_not_exists, options, dialect, query } => {
+            let _imposed = dialect.map(|dialect| session.impose(dialect));
             let (database, own) = place(session, name)?;
             let catalog = session.catalog();
             if *if_not_exists

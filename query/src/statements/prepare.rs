@@ -8,7 +8,6 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use sql::column_names::{names, renamed};
 use sql::parameters::{Place, cast_selected, declared_by_place, places, with_types};
 use sql::statement::Statement;
 use values::error::Result;
@@ -22,7 +21,6 @@ use crate::statements::transaction;
 use crate::statements::{copy_into, explain, show, temporary};
 use runtime::database::threads::{caught, run_inline_first};
 use session::Session;
-use session::planning;
 use session::planning::{integers, plan_cache};
 use session::state::prepared::Prepared;
 use session::write::insert::parameter_columns;
@@ -110,10 +108,9 @@ pub(crate) async fn prepare_statement(
             // Descriptions of catalog queries, which have OIDs, are not cached.
             let mut casts = Vec::new();
             let describe = Box::pin(async {
-                let planned = planning::plan_with_parameters(session, &query, declared).await?;
-                let columns = renamed(&session.coerced(&planned)?, &names(&query));
-                casts = planned.oid_parameters();
-                Ok((planned.parameters, columns))
+                let described = session.describe(&query, declared).await?;
+                casts = described.casts;
+                Ok((described.parameters, described.columns))
             });
             let (parameters, columns) =
                 plan_cache::description(session, &query, declared, describe).await?;
@@ -134,8 +131,7 @@ pub(crate) async fn prepare_statement(
                 let declared = declared_by_place(&query_places(&read), declared);
                 let declared = &session.with_numerics(&read, declared).await;
                 let read = with_types(read, declared);
-                parameters =
-                    planning::plan_with_parameters(session, &read, declared).await?.parameters;
+                parameters = session.describe(&read, declared).await?.parameters;
             }
             let (parameters, columns) =
                 returning::with_returned(session, &statement, parameters, declared).await?;
@@ -188,7 +184,7 @@ async fn insert_parameters(
         let declared = declared_by_place(&places, declared);
         let declared = &session.with_numerics(&query, declared).await;
         let query = with_types(query, declared);
-        return Ok(planning::plan_with_parameters(session, &query, declared).await?.parameters);
+        return Ok(session.describe(&query, declared).await?.parameters);
     }
     Ok(types.into_iter().map(|found| found.unwrap_or(DataType::Utf8)).collect())
 }

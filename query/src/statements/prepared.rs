@@ -6,14 +6,12 @@ use chrono::DateTime;
 use datafusion::arrow::compute::cast_with_options;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::planner::TypePlanner;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
 use model::schema::TIME_ZONE;
 use sql::ast::{cast_to, select_values};
-use sql::desugar::{element_type, literal_text};
-use sql::pg_types::PgTypes;
+use sql::ast::{element_type, literal_text};
 use sql::statement::{FetchCount, Statement};
 use tokio::sync::Mutex;
 use values::error::{Error, Result};
@@ -175,9 +173,6 @@ async fn pass(session: &Session, name: &str, count: FetchCount) -> Result<Output
 /// Returns the Arrow type of a parameter's declared type.
 fn arrow_type(sql_type: &ast::DataType) -> Result<DataType> {
     use ast::DataType as Sql;
-    if let Some(field) = PgTypes.plan_type_field(sql_type)? {
-        return Ok(field.data_type().clone());
-    }
     if let Sql::Array(of) = sql_type
         && let Some(element) = element_type(of)
     {
@@ -188,9 +183,28 @@ fn arrow_type(sql_type: &ast::DataType) -> Result<DataType> {
         Sql::Int(_) | Sql::Integer(_) | Sql::Int4(_) => DataType::Int32,
         Sql::BigInt(_) | Sql::Int8(_) => DataType::Int64,
         Sql::Real | Sql::Float4 => DataType::Float32,
-        Sql::Double(_) | Sql::DoublePrecision | Sql::Float8 => DataType::Float64,
+        Sql::Double(_)
+        | Sql::DoublePrecision
+        | Sql::Float8
+        | Sql::Float(ast::ExactNumberInfo::None) => DataType::Float64,
         Sql::Boolean | Sql::Bool => DataType::Boolean,
-        Sql::Text | Sql::Varchar(_) | Sql::String(_) => DataType::Utf8,
+        Sql::Text
+        | Sql::Varchar(_)
+        | Sql::String(_)
+        | Sql::CharacterVarying(_)
+        | Sql::Character(_) => DataType::Utf8,
+        Sql::Uuid | Sql::JSON | Sql::JSONB => DataType::Utf8,
+        Sql::Regclass => DataType::Int32,
+        Sql::Custom(name, arguments) if arguments.is_empty() => {
+            match sql::ast::parts(name)?.pop().unwrap_or_default().as_str() {
+                "aclitem" | "bpchar" | "char" | "cidr" | "inet" | "name" | "pg_lsn"
+                | "pg_node_tree" => DataType::Utf8,
+                object if expressions::functions::objects::cast_function(object).is_some() => {
+                    DataType::Int32
+                }
+                other => return Err(Error::unsupported(format!("parameter of type {other}"))),
+            }
+        }
         Sql::Date => DataType::Date32,
         Sql::Timestamp(..) => model::schema::time_type(),
         other => return Err(Error::unsupported(format!("parameter of type {other}"))),

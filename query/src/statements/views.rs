@@ -11,11 +11,12 @@ use meta::{Command, NewColumn};
 use model::DeclaredType;
 use model::{Codec, ColumnKind, ValueType};
 use sql::ast::{of_query, quoted};
-use sql::desugar::early_views;
+use sql::early_views;
 use sql::fragment::Fragment;
 use sql::relations::each_source;
 use sql::statement::ordinary::{Ddl, NewTable, TableKind};
 use sql::statement::{Statement, TableAs};
+use sql::view_dialect;
 use sql::written::written;
 use values::error::{Error, Result};
 use values::pg_type::{UUID, type_oid};
@@ -29,8 +30,6 @@ use crate::statements::prepare;
 use catalog::temporary::TemporaryTables;
 use runtime::access::{Need, Object};
 use session::Session;
-use session::planning::views;
-use session::planning::views::Expansion;
 use session::write::insert;
 
 fn exists(name: &str) -> Error {
@@ -148,8 +147,7 @@ pub(super) async fn view_command(
     early_views::protect_replacements(&mut query);
     let (mut definition, has_star) = (written(&query)?, early_views::selects_all(&query.body));
     if let Some(old) = session.catalog().view(database, name) {
-        let mut expansion = Expansion { forbidden: Some(old.id), views: 0 };
-        views::expand(session, &mut query.clone(), 0, &mut expansion)?;
+        session.refuse_recursion(&query, old)?;
     }
     let found = columns_of(session, query).await?;
     if columns.len() > found.fields().len() {
@@ -170,7 +168,8 @@ pub(super) async fn view_command(
         let names = names.collect::<Vec<_>>().join(", ");
         definition = format!("SELECT {names} FROM ({definition}) AS {}", quoting::name(name));
     }
-    let name = name.to_owned();
+    let (name, definition) =
+        (name.to_owned(), view_dialect::marked(&definition, session.dialect()));
     Ok(Command::CreateView { database, name, columns: named, definition, replace, external: false })
 }
 

@@ -30,14 +30,22 @@ pub fn definition_of(field: &Field) -> Option<&str> {
     field.metadata().get(KEY).filter(|_| *field.data_type() == DataType::Utf8).map(String::as_str)
 }
 
+/// Returns the name of the type of a definition.
+pub fn name(definition: &str) -> &str {
+    definition.split(SEPARATOR).next().unwrap_or_default()
+}
+
+/// Returns the labels of a definition, in their order.
+pub fn labels(definition: &str) -> impl Iterator<Item = &str> {
+    definition.split(SEPARATOR).skip(1)
+}
+
 /// Returns where a label stands in a definition.
 ///
 /// # Errors
 /// 22P02 for a text that is no label.
 pub fn position(definition: &str, label: &str) -> Result<usize> {
-    let mut parts = definition.split(SEPARATOR);
-    let name = parts.next().unwrap_or_default();
-    parts.position(|one| one == label).ok_or_else(|| invalid(name, label))
+    labels(definition).position(|one| one == label).ok_or_else(|| invalid(name(definition), label))
 }
 
 /// Returns the error of a text that is no label of a type.

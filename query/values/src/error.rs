@@ -23,10 +23,21 @@ pub struct Error {
     pub hint: Option<String>,
     /// Where in the statement's text, in characters from 1.
     pub position: Option<usize>,
+    /// Where the analyzer, which does not have the text, found it. `sql::position` makes a position of that.
+    pub place: Option<Place>,
     /// What few errors have.
     pub details: Option<Box<Details>>,
     /// Whether it is of series that are too many, and not of others.
     of_series: bool,
+}
+
+/// A line and a column of a statement's text, from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Place {
+    pub line: u32,
+    pub column: u32,
+    /// Whether the next operator from there on is meant: the syntax tree has no places for those.
+    pub is_before_operator: bool,
 }
 
 /// Further fields of PostgreSQL's error message. Programs map them to the fields of their forms.
@@ -61,7 +72,15 @@ impl Error {
     /// Makes an error.
     pub fn new(sqlstate: &'static str, message: impl Into<String>) -> Self {
         let message = message.into();
-        Self { sqlstate, message, hint: None, position: None, details: None, of_series: false }
+        Self {
+            sqlstate,
+            message,
+            hint: None,
+            position: None,
+            place: None,
+            details: None,
+            of_series: false,
+        }
     }
 
     /// Returns whether an error is of some of the rows that were written, so that others may be taken: not
@@ -120,6 +139,12 @@ impl Error {
         self
     }
 
+    /// Forgets a place in another text than the statement's.
+    #[must_use]
+    pub fn without_place(self) -> Self {
+        Self { place: None, ..self }
+    }
+
     pub fn syntax(message: impl Into<String>) -> Self {
         Self::new("42601", message)
     }
@@ -148,7 +173,11 @@ impl Error {
         let place =
             place.and_then(|(line, column)| Some((line.parse().ok()?, column.parse().ok()?)));
         let position = place.and_then(|(line, column)| position(text, line, column));
-        Self { position, hint, ..Self::syntax(message) }
+        let at_end = || {
+            (message.ends_with("at end of input") && !text.is_empty())
+                .then(|| text.chars().count() + 1)
+        };
+        Self { position: position.or_else(at_end), hint, ..Self::syntax(message) }
     }
 }
 
@@ -168,49 +197,6 @@ fn syntax_error(message: &str) -> (String, Option<String>) {
         found => format!("syntax error at or near \"{found}\""),
     };
     (message, Some(format!("expected {expected}")))
-}
-
-/// What to do instead of calling a function of TimescaleDB.
-const FUNCTION_REMEDIES: [(&str, &str); 5] = [
-    ("add_compression_policy", "leave it out: series tables are always compressed"),
-    (
-        "add_retention_policy",
-        "use ALTER DATABASE ... SET TTL; first give a ttl to materialized views that are to outlive the rows",
-    ),
-    ("create_hypertable", "leave it out: a table with a column \"time\" is a series table"),
-    ("drop_chunks", "use DELETE, or ALTER DATABASE ... SET TTL"),
-    ("set_chunk_time_interval", "use ALTER DATABASE ... SET VNODE_DURATION"),
-];
-
-/// Returns the error of a call that no function fits, as PostgreSQL words it: the planner names function and types
-/// somewhere in a long text.
-fn undefined_function(message: &str) -> Option<Error> {
-    let call = message.rsplit_once("argument types '").and_then(|(_, rest)| rest.split_once("'."));
-    let call = call.map(|(call, _)| call);
-    let (name, found) = match call.and_then(|call| call.strip_suffix(')')?.split_once('(')) {
-        Some((name, types)) => (name, Some(types)),
-        None => (message.strip_prefix("Invalid function '")?.split('\'').next()?, None),
-    };
-    let types = found.map_or_else(String::new, |types| {
-        let mut names = Vec::new();
-        let (mut depth, mut start) = (0, 0);
-        for (at, c) in types.char_indices().chain([(types.len(), ',')]) {
-            match c {
-                '(' | '[' => depth += 1,
-                ')' | ']' => depth -= 1,
-                ',' if depth == 0 => {
-                    names.push(pg_type(types[start..at].trim()));
-                    start = at + 1;
-                }
-                _ => {}
-            }
-        }
-        format!("({})", names.join(", "))
-    });
-    let hint = "No function matches the given name and argument types. You might need to add explicit type casts.";
-    let remedy = FUNCTION_REMEDIES.iter().find(|(known, _)| *known == name);
-    let hint = remedy.map_or(hint, |(_, remedy)| remedy);
-    Some(Error::new("42883", format!("function {name}{types} does not exist")).hint(hint))
 }
 
 /// Returns PostgreSQL's name of a type that Arrow writes so.
@@ -251,9 +237,7 @@ impl From<DataFusionError> for Error {
                 Self::unsupported("NOT IN (SELECT ...) that reads the row around it")
                     .hint("use NOT EXISTS, which takes NULL for no match")
             }
-            DataFusionError::Plan(message) => undefined_function(message)
-                .or_else(|| grouping(message))
-                .unwrap_or_else(|| Self::new(plan(message), first_line(message))),
+            DataFusionError::Plan(message) => Self::new(plan(message), first_line(message)),
             DataFusionError::NotImplemented(message) => Self::new("0A000", first_line(message)),
             DataFusionError::ResourcesExhausted(message) => {
                 let hint = "raise [query] memory_bytes, or let the query touch fewer rows";
@@ -333,16 +317,6 @@ fn cast(message: &str) -> Option<Error> {
         _ => format!("invalid input syntax for type {wanted}: \"{text}\""),
     };
     Some(Error::new(sqlstate, message))
-}
-
-/// Returns the error of a column that is neither grouped by nor aggregated.
-fn grouping(message: &str) -> Option<Error> {
-    let (before, _) = message.split_once("\" must appear in the GROUP BY")?;
-    let column = before.rsplit('"').next()?;
-    let message = format!(
-        "column \"{column}\" must appear in the GROUP BY clause or be used in an aggregate function"
-    );
-    Some(Error::new("42803", message))
 }
 
 fn arrow(error: &ArrowError) -> Error {
@@ -521,13 +495,5 @@ mod tests {
     #[test]
     fn positions_count_characters_over_lines() {
         assert_eq!(position("SELECT\n ä FROM", 2, 2), Some(9));
-    }
-
-    #[test]
-    fn a_function_of_timescaledb_has_its_remedy() {
-        let message =
-            "No function matches the given name and argument types 'drop_chunks(Utf8)'. You might";
-        let hint = undefined_function(message).unwrap().hint.unwrap();
-        assert!(hint.starts_with("use DELETE"), "{hint}");
     }
 }

@@ -32,6 +32,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("values", &["model"]),
     ("expressions", &["model", "window_states", "values"]),
     ("sql", &["model", "meta", "values", "expressions"]),
+    ("typing", &["meta", "values"]),
+    ("analyzer", &["model", "values", "expressions", "sql", "typing"]),
     ("execution", &["model", "window_states", "meta", "cluster", "values", "expressions"]),
     (
         "ordinary_tables",
@@ -66,6 +68,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "intake",
             "ordinary_tables",
             "runtime",
+            "typing",
         ],
     ),
     (
@@ -83,6 +86,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "ordinary_tables",
             "runtime",
             "catalog",
+            "analyzer",
             "promql",
         ],
     ),
@@ -255,6 +259,18 @@ fn crates_name_only_their_own_folder_and_lower_layers() {
         }
     }
     assert!(seen > 50, "{seen} dependencies were found");
+}
+
+#[test]
+fn only_the_analyzer_plans_queries_and_its_patterns_name_every_field() {
+    for (path, text) in sources().into_iter().filter(|(path, _)| path.starts_with("query")) {
+        let plans = ["SqlToRel", "statement_to_plan"].into_iter().any(|name| text.contains(name));
+        assert!(!plans, "{} calls DataFusion's planner", path.display());
+        let skips = text
+            .lines()
+            .any(|line| line.trim() == ".." || (line.contains("ast::") && line.contains(", .. }")));
+        assert!(!(skips && path.starts_with("query/analyzer")), "{} skips fields", path.display());
+    }
 }
 
 #[test]

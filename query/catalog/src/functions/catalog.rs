@@ -1,6 +1,6 @@
 //! Functions that tell of objects of the catalog by their OIDs, as psql, drivers and tools call them.
 
-use sql::parser::catalog_queries::PG_CATALOG;
+use sql::parser::PG_CATALOG;
 use values::error::Error;
 use values::named::ObjectNames;
 use values::pg_type::{

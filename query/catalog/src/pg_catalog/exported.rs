@@ -25,7 +25,7 @@ pub fn exported() -> Result<&'static Exported> {
 /// PostgreSQL's own objects.
 #[derive(Debug)]
 pub struct Exported {
-    text: String,
+    text: &'static str,
     /// Where the rows of each table are in `text`.
     sections: HashMap<String, Range<usize>>,
     /// The system tables by schema and name.
@@ -90,8 +90,7 @@ struct Functions {
 
 impl Exported {
     fn read() -> Result<Self> {
-        let bytes = zstd::stream::decode_all(&include_bytes!("postgres15.zst")[..]);
-        let text = String::from_utf8(bytes.map_err(Error::internal)?).map_err(Error::internal)?;
+        let text = typing::export::text();
         let mut sections: HashMap<String, Range<usize>> = HashMap::new();
         let (mut at, mut section) = (0, None);
         for line in text.split_inclusive('\n') {

@@ -9,13 +9,15 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::sql::parser::Statement as DfStatement;
+use datafusion::sql::sqlparser::ast;
 use meta::Catalog;
 use model::time::Span;
 use model::{ColumnKind, DatabaseId, TableId, TenantId, UserId};
-use sql::column_names::{names, renamed};
+use sql::column_names::names;
 use sql::parser::parse_one;
 use sql::relations::each_table;
 use sql::statement::Statement;
+use sql::view_dialect;
 use values::pg_type::type_oid;
 use values::quoting;
 
@@ -376,16 +378,21 @@ fn of_view(database: &Arc<meta::Database>, view: &Arc<meta::View>) -> Relation {
 /// Returns a query with the columns of a view, and the relations that it reads.
 fn view_query(view: &meta::View) -> (String, Vec<Vec<String>>) {
     let (mut text, mut reads) = (view.definition.clone(), Vec::new());
+    let (dialect, own_text) = view_dialect::unmarked(&view.definition);
     let Ok(Some(Statement::Query(mut query))) = parse_one(&text) else { return (text, reads) };
-    let schema = view_schema(view);
-    let own = renamed(&schema, &names(&query));
     let DfStatement::Statement(statement) = query.as_mut() else { return (text, reads) };
-    let is_named = own.fields().iter().zip(schema.fields()).all(|(a, b)| a.name() == b.name());
-    if !is_named || text.starts_with("VALUES") || text.starts_with('(') {
+    let own = if let ast::Statement::Query(query) = statement.as_ref() {
+        names(&query.body)
+    } else {
+        None
+    };
+    let is_named = own.is_none_or(|own| own.iter().eq(view.columns.iter().map(|(name, _)| name)));
+    if !is_named || own_text.starts_with("VALUES") || own_text.starts_with('(') {
         let columns: Vec<String> =
             view.columns.iter().map(|(name, _)| quoting::name(name)).collect();
         let (columns, name) = (columns.join(", "), quoting::name(&view.name));
-        text = format!("SELECT {columns} FROM ({text}) AS {name} ({columns})");
+        let named = format!("SELECT {columns} FROM ({own_text}) AS {name} ({columns})");
+        text = view_dialect::marked(&named, dialect);
     }
     let walked = each_table(statement, |name, _| {
         reads.push(name.to_vec());

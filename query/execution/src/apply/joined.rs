@@ -76,7 +76,7 @@ fn is_planned(expr: &Expr, place: Place) -> bool {
     }
 }
 
-fn is_correlated(plan: &LogicalPlan) -> bool {
+pub(super) fn is_correlated(plan: &LogicalPlan) -> bool {
     !plan.all_out_ref_exprs().is_empty()
 }
 
@@ -124,7 +124,7 @@ fn aggregates_matches(plan: &LogicalPlan) -> bool {
 }
 
 /// Returns whether outer values are compared by `column = value` alone.
-fn compares_columns(plan: &LogicalPlan) -> bool {
+pub(super) fn compares_columns(plan: &LogicalPlan) -> bool {
     let is_plain = |condition: &Expr| match condition {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => {
             let pairs = [(left, right), (right, left)];

@@ -9,6 +9,7 @@ use datafusion::logical_expr::{
     Expr, Extension, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, Subquery,
     SubqueryAlias, ident,
 };
+use expressions::rules::walk::for_each_expression;
 use values::error::Error;
 
 use crate::apply::joined::is_joined;
@@ -101,7 +102,12 @@ pub(super) fn unwrapped(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
             let is_within = |column: &Column| {
                 left.as_ref().is_some_and(|left| left.schema().has_column(column))
             };
-            outer_columns(subquery).iter().any(is_within)
+            // Its own subqueries, which are not lowered yet, may read the neighbour too.
+            let mut found = false;
+            let walked = for_each_expression(&subquery.subquery, |expr| {
+                found |= matches!(expr, Expr::OuterReferenceColumn(_, column) if is_within(column));
+            });
+            found || walked.is_err()
         };
         let Some(subquery) = lateral(&child).filter(|subquery| !reads_left(subquery)) else {
             return Ok(Transformed::no(child));

@@ -268,7 +268,7 @@ fn can_guard(case: &Case) -> bool {
     conditions.all(|condition| !condition.is_volatile() && !holds_subquery(condition))
 }
 
-fn holds_subquery(expr: &Expr) -> bool {
+pub(super) fn holds_subquery(expr: &Expr) -> bool {
     let is_subquery = |expr: &Expr| {
         Ok(matches!(
             expr,

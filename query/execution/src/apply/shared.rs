@@ -1,6 +1,6 @@
 //! WITH queries that call a volatile function: they run once, and all their readers get the same rows.
 //!
-//! DataFusion plans a WITH query again for each reader. `sql::desugar` gives the volatile ones an alias that begins
+//! Each reader of a WITH query has a copy of its plan. The analyzer gives the volatile ones an alias that begins
 //! with [`ONCE_PREFIX`]. Each copy becomes an [`Apply`] without outer values, and the first one that runs keeps its rows
 //! for the others.
 

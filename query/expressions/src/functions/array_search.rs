@@ -34,7 +34,7 @@ pub(super) fn scalar() -> [Arc<ScalarUDF>; 4] {
 }
 
 /// Returns bytes that sort as an array does in PostgreSQL.
-pub(crate) fn order_key(array: Expr) -> Expr {
+pub fn order_key(array: Expr) -> Expr {
     order_keys().call(vec![array])
 }
 
@@ -42,14 +42,14 @@ fn order_keys() -> ScalarUDF {
     ScalarUDF::from(OrderKey(Signature::any(1, Volatility::Immutable)))
 }
 
-/// Returns `left && right`.
-pub fn overlaps(left: Expr, right: Expr) -> Expr {
-    search(Wanted::Any).call(vec![left, right])
+/// Returns the function of `left && right`.
+pub fn overlaps() -> Arc<ScalarUDF> {
+    Arc::new(search(Wanted::Any))
 }
 
-/// Returns `whole @> part`.
-pub fn contains(whole: Expr, part: Expr) -> Expr {
-    search(Wanted::All).call(vec![whole, part])
+/// Returns the function of `whole @> part`.
+pub fn contains() -> Arc<ScalarUDF> {
+    Arc::new(search(Wanted::All))
 }
 
 fn search(wanted: Wanted) -> ScalarUDF {

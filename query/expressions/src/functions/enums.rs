@@ -1,4 +1,4 @@
-//! Functions that the planner puts around values of enums. Each takes a text and the definition of a type.
+//! Functions that the analyzer puts around values of enums. Each takes a text and the definition of a type.
 
 use std::sync::Arc;
 
@@ -6,23 +6,25 @@ use datafusion::arrow::array::{ArrayRef, AsArray, Int32Array};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::Result;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    Volatility, lit,
+    ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    Volatility,
 };
 use values::enums::{metadata, position};
 use values::error::Error;
 
 /// The name of the cast to an enum.
 pub const CAST: &str = "__enum";
+/// The name of the function that gives the place of a label, from 0.
+pub const RANK: &str = "__enum_rank";
 
 /// What a function makes of a label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Gives {
+enum Gives {
     /// A value of the type.
     Value,
     /// Its place among the labels.
     Rank,
-    /// A plain text.
+    /// A plain text. Stages of nodes of version 0.2.0 call it.
     Text,
 }
 
@@ -41,16 +43,11 @@ pub(super) fn scalar() -> [Arc<ScalarUDF>; 3] {
     [Gives::Value, Gives::Rank, Gives::Text].map(|gives| Arc::new(function(gives)))
 }
 
-/// Returns a call; computing it fails for a text that is no label.
-pub(crate) fn call(gives: Gives, label: Expr, definition: &str) -> Expr {
-    function(gives).call(vec![label, lit(definition)])
-}
-
 impl ScalarUDFImpl for OfLabel {
     fn name(&self) -> &'static str {
         match self.gives {
             Gives::Value => CAST,
-            Gives::Rank => "__enum_rank",
+            Gives::Rank => RANK,
             Gives::Text => "__enum_text",
         }
     }

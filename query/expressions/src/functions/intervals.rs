@@ -9,21 +9,15 @@ use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::datatypes::{
     DataType, Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, TimeUnit,
 };
-use datafusion::common::{DFSchema, Result, ScalarValue};
-use datafusion::logical_expr::expr::{Cast, ScalarFunction};
-use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
+use datafusion::common::Result;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, Volatility,
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use datafusion::sql::sqlparser::ast::BinaryOperator;
 
 use crate::functions::time_ordered::interval_type;
-use crate::functions::{as_number, as_time, json, no_such_call, scalar_if};
-use crate::rules::checked_arithmetic;
+use crate::functions::{as_number, as_time, no_such_call, scalar_if};
 use model::time::DAY_NS;
 use values::error::Error;
-use values::interval::{self};
 
 const DAYS_OF_MONTH: i32 = 30;
 
@@ -32,6 +26,16 @@ pub(super) fn scalar() -> Vec<Arc<ScalarUDF>> {
         [Kind::JustifyHours, Kind::JustifyDays, Kind::JustifyInterval].map(function).to_vec();
     all.push(Arc::new(ScalarUDF::from(Overlap(Signature::user_defined(Volatility::Immutable)))));
     all
+}
+
+/// Returns the function of an interval times a number.
+pub fn product() -> Arc<ScalarUDF> {
+    function(Kind::Multiply)
+}
+
+/// Returns the function of an interval divided by a number.
+pub fn quotient() -> Arc<ScalarUDF> {
+    function(Kind::Divide)
 }
 
 fn function(kind: Kind) -> Arc<ScalarUDF> {
@@ -250,173 +254,6 @@ fn overlap(one: (Option<i64>, Option<i64>), other: (Option<i64>, Option<i64>)) -
         end if late.0 < end => Some(true),
         _ => late.1.map(|_| false),
     }
-}
-
-/// Plans a span times or divided by a number, which Arrow does not compute, an instant plus a text, and
-/// `@>` between texts, which is JSON's.
-#[derive(Debug)]
-pub struct PgOperators;
-
-impl ExprPlanner for PgOperators {
-    fn plan_binary_op(
-        &self,
-        expr: RawBinaryExpr,
-        schema: &DFSchema,
-    ) -> Result<PlannerResult<RawBinaryExpr>> {
-        let is_span = |side: &Expr| {
-            matches!(side.get_type(schema), Ok(DataType::Interval(_) | DataType::Duration(_)))
-        };
-        let is_number = |side: &Expr| side.get_type(schema).is_ok_and(|found| found.is_numeric());
-        let is_time = |side: &Expr| {
-            matches!(side.get_type(schema), Ok(DataType::Timestamp(..) | DataType::Date32))
-        };
-        let is_text =
-            |side: &Expr| matches!(side.get_type(schema), Ok(DataType::Utf8 | DataType::Null));
-        let is_list = |side: &Expr| matches!(side.get_type(schema), Ok(DataType::List(_)));
-        let is_null = |side: &Expr| matches!(side, Expr::Literal(value, _) if value.is_null());
-        let contained = |whole, part| {
-            let call = ScalarFunction { func: json::containment(), args: vec![whole, part] };
-            Expr::ScalarFunction(call)
-        };
-        let is_date = |side: &Expr| matches!(side.get_type(schema), Ok(DataType::Date32));
-        let instant = |date: Expr| {
-            let time = DataType::Timestamp(TimeUnit::Nanosecond, None);
-            if is_date(&date) { Expr::Cast(Cast::new(Box::new(date), time)) } else { date }
-        };
-        let call = |kind, args| {
-            let call = ScalarFunction { func: function(kind), args };
-            Ok(PlannerResult::Planned(Expr::ScalarFunction(call)))
-        };
-        let (left, right) = (&expr.left, &expr.right);
-        match expr.op {
-            BinaryOperator::Multiply if is_span(left) && is_number(right) => {
-                call(Kind::Multiply, vec![expr.left, expr.right])
-            }
-            BinaryOperator::Multiply if is_number(left) && is_span(right) => {
-                call(Kind::Multiply, vec![expr.right, expr.left])
-            }
-            BinaryOperator::Divide if is_span(left) && is_number(right) => {
-                call(Kind::Divide, vec![expr.left, expr.right])
-            }
-            BinaryOperator::AtArrow if is_text(left) && is_text(right) => {
-                Ok(PlannerResult::Planned(contained(expr.left, expr.right)))
-            }
-            BinaryOperator::ArrowAt if is_text(left) && is_text(right) => {
-                Ok(PlannerResult::Planned(contained(expr.right, expr.left)))
-            }
-            // NULL is an array without elements beside one.
-            BinaryOperator::StringConcat if is_list(left) && is_null(right) => {
-                Ok(PlannerResult::Planned(expr.left))
-            }
-            BinaryOperator::StringConcat if is_null(left) && is_list(right) => {
-                Ok(PlannerResult::Planned(expr.right))
-            }
-            // A date and a span make an instant, before types are looked at.
-            BinaryOperator::Plus if is_date(left) && is_span(right) => {
-                Ok(PlannerResult::Planned(instant(expr.left) + expr.right))
-            }
-            BinaryOperator::Plus if is_span(left) && is_date(right) => {
-                Ok(PlannerResult::Planned(instant(expr.right) + expr.left))
-            }
-            BinaryOperator::Minus if is_date(left) && is_span(right) => {
-                Ok(PlannerResult::Planned(instant(expr.left) - expr.right))
-            }
-            BinaryOperator::Plus if is_time(left) && span_of(right).is_some() => {
-                planned_sum(instant(expr.left), span_of(&expr.right))
-            }
-            BinaryOperator::Plus if is_time(right) && span_of(left).is_some() => {
-                planned_sum(instant(expr.right), span_of(&expr.left))
-            }
-            _ => arithmetic(expr, schema),
-        }
-    }
-}
-
-fn is_quoted(side: &Expr) -> bool {
-    matches!(side, Expr::Literal(ScalarValue::Utf8(Some(_)), _))
-}
-
-/// Plans arithmetic whose types are not the planner's own.
-fn arithmetic(expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
-    use BinaryOperator::{
-        ArrowAt, AtArrow, Divide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Plus,
-    };
-    let (Ok(left), Ok(right)) = (expr.left.get_type(schema), expr.right.get_type(schema)) else {
-        return Ok(PlannerResult::Original(expr));
-    };
-    let mut expr = expr;
-    let takes_type = |found: &DataType| matches!(found, DataType::Boolean | DataType::List(_));
-    match expr.op {
-        // A literal in quotes has the type of what it is compared with, where DataFusion finds none.
-        Eq | NotEq | Lt | LtEq | Gt | GtEq | AtArrow | ArrowAt
-            if takes_type(&left) && is_quoted(&expr.right) =>
-        {
-            expr.right = Expr::Cast(Cast::new(Box::new(expr.right), left));
-            return Ok(PlannerResult::Original(expr));
-        }
-        Eq | NotEq | Lt | LtEq | Gt | GtEq | AtArrow | ArrowAt
-            if takes_type(&right) && is_quoted(&expr.left) =>
-        {
-            expr.left = Expr::Cast(Cast::new(Box::new(expr.left), right));
-            return Ok(PlannerResult::Original(expr));
-        }
-        // A literal in quotes is a span beside a span, and an instant that an instant is subtracted by.
-        Eq | NotEq | Lt | LtEq | Gt | GtEq if matches!(left, DataType::Interval(_)) => {
-            if let Some(span) = span_of(&expr.right) {
-                expr.right = Expr::Literal(span, None);
-            }
-            return Ok(PlannerResult::Original(expr));
-        }
-        Minus
-            if matches!(left, DataType::Timestamp(..) | DataType::Date32)
-                && is_quoted(&expr.right) =>
-        {
-            expr.right = Expr::Cast(Cast::new(Box::new(expr.right), left.clone()));
-        }
-        Divide | Minus | Modulo | Multiply | Plus => {}
-        _ => return Ok(PlannerResult::Original(expr)),
-    }
-    if let Some(planned) = exactly(&expr, schema) {
-        return Ok(PlannerResult::Planned(planned));
-    }
-    // A literal in quotes is of the type of the number beside it.
-    let (left, right) = (number_of(&expr.left, right)?, number_of(&expr.right, left)?);
-    Ok(PlannerResult::Original(RawBinaryExpr { op: expr.op, left, right }))
-}
-
-fn exactly(expr: &RawBinaryExpr, schema: &DFSchema) -> Option<Expr> {
-    let op = match expr.op {
-        BinaryOperator::Divide => Operator::Divide,
-        BinaryOperator::Minus => Operator::Minus,
-        _ => return None,
-    };
-    checked_arithmetic::planned(&expr.left, op, &expr.right, schema)
-}
-
-/// Reads a literal in quotes as a number of a type.
-fn number_of(side: &Expr, wanted: DataType) -> Result<Expr> {
-    match side {
-        Expr::Literal(text @ ScalarValue::Utf8(Some(written)), metadata) if wanted.is_numeric() => {
-            let number = text.cast_to(&wanted).map_err(|_| {
-                let of = values::types::pg_name(&wanted);
-                Error::new("22P02", format!("invalid input syntax for type {of}: \"{written}\""))
-            })?;
-            Ok(Expr::Literal(number, metadata.clone()))
-        }
-        other => Ok(other.clone()),
-    }
-}
-
-/// Reads a literal that stands beside an instant as a span of time.
-fn span_of(side: &Expr) -> Option<ScalarValue> {
-    let Expr::Literal(ScalarValue::Utf8(Some(text)), _) = side else { return None };
-    let (months, days, ns) = interval::parse(text)?;
-    Some(ScalarValue::IntervalMonthDayNano(Some(IntervalMonthDayNano::new(months, days, ns))))
-}
-
-fn planned_sum(time: Expr, span: Option<ScalarValue>) -> Result<PlannerResult<RawBinaryExpr>> {
-    let span = span.unwrap_or(ScalarValue::IntervalMonthDayNano(None));
-    Ok(PlannerResult::Planned(time + Expr::Literal(span, None)))
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ mod records;
 
 use std::sync::Arc;
 
-use datafusion::logical_expr::{Expr, ScalarUDF};
+use datafusion::logical_expr::ScalarUDF;
 
 use crate::functions::by_row::{Definition, Make, Row, function};
 use values::error::Result;
@@ -65,26 +65,8 @@ pub const PATH_ROWS: &str = "__jsonb_path_rows";
 pub const IS_AT_PATH: &str = "__jsonb_is_at_path";
 pub const HOLDS_AT_PATH: &str = "__jsonb_holds_at_path";
 
-const CONTAINS: &str = "__json_contains";
-
-/// What `@>` between texts calls.
-pub(super) fn containment() -> Arc<ScalarUDF> {
-    let found = all().find(|definition| definition.name == CONTAINS);
-    function(found.expect("a function of this module"))
-}
-
-/// Marks a text as JSON: see [`AS_VALUE`].
-pub(crate) fn as_value(document: Expr) -> Expr {
-    let found = all().find(|definition| definition.name == AS_VALUE);
-    function(found.expect("a function of this module")).call(vec![document])
-}
-
-/// Returns `document[key]`. Unlike with `->`, a number also finds a field and a text of digits an element.
-pub(crate) fn subscript(document: Expr, key: Expr) -> Expr {
-    let found = all().find(|definition| definition.name == "jsonb_extract_path");
-    let key = datafusion::logical_expr::cast(key, datafusion::arrow::datatypes::DataType::Utf8);
-    function(found.expect("a function of this module")).call(vec![document, key])
-}
+/// `a @> b` is a call of this.
+pub const CONTAINS: &str = "__json_contains";
 
 /// Returns whether a function of this name gives JSON.
 pub fn gives_json(name: &str) -> bool {

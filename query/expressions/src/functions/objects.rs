@@ -1,6 +1,6 @@
 //! Objects of the catalog as values: `x::regclass` and the like, `to_regclass`, bounds of arrays.
 //!
-//! `sql::desugar` writes `x::regclass` as a call of a function here: a cast cannot say that its result is no plain number.
+//! `analyzer` writes `x::regclass` as a call of a function here: a cast cannot say that its result is no plain number.
 //! Names are looked up in the session's [`SessionObjects`], which the options of a query hold.
 
 use std::sync::Arc;

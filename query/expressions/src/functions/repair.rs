@@ -2,7 +2,7 @@
 //!
 //! `timestamp_repair` puts the points on even times, `value_fill` fills in values that are NULL or NaN,
 //! `value_repair` corrects values that cannot be. In a select list they stand alone and make rows (see
-//! `sql::desugar`). Options are a text of `key=value`, joined by `&`.
+//! `analyzer`). Options are a text of `key=value`, joined by `&`.
 
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 //! begin on a Monday, in a zone where one is named.
 //!
 //! The long form is `time_bucket(width, t, zone, origin, offset)`, of which the last three may be NULL; names of
-//! arguments are put into that order before (`sql::desugar`).
+//! arguments are put into that order before (`analyzer`).
 
 use std::sync::Arc;
 

@@ -33,6 +33,7 @@ use datafusion::optimizer::AnalyzerRule;
 
 use crate::functions::checked_domain;
 use crate::functions::size_limits::{Sizes, check};
+use crate::rules::opaque_casts::hidden;
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use values::error::Error;
 use values::types::pg_name;
@@ -158,7 +159,7 @@ pub(super) fn unsigned_zero(number: Expr) -> Expr {
 }
 
 /// Returns the length of an interval, by which intervals are compared.
-pub(super) fn length_of(interval: Expr) -> Expr {
+pub fn length_of(interval: Expr) -> Expr {
     call(Checked::Length, vec![interval])
 }
 
@@ -167,44 +168,23 @@ pub(super) fn is_unsigned_zero(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(called) if called.name() == "unsigned_zero")
 }
 
-/// Returns a quotient or a difference whose type is not the planner's own, which must be known before others
-/// are made to fit it: of numerics, and of instants.
-pub fn planned(left: &Expr, op: Operator, right: &Expr, schema: &DFSchema) -> Option<Expr> {
-    let types = (left.get_type(schema).ok()?, right.get_type(schema).ok()?);
-    let both = || vec![left.clone(), right.clone()];
-    match (types, op) {
-        ((DataType::Decimal128(..), DataType::Decimal128(..)), Operator::Divide) => {
-            Some(call(Checked::DivideNumeric, both()))
-        }
-        ((DataType::Decimal128(..), whole), Operator::Divide) if whole.is_integer() => {
-            let right = Expr::Cast(Cast::new(Box::new(right.clone()), WHOLE));
-            Some(call(Checked::DivideNumeric, vec![left.clone(), right]))
-        }
-        ((whole, DataType::Decimal128(..)), Operator::Divide) if whole.is_integer() => {
-            let left = Expr::Cast(Cast::new(Box::new(left.clone()), WHOLE));
-            Some(call(Checked::DivideNumeric, vec![left, right.clone()]))
-        }
-        ((from @ DataType::Timestamp(..), to), Operator::Minus) if from == to => {
-            Some(call(Checked::Since, both()))
-        }
-        _ => None,
-    }
+/// Rounds a double that stands for a `numeric`: halves go away from zero.
+pub fn round_numeric(number: Expr) -> Expr {
+    call(Checked::RoundNumeric, vec![number])
 }
 
-/// Returns the quotient of whole numbers as a numeric, and any other that is not the planner's own.
-pub(crate) fn numeric_quotient(left: &Expr, right: &Expr, schema: &DFSchema) -> Option<Expr> {
-    let is_whole = |side: &Expr| side.get_type(schema).is_ok_and(|found| found.is_integer());
-    if !is_whole(left) || !is_whole(right) {
-        return planned(left, Operator::Divide, right, schema);
-    }
-    let wide = |side: &Expr| Expr::Cast(Cast::new(Box::new(side.clone()), WHOLE));
-    Some(call(Checked::DivideNumeric, vec![wide(left), wide(right)]))
+/// Returns the function of the quotient of two decimals, with as many digits as PostgreSQL gives.
+pub fn divide_numeric() -> Arc<ScalarUDF> {
+    Arc::new(CheckedNumbers::new(Checked::DivideNumeric).into())
+}
+
+/// Returns the function of the interval between two timestamps of one form.
+pub fn since() -> Arc<ScalarUDF> {
+    Arc::new(CheckedNumbers::new(Checked::Since).into())
 }
 
 /// The type of spans of time.
 const SPAN: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
-/// Any whole number.
-const WHOLE: DataType = DataType::Decimal128(20, 0);
 
 /// Aggregates that come to the same in any order. DataFusion gives the keys of ORDER BY to those of groups as
 /// further arguments, which ends in a panic or in partial results of the wrong shape (its issue 25401).
@@ -279,6 +259,9 @@ fn rewrite_expr(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> 
         {
             Transformed::yes(call(Checked::Divide, vec![*left, *right]))
         }
+        Expr::BinaryExpr(binary) if binary.op == Operator::BitwiseXor => {
+            Transformed::yes(hidden_xor(type_of(&binary.left), binary))
+        }
         Expr::BinaryExpr(binary) => rewrite_times(binary, &type_of),
         Expr::Between(Between { expr, negated, low, high }) if is_interval(&expr) => {
             let length = |side: Box<Expr>| Box::new(call(Checked::Length, vec![*side]));
@@ -309,6 +292,12 @@ fn rewrite_expr(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> 
     })
 }
 
+/// Keeps the optimizer from making 0 of `x # x`, though `x` may be NULL.
+fn hidden_xor(form: DataType, BinaryExpr { left, op, right }: BinaryExpr) -> Expr {
+    let right = Box::new(hidden(Cast::new(right, form.clone())));
+    hidden(Cast::new(Box::new(Expr::BinaryExpr(BinaryExpr { left, op, right })), form))
+}
+
 /// Rounds what Arrow would cut off.
 fn rewrite_cast(cast: Cast, type_of: &dyn Fn(&Expr) -> DataType) -> Transformed<Expr> {
     let Cast { expr: inner, field } = cast;
@@ -326,7 +315,11 @@ fn rewrite_cast(cast: Cast, type_of: &dyn Fn(&Expr) -> DataType) -> Transformed<
         call(function, vec![*inner])
     } else if to_whole && has_fraction {
         let whole = DataType::Decimal128(DECIMAL128_MAX_PRECISION, 0);
-        Expr::Cast(Cast::new(inner, whole))
+        hidden(Cast::new(inner, whole))
+    } else if matches!((&from, field.data_type()), (DataType::Decimal128(_, from), DataType::Decimal128(_, to)) if to < from)
+    {
+        // The optimizer would take it out of a comparison, and compare the digits that it drops.
+        return Transformed::yes(hidden(Cast { expr: inner, field }));
     } else if *field.data_type() == DataType::Float64 && has_fraction {
         // Arrow divides doubles that are rounded already.
         return Transformed::yes(call(Checked::ToDouble, vec![*inner]));
@@ -549,8 +542,8 @@ impl CheckedNumbers {
             Checked::Add => numeric::add(left, right),
             Checked::Subtract => numeric::sub(left, right),
             Checked::Divide => divide(left, right),
-            Checked::DivideNumeric => divide_numeric(left, right),
-            Checked::Since => since(left, right),
+            Checked::DivideNumeric => numeric_quotients(left, right),
+            Checked::Since => spans_between(left, right),
             Checked::Concat => {
                 let (left, right) = (left.get().0, right.get().0);
                 let (left, right) = (left.as_string::<i32>(), right.as_string::<i32>());
@@ -613,7 +606,7 @@ fn scale_of(data_type: &DataType) -> i8 {
     }
 }
 
-fn divide_numeric(left: &dyn Datum, right: &dyn Datum) -> Computed {
+fn numeric_quotients(left: &dyn Datum, right: &dyn Datum) -> Computed {
     let ((dividends, one_dividend), (divisors, one_divisor)) = (left.get(), right.get());
     let scales = (scale_of(dividends.data_type()), scale_of(divisors.data_type()));
     let scale = QUOTIENT_SCALE.max(scales.0).max(scales.1);
@@ -648,7 +641,7 @@ fn divide_numeric(left: &dyn Datum, right: &dyn Datum) -> Computed {
     Ok(Arc::new(quotients.with_precision_and_scale(38, scale)?))
 }
 
-fn since(left: &dyn Datum, right: &dyn Datum) -> Computed {
+fn spans_between(left: &dyn Datum, right: &dyn Datum) -> Computed {
     let spans = numeric::sub(left, right)?;
     let spans = cast(&spans, &DataType::Duration(TimeUnit::Nanosecond))?;
     let spans = spans.as_primitive::<DurationNanosecondType>();

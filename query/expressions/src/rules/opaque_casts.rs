@@ -72,9 +72,14 @@ fn hide(
     if is_seen {
         return Ok(Transformed::no(Expr::Cast(Cast { expr: inner, field })));
     }
+    Ok(Transformed::yes(hidden(Cast { expr: inner, field })))
+}
+
+/// Returns a cast that the optimizer does not look into. Its result has no metadata and is no key.
+pub fn hidden(Cast { expr, field }: Cast) -> Expr {
     let signature = Signature::any(1, Volatility::Immutable);
     let func = Arc::new(ScalarUDF::from(HiddenCast { to: field, signature }));
-    Ok(Transformed::yes(Expr::ScalarFunction(ScalarFunction { func, args: vec![*inner] })))
+    Expr::ScalarFunction(ScalarFunction { func, args: vec![*expr] })
 }
 
 /// Returns whether a cast gives different values for different ones.

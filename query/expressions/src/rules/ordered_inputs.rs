@@ -4,8 +4,7 @@
 //! Programs rely on it in PostgreSQL: `SELECT json_agg(t) FROM (SELECT … ORDER BY …) t`. DataFusion would drop the sort, or
 //! aggregate its partitions in any order. The sort keys are carried up to the aggregate and become its ORDER BY.
 //!
-//! The sorts of subqueries are still there because `sql::desugar` gives them `OFFSET 0`. Those that no longer decide the order of
-//! any rows are removed here.
+//! The sorts of subqueries that decide the order of no rows are removed here.
 
 use std::sync::Arc;
 

@@ -25,9 +25,9 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use model::schema::TIME_ZONE;
 
+use crate::functions::CHOOSING;
 use crate::functions::{OVERLAPS, no_such_call, scalar_if, session_time_type, time_type};
 use crate::rules::newer_zones;
-use crate::rules::untyped_literals::CHOOSING;
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use values::error::Error;
 use values::infinity::{bound, infinity};

@@ -310,7 +310,7 @@ fn row_values(row: &Expr, count: usize) -> Result<Vec<Expr>> {
         Expr::Function(ast::Function {
             name, args: ast::FunctionArguments::List(list), ..
         }) if name.to_string().eq_ignore_ascii_case("row") => {
-            list.args.iter().filter_map(sql::desugar::plain).cloned().collect()
+            list.args.iter().filter_map(sql::ast::plain).cloned().collect()
         }
         Expr::Subquery(query) => (0..count).map(|at| column_of(query, at, count)).collect(),
         _ => {

@@ -11,7 +11,7 @@ use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use model::ordinary::{ColumnDefault, ColumnType, OrdinaryColumn};
 use model::schema::TIME_ZONE;
-use sql::desugar::{element_type, literal_text};
+use sql::ast::{element_type, literal_text};
 use sql::written::read_expression;
 use values::error::{Error, Result};
 use values::parameter::placeholder;

@@ -75,6 +75,8 @@ pub struct QueryKind {
     pub date_order: &'static str,
     /// Casts to text have it in the plan.
     pub interval_style: values::interval_style::IntervalStyle,
+    /// The name of the dialect in which it was analyzed.
+    pub dialect: &'static str,
     /// The query without its constants.
     pub text: String,
     /// How many of those it then has are its own parameters.
@@ -94,8 +96,8 @@ pub struct CachedQuery {
     pub tables: Vec<NamedTable>,
     /// The type of each parameter and constant.
     pub types: Vec<DataType>,
-    /// The type modifier of each column of its rows.
-    pub modifiers: Vec<Option<i32>>,
+    /// The names and types of the columns of its rows, for clients.
+    pub columns: SchemaRef,
     /// What a client that asks is told.
     pub described: OnceLock<Description>,
     pub plans: Mutex<Vec<Arc<CachedPlan>>>,

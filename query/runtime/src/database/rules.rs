@@ -5,10 +5,7 @@
 
 use std::sync::Arc;
 
-use datafusion::execution::SessionStateDefaults;
-use datafusion::logical_expr::planner::ExprPlanner;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
-use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 use datafusion::optimizer::{AnalyzerRule, Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
@@ -21,47 +18,19 @@ type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 /// DataFusion's rule that chooses the build side of a join. The rules after it rely on orderings.
 const JOIN_SELECTION: &str = "join_selection";
 
-/// Returns the planners of expressions. The first that accepts an expression plans it, so ours
-/// come before DataFusion's.
-pub(super) fn expr_planners() -> Vec<Arc<dyn ExprPlanner>> {
-    let own: [Arc<dyn ExprPlanner>; 4] = [
-        Arc::new(sql::desugar::integers::NarrowLiterals),
-        Arc::new(rules::object_values::VectorSubscripts),
-        Arc::new(sql::desugar::arrays::ArrayOperands),
-        Arc::new(expressions::functions::intervals::PgOperators),
-    ];
-    own.into_iter().chain(SessionStateDefaults::default_expr_planners()).collect()
-}
-
-/// Returns the rules that give a logical plan its meaning. Each runs once.
+/// Returns the rules that choose kernels and operators for the plan of the analyzer. Each runs once, and changes no type.
 pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
     vec![
-        // These two replace placeholders of the planner, which the other rules do not know.
-        Arc::new(rules::first_last::OrderFirstAndLast),
-        Arc::new(rules::whole_rows::WholeRows),
+        // First, so that the others see the comparisons that it makes.
+        Arc::new(execution::apply::counted::CountedSubqueries),
         Arc::new(rules::ordered_inputs::OrderedInputs),
         Arc::new(ResolveGroupingFunction::new()),
-        // Before coercion, which renames computed expressions.
-        Arc::new(rules::computed_groups::ComputedGroups),
-        // Before coercion, which would choose integer division.
-        Arc::new(rules::numeric_sums::NumericSums),
         Arc::new(rules::random_once::RandomOnce),
-        // These four need the types as written: coercion would cast or refuse them.
-        Arc::new(rules::enum_orders::EnumOrders),
-        Arc::new(rules::interval_orders::IntervalOrders),
-        Arc::new(rules::object_values::ObjectValues),
-        Arc::new(rules::untyped_literals::UntypedLiterals),
-        Arc::new(TypeCoercion::new()),
-        // Again, for the casts that coercion added.
-        Arc::new(rules::object_values::ObjectValues),
         Arc::new(rules::nullable_subqueries::NullableSubqueries),
-        // After coercion, whose casts of strings to timestamps it reads.
         Arc::new(rules::timestamps::TimestampLiterals),
         Arc::new(rules::correlated_keys::CorrelatedKeys),
         Arc::new(rules::null_lists::NullLists),
-        // After coercion: only the keys of arrays of one type can be compared.
         Arc::new(rules::array_orders::ArrayOrders),
-        // These two replace operators and casts by their final types.
         Arc::new(rules::checked_arithmetic::CheckedArithmetic),
         Arc::new(rules::text_casts::TextCasts),
         Arc::new(expressions::functions::time_window::SlidingWindows),

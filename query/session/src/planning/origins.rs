@@ -10,34 +10,27 @@ use values::pg_type::{with_modifier, with_origin};
 use crate::state::Session;
 use catalog::pg_catalog::objects::relation_oid;
 
-/// Notes the origins in the columns of a plan's result.
+/// Notes the origins and the type modifiers in the columns of a plan's result.
 pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> SchemaRef {
     let fields =
         schema.fields().iter().enumerate().map(|(at, field)| match origin(session, plan, at) {
-            Some((origin, _)) => Arc::new(with_origin(field, origin)),
+            Some((origin, None)) => Arc::new(with_origin(field, origin)),
+            Some((origin, Some(modifier))) => {
+                Arc::new(with_modifier(&with_origin(field, origin), modifier))
+            }
             None => Arc::clone(field),
         });
-    let noted = Schema::new_with_metadata(fields.collect::<Vec<_>>(), schema.metadata().clone());
-    with_modifiers(Arc::new(noted), &modifiers(session, plan))
+    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
-/// Returns the type modifier of each column of a plan's result.
-pub(super) fn modifiers(session: &Session, plan: &LogicalPlan) -> Vec<Option<i32>> {
-    (0..plan.schema().fields().len()).map(|at| origin(session, plan, at)?.1).collect()
-}
-
-/// Notes type modifiers in the columns of a result.
-pub(super) fn with_modifiers(schema: SchemaRef, modifiers: &[Option<i32>]) -> SchemaRef {
-    if modifiers.iter().all(Option::is_none) {
-        return schema;
-    }
-    let mut fields = schema.fields().to_vec();
-    for (field, modifier) in fields.iter_mut().zip(modifiers) {
-        if let Some(modifier) = modifier {
-            *field = Arc::new(with_modifier(field, *modifier));
-        }
-    }
-    Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()))
+/// Notes the type modifiers alone, which the rows of a result carry.
+pub(super) fn with_modifiers(session: &Session, plan: &LogicalPlan, schema: &Schema) -> SchemaRef {
+    let fields =
+        schema.fields().iter().enumerate().map(|(at, field)| match origin(session, plan, at) {
+            Some((_, Some(modifier))) => Arc::new(with_modifier(field, modifier)),
+            _ => Arc::clone(field),
+        });
+    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
 /// Returns the table and the place of a column, and its type modifier. Returns none for the inner side of an outer join:

@@ -1,69 +1,74 @@
-//! The types of a plan's parameters. DataFusion infers those in comparisons, but not those in `coalesce` and CASE.
+//! What a query tells before its parameters have values: their types, and its columns.
 
-use std::collections::BTreeMap;
-
-use datafusion::arrow::datatypes::DataType;
-use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::type_coercion::binary::type_union_resolution;
-use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
-use expressions::rules::untyped_literals::CHOOSING;
+use analyzer::Parameters;
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use datafusion::sql::parser::Statement as DfStatement;
+use sql::parameters::with_types;
 use values::error::Result;
-use values::parameter::placeholder;
+use values::types::NUMERIC;
 
-/// Returns the type of each parameter: declared, else inferred, else text.
-pub(super) fn parameters_of(
-    plan: &LogicalPlan,
-    declared: &[Option<DataType>],
-) -> Result<Vec<DataType>> {
-    let mut inferred: BTreeMap<usize, Option<DataType>> = plan
-        .get_parameter_types()?
-        .into_iter()
-        .filter_map(|(name, found)| {
-            Some((placeholder(&name)?, found.filter(|found| !found.is_null())))
-        })
-        .collect();
-    let declared_as = |number: usize| declared.get(number - 1).and_then(Clone::clone);
-    if inferred.iter().any(|(number, found)| found.is_none() && declared_as(*number).is_none()) {
-        plan.apply_with_subqueries(|node| {
-            let schema = merge_schema(&node.inputs());
-            node.apply_expressions(|expr| {
-                expr.apply(|expr| {
-                    infer(expr, &schema, &mut inferred);
-                    Ok(TreeNodeRecursion::Continue)
-                })
-            })
-        })?;
-    }
-    let count = inferred.keys().next_back().copied().unwrap_or(0).max(declared.len());
-    let of = |number: usize| {
-        let found = declared_as(number).or_else(|| inferred.get(&number).cloned().flatten());
-        found.filter(|found| !found.is_null()).unwrap_or(DataType::Utf8)
-    };
-    Ok((1..=count).map(of).collect())
+use crate::planning::origins;
+use crate::state::Session;
+
+/// What a client is told of a query.
+pub struct Described {
+    pub parameters: Vec<DataType>,
+    /// PostgreSQL's names of the types of parameters that Arrow does not tell.
+    pub casts: Vec<Option<&'static str>>,
+    pub columns: SchemaRef,
 }
 
-/// Gives the untyped parameters among the alternatives of an expression the type of the others.
-fn infer(expr: &Expr, schema: &DFSchema, inferred: &mut BTreeMap<usize, Option<DataType>>) {
-    let values: Vec<&Expr> = match expr {
-        Expr::ScalarFunction(call) if CHOOSING.contains(&call.name()) => call.args.iter().collect(),
-        Expr::Case(case) => {
-            let results = case.when_then_expr.iter().map(|(_, then)| then.as_ref());
-            results.chain(case.else_expr.as_deref()).collect()
+impl Session {
+    /// Finds the types of a query's parameters: declared, else that of their place, else text.
+    pub async fn describe(
+        &self,
+        query: &DfStatement,
+        declared: &[Option<DataType>],
+    ) -> Result<Described> {
+        let (state, dialect) = (self.state()?, self.dialect());
+        let mut analyzed =
+            self.analyze(&state, query, dialect, Parameters::Types(declared)).await?;
+        let casts = analyzed.parameters.iter().map(|found| found.told).collect();
+        let form = |found: &analyzer::Parameter| {
+            found.form.clone().filter(|form| !form.is_null()).unwrap_or(DataType::Utf8)
+        };
+        let parameters: Vec<DataType> = analyzed.parameters.iter().map(form).collect();
+        let known: Vec<_> = parameters.iter().cloned().map(Some).collect();
+        if known != declared {
+            // The statement will run with values of these types, at each place of a parameter.
+            analyzed = self.analyze(&state, query, dialect, Parameters::Types(&known)).await?;
         }
-        // DataFusion forgets the type of `v = $1` when it meets `$1 IS NULL` after it.
-        Expr::Placeholder(_) => vec![expr],
-        _ => return,
-    };
-    let types = values.iter().filter_map(|value| value.get_type(schema).ok());
-    let types: Vec<DataType> = types.filter(|found| !found.is_null()).collect();
-    let Some(common) = type_union_resolution(&types) else { return };
-    for value in values {
-        if let Expr::Placeholder(parameter) = value
-            && let Some(number) = placeholder(&parameter.id)
-        {
-            inferred.entry(number).or_default().get_or_insert_with(|| common.clone());
+        Ok(Described {
+            parameters,
+            casts,
+            columns: origins::noted(self, &analyzed.plan, &analyzed.columns),
+        })
+    }
+
+    /// Decides how parameters are read that are declared as numerics: exactly where they meet whole numbers, else
+    /// as doubles.
+    pub async fn with_numerics(
+        &self,
+        query: &DfStatement,
+        mut declared: Vec<Option<DataType>>,
+    ) -> Vec<Option<DataType>> {
+        let is_numeric = |declared: &Option<DataType>| *declared == Some(NUMERIC);
+        if !declared.iter().any(is_numeric) {
+            return declared;
         }
+        let open: Vec<_> =
+            declared.iter().map(|one| one.clone().filter(|one| *one != NUMERIC)).collect();
+        let typed = with_types(query.clone(), &open);
+        // What is wrong with the query is told when it is planned for good.
+        let inferred = self.describe(&typed, &open).await;
+        let inferred = inferred.map(|planned| planned.parameters).unwrap_or_default();
+        let is_exact =
+            |found: &DataType| found.is_integer() || matches!(found, DataType::Decimal128(..));
+        for (at, one) in declared.iter_mut().enumerate().filter(|(_, one)| is_numeric(one)) {
+            if !inferred.get(at).is_some_and(is_exact) {
+                *one = Some(DataType::Float64);
+            }
+        }
+        declared
     }
 }

@@ -13,10 +13,10 @@ use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
+use analyzer::{Analyzed, Parameters};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{ScalarValue, TableReference};
 use datafusion::execution::{SessionState, TaskContext};
-use datafusion::logical_expr::Expr;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::sql::parser::Statement as DfStatement;
 use execution::plan_template::{self, lists};
@@ -24,15 +24,13 @@ use execution::scan::{ScanLayout, TskvScanExec};
 use execution::statistics_aggregate;
 use execution::table::context::ScanContext;
 use execution::table::{BoundValues, ReadOptions};
-use expressions::functions::enums;
-use expressions::rules::walk::for_each_expression;
 use ordinary_tables::read::RowScanExec;
 use parking_lot::Mutex;
 use sql::normalize::{Constant, NormalizedQuery, normalize};
 use values::error::Result;
-use values::parameter::placeholder;
 use values::types::sql_type;
 
+use crate::planning::Ready;
 use crate::planning::{files, origins};
 use crate::state::Session;
 use runtime::access::{Need, Object, check};
@@ -45,9 +43,6 @@ use runtime::database::threads::leave_connection_thread;
 const TEXT_BYTES_MAX: usize = 16 << 10;
 /// A plan that reads more columns of a table is not kept: it is large, and so are its rows.
 const COLUMNS_MAX: usize = 512;
-
-/// A plan, and the type modifiers of its columns.
-type Ready = (Arc<dyn ExecutionPlan>, Vec<Option<i32>>);
 
 /// Returns whether the tables of a kept query are what they were, and may still be read.
 fn holds(kept: &CachedQuery, session: &Session) -> bool {
@@ -150,7 +145,7 @@ impl Session {
             && let Some(plan) = self.plan_again(&asked, kept).await
         {
             cache.hits.fetch_add(1, Ordering::Relaxed);
-            return Some((plan, kept.modifiers.clone()));
+            return Some((plan, Arc::clone(&kept.columns)));
         }
         cache.misses.fetch_add(1, Ordering::Relaxed);
         scans.notices.take();
@@ -201,6 +196,7 @@ impl Session {
             zone: zone.name().to_owned(),
             date_order: zone.date_order().name(),
             interval_style: zone.interval_style(),
+            dialect: self.dialect().name(),
             text,
             parameters: taken.parameters,
         };
@@ -236,7 +232,8 @@ impl Session {
             true => self.plan_with_slots(asked).await.ok().flatten(),
             false => None,
         };
-        let plan = planned.as_ref().map(|(kept, plan)| (Arc::clone(plan), kept.modifiers.clone()));
+        let plan =
+            planned.as_ref().map(|(kept, plan)| (Arc::clone(plan), Arc::clone(&kept.columns)));
         let planned = planned.map(|(kept, _)| kept);
         match (planned, kept) {
             (None, None) => cache.put(&asked.kind, CacheEntry::Seen(times.saturating_add(1))),
@@ -338,34 +335,21 @@ impl Session {
         if has_ordinary(&tables) && (tables.len() > 1 || !self.row_scans().are_unchecked()) {
             return Ok(None);
         }
-        let (plan, arrays) = self.plan_in(&state, &asked.query, Some(asked.params)).await?;
-        // The type of a cast may be extended or dropped while the tables stay as they are.
-        let mut casts_to_enum = false;
-        for_each_expression(&plan, |expr| {
-            casts_to_enum |= matches!(expr, Expr::ScalarFunction(one) if one.name() == enums::CAST)
-        })?;
-        if casts_to_enum
-            || !arrays.is_empty()
-            || !plan_template::is_immutable(&plan)?
-            || lists::meet(&plan)?
-        {
+        let mut sent: Vec<_> = asked.params.iter().map(|param| Some(param.data_type())).collect();
+        sent.resize(asked.parameters + asked.constants.len(), None);
+        let Analyzed { plan, columns, parameters, is_specific } =
+            self.analyze(&state, &asked.query, self.dialect(), Parameters::Types(&sent)).await?;
+        if is_specific || !plan_template::is_immutable(&plan)? || lists::meet(&plan)? {
             return Ok(None);
         }
-        let plan = plan_template::with_parameter_types(plan, asked.params)?;
-        let types = plan.get_parameter_types()?;
-        let count = asked.parameters + asked.constants.len();
-        let mut of_number: Vec<Option<DataType>> = vec![None; count];
-        for (name, data_type) in types {
-            if let Some(found) = placeholder(&name).and_then(|at| of_number.get_mut(at - 1)) {
-                *found = data_type;
-            }
-        }
-        let Some(types) = of_number.into_iter().collect::<Option<Vec<DataType>>>() else {
+        let Some(types) =
+            parameters.into_iter().map(|found| found.form).collect::<Option<Vec<DataType>>>()
+        else {
             return Ok(None);
         };
         let Some(values) = asked.values(&types, self) else { return Ok(None) };
         bound.set(values.clone());
-        let modifiers = origins::modifiers(self, &plan);
+        let columns = origins::with_modifiers(self, &plan, &columns);
         let Some(plan) = plan_template::with_slots(state.optimize(&plan)?)? else {
             return Ok(None);
         };
@@ -389,7 +373,7 @@ impl Session {
             RowScanExec::replace_all(empty, rows.into_iter().map(RowScanExec::emptied).collect())?;
         let kept = CachedPlan { plan: empty, layouts, is_small };
         let plans = Mutex::new(vec![Arc::new(kept)]);
-        let kept = CachedQuery { tables, types, modifiers, described: OnceLock::new(), plans };
+        let kept = CachedQuery { tables, types, columns, described: OnceLock::new(), plans };
         let plan = plan_template::filled(&plan, &mut scans.into_iter(), Some(&values))?;
         Ok(Some((kept, plan)))
     }

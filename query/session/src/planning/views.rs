@@ -1,77 +1,55 @@
-//! Puts the queries of views in the places of their names. A view reads with the rights of who asks, not of who made it.
+//! The queries of views, as they are stored. A view reads with the rights of who asks, not of who made it.
 
 use std::sync::Arc;
 
 use datafusion::sql::parser::Statement as DfStatement;
-use datafusion::sql::sqlparser::ast::{self, VisitMut};
+use datafusion::sql::sqlparser::ast;
 use meta::View;
-use model::TableId;
-use sql::ast::quoted;
-use sql::desugar::early_views;
+use model::sqlstate::INVALID_OBJECT_DEFINITION;
+use sql::early_views;
 use sql::locking::skip::skips_locked;
 use sql::parser::parse_one;
-use sql::relations::{RELATIONS_MAX, each_table, too_many_relations};
+use sql::relations::each_table;
 use sql::statement::Statement;
+use sql::view_dialect;
 use values::error::{Error, Result};
 
-use crate::planning::columns_and_key;
 use crate::state::Session;
 
-/// How deep views may read views.
-const DEPTH_MAX: usize = 16;
-
-/// What is known while views are put in the places of their names.
-pub struct Expansion {
-    /// A view that must not be among them.
-    pub forbidden: Option<TableId>,
-    /// How many there were.
-    pub views: usize,
-}
-
-/// Expands what a node reads.
-pub fn expand<T: VisitMut>(
-    session: &Session,
-    node: &mut T,
-    depth: usize,
-    expansion: &mut Expansion,
-) -> Result<()> {
-    if depth > DEPTH_MAX {
-        let message = format!("views read views more than {DEPTH_MAX} deep");
-        return Err(Error::new("54001", message));
+/// Returns a view as the analyzer reads it.
+pub(super) fn analyzed(view: &View, path: Vec<String>) -> Result<analyzer::View> {
+    let query = query_of(view)?;
+    if skips_locked(&query) {
+        let what = format!("SKIP LOCKED in view \"{}\"", view.name);
+        return Err(Error::unsupported(what).hint("write it in the query itself"));
     }
-    each_table(node, |name, factor| {
-        let Some(view) = session.view_named(name) else { return Ok(()) };
-        expansion.views += 1;
-        if expansion.views > RELATIONS_MAX {
-            return Err(too_many_relations());
-        }
-        if expansion.forbidden == Some(view.id) {
-            let message = format!("infinite recursion in view \"{}\"", view.name);
-            return Err(Error::new("42P17", message));
-        }
-        let mut query = query_of(&view)?;
-        if skips_locked(&query) {
-            let what = format!("SKIP LOCKED in view \"{}\"", view.name);
-            return Err(Error::unsupported(what).hint("write it in the query itself"));
-        }
-        expand(session, query.as_mut(), depth + 1, expansion)?;
-        if early_views::selects_all(&query.body) {
-            let state = session.state()?;
-            let names: Vec<&str> = view.columns.iter().map(|(name, _)| name.as_str()).collect();
-            early_views::restore_columns(&mut query, &names, &|table| {
-                columns_and_key(&state, table)
-            });
-        }
-        let ast::TableFactor::Table { alias, .. } = &*factor else { return Ok(()) };
-        *factor = in_place(&view, query, alias.as_ref());
-        Ok(())
-    })
+    let columns = view.columns.iter().map(|(name, _)| name.clone()).collect();
+    let (dialect, _) = view_dialect::unmarked(&view.definition);
+    Ok(analyzer::View { path, query, columns, dialect })
 }
 
 impl Session {
-    /// Puts the queries of views in the places of their names.
-    pub(crate) fn expand_views(&self, statement: &mut ast::Statement) -> Result<()> {
-        expand(self, statement, 0, &mut Expansion { forbidden: None, views: 0 })
+    /// Refuses a query that reads, through any views, the view whose definition it is to become.
+    pub fn refuse_recursion(&self, query: &ast::Query, replaced: &View) -> Result<()> {
+        let (mut left, mut seen) = (vec![query.clone()], Vec::new());
+        while let Some(mut query) = left.pop() {
+            each_table(&mut query, |name, _| {
+                let Some(view) = self.view_named(name).filter(|view| !seen.contains(&view.id))
+                else {
+                    return Ok(());
+                };
+                if view.id == replaced.id {
+                    return Err(Error::new(
+                        INVALID_OBJECT_DEFINITION,
+                        format!("infinite recursion in view \"{}\"", view.name),
+                    ));
+                }
+                seen.push(view.id);
+                left.push(*query_of(&view)?);
+                Ok(())
+            })?;
+        }
+        Ok(())
     }
 
     pub(super) fn view_named(&self, name: &[String]) -> Option<Arc<View>> {
@@ -95,24 +73,4 @@ pub fn query_of(view: &View) -> Result<Box<ast::Query>> {
         early_views::restore_replacements(&mut query);
     }
     Ok(query)
-}
-
-/// Returns the query of a view, to stand where it is named.
-fn in_place(
-    view: &View,
-    query: Box<ast::Query>,
-    alias: Option<&ast::TableAlias>,
-) -> ast::TableFactor {
-    let column = |(name, _): &(String, String)| ast::TableAliasColumnDef {
-        name: quoted(name),
-        data_type: None,
-    };
-    let mut alias = alias.cloned().unwrap_or_else(|| ast::TableAlias {
-        explicit: true,
-        name: quoted(&view.name),
-        columns: Vec::new(),
-        at: None,
-    });
-    alias.columns.extend(view.columns.iter().skip(alias.columns.len()).map(column));
-    ast::TableFactor::Derived { lateral: false, subquery: query, alias: Some(alias), sample: None }
 }

@@ -52,7 +52,7 @@ impl TableFunctionImpl for PromqlFunction {
         call: TableFunctionArgs<'_, '_>,
     ) -> PlanResult<Arc<dyn TableProvider>> {
         let (mut scope, mut arguments) = (self.scope.clone(), call.exprs());
-        // This is how `sql::desugar` writes `database.promql(…)`.
+        // This is how the analyzer writes `database.promql(…)`.
         if let [Expr::Literal(ScalarValue::Boolean(_), _), Expr::Literal(name, _), rest @ ..] =
             arguments
             && let Some(name) = name.try_as_str().flatten()

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use analyzer::{Dialect, Parameters};
 use bytes::Bytes;
 use cluster::LockMode;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -297,7 +298,10 @@ impl Host for Writing<'_> {
                 return Err(Error::internal("a query was expected"));
             };
             let state = session.state()?;
-            let (plan, _) = Box::pin(session.plan_in(&state, &query, Some(&[]))).await?;
+            // The keys of an index and the meaning of a constraint must not depend on who writes.
+            let analyzed =
+                session.analyze(&state, &query, Dialect::Cnosdb, Parameters::Values(&[]));
+            let plan = Box::pin(analyzed).await?.plan;
             Ok((state, plan))
         })
     }

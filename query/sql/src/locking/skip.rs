@@ -9,9 +9,8 @@ use datafusion::sql::sqlparser::ast::{
 };
 use values::error::{Error, Result};
 
+use crate::ast::{name_of, number};
 use crate::ast::{of_query, parts, quoted, template};
-use crate::desugar::number;
-use crate::desugar::using::name_of;
 use crate::locking::replace_items;
 use crate::parser::fold;
 use crate::statement::Statement;

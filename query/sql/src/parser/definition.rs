@@ -376,7 +376,8 @@ fn create_view(p: &mut Parser<'_>, replace: bool) -> Parsed<Statement> {
     let name = object_name(p)?;
     let columns = if p.peek_token_ref().token == Token::LParen { names(p)? } else { Vec::new() };
     expect(p, "AS")?;
-    definition(Definition::CreateView { name, columns, replace, query: p.parse_query()? })
+    let dialect = crate::view_dialect::named_ahead(p);
+    definition(Definition::CreateView { name, columns, replace, dialect, query: p.parse_query()? })
 }
 
 pub(super) fn names(p: &mut Parser<'_>) -> Parsed<Vec<String>> {

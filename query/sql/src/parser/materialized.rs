@@ -71,9 +71,10 @@ fn create(p: &mut Parser<'_>) -> Parsed<MaterializedView> {
     let columns = if p.peek_token_ref().token == Token::LParen { names(p)? } else { Vec::new() };
     let mut options = if take(p, "WITH") { options(p, "WITH")? } else { ViewOptions::default() };
     expect(p, "AS")?;
+    let dialect = crate::view_dialect::named_ahead(p);
     let query = p.parse_query()?;
     options.names_refresh |= with_data(p);
-    Ok(MaterializedView::Create { name, columns, if_not_exists, options, query })
+    Ok(MaterializedView::Create { name, columns, if_not_exists, options, dialect, query })
 }
 
 /// Reads SET and RESET of options. All else is as for a table.

@@ -5,7 +5,7 @@
 
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::parser::catalog_queries::PG_CATALOG;
+use crate::parser::PG_CATALOG;
 
 /// Types that a client writes with their schema.
 const TYPES: [&str; 33] = [

@@ -1,16 +1,29 @@
 //! WITH before INSERT, UPDATE and DELETE. Its common table expressions move to the places that read them.
 
 use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use values::error::{Error, Result};
 
 use crate::ast::{quoted, table_as, template};
-use crate::desugar::with_once::copy_of;
 use crate::parser::fold;
 use crate::relations::each_table;
 use crate::statement::Statement;
 
 /// How often an UPDATE or DELETE may refer to common table expressions. Each reference gets a copy of them.
 const REFERENCES_MAX: usize = 32;
+
+/// Stands in the place of the keyword of a WITH clause that is one of several copies.
+const COPY: Token = Token::Eq;
+
+fn copy_of(with: &ast::With) -> ast::With {
+    ast::With { with_token: AttachedToken(TokenWithSpan::wrap(COPY)), ..with.clone() }
+}
+
+/// Returns whether a WITH clause is one of the copies of that of a write. A volatile query runs once for all copies.
+pub fn is_copied(with: &ast::With) -> bool {
+    with.with_token.0.token == COPY
+}
 
 /// Returns the INSERT, UPDATE or DELETE that follows WITH, if one does.
 pub(super) fn change(query: &ast::Query) -> Result<Option<Statement>> {

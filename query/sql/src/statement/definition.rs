@@ -67,6 +67,8 @@ pub enum Definition {
         name: Vec<String>,
         columns: Vec<String>,
         replace: bool,
+        /// What a comment before the query names.
+        dialect: Option<meta::Dialect>,
         query: Box<ast::Query>,
     },
     DropView {
@@ -305,6 +307,8 @@ pub enum MaterializedView {
         columns: Vec<String>,
         if_not_exists: bool,
         options: ViewOptions,
+        /// What a comment before the query names.
+        dialect: Option<meta::Dialect>,
         query: Box<ast::Query>,
     },
     /// `SET (…)` or `RESET (…)`.

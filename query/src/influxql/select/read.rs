@@ -200,6 +200,6 @@ impl<'a> Reader<'a> {
 
     async fn start(&self, query: &Query) -> Result<SendableRecordBatchStream> {
         let statement = query.sql.statement()?;
-        session::planning::query(self.session, &statement, &query.parameters).await
+        session::planning::generated_query(self.session, &statement, &query.parameters).await
     }
 }

@@ -12,6 +12,7 @@ use session::state::notice::Notice;
 use sql::ast::quoted;
 use sql::relations::each_source;
 use sql::statement::backups::{BackupStatement, Restored};
+use sql::view_dialect;
 use sql::written::written;
 use values::error::{Error, Result};
 
@@ -167,5 +168,5 @@ fn reading_copy(view: &View, (old, new): (&str, &str)) -> Result<String> {
         }
         Ok(())
     })?;
-    written(&query)
+    Ok(view_dialect::marked(&written(&query)?, view_dialect::unmarked(&view.definition).0))
 }

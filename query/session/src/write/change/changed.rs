@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast;
 use model::{Column, ColumnKind, DatabaseId, TableSchema};
+use sql::ast::makes_rows;
 use sql::ast::{cast_to, parts, quoted, select_from_all};
-use sql::desugar::makes_rows;
 use sql::parser::fold;
 use sql::statement::Statement;
 use values::error::{Error, Result};

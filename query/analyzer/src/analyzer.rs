@@ -1,0 +1,203 @@
+//! The state of one analysis, and its limits.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::optimizer::simplify_expressions::ExprSimplifier;
+use model::sqlstate::STATEMENT_TOO_COMPLEX;
+use typing::{Dialect, SqlType};
+use values::error::{Error, Result};
+use values::time_zone::Zone;
+
+use crate::catalog::Catalog;
+use crate::parameters::Found;
+use crate::query::with::NamedQuery;
+use crate::scope::Level;
+use crate::typed::Typed;
+
+/// The most nodes that a statement's expressions may gain by being written out more than once.
+const COPIED_NODES_MAX: usize = 1 << 18;
+
+/// What takes twice the time with each level, in the analyzer or in the optimizer.
+#[derive(Clone, Copy)]
+pub(crate) enum Nested {
+    Subqueries,
+    Coalesces,
+    RowComparisons,
+    Views,
+}
+
+impl Nested {
+    fn limit(self) -> (usize, &'static str) {
+        match self {
+            Self::Subqueries => (16, "subqueries are nested"),
+            Self::Coalesces => (12, "calls of coalesce are nested"),
+            Self::RowComparisons => (8, "comparisons of rows are nested"),
+            Self::Views => (16, "views read views"),
+        }
+    }
+}
+
+/// What a view does not share with the query that reads it.
+#[derive(Default)]
+pub(crate) struct Context {
+    pub(crate) dialect: Dialect,
+    /// The queries around the present place, the innermost last.
+    pub(crate) levels: Vec<Level>,
+    /// What WITH names, the innermost last.
+    pub(crate) with: Vec<NamedQuery>,
+    /// What `$1` and so on stand for within a template.
+    pub(crate) arguments: Option<Vec<Typed>>,
+    /// Whether `*` has the order of version 0.1.0 after USING.
+    pub(crate) has_early_wildcards: bool,
+}
+
+pub(crate) struct Analyzer<'a> {
+    pub(crate) state: &'a SessionState,
+    pub(crate) catalog: &'a dyn Catalog,
+    pub(crate) zone: Zone,
+    pub(crate) parameters: Found<'a>,
+    pub(crate) context: Context,
+    /// How many relations the statement reads so far.
+    pub(crate) relations: usize,
+    /// Whether the plan would be another for other values of the parameters, or after a change of an enum type.
+    pub(crate) is_specific: bool,
+    /// The aliases of volatile WITH queries that a write has copied, by their names.
+    pub(crate) copies: HashMap<String, String>,
+    names: UniqueNames,
+    depths: [usize; 4],
+    copied_nodes: usize,
+}
+
+/// Hands out names that differ from each other.
+#[derive(Default)]
+pub(crate) struct UniqueNames {
+    taken: HashSet<String>,
+    renamed: usize,
+}
+
+impl UniqueNames {
+    /// Takes a name, and returns whether it was free.
+    pub(crate) fn take(&mut self, name: &str) -> bool {
+        self.taken.insert(name.to_owned())
+    }
+
+    /// Takes a name, with a number behind it if it is not free or `is_reserved`.
+    pub(crate) fn like(&mut self, wanted: &str, is_reserved: impl Fn(&str) -> bool) -> String {
+        let mut name = wanted.to_owned();
+        while is_reserved(&name) || !self.take(&name) {
+            self.renamed += 1;
+            name = format!("{wanted}_{}", self.renamed);
+        }
+        name
+    }
+}
+
+impl<'a> Analyzer<'a> {
+    pub(crate) fn new(
+        state: &'a SessionState,
+        catalog: &'a dyn Catalog,
+        dialect: Dialect,
+        parameters: Found<'a>,
+    ) -> Self {
+        Self {
+            state,
+            catalog,
+            zone: Zone::of_query(state.config_options()),
+            parameters,
+            context: Context { dialect, ..Context::default() },
+            relations: 0,
+            is_specific: false,
+            copies: HashMap::new(),
+            names: UniqueNames::default(),
+            depths: [0; 4],
+            copied_nodes: 0,
+        }
+    }
+
+    pub(crate) fn is_postgresql(&self) -> bool {
+        self.context.dialect == Dialect::Postgresql
+    }
+
+    /// Returns a name that no other relation or generated column of the statement has. An outer reference therefore
+    /// means one level alone.
+    pub(crate) fn unique_name(&mut self, wanted: &str) -> String {
+        self.names.like(wanted, |_| false)
+    }
+
+    /// Returns one of PostgreSQL's types in its usual form; `None` if it has no values here.
+    pub(crate) fn supported(&self, oid: i32) -> Option<SqlType> {
+        SqlType::of_oid(oid, self.zone.arrow())
+    }
+
+    /// Returns a type that is known to have values here.
+    pub(crate) fn usual(&self, oid: i32) -> SqlType {
+        self.supported(oid).unwrap_or_else(|| SqlType::new(oid, values::pg_type::arrow_type(oid)))
+    }
+
+    /// Analyzes something one level deeper.
+    pub(crate) fn nested<T>(
+        &mut self,
+        what: Nested,
+        analyze: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let (most, words) = what.limit();
+        if self.depths[what as usize] == most {
+            return Err(Error::new(
+                STATEMENT_TOO_COMPLEX,
+                format!("{words} more than {most} deep"),
+            ));
+        }
+        self.depths[what as usize] += 1;
+        let analyzed = analyze(self);
+        self.depths[what as usize] -= 1;
+        analyzed
+    }
+
+    /// Analyzes something that sees nothing of the present query. Its text is not the statement's.
+    pub(crate) fn apart<T>(
+        &mut self,
+        context: Context,
+        analyze: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let around = std::mem::replace(&mut self.context, context);
+        let analyzed = analyze(self);
+        self.context = around;
+        analyzed.map_err(Error::without_place)
+    }
+
+    /// Returns a value for one more use in the same expression.
+    pub(crate) fn copy(&mut self, value: &Typed) -> Result<Typed> {
+        value.expr.apply(|_| {
+            self.copied_nodes += 1;
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        if self.copied_nodes > COPIED_NODES_MAX {
+            let error =
+                Error::new(STATEMENT_TOO_COMPLEX, "an expression repeats its operands too often");
+            return Err(error.hint("compute the operand in a subquery, or join with VALUES"));
+        }
+        Ok(value.clone())
+    }
+
+    /// Computes an expression; `None` if it needs rows or parameters.
+    pub(crate) fn constant(&self, expr: &Expr) -> Result<Option<ScalarValue>> {
+        if let Expr::Literal(value, _) = expr {
+            return Ok(Some(value.clone()));
+        }
+        if expr.any_column_refs() || expr.contains_outer() {
+            return Ok(None);
+        }
+        let context = SimplifyContext::builder()
+            .with_config_options(Arc::clone(self.state.config_options()))
+            .with_query_execution_start_time(
+                self.state.execution_props().query_execution_start_time,
+            );
+        Ok(ExprSimplifier::new(context.build()).simplify(expr.clone())?.as_literal().cloned())
+    }
+}

@@ -1,0 +1,358 @@
+//! Calls as they are written: their arguments and clauses, and the forms that SQL spells with keywords.
+
+mod aggregates;
+mod definitions;
+mod documents;
+mod implementations;
+mod overloads;
+pub(crate) mod sets;
+mod times;
+mod windows;
+
+use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::expr::NullTreatment;
+use datafusion::sql::sqlparser::ast;
+use expressions::functions::time_window::TIME_BUCKET_GAPFILL;
+use model::sqlstate::UNDEFINED_FUNCTION;
+use sql::ast::parts;
+use sql::parser::{PG_CATALOG, fold};
+use values::error::{Error, Result};
+
+use crate::analyzer::{Analyzer, Nested};
+use crate::errors::refuse;
+use crate::expr::bare;
+use crate::query::order::SortKey;
+use crate::templates::OWN;
+use crate::typed::Typed;
+
+pub(crate) use windows::named_windows;
+
+/// The names of arguments, and the literal for one that is left out.
+const NAMED: [(&str, &[&str], Option<i64>); 3] = [
+    ("make_interval", &["years", "months", "weeks", "days", "hours", "mins", "secs"], Some(0)),
+    ("time_bucket", &["bucket_width", "ts", "timezone", "origin", "offset"], None),
+    (TIME_BUCKET_GAPFILL, &["bucket_width", "ts", "timezone"], None),
+];
+
+/// Functions that the optimizer writes as a CASE which names their arguments twice.
+const COALESCES: [&str; 4] = ["coalesce", "nvl", "nvl2", "ifnull"];
+
+/// What a call has beside its arguments.
+#[derive(Clone, Default)]
+pub(crate) struct Clauses {
+    pub(crate) is_distinct: bool,
+    /// Whether it was written `f(*)`.
+    pub(crate) has_star: bool,
+    pub(crate) order: Vec<SortKey>,
+    /// That of WITHIN GROUP, whose values are the last arguments.
+    pub(crate) within_group: Vec<SortKey>,
+    pub(crate) filter: Option<Expr>,
+    pub(crate) nulls: Option<NullTreatment>,
+    pub(crate) window: Option<windows::Window>,
+}
+
+/// Returns the name of a function without the schema of PostgreSQL's own.
+pub(crate) fn function_name(name: &ast::ObjectName) -> Result<String> {
+    Ok(match parts(name)?.as_slice() {
+        [schema, name] if schema == PG_CATALOG || schema == "information_schema" => name.clone(),
+        path => path.join("."),
+    })
+}
+
+/// An argument: an expression, or else a wildcard.
+type Written<'t> = std::result::Result<&'t ast::Expr, &'t ast::FunctionArgExpr>;
+
+/// Returns the name of an argument, if it has one, and its value.
+fn name_and_value(argument: &ast::FunctionArg) -> Result<(Option<String>, Written<'_>)> {
+    let (name, value) = match argument {
+        // `name := value` is read as an operator.
+        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(ast::Expr::BinaryOp {
+            left,
+            op: ast::BinaryOperator::Assignment,
+            right,
+        })) => {
+            let ast::Expr::Identifier(name) = left.as_ref() else {
+                return Err(Error::syntax("a name is expected before :="));
+            };
+            return Ok((Some(fold(name)), Ok(right)));
+        }
+        ast::FunctionArg::Unnamed(value) => (None, value),
+        ast::FunctionArg::Named { name, arg, operator: _ }
+        | ast::FunctionArg::ExprNamed { name: ast::Expr::Identifier(name), arg, operator: _ } => {
+            (Some(fold(name)), arg)
+        }
+        ast::FunctionArg::ExprNamed { .. } => {
+            return Err(Error::syntax("the name of an argument is expected"));
+        }
+    };
+    Ok((name, if let ast::FunctionArgExpr::Expr(tree) = value { Ok(tree) } else { Err(value) }))
+}
+
+/// Returns the arguments of `coalesce(coalesce(a, b), c)` as those of one call.
+fn flattened<'t>(arguments: &'t [ast::FunctionArg]) -> Vec<&'t ast::FunctionArg> {
+    let (mut flat, mut left): (Vec<_>, Vec<&'t ast::FunctionArg>) =
+        (Vec::new(), arguments.iter().rev().collect());
+    while let Some(argument) = left.pop() {
+        match sql::ast::plain(argument) {
+            Some(ast::Expr::Function(inner))
+                if sql::ast::call(inner)
+                    .is_some_and(|(name, all)| name == "coalesce" && !all.is_empty()) =>
+            {
+                if let ast::FunctionArguments::List(list) = &inner.args {
+                    left.extend(list.args.iter().rev());
+                }
+            }
+            _ => flat.push(argument),
+        }
+    }
+    flat
+}
+
+impl Analyzer<'_> {
+    pub(crate) fn written_call(&mut self, call: &ast::Function) -> Result<Typed> {
+        let ast::Function {
+            name,
+            uses_odbc_syntax: _,
+            parameters,
+            args,
+            filter,
+            null_treatment,
+            over,
+            within_group,
+        } = call;
+        refuse(&[(*parameters != ast::FunctionArguments::None, "a second list of arguments")])?;
+        let called = function_name(name)?;
+        let mut clauses = Clauses { nulls: null_treatment.map(Into::into), ..Clauses::default() };
+        let (list, order) = match args {
+            ast::FunctionArguments::None => return self.keyword(name, &called),
+            ast::FunctionArguments::Subquery(query) if called == "array" => {
+                return self.array_subquery(query);
+            }
+            ast::FunctionArguments::Subquery(_) => {
+                return Err(Error::syntax("a subquery as an argument needs its own parentheses"));
+            }
+            ast::FunctionArguments::List(list) => Self::list_clauses(list, &mut clauses)?,
+        };
+        // Within an aggregate, a name is never an alias of the select list.
+        let is_aggregate = self.is_aggregate(&called, list.len());
+        let prefers_aliases = self.level()?.prefers_aliases;
+        self.level()?.prefers_aliases &= !is_aggregate;
+        let mut arguments = match called.as_str() {
+            "coalesce" => self.nested(Nested::Coalesces, |own| {
+                own.arguments(&called, flattened(list), &mut clauses)
+            })?,
+            other if COALESCES.contains(&other) => {
+                self.nested(Nested::Coalesces, |own| own.arguments(&called, list, &mut clauses))?
+            }
+            _ => self.arguments(&called, list, &mut clauses)?,
+        };
+        clauses.order = self.sort_keys(order)?;
+        clauses.within_group = self.sort_keys(within_group)?;
+        arguments.extend(clauses.within_group.iter().map(|key| key.value.clone()));
+        clauses.filter =
+            filter.as_deref().map(|filter| self.condition(filter, "FILTER")).transpose()?;
+        clauses.window = over.as_ref().map(|over| self.window(over)).transpose()?;
+        self.level()?.prefers_aliases = prefers_aliases;
+        match called.strip_prefix(OWN).and_then(|rest| rest.strip_prefix('.')) {
+            Some(own) if self.context.arguments.is_some() => self.implementation(own, arguments),
+            _ => self.overloaded(&called, arguments, &clauses),
+        }
+    }
+
+    /// Notes the clauses within the parentheses of a call. Returns its arguments and its ORDER BY.
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn list_clauses<'t>(
+        list: &'t ast::FunctionArgumentList,
+        found: &mut Clauses,
+    ) -> Result<(&'t [ast::FunctionArg], &'t [ast::OrderByExpr])> {
+        let ast::FunctionArgumentList { duplicate_treatment, args, clauses } = list;
+        found.is_distinct = *duplicate_treatment == Some(ast::DuplicateTreatment::Distinct);
+        let mut order: &[ast::OrderByExpr] = &[];
+        for clause in clauses {
+            match clause {
+                ast::FunctionArgumentClause::OrderBy(keys) => order = keys,
+                ast::FunctionArgumentClause::IgnoreOrRespectNulls(nulls) => {
+                    found.nulls = Some((*nulls).into())
+                }
+                ast::FunctionArgumentClause::Limit(_)
+                | ast::FunctionArgumentClause::OnOverflow(_)
+                | ast::FunctionArgumentClause::Having(_)
+                | ast::FunctionArgumentClause::Separator(_)
+                | ast::FunctionArgumentClause::JsonNullClause(_)
+                | ast::FunctionArgumentClause::JsonReturningClause(_) => {
+                    let word = clause.to_string().split(' ').next().unwrap_or_default().to_owned();
+                    return Err(Error::unsupported(format!(
+                        "{word} among the arguments of a function"
+                    )));
+                }
+            }
+        }
+        Ok((args, order))
+    }
+
+    /// Analyzes the arguments of a call, and puts those with names into their places.
+    pub(crate) fn arguments<'t>(
+        &mut self,
+        called: &str,
+        list: impl IntoIterator<Item = &'t ast::FunctionArg>,
+        clauses: &mut Clauses,
+    ) -> Result<Vec<Typed>> {
+        let (mut values, mut named) = (Vec::new(), Vec::new());
+        for argument in list {
+            match name_and_value(argument)? {
+                (Some(name), Ok(tree)) => named.push((name, self.expr(tree)?)),
+                (None, _) if !named.is_empty() => {
+                    return Err(Error::syntax("positional argument cannot follow named argument"));
+                }
+                (None, Ok(tree)) => values.push(self.argument(called, tree)?),
+                (None, Err(ast::FunctionArgExpr::Wildcard)) => clauses.has_star = true,
+                (None, Err(ast::FunctionArgExpr::QualifiedWildcard(name))) if called == "row" => {
+                    values.extend(self.columns_of(name)?.into_iter().map(|(_, value)| value));
+                }
+                (None, Err(ast::FunctionArgExpr::QualifiedWildcard(name))) => {
+                    values.push(self.row_argument(called, &crate::expr::rows::idents(name)?)?);
+                }
+                (_, Err(other)) => {
+                    return Err(Error::unsupported(format!("{other} as an argument")));
+                }
+            }
+        }
+        if named.is_empty() { Ok(values) } else { self.in_their_places(called, values, named) }
+    }
+
+    fn argument(&mut self, called: &str, tree: &ast::Expr) -> Result<Typed> {
+        let value = self.expr(tree)?;
+        match bare(tree) {
+            ast::Expr::Identifier(name)
+                if self.is_written_as_record(&value.ty)
+                    && !matches!(value.expr, Expr::Column(_)) =>
+            {
+                let name = std::slice::from_ref(name);
+                if self.entry(name)?.is_some() {
+                    self.row_argument(called, name)
+                } else {
+                    Ok(value)
+                }
+            }
+            _ => Ok(value),
+        }
+    }
+
+    fn in_their_places(
+        &mut self,
+        called: &str,
+        values: Vec<Typed>,
+        named: Vec<(String, Typed)>,
+    ) -> Result<Vec<Typed>> {
+        let known = NAMED.iter().find(|(name, ..)| *name == called);
+        let names: Vec<String> = match known {
+            Some((_, names, _)) => names.iter().map(|name| (*name).to_owned()).collect(),
+            None => self.argument_names(called),
+        };
+        let mut places: Vec<Option<Typed>> = values.into_iter().map(Some).collect();
+        for (name, value) in named {
+            let no_such = || {
+                Error::new(
+                    UNDEFINED_FUNCTION,
+                    format!("function {called} has no argument \"{name}\""),
+                )
+            };
+            let at = names.iter().position(|known| *known == name).ok_or_else(no_such)?;
+            places.resize(places.len().max(at + 1), None);
+            if places[at].replace(value).is_some() {
+                return Err(Error::syntax(format!("argument \"{name}\" is given more than once")));
+            }
+        }
+        if known.is_some() {
+            places.resize(places.len().max(names.len()), None);
+        }
+        let or_default = |(at, place): (usize, Option<Typed>)| match (place, known) {
+            (Some(value), _) => Ok(value),
+            (None, Some((_, _, Some(number)))) => self.number(&number.to_string()),
+            (None, Some((_, _, None))) => Ok(Typed::null()),
+            (None, None) => Err(Error::new(
+                UNDEFINED_FUNCTION,
+                format!("function {called} needs its argument \"{}\"", names[at]),
+            )),
+        };
+        places.into_iter().enumerate().map(or_default).collect()
+    }
+
+    /// Analyzes `current_user` and the like. A column may have such a name where no function has it.
+    fn keyword(&mut self, name: &ast::ObjectName, called: &str) -> Result<Typed> {
+        match self.function(called, Vec::new()) {
+            Err(error) if error.sqlstate == UNDEFINED_FUNCTION => {
+                self.column(&crate::expr::rows::idents(name)?)
+            }
+            other => other,
+        }
+    }
+
+    /// Analyzes a call that SQL spells with keywords or as an operator.
+    pub(crate) fn spelled<'t>(
+        &mut self,
+        name: &str,
+        trees: impl IntoIterator<Item = &'t ast::Expr>,
+    ) -> Result<Typed> {
+        let arguments = self.exprs(trees)?;
+        self.function(name, arguments)
+    }
+
+    pub(crate) fn extract(
+        &mut self,
+        field: &ast::DateTimeField,
+        tree: &ast::Expr,
+    ) -> Result<Typed> {
+        let field = match field {
+            ast::DateTimeField::Custom(name) => name.value.clone(),
+            other => other.to_string(),
+        };
+        let value = self.expr(tree)?;
+        self.function("extract", vec![Typed::quoted(&field), value])
+    }
+
+    pub(crate) fn rounded(
+        &mut self,
+        name: &str,
+        tree: &ast::Expr,
+        field: &ast::CeilFloorKind,
+    ) -> Result<Typed> {
+        refuse(&[(
+            *field != ast::CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime),
+            "CEIL or FLOOR with a unit or a scale",
+        )])?;
+        self.spelled(name, [tree])
+    }
+
+    pub(crate) fn substring(
+        &mut self,
+        tree: &ast::Expr,
+        from: Option<&ast::Expr>,
+        length: Option<&ast::Expr>,
+        is_short: bool,
+    ) -> Result<Typed> {
+        let mut arguments = self.exprs(std::iter::once(tree).chain(from))?;
+        if let Some(length) = length {
+            arguments.extend(from.is_none().then(|| self.number("1")).transpose()?);
+            arguments.push(self.expr(length)?);
+        }
+        // Released versions take a pattern for `substr` too.
+        let has_pattern = matches!(arguments.as_slice(), [_, second] if second.text().is_some_and(|text| text.trim().parse::<i32>().is_err()));
+        self.function(if is_short && !has_pattern { "substr" } else { "substring" }, arguments)
+    }
+
+    pub(crate) fn trim(
+        &mut self,
+        tree: &ast::Expr,
+        side: Option<&ast::TrimWhereField>,
+        what: Option<&ast::Expr>,
+        further: Option<&[ast::Expr]>,
+    ) -> Result<Typed> {
+        let name = match side {
+            Some(ast::TrimWhereField::Leading) => "ltrim",
+            Some(ast::TrimWhereField::Trailing) => "rtrim",
+            Some(ast::TrimWhereField::Both) | None => "btrim",
+        };
+        self.spelled(name, std::iter::once(tree).chain(what).chain(further.unwrap_or_default()))
+    }
+}

@@ -1,0 +1,360 @@
+//! Aggregates, over groups or over a window.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::expr::AggregateFunction;
+use datafusion::logical_expr::{Expr, lit};
+use expressions::functions::array_search::order_key;
+use expressions::functions::percentiles::{CONTINUOUS, DISCRETE};
+use model::sqlstate::{
+    FEATURE_NOT_SUPPORTED, GROUPING_ERROR, INVALID_COLUMN_REFERENCE, WRONG_OBJECT_TYPE,
+};
+use typing::{Reach, SqlType};
+use values::error::{Error, Result};
+use values::pg_type as pg;
+
+use super::definitions::renamed;
+use super::implementations::{fit, refusal, unfit};
+use super::{Clauses, documents};
+use crate::analyzer::Analyzer;
+use crate::errors::refuse;
+use crate::query::order::SortKey;
+use crate::typed::Typed;
+
+/// Those whose result has the values of their first argument.
+const PASSING_ON: [&str; 11] = [
+    "any_value",
+    "array_agg",
+    "first_value",
+    "lag",
+    "last_value",
+    "lead",
+    "max",
+    "min",
+    "mode",
+    "nth_value",
+    "sample",
+];
+
+/// Those of DataFusion that take their values by WITHIN GROUP too.
+const ORDERED_SETS: [&str; 4] = [
+    "approx_percentile_cont",
+    "approx_percentile_cont_with_weight",
+    "percentile_cont",
+    "quantile_cont",
+];
+
+/// Returns clauses that keep only the rows in which a value is not NULL.
+fn without_nulls(clauses: &Clauses, value: &Typed) -> Clauses {
+    let known = value.expr.clone().is_not_null();
+    let filter = Some(clauses.filter.clone().map_or(known.clone(), |filter| filter.and(known)));
+    Clauses { filter, within_group: Vec::new(), ..clauses.clone() }
+}
+
+/// Refuses what may not stand within an aggregate.
+fn check_within(call: &Expr) -> Result<()> {
+    call.apply_children(|argument| {
+        argument.apply(|part| {
+            let (sqlstate, message) = match part {
+                Expr::AggregateFunction(_) => {
+                    (GROUPING_ERROR, "aggregate function calls cannot be nested")
+                }
+                Expr::WindowFunction(_) => (
+                    GROUPING_ERROR,
+                    "aggregate function calls cannot contain window function calls",
+                ),
+                Expr::Unnest(_) => (
+                    FEATURE_NOT_SUPPORTED,
+                    "aggregate function calls cannot contain set-returning function calls",
+                ),
+                _ => return Ok(TreeNodeRecursion::Continue),
+            };
+            Err(Error::new(sqlstate, message).into())
+        })
+    })?;
+    Ok(())
+}
+
+impl Analyzer<'_> {
+    /// Returns whether a call without OVER is one of an aggregate.
+    pub(super) fn is_aggregate(&self, written: &str, count: usize) -> bool {
+        let name = renamed(written, count);
+        let is_defined = name == "percentile_disc"
+            || documents::AGGREGATES.iter().any(|(known, ..)| *known == name);
+        is_defined
+            || (self.state.aggregate_functions().contains_key(name)
+                && !self.state.scalar_functions().contains_key(name))
+    }
+
+    pub(super) fn aggregate(
+        &mut self,
+        name: &str,
+        mut arguments: Vec<Typed>,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        if !clauses.within_group.is_empty()
+            || (ORDERED_SETS.contains(&name) && !clauses.order.is_empty())
+        {
+            return self.ordered_set(name, arguments, clauses);
+        }
+        if clauses.has_star && !arguments.is_empty() {
+            return Err(unfit(name));
+        }
+        let is_window = clauses.window.is_some();
+        match (name, arguments.as_slice()) {
+            ("count", []) => arguments.push(Typed::literal(1_i64)),
+            // Counting a row needs none of its columns, unless an outer join may have found none.
+            ("count", [row])
+                if !clauses.is_distinct
+                    && matches!(&row.expr, Expr::ScalarFunction(call) if call.name() == "named_struct") =>
+            {
+                arguments[0] = Typed::literal(1_i64);
+            }
+            ("first" | "last", [_, _]) => return self.first_or_last(name, arguments, clauses),
+            ("min" | "max", [value]) if value.ty.labels.is_some() && !value.ty.is_array() => {
+                let rank = Typed::of_form(self.sort_key(value.clone())?, DataType::Int32);
+                let best = self.aggregate(name, vec![rank], clauses)?;
+                return self.label_at(best, &value.ty);
+            }
+            ("min" | "max", [value]) if value.ty.is_array() && !is_window => {
+                let key = Typed::of_form(order_key(value.expr.clone()), DataType::Binary);
+                let order = vec![SortKey {
+                    value: key,
+                    is_ascending: name == "min",
+                    has_nulls_first: false,
+                }];
+                return self.aggregate(
+                    "first_value",
+                    arguments,
+                    &Clauses { order, is_distinct: false, ..clauses.clone() },
+                );
+            }
+            ("array_agg", [_]) | ("string_agg", [_, _]) if clauses.is_distinct && !is_window => {
+                return self.distinct_values(arguments, clauses);
+            }
+            ("avg", [value])
+                if self.is_postgresql()
+                    && !is_window
+                    && (value.ty.form.is_integer() || value.ty.base == pg::NUMERIC) =>
+            {
+                let exact = self.as_declared(value.clone(), pg::NUMERIC, &[])?;
+                let (sum, count) = (
+                    self.aggregate("sum", vec![exact], clauses)?,
+                    self.aggregate("count", arguments, clauses)?,
+                );
+                return self.operator(sum, "/", count);
+            }
+            ("sum", [value]) if self.is_postgresql() && value.ty.form == DataType::Int64 => {
+                arguments[0] = self.as_declared(value.clone(), pg::NUMERIC, &[])?;
+            }
+            _ if documents::AGGREGATES.iter().any(|(known, ..)| *known == name) => {
+                return self.document_aggregate(name, arguments, clauses);
+            }
+            _ => {}
+        }
+        self.library_aggregate(name, arguments, clauses)
+    }
+
+    /// Calls the aggregate of that name, and says of its result what its form does not.
+    fn library_aggregate(
+        &mut self,
+        name: &str,
+        arguments: Vec<Typed>,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        let first = arguments.first().map(|first| first.ty.clone());
+        let mut value = match &clauses.window {
+            Some(window) => self.window_function(name, arguments, clauses, window)?,
+            None => self.over_groups(name, arguments, clauses)?,
+        };
+        let Some(first) = first else { return Ok(value) };
+        if PASSING_ON.contains(&name) {
+            value = Self::inherit(value, &first);
+        }
+        value.ty.is_sum |=
+            name == "sum" && matches!(first.form, DataType::Int64 | DataType::UInt64);
+        // Drivers read the catalog's arrays of these only where they are declared so.
+        if name == "array_agg" && matches!(first.oid(), pg::OID | pg::NAME) {
+            value.ty.reach = first.reach;
+        }
+        Ok(value)
+    }
+
+    fn over_groups(
+        &mut self,
+        name: &str,
+        arguments: Vec<Typed>,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        let function =
+            Arc::clone(self.state.aggregate_functions().get(name).ok_or_else(|| unfit(name))?);
+        refuse(&[(
+            clauses.nulls.is_some() && !function.supports_null_handling_clause(),
+            &format!("IGNORE NULLS or RESPECT NULLS of {name}"),
+        )])?;
+        let (arguments, fields) = match name {
+            // Its arguments are keys as they are.
+            "grouping" => {
+                (arguments.into_iter().map(|argument| argument.expr).collect(), Vec::new())
+            }
+            _ => fit(function.as_ref(), arguments)?,
+        };
+        let ty = match name {
+            "grouping" => SqlType::of_form(DataType::Int32),
+            _ => SqlType::of_field(
+                function.return_field(&fields).map_err(|error| refusal(name, error))?.as_ref(),
+            ),
+        };
+        let order = self.sorts(
+            clauses
+                .order
+                .iter()
+                .filter(|key| !key.value.is_constant() || ORDERED_SETS.contains(&name))
+                .cloned(),
+        )?;
+        let filter = clauses.filter.clone().map(Box::new);
+        let call = Expr::AggregateFunction(AggregateFunction::new_udf(
+            function,
+            arguments,
+            clauses.is_distinct,
+            filter,
+            order,
+            clauses.nulls,
+        ));
+        check_within(&call)?;
+        let value = self.at_its_level(Typed::new(call, ty))?;
+        let clause = self.level()?.clause;
+        if matches!(value.expr, Expr::AggregateFunction(_)) && !clause.allows_aggregates() {
+            return Err(Error::new(
+                GROUPING_ERROR,
+                format!("aggregate functions are not allowed in {}", clause.name()),
+            ));
+        }
+        Ok(value)
+    }
+
+    /// `last(time, value)`, and TimescaleDB's `last(value, time)`. The second argument orders the rows if it alone is a
+    /// timestamp.
+    fn first_or_last(
+        &mut self,
+        name: &str,
+        mut arguments: Vec<Typed>,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        if clauses.window.is_some() {
+            let error = Error::unsupported(format!("{name} as a window function"));
+            return Err(error.hint(format!("write {name}_value(value) OVER (… ORDER BY time)")));
+        }
+        let is_time = |value: &Typed| matches!(value.ty.form, DataType::Timestamp(..));
+        let is_called_time =
+            arguments[0].expr.try_as_col().is_some_and(|column| column.name == "time");
+        let key = arguments.remove(usize::from(
+            is_time(&arguments[1]) && !is_time(&arguments[0]) && !is_called_time,
+        ));
+        let mut clauses = clauses.clone();
+        clauses.order.insert(0, SortKey { value: key, is_ascending: true, has_nulls_first: false });
+        self.aggregate(&format!("{name}_value"), arguments, &clauses)
+    }
+
+    /// `array_agg(DISTINCT x)` and `string_agg(DISTINCT x, d)`, whose values PostgreSQL gives in order.
+    fn distinct_values(&mut self, mut arguments: Vec<Typed>, clauses: &Clauses) -> Result<Typed> {
+        let value = arguments.remove(0);
+        let is_value = |key: &SortKey| {
+            key.value.expr == value.expr
+                || matches!(&value.expr, Expr::Cast(cast) if *cast.expr == key.value.expr)
+        };
+        if !clauses.order.iter().all(is_value) {
+            let message =
+                "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
+            return Err(Error::new(INVALID_COLUMN_REFERENCE, message));
+        }
+        let (is_ascending, has_nulls_first) = clauses
+            .order
+            .first()
+            .map_or((true, false), |key| (key.is_ascending, key.has_nulls_first));
+        let mut unordered =
+            if arguments.is_empty() { clauses.clone() } else { without_nulls(clauses, &value) };
+        unordered.order.clear();
+        let like = value.ty.clone();
+        let array = self.over_groups("array_agg", vec![value], &unordered)?;
+        let order = [
+            if is_ascending { "ASC" } else { "DESC" },
+            if has_nulls_first { "NULLS FIRST" } else { "NULLS LAST" },
+        ];
+        let sorted = self.implementation(
+            "array_sort",
+            std::iter::once(array).chain(order.map(Typed::literal)).collect(),
+        )?;
+        let mut sorted = Self::inherit(sorted, &like);
+        match arguments.pop() {
+            Some(delimiter) => self.implementation("array_to_string", vec![sorted, delimiter]),
+            None => {
+                sorted.ty.reach = if like.oid() == pg::NAME { like.reach } else { Reach::Nowhere };
+                Ok(sorted)
+            }
+        }
+    }
+
+    /// An aggregate with WITHIN GROUP, whose value is the last argument.
+    fn ordered_set(
+        &mut self,
+        name: &str,
+        mut arguments: Vec<Typed>,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        refuse(&[
+            (clauses.window.is_some(), "OVER with WITHIN GROUP"),
+            (
+                clauses.within_group.len() + clauses.order.len() != 1,
+                "more than one key of an ordered-set aggregate",
+            ),
+        ])?;
+        let key = clauses
+            .within_group
+            .first()
+            .or(clauses.order.first())
+            .cloned()
+            .ok_or_else(|| unfit(name))?;
+        let is_inline = clauses.within_group.is_empty();
+        let value = if is_inline {
+            key.value.clone()
+        } else {
+            arguments.pop().ok_or_else(|| unfit(name))?
+        };
+        let plain = Clauses { within_group: Vec::new(), order: Vec::new(), ..clauses.clone() };
+        match (name, arguments.as_slice()) {
+            ("mode", []) => self.aggregate(name, vec![value], &plain),
+            ("percentile_cont" | "percentile_disc", [share]) if !is_inline => {
+                let (like, known) = (value.ty.clone(), without_nulls(&plain, &value));
+                let values = self.over_groups("array_agg", vec![value], &known)?;
+                let function = if name == "percentile_cont" { CONTINUOUS } else { DISCRETE };
+                let share = if share.ty.form.is_string() {
+                    self.convert(share.clone(), &self.usual(pg::FLOAT8))?
+                } else {
+                    share.clone()
+                };
+                Ok(Self::inherit(
+                    self.implementation(
+                        function,
+                        vec![values, share, Typed::boolean(lit(!key.is_ascending))],
+                    )?,
+                    &like,
+                ))
+            }
+            _ if ORDERED_SETS.contains(&name) => {
+                let direct = arguments.split_off(usize::from(is_inline && arguments.len() > 1));
+                self.over_groups(
+                    name,
+                    std::iter::once(value).chain(direct).collect(),
+                    &Clauses { order: vec![key], ..plain },
+                )
+            }
+            _ => Err(Error::new(
+                WRONG_OBJECT_TYPE,
+                format!("{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP"),
+            )),
+        }
+    }
+}

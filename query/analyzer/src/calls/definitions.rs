@@ -1,0 +1,310 @@
+//! What a function of SQL is: an implementation under another name, an expression in SQL, or a few lines of code.
+
+use bigdecimal::{RoundingMode, ToPrimitive};
+use datafusion::arrow::datatypes::DataType;
+use expressions::functions::arrays::WITHOUT;
+use expressions::functions::postgres::DATE_BY_PATTERN;
+use expressions::functions::texts::ESCAPED;
+use expressions::rules::timestamps::INSTANT_OF;
+use model::sqlstate::WRONG_OBJECT_TYPE;
+use typing::{Reach, SqlType};
+use values::error::{Error, Result};
+use values::pg_type as pg;
+
+use super::Clauses;
+use super::implementations::unfit;
+use crate::analyzer::Analyzer;
+use crate::expr::Choice;
+use crate::typed::{Origin, Typed};
+
+/// A function with so many arguments, and the name of its implementation.
+const RENAMED: [(&str, usize, &str); 20] = [
+    ("array_remove", 2, WITHOUT),
+    ("array_replace", 3, "array_replace_all"),
+    ("ceiling", 1, "ceil"),
+    ("clock_timestamp", 0, "now"),
+    ("delta", 2, "gauge_delta"),
+    ("every", 1, "bool_and"),
+    ("exact_count", 0, "count"),
+    ("exact_count", 1, "count"),
+    ("gen_random_uuid", 0, "uuid"),
+    ("log", 1, "log10"),
+    ("position", 2, "strpos"),
+    ("rate", 2, "counter_rate"),
+    ("sign", 1, "signum"),
+    ("statement_timestamp", 0, "now"),
+    ("substring", 2, "substr"),
+    ("substring", 3, "substr"),
+    ("to_date", 2, DATE_BY_PATTERN),
+    ("to_timestamp", 1, INSTANT_OF),
+    ("transaction_timestamp", 0, "now"),
+    ("variance", 1, "var_samp"),
+];
+
+/// A function with so many arguments, as an expression of them (`templates`).
+const EXPRESSIONS: [(&str, usize, &str); 21] = [
+    ("array_dims", 1, "CASE WHEN own.cardinality($1) > 0 THEN concat('[1:', array_to_string(own.array_dims($1), '][1:'), ']') END"),
+    ("array_length", 1, "own.array_length($1)::integer"),
+    ("array_length", 2, "nullif(own.array_length($1, $2), 0)::integer"),
+    ("array_ndims", 1, "CASE WHEN own.cardinality($1) > 0 THEN own.array_ndims($1)::integer END"),
+    ("array_position", 2, "own.array_position($1, $2)::integer"),
+    ("array_position", 3, "own.array_position($1, $2, $3)::integer"),
+    ("array_positions", 2, "own.array_positions($1, $2)::integer[]"),
+    ("cardinality", 1, "own.cardinality($1)::integer"),
+    ("current_timestamp", 1, "now()"),
+    ("date", 1, "$1::date"),
+    ("date_trunc", 3, "timezone($3, date_trunc($1, timezone($3, $2)))"),
+    ("isfinite", 1, "$1 = $1"),
+    ("localtime", 0, "now()::timestamp::time"),
+    ("localtime", 1, "now()::timestamp::time"),
+    ("localtimestamp", 0, "now()::timestamp"),
+    ("localtimestamp", 1, "now()::timestamp"),
+    ("make_timestamptz", 6, "make_timestamp($1, $2, $3, $4, $5, $6)::timestamptz"),
+    ("make_timestamptz", 7, "timezone($7, make_timestamp($1, $2, $3, $4, $5, $6))"),
+    ("to_timestamp", 2, "__wall_by_pattern($1, $2)::timestamptz"),
+    ("trim_array", 2, "array_slice($1, 1, own.cardinality($1)::bigint - $2)"),
+    ("aclexplode", 1, "named_struct('grantor', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 1)::integer,
+        'grantee', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 2)::integer,
+        'privilege_type', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 3), 'is_grantable', false)"),
+];
+
+/// Functions whose result has the values of their first argument, or of its elements.
+const PASSING_ON: [&str; 10] = [
+    "abs",
+    "array_append",
+    "array_cat",
+    "array_concat",
+    "array_element",
+    "array_replace_all",
+    "array_slice",
+    "array_sort",
+    "locf",
+    WITHOUT,
+];
+
+/// Functions of decimals whose implementations keep too few digits.
+const INEXACT: [&str; 3] = ["log", "pow", "power"];
+
+/// The most digits to which a literal is rounded exactly.
+const ROUNDED_DIGITS_MAX: u64 = 80;
+
+/// Returns the name of the implementation of a function.
+pub(super) fn renamed(name: &str, count: usize) -> &str {
+    RENAMED.iter().find(|known| (known.0, known.1) == (name, count)).map_or(name, |(.., own)| own)
+}
+
+impl Analyzer<'_> {
+    /// Computes a function of arguments that have their types.
+    pub(super) fn defined(
+        &mut self,
+        written: &str,
+        arguments: Vec<Typed>,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        let name = renamed(written, arguments.len());
+        if clauses.window.is_some() || self.is_aggregate(written, arguments.len()) {
+            return self.aggregate(name, arguments, clauses);
+        }
+        if self.state.window_functions().contains_key(name)
+            && !self.state.scalar_functions().contains_key(name)
+        {
+            return Err(match clauses.within_group.is_empty() {
+                true => Error::new(
+                    WRONG_OBJECT_TYPE,
+                    format!("window function {name} requires an OVER clause"),
+                ),
+                false => Error::unsupported(format!("{name} with WITHIN GROUP")),
+            });
+        }
+        let value = match self.special(written, &arguments)? {
+            Some(value) => value,
+            None => self.plain(name, arguments)?,
+        };
+        let written_clauses = [
+            (clauses.has_star, format!("{name}(*)")),
+            (clauses.is_distinct, "DISTINCT".to_owned()),
+            (!clauses.order.is_empty(), "ORDER BY".to_owned()),
+            (!clauses.within_group.is_empty(), "WITHIN GROUP".to_owned()),
+            (clauses.filter.is_some(), "FILTER".to_owned()),
+            (clauses.nulls.is_some(), "IGNORE NULLS or RESPECT NULLS".to_owned()),
+        ];
+        match written_clauses.into_iter().find(|(is_there, _)| *is_there) {
+            Some((_, clause)) => Err(Error::new(
+                WRONG_OBJECT_TYPE,
+                format!("{clause} specified, but {name} is not an aggregate function"),
+            )),
+            None => Ok(value),
+        }
+    }
+
+    fn plain(&mut self, name: &str, mut arguments: Vec<Typed>) -> Result<Typed> {
+        if let Some((.., text)) =
+            EXPRESSIONS.iter().find(|known| (known.0, known.1) == (name, arguments.len()))
+        {
+            let mut value = self.expand(text, arguments)?;
+            value.ty.reach = Reach::Nowhere;
+            return Ok(value);
+        }
+        if self.is_postgresql() && INEXACT.contains(&name) {
+            let double = self.usual(pg::FLOAT8);
+            arguments =
+                arguments
+                    .into_iter()
+                    .map(|one| {
+                        if one.ty.form.is_numeric() { self.convert(one, &double) } else { Ok(one) }
+                    })
+                    .collect::<Result<_>>()?;
+        }
+        let like =
+            arguments.first().filter(|_| PASSING_ON.contains(&name)).map(|first| first.ty.clone());
+        let arguments = self.with_documents(name, arguments)?;
+        let value = self.implementation(name, arguments)?;
+        Ok(like.iter().fold(value, Self::inherit))
+    }
+
+    /// Computes the functions that look at their arguments; `None` for any other.
+    fn special(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
+        let all = || arguments.to_vec();
+        let value = match (name, arguments) {
+            ("nvl" | "ifnull", [first, second])
+                if !self.is_postgresql()
+                    && !((first.is_null() || first.is_parameter()) && Self::is_narrow(second)) =>
+            {
+                let both = vec![self.read_beside(first, second), self.read_beside(second, first)];
+                self.implementation(name, both)?
+            }
+            ("coalesce" | "greatest" | "least" | "nullif" | "nvl" | "ifnull", [_, ..]) => {
+                self.chosen(name, all())?
+            }
+            ("row", _) => self.row(all())?,
+            ("make_array", [_, ..]) => {
+                let mut array = self.array(all())?;
+                array.ty.reach = Reach::Nowhere;
+                array
+            }
+            ("make_map", _) => self.map_of(arguments)?,
+            ("map", _)
+                if arguments.len() != 2 || !arguments.iter().all(|one| one.ty.is_array()) =>
+            {
+                self.map_of(arguments)?
+            }
+            ("mod", [left, right]) => {
+                let mut rest = self.operator(left.clone(), "%", right.clone())?;
+                rest.ty.reach = Reach::Nowhere;
+                rest
+            }
+            ("pg_typeof", [value]) => self.type_of(value)?,
+            ("substring", [_, pattern])
+                if pattern.ty.form.is_string() && !pattern.is_parameter() =>
+            {
+                self.expand("(regexp_match($1, $2))[1]", all())?
+            }
+            ("array_fill", [value, lengths]) => match Self::items(lengths).as_deref() {
+                Some([length]) => Self::inherit(
+                    self.implementation("array_repeat", vec![value.clone(), length.clone()])?,
+                    &value.ty,
+                ),
+                _ => return Err(unfit(name)),
+            },
+            ("encode", [bytes, form]) if form.text() == Some("escape") => {
+                self.implementation(ESCAPED, vec![bytes.clone()])?
+            }
+            ("encode", [bytes, form]) if form.text() == Some("base64") => {
+                self.implementation(name, vec![bytes.clone(), Typed::literal("base64pad")])?
+            }
+            ("decode", [text, form]) if form.text() == Some("escape") => {
+                self.convert(text.clone(), &self.usual(pg::BYTEA))?
+            }
+            ("round", [number, digits])
+                if number.ty.base == pg::NUMERIC && number.ty.form == DataType::Float64 =>
+            {
+                // The double nearest to 1.005 is below it, and would be rounded down.
+                let (Origin::Number(number), Origin::Number(digits)) =
+                    (&number.origin, &digits.origin)
+                else {
+                    return Ok(None);
+                };
+                let digits = digits.to_i64().filter(|whole| {
+                    digits.is_integer() && whole.unsigned_abs() <= ROUNDED_DIGITS_MAX
+                });
+                return Ok(digits.map(|digits| {
+                    Self::exact_double(number.with_scale_round(digits, RoundingMode::HalfUp))
+                }));
+            }
+            _ => {
+                return self
+                    .of_time(name, arguments)?
+                    .map_or_else(|| self.set_returning(name, arguments), |value| Ok(Some(value)));
+            }
+        };
+        Ok(Some(value))
+    }
+
+    /// Gives an untyped value the type of another, unless that is a text or cannot read it.
+    fn read_beside(&mut self, value: &Typed, other: &Typed) -> Typed {
+        let is_read = value.ty.is_unknown() && !other.ty.is_unknown() && !other.ty.form.is_string();
+        let read = is_read.then(|| self.convert(value.clone(), &other.ty).ok()).flatten();
+        read.unwrap_or_else(|| value.clone())
+    }
+
+    /// `coalesce` and the other functions that return one of their arguments.
+    fn chosen(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
+        let first = arguments[0].ty.clone();
+        let construct = name.to_uppercase();
+        let (arguments, mut ty) = self.unify(arguments, Choice::List(&construct))?;
+        if ty.is_json() && !matches!(name, "coalesce" | "nullif") {
+            ty.reach = Reach::Nowhere;
+        }
+        if ty.labels.is_some() && !ty.is_array() && matches!(name, "greatest" | "least") {
+            let rank = |argument| Ok(Typed::of_form(self.sort_key(argument)?, DataType::Int32));
+            let ranks = arguments.into_iter().map(rank).collect::<Result<_>>()?;
+            let best = self.implementation(name, ranks)?;
+            return self.label_at(best, &ty);
+        }
+        let value = self.implementation(name, arguments)?;
+        if name == "nullif"
+            && self.is_postgresql()
+            && first.form.is_integer()
+            && ty.form.is_integer()
+        {
+            return self.convert(value, &first);
+        }
+        Ok(if value.ty.form == ty.form { value.with_type(ty) } else { value })
+    }
+
+    /// Returns the value of an enum that has a place among its labels.
+    pub(super) fn label_at(&mut self, rank: Typed, ty: &SqlType) -> Result<Typed> {
+        let labels = values::enums::labels(ty.labels.as_deref().unwrap_or_default())
+            .map(Typed::literal)
+            .collect();
+        let labels = self.array(labels)?;
+        Ok(self.expand("$1[$2 + 1]", vec![labels, rank])?.with_type(ty.clone()))
+    }
+
+    /// `make_map(key, value, …)`.
+    fn map_of(&mut self, arguments: &[Typed]) -> Result<Typed> {
+        if !arguments.len().is_multiple_of(2) {
+            return Err(unfit("map"));
+        }
+        let each_second = |first: usize| {
+            self.implementation(
+                "make_array",
+                arguments.iter().skip(first).step_by(2).cloned().collect(),
+            )
+        };
+        let both = vec![each_second(0)?, each_second(1)?];
+        self.implementation("map", both)
+    }
+
+    /// `pg_typeof`: the type that a client would be told.
+    fn type_of(&mut self, value: &Typed) -> Result<Typed> {
+        if !self.is_postgresql() {
+            return self.implementation("pg_typeof", vec![Self::narrowed(value.clone())]);
+        }
+        // The value stays in the plan, for it may be an aggregate.
+        self.expand(
+            "CASE WHEN $1 IS NULL THEN $2 ELSE $2 END",
+            vec![value.clone(), Typed::literal(value.ty.name())],
+        )
+    }
+}

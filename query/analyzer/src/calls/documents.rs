@@ -1,0 +1,106 @@
+//! Functions and aggregates that make JSON of values. A value that is JSON itself is marked, so that it is nested and
+//! not quoted.
+
+use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast;
+use expressions::functions::json;
+use values::error::Result;
+
+use super::Clauses;
+use super::implementations::unfit;
+use crate::analyzer::Analyzer;
+use crate::typed::Typed;
+
+const MAKERS: [&str; 8] = [
+    "array_to_json",
+    "json_build_array",
+    "json_build_object",
+    "jsonb_build_array",
+    "jsonb_build_object",
+    "row_to_json",
+    "to_json",
+    "to_jsonb",
+];
+
+/// An aggregate, how many arguments it has, and the function that makes its document of their arrays.
+pub(super) const AGGREGATES: [(&str, usize, &str); 4] = [
+    ("json_agg", 1, json::OF_VALUES),
+    ("jsonb_agg", 1, json::BINARY_OF_VALUES),
+    ("json_object_agg", 2, json::OF_PAIRS),
+    ("jsonb_object_agg", 2, json::BINARY_OF_PAIRS),
+];
+
+impl Analyzer<'_> {
+    /// Returns the whole row of a table as an argument of a function.
+    pub(super) fn row_argument(&mut self, called: &str, name: &[ast::Ident]) -> Result<Typed> {
+        if MAKERS.contains(&called) || AGGREGATES.iter().any(|(name, ..)| *name == called) {
+            return self.whole_row_with(name, Self::as_document_value);
+        }
+        self.whole_row(name)
+    }
+
+    /// Marks the documents among the arguments of a function that makes JSON.
+    pub(super) fn with_documents(
+        &mut self,
+        name: &str,
+        arguments: Vec<Typed>,
+    ) -> Result<Vec<Typed>> {
+        if !MAKERS.contains(&name) {
+            return Ok(arguments);
+        }
+        arguments.into_iter().map(|argument| self.as_document_value(argument)).collect()
+    }
+
+    fn as_document_value(&mut self, value: Typed) -> Result<Typed> {
+        if value.ty.is_json() {
+            return self.implementation(json::AS_VALUE, vec![value]);
+        }
+        let Some(item) = value.ty.item().filter(typing::SqlType::is_json) else { return Ok(value) };
+        if let Some(items) = Self::items(&value) {
+            let marked = items
+                .into_iter()
+                .map(|item| self.as_document_value(item))
+                .collect::<Result<_>>()?;
+            return self.array(marked);
+        }
+        match value.expr {
+            Expr::AggregateFunction(mut call)
+                if call.func.name() == "array_agg" && !call.params.distinct =>
+            {
+                let marked =
+                    self.as_document_value(Typed::new(call.params.args.remove(0), item))?;
+                call.params.args.push(marked.expr);
+                Ok(Typed::new(Expr::AggregateFunction(call), marked.ty.array()))
+            }
+            other => Ok(Typed::new(other, value.ty)),
+        }
+    }
+
+    /// Makes a document of the arrays of an aggregate's arguments.
+    pub(super) fn document_aggregate(
+        &mut self,
+        name: &str,
+        arguments: Vec<Typed>,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        let found = AGGREGATES.iter().find(|known| (known.0, known.1) == (name, arguments.len()));
+        // Keys and values would be sorted apart from each other.
+        let (.., document) = found
+            .filter(|_| !clauses.is_distinct || arguments.len() == 1)
+            .ok_or_else(|| unfit(name))?;
+        let mut arrays = Vec::new();
+        for argument in arguments {
+            let (mut clauses, plain) = (clauses.clone(), argument.expr.clone());
+            let marked = self.as_document_value(argument)?;
+            if clauses.is_distinct {
+                clauses
+                    .order
+                    .iter_mut()
+                    .filter(|key| key.value.expr == plain)
+                    .for_each(|key| key.value = marked.clone());
+            }
+            arrays.push(self.aggregate("array_agg", vec![marked], &clauses)?);
+        }
+        self.implementation(document, arrays)
+    }
+}

@@ -1,0 +1,210 @@
+//! Chooses the types of a call's arguments and of its result.
+//!
+//! PostgreSQL's signatures are asked first. In the dialect `postgresql` the arguments and the result get the types that
+//! they declare. In `cnosdb` only quoted literals do, and the implementation's own signature decides the rest. In both, a
+//! call that fails one way is tried the other way.
+
+use datafusion::arrow::datatypes::DataType;
+use model::sqlstate::{AMBIGUOUS_FUNCTION, UNDEFINED_FUNCTION};
+use typing::{ANY, Reach, Resolved, SqlType, Unresolved, has_function, resolve_function};
+use values::error::{Error, Result, nearest};
+use values::named::reads_otherwise;
+use values::pg_type as pg;
+
+use super::Clauses;
+use crate::analyzer::Analyzer;
+use crate::typed::{Origin, Typed};
+
+/// What to do instead of calling a function of TimescaleDB.
+const REMEDIES: [(&str, &str); 5] = [
+    ("add_compression_policy", "leave it out: series tables are always compressed"),
+    (
+        "add_retention_policy",
+        "use ALTER DATABASE ... SET TTL; first give a ttl to materialized views that are to outlive the rows",
+    ),
+    ("create_hypertable", "leave it out: a table with a column \"time\" is a series table"),
+    ("drop_chunks", "use DELETE, or ALTER DATABASE ... SET TTL"),
+    ("set_chunk_time_interval", "use ALTER DATABASE ... SET VNODE_DURATION"),
+];
+
+/// Functions that count or find places: their `integer` stays one beside literals.
+const COUNTING: [&str; 13] = [
+    "array_length",
+    "array_lower",
+    "array_ndims",
+    "array_upper",
+    "ascii",
+    "bit_length",
+    "cardinality",
+    "char_length",
+    "character_length",
+    "length",
+    "num_nulls",
+    "octet_length",
+    "strpos",
+];
+
+/// Which arguments get the types of PostgreSQL's signature.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    All,
+    Literals,
+    None,
+}
+
+impl Analyzer<'_> {
+    /// Analyzes a call without clauses.
+    pub(crate) fn function(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
+        self.overloaded(name, arguments, &Clauses::default())
+    }
+
+    pub(super) fn overloaded(
+        &mut self,
+        name: &str,
+        mut arguments: Vec<Typed>,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        if let ("lag" | "lead", Some(value), false) =
+            (name, arguments.first_mut(), self.is_postgresql())
+            && value.origin == Origin::Quoted
+        {
+            *value = self.text_of(value.clone())?;
+        }
+        let types: Vec<SqlType> = arguments.iter().map(|argument| argument.ty.clone()).collect();
+        let resolved = resolve_function(name, &types.iter().map(SqlType::oid).collect::<Vec<_>>());
+        let has_literals = arguments.iter().any(|argument| argument.origin == Origin::Quoted);
+        let attempts: &[Attempt] = match &resolved {
+            Err(_) => &[Attempt::None],
+            Ok(_) if self.is_postgresql() => &[Attempt::All, Attempt::None],
+            Ok(_) if has_literals => &[Attempt::Literals, Attempt::None, Attempt::All],
+            Ok(_) => &[Attempt::None, Attempt::All],
+        };
+        let (mut invalid, mut hint) = (None, None);
+        for attempt in attempts {
+            let fitted = match &resolved {
+                Ok(resolved) => self.fitted(arguments.clone(), resolved, *attempt),
+                Err(_) => Ok(arguments.clone()),
+            };
+            match fitted.map(|fitted| self.defined(name, fitted, clauses)) {
+                Err(error) => invalid = invalid.or(Some(error)),
+                Ok(Ok(value)) => return self.result(name, value, resolved.as_ref().ok(), &types),
+                Ok(Err(error)) if error.sqlstate == UNDEFINED_FUNCTION => {
+                    hint = hint.or(error.hint)
+                }
+                Ok(Err(error)) => return Err(invalid.unwrap_or(error)),
+            }
+        }
+        // `int4(x)` is a cast.
+        if let ([value], Some(ty)) =
+            (arguments.as_slice(), typing::type_named(name).and_then(|oid| self.supported(oid)))
+        {
+            return self.cast_as(value.clone(), ty);
+        }
+        Err(invalid.unwrap_or_else(|| self.no_function(name, &types, resolved.err(), hint)))
+    }
+
+    fn fitted(
+        &mut self,
+        arguments: Vec<Typed>,
+        resolved: &Resolved,
+        attempt: Attempt,
+    ) -> Result<Vec<Typed>> {
+        let types: Vec<SqlType> = arguments.iter().map(|argument| argument.ty.clone()).collect();
+        let beside: Vec<&SqlType> = types.iter().collect();
+        let fit = |(value, &declared): (Typed, &i32)| {
+            if declared == ANY && reads_otherwise(value.ty.oid()) && resolved.returns == pg::TEXT {
+                return self.text_of(value);
+            }
+            // Functions look the name of an object up themselves, and read a path as a text.
+            let names_object = self.supported(declared).is_some_and(|ty| ty.is_object())
+                && value.ty.form == DataType::Utf8;
+            match attempt {
+                Attempt::Literals if value.origin == Origin::Quoted && !names_object => {
+                    self.as_declared(value, declared, &beside)
+                }
+                Attempt::All if !(names_object && self.is_postgresql()) => {
+                    self.as_declared(value, declared, &beside)
+                }
+                _ => Ok(value),
+            }
+        };
+        arguments.into_iter().zip(&resolved.arguments).map(fit).collect()
+    }
+
+    /// Gives a result the type that PostgreSQL declares: in the dialect `cnosdb`, only if it has that form already.
+    fn result(
+        &mut self,
+        name: &str,
+        mut value: Typed,
+        resolved: Option<&Resolved>,
+        arguments: &[SqlType],
+    ) -> Result<Typed> {
+        if COUNTING.contains(&name) && value.ty.form.is_integer() && !self.is_postgresql() {
+            (value.ty.base, value.ty.reach) = (pg::INT4, Reach::Written);
+        }
+        if value.ty.oid() == pg::TEXT && expressions::functions::json::gives_json(name) {
+            value.ty.base = if name.contains("jsonb") { pg::JSONB } else { pg::JSON };
+        }
+        let declared = resolved.and_then(|resolved| {
+            self.declared_type(resolved.returns, &value, &arguments.iter().collect::<Vec<_>>())
+        });
+        if let Some(declared) = declared.filter(|declared| {
+            declared.oid() != value.ty.oid() && declared.is_array() == value.ty.is_array()
+        }) {
+            if declared.element().form == value.ty.element().form
+                && (value.ty.reach == Reach::Nowhere || self.is_postgresql())
+            {
+                (value.ty.base, value.ty.labels) = (declared.base, declared.labels);
+            } else if self.is_postgresql() && !declared.is_object() {
+                value = self.convert(value.clone(), &declared).unwrap_or(value);
+            }
+        }
+        if value.ty.is_json() && name.contains("json") {
+            value.ty.reach = Reach::Written;
+        }
+        Ok(value)
+    }
+
+    fn no_function(
+        &self,
+        name: &str,
+        types: &[SqlType],
+        unresolved: Option<Unresolved>,
+        hint: Option<String>,
+    ) -> Error {
+        let call = format!(
+            "function {name}({})",
+            types.iter().map(SqlType::name).collect::<Vec<_>>().join(", ")
+        );
+        let (scalars, aggregates) =
+            (self.state.scalar_functions(), self.state.aggregate_functions());
+        let is_known =
+            scalars.contains_key(name) || aggregates.contains_key(name) || has_function(name);
+        let known = scalars
+            .keys()
+            .chain(aggregates.keys())
+            .map(String::as_str)
+            .filter(|name| !name.starts_with("__"));
+        let slip = || {
+            nearest(name, known)
+                .filter(|_| !is_known)
+                .map(|near| format!("perhaps you meant {near}"))
+        };
+        let remedy = REMEDIES
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, remedy)| (*remedy).to_owned());
+        let usual = "No function matches the given name and argument types. You might need to add explicit type casts.";
+        match unresolved {
+            None => Error::unsupported(call),
+            Some(Unresolved::Ambiguous) => {
+                Error::new(AMBIGUOUS_FUNCTION, format!("{call} is not unique"))
+                    .hint("cast its arguments")
+            }
+            Some(Unresolved::Missing) => {
+                let hint = remedy.or(hint).or_else(slip).unwrap_or_else(|| usual.to_owned());
+                Error::new(UNDEFINED_FUNCTION, format!("{call} does not exist")).hint(hint)
+            }
+        }
+    }
+}

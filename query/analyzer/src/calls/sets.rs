@@ -1,0 +1,166 @@
+//! Functions that return sets. Each is the array of its rows under `Expr::Unnest`, which `query::set_returning` replaces.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::expr::Unnest;
+use expressions::functions::json;
+use expressions::functions::regex::ALL_MATCHES;
+use model::sqlstate::FEATURE_NOT_SUPPORTED;
+use typing::{Reach, SqlType};
+use values::error::{Error, Result};
+use values::pg_type as pg;
+
+use super::implementations::unfit;
+use crate::analyzer::Analyzer;
+use crate::typed::{Origin, Typed};
+
+/// A function that returns a set, and the one that returns its rows in an array.
+const ARRAYS: [(&str, &str); 15] = [
+    ("_pg_expandarray", "_pg_expandarray"),
+    ("json_array_elements", json::ELEMENTS),
+    ("json_array_elements_text", json::ELEMENTS_TEXT),
+    ("json_each", json::FIELDS),
+    ("json_each_text", json::FIELDS_TEXT),
+    ("json_object_keys", json::KEYS),
+    ("jsonb_array_elements", json::ELEMENTS),
+    ("jsonb_array_elements_text", json::ELEMENTS_TEXT),
+    ("jsonb_each", json::FIELDS),
+    ("jsonb_each_text", json::FIELDS_TEXT),
+    ("jsonb_object_keys", json::KEYS),
+    ("jsonb_path_query", json::PATH_ROWS),
+    ("regexp_matches", ALL_MATCHES),
+    ("regexp_split_to_table", "regexp_split_to_array"),
+    ("string_to_table", "string_to_array"),
+];
+
+pub(crate) fn has_set(expr: &Expr) -> bool {
+    expr.exists(|part| Ok(matches!(part, Expr::Unnest(_)))).unwrap_or(false)
+}
+
+/// Returns whether a value is an `integer` that the dialect `cnosdb` sends as one.
+pub(crate) fn is_sent_as_integer(value: &Typed) -> bool {
+    value.ty.base == pg::INT4
+        && value.ty.reach != Reach::Nowhere
+        && !matches!(value.expr, Expr::BinaryExpr(_))
+}
+
+impl Analyzer<'_> {
+    /// Computes such a function; `None` for any other.
+    pub(super) fn set_returning(
+        &mut self,
+        name: &str,
+        arguments: &[Typed],
+    ) -> Result<Option<Typed>> {
+        let mut is_narrow = false;
+        let array = match (name, arguments) {
+            // A call that returns rows needs no `unnest`, and released versions take one.
+            ("unnest", [rows]) if matches!(rows.expr, Expr::Unnest(_)) && !rows.ty.is_array() => {
+                return Ok(Some(rows.clone()));
+            }
+            ("unnest" | "unnest_outer", [array]) => {
+                let mut array = array.clone();
+                while array.ty.dimensions() > 1 && self.is_postgresql() {
+                    array = Self::inherit(
+                        self.implementation("flatten", vec![array.clone()])?,
+                        &array.ty,
+                    );
+                }
+                array
+            }
+            // Elsewhere released versions give an array.
+            ("generate_series", _)
+                if !self.level()?.clause.allows_sets() && !self.is_postgresql() =>
+            {
+                return Ok(None);
+            }
+            ("generate_series", _) => {
+                is_narrow =
+                    arguments.iter().all(|one| is_sent_as_integer(one) || one.ty.form.is_null());
+                let arguments = self.series_arguments(name, arguments.to_vec())?;
+                self.implementation(name, arguments)?
+            }
+            ("generate_subscripts", [_, _]) => self.expand(
+                "own.generate_series(array_lower($1, $2)::bigint, array_upper($1, $2)::bigint)",
+                arguments.to_vec(),
+            )?,
+            _ => {
+                let Some((_, function)) = ARRAYS.iter().find(|(known, _)| *known == name) else {
+                    return Ok(None);
+                };
+                let mut arguments = arguments.to_vec();
+                if let Some(document) = arguments.first_mut().filter(|_| name.starts_with("jsonb_"))
+                {
+                    *document = self.convert(document.clone(), &self.usual(pg::JSONB))?;
+                }
+                self.implementation(function, arguments)?
+            }
+        };
+        let mut rows = self.rows_of(array, name)?;
+        if is_narrow && !self.is_postgresql() {
+            (rows.ty.base, rows.ty.reach) = (pg::INT4, Reach::Outermost);
+        }
+        if name.ends_with("_elements") || name == "jsonb_path_query" {
+            rows.ty.base = if name.starts_with("jsonb") { pg::JSONB } else { pg::JSON };
+        }
+        Ok(Some(rows))
+    }
+
+    /// Returns the items of an array as rows.
+    pub(crate) fn rows_of(&mut self, array: Typed, name: &str) -> Result<Typed> {
+        let item = array.ty.item().ok_or_else(|| unfit(name))?;
+        let clause = self.level()?.clause;
+        if !clause.allows_sets() {
+            return Err(Error::new(
+                FEATURE_NOT_SUPPORTED,
+                format!("set-returning functions are not allowed in {}", clause.name()),
+            ));
+        }
+        let item = if item.base == pg::INT4 { SqlType::of_form(item.form) } else { item };
+        Ok(Typed::new(
+            Expr::Unnest(Unnest { expr: Box::new(array.expr), outer: name == "unnest_outer" }),
+            item,
+        ))
+    }
+
+    /// Gives the bounds of a series their common type, and its step the type that goes with it.
+    pub(crate) fn series_arguments(
+        &mut self,
+        name: &str,
+        arguments: Vec<Typed>,
+    ) -> Result<Vec<Typed>> {
+        let is_span = |step: &Typed| {
+            step.ty.oid() == pg::INTERVAL
+                || (step.origin == Origin::Quoted
+                    && step.text().is_some_and(|text| text.contains(char::is_alphabetic)))
+        };
+        let time = arguments
+            .iter()
+            .take(2)
+            .find(|bound| matches!(bound.ty.base, pg::DATE | pg::TIMESTAMP | pg::TIMESTAMPTZ));
+        let types = match time.map(|bound| bound.ty.base) {
+            None if !arguments.get(2).is_some_and(is_span) => [pg::INT8; 3],
+            Some(pg::TIMESTAMP) => [pg::TIMESTAMP, pg::TIMESTAMP, pg::INTERVAL],
+            _ => [pg::TIMESTAMPTZ, pg::TIMESTAMPTZ, pg::INTERVAL],
+        };
+        let is_whole = types[0] == pg::INT8;
+        let fits = |value: &Typed| match &value.ty.form {
+            DataType::Null => true,
+            form => {
+                form.is_string() || if is_whole { form.is_integer() } else { form.is_temporal() }
+            }
+        };
+        if !arguments.iter().all(fits)
+            || !(if is_whole { 1 } else { 3 }..=3).contains(&arguments.len())
+        {
+            return Err(unfit(name).hint(format!(
+                "write {name}(first, last [, step]) of integers, or of timestamps and an interval"
+            )));
+        }
+        arguments
+            .into_iter()
+            .zip(types)
+            .map(|(value, oid)| self.convert(value, &self.usual(oid)))
+            .collect()
+    }
+}

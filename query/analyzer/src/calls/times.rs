@@ -1,0 +1,110 @@
+//! Functions of times whose meaning depends on a unit or a zone among their arguments.
+
+use datafusion::arrow::datatypes::DataType;
+use expressions::functions::time_window::DATE_BIN_GAPFILL;
+use model::sqlstate::INVALID_PARAMETER_VALUE;
+use typing::SqlType;
+use values::error::{Error, Result};
+use values::pg_type as pg;
+use values::time_zone::{Zone, parse_zoned_timestamp};
+
+use crate::analyzer::Analyzer;
+use crate::typed::Typed;
+
+/// The parts of a time that the implementation lacks or reads otherwise.
+const PARTS: [(&[&str], &str); 11] = [
+    (&["second", "seconds"], "__ns_of_minute($1) / 1e9"),
+    (&["millisecond", "milliseconds"], "__ns_of_minute($1) / 1e6"),
+    (&["microsecond", "microseconds"], "__ns_of_minute($1) / 1e3"),
+    (&["epoch"], "__epoch_of($1)"),
+    (&["timezone"], "__zone_seconds($1)"),
+    (&["timezone_hour"], "__zone_seconds($1) / 3600"),
+    (&["timezone_minute"], "__zone_seconds($1) / 60 % 60"),
+    (&["decade", "decades"], "own.date_part('year', $1) / 10"),
+    (&["century", "centuries"], "(own.date_part('year', $1) + 99) / 100"),
+    (&["millennium", "millennia"], "(own.date_part('year', $1) + 999) / 1000"),
+    // The Julian day that begins at midnight.
+    (&["julian"], "__epoch_of($1) / 86400 + 2440588"),
+];
+
+/// Units longer than a year: the year in which the first one began, and their length.
+const LONG_UNITS: [(&[&str], i64, i64); 3] = [
+    (&["decade", "decades"], 0, 10),
+    (&["century", "centuries"], 1, 100),
+    (&["millennium", "millennia"], 1, 1000),
+];
+
+/// The digits of a fraction that `extract` has as a `numeric`.
+const EXTRACTED: DataType = DataType::Decimal128(38, 6);
+
+/// Returns whether the third argument of `date_bin_gapfill` is a zone, and no origin.
+fn is_zone(text: &str) -> bool {
+    let is_name = text.starts_with(char::is_alphabetic) && !text.contains(' ');
+    parse_zoned_timestamp(text, &Zone::default(), 0).is_none()
+        && (is_name || Zone::named(text).is_some())
+}
+
+impl Analyzer<'_> {
+    /// Computes such a function; `None` for any other.
+    pub(super) fn of_time(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
+        Ok(Some(match (name, arguments) {
+            ("extract" | "date_part", [unit, time]) => self.part(name, unit, time.clone())?,
+            ("date_trunc", [unit, time]) => {
+                let Some(unit) = unit.text().map(str::to_ascii_lowercase) else { return Ok(None) };
+                let Some((_, first, length)) =
+                    LONG_UNITS.iter().find(|(names, ..)| names.contains(&unit.as_str()))
+                else {
+                    let unit = Typed::literal(
+                        unit.strip_suffix('s').filter(|unit| unit.len() > 2).unwrap_or(&unit),
+                    );
+                    return self.implementation(name, vec![unit, time.clone()]).map(Some);
+                };
+                let text = "own.date_trunc('year', $1) - make_interval((own.date_part('year', $1) - $2) % $3)";
+                self.expand(
+                    text,
+                    vec![time.clone(), Typed::literal(*first), Typed::literal(*length)],
+                )?
+            }
+            ("age", [id]) if id.ty.base == pg::XID => {
+                self.implementation("xid_age", vec![id.clone()])?
+            }
+            ("age", [time]) => self.expand("age(current_date, $1)", vec![time.clone()])?,
+            (DATE_BIN_GAPFILL, [width, time, zone]) if zone.text().is_some_and(is_zone) => self
+                .implementation(
+                    name,
+                    vec![width.clone(), time.clone(), Typed::null(), zone.clone()],
+                )?,
+            _ => return Ok(None),
+        }))
+    }
+
+    fn part(&mut self, name: &str, unit: &Typed, time: Typed) -> Result<Typed> {
+        let double = self.usual(pg::FLOAT8);
+        let Some(text) = unit.text() else {
+            if unit.is_constant() {
+                return Typed::null_of(double);
+            }
+            return Err(Error::new(
+                INVALID_PARAMETER_VALUE,
+                format!("the unit of {name} must be a constant"),
+            ));
+        };
+        let value = match PARTS
+            .iter()
+            .find(|(names, _)| names.contains(&text.to_ascii_lowercase().as_str()))
+        {
+            Some((_, definition)) => self.expand(definition, vec![time])?,
+            None => self.implementation("date_part", vec![unit.clone(), time])?,
+        };
+        let value = Typed::of_form(value.expr, value.ty.form);
+        if unit.is_parameter() {
+            // Its type must be known before the unit is.
+            self.is_specific = true;
+            return self.convert(value, &double);
+        }
+        if name == "extract" && self.is_postgresql() && value.ty.form.is_floating() {
+            return self.convert(value, &SqlType::of_form(EXTRACTED));
+        }
+        Ok(value)
+    }
+}

@@ -1,0 +1,347 @@
+//! OVER and WINDOW: the partitions, the order and the frame of a window function.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::expr::{WindowFunction, WindowFunctionParams};
+use datafusion::logical_expr::function::WindowUDFFieldArgs;
+use datafusion::logical_expr::{
+    Expr, SortExpr, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition,
+    cast, lit,
+};
+use datafusion::sql::sqlparser::ast;
+use expressions::rules::checked_arithmetic::length_of;
+use model::sqlstate::{
+    INVALID_COLUMN_REFERENCE, INVALID_PRECEDING_OR_FOLLOWING_SIZE, NULL_VALUE_NOT_ALLOWED,
+    UNDEFINED_OBJECT, WINDOWING_ERROR, WRONG_OBJECT_TYPE,
+};
+use sql::parser::fold;
+use typing::SqlType;
+use values::error::{Error, Result};
+use values::pg_type as pg;
+
+use super::Clauses;
+use super::implementations::{fit, refusal, unfit};
+use super::sets::has_set;
+use crate::analyzer::Analyzer;
+use crate::errors::{Located, refuse, wrong_argument};
+use crate::expr::plain_cast;
+use crate::typed::{Origin, Typed};
+
+/// The form of the length of an interval, by which intervals are ordered.
+const LENGTH: DataType = DataType::Decimal128(38, 0);
+
+#[derive(Clone)]
+pub(crate) struct Window {
+    partitions: Vec<Expr>,
+    order: Vec<SortExpr>,
+    frame: WindowFrame,
+}
+
+type Definitions = [(String, ast::WindowSpec)];
+
+fn invalid(message: impl Into<String>) -> Error {
+    Error::new(WINDOWING_ERROR, message)
+}
+
+fn named<'d>(definitions: &'d Definitions, name: &ast::Ident) -> Result<&'d ast::WindowSpec> {
+    let folded = fold(name);
+    let found = definitions.iter().find(|(known, _)| *known == folded).map(|(_, window)| window);
+    found
+        .ok_or_else(|| Error::new(UNDEFINED_OBJECT, format!("window \"{folded}\" does not exist")))
+        .at_location(|| name.span.start, false)
+}
+
+/// Adds to a window the clauses of the one that it names.
+fn extended(definitions: &Definitions, window: &ast::WindowSpec) -> Result<ast::WindowSpec> {
+    let mut window = window.clone();
+    let Some(name) = window.window_name.take() else { return Ok(window) };
+    let (base, name) = (named(definitions, &name)?, fold(&name));
+    if !window.partition_by.is_empty() {
+        return Err(invalid(format!("cannot override PARTITION BY clause of window \"{name}\"")));
+    }
+    if !window.order_by.is_empty() && !base.order_by.is_empty() {
+        return Err(invalid(format!("cannot override ORDER BY clause of window \"{name}\"")));
+    }
+    if base.window_frame.is_some() {
+        return Err(invalid(format!(
+            "cannot copy window \"{name}\" because it has a frame clause"
+        ))
+        .hint("write OVER without parentheses"));
+    }
+    window.partition_by.clone_from(&base.partition_by);
+    window.order_by.extend_from_slice(&base.order_by);
+    Ok(window)
+}
+
+/// Returns the definitions of a WINDOW clause, each written out.
+pub(crate) fn named_windows(
+    written: &[ast::NamedWindowDefinition],
+) -> Result<Vec<(String, ast::WindowSpec)>> {
+    let mut definitions = Vec::new();
+    for ast::NamedWindowDefinition(name, window) in written {
+        if named(&definitions, name).is_ok() {
+            return Err(invalid(format!("window \"{}\" is already defined", fold(name))));
+        }
+        let window = match window {
+            ast::NamedWindowExpr::NamedWindow(other) => named(&definitions, other)?.clone(),
+            ast::NamedWindowExpr::WindowSpec(window) => extended(&definitions, window)?,
+        };
+        definitions.push((fold(name), window));
+    }
+    Ok(definitions)
+}
+
+fn has_window(expr: &Expr) -> bool {
+    expr.exists(|part| Ok(matches!(part, Expr::WindowFunction(_)))).unwrap_or(false)
+}
+
+fn check_bounds(start: &ast::WindowFrameBound, end: &ast::WindowFrameBound) -> Result<()> {
+    use ast::WindowFrameBound::{CurrentRow, Following, Preceding};
+    Err(invalid(match (start, end) {
+        (Following(None), _) => "frame start cannot be UNBOUNDED FOLLOWING",
+        (_, Preceding(None)) => "frame end cannot be UNBOUNDED PRECEDING",
+        (CurrentRow, Preceding(_)) => "frame starting from current row cannot have preceding rows",
+        (Following(_), Preceding(_) | CurrentRow) => {
+            "frame starting from following row cannot have preceding rows"
+        }
+        _ => return Ok(()),
+    }))
+}
+
+fn has_offset(bound: &ast::WindowFrameBound) -> bool {
+    matches!(
+        bound,
+        ast::WindowFrameBound::Preceding(Some(_)) | ast::WindowFrameBound::Following(Some(_))
+    )
+}
+
+impl Analyzer<'_> {
+    pub(super) fn window(&mut self, over: &ast::WindowType) -> Result<Window> {
+        let level = self.level()?;
+        // A definition that used itself would be analyzed without end.
+        if std::mem::replace(&mut level.is_in_window, true) {
+            return Err(invalid("window functions are not allowed in window definitions"));
+        }
+        let written = match over {
+            ast::WindowType::NamedWindow(name) => named(&level.windows, name)?.clone(),
+            ast::WindowType::WindowSpec(window) => extended(&level.windows, window)?,
+        };
+        let window = self.written_window(&written)?;
+        self.level()?.is_in_window = false;
+        Ok(window)
+    }
+
+    fn written_window(&mut self, window: &ast::WindowSpec) -> Result<Window> {
+        let ast::WindowSpec { window_name: _resolved, partition_by, order_by, window_frame } =
+            window;
+        let partitions = self.exprs(partition_by)?.into_iter().filter(|key| !key.is_constant());
+        let partitions: Vec<Expr> = partitions.map(|key| key.expr).collect();
+        let mut keys = self.sort_keys(order_by)?;
+        if partitions.iter().chain(keys.iter().map(|key| &key.value.expr)).any(has_window) {
+            return Err(invalid("window functions are not allowed in window definitions"));
+        }
+        let usual = ast::WindowFrame {
+            units: if keys.is_empty() {
+                ast::WindowFrameUnits::Rows
+            } else {
+                ast::WindowFrameUnits::Range
+            },
+            start_bound: ast::WindowFrameBound::Preceding(None),
+            end_bound: keys.is_empty().then_some(ast::WindowFrameBound::Following(None)),
+        };
+        let ast::WindowFrame { units, start_bound, end_bound } =
+            window_frame.as_ref().unwrap_or(&usual);
+        let end_bound = end_bound.as_ref().unwrap_or(&ast::WindowFrameBound::CurrentRow);
+        check_bounds(start_bound, end_bound)?;
+        let (units, has_offset) =
+            (WindowFrameUnits::from(*units), has_offset(start_bound) || has_offset(end_bound));
+        let key = keys.first().map(|key| key.value.ty.clone());
+        let offsets = match (units, &key) {
+            (WindowFrameUnits::Groups, None) => {
+                return Err(invalid("GROUPS mode requires an ORDER BY clause"));
+            }
+            (WindowFrameUnits::Range, _) if has_offset && keys.len() != 1 => {
+                return Err(invalid(
+                    "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column",
+                ));
+            }
+            (WindowFrameUnits::Range, Some(key)) if key.form.is_temporal() => {
+                self.usual(pg::INTERVAL)
+            }
+            (WindowFrameUnits::Range, Some(key)) if key.form.is_numeric() || !has_offset => {
+                key.clone()
+            }
+            (WindowFrameUnits::Range, Some(key)) => {
+                return Err(Error::unsupported(format!(
+                    "RANGE with offset PRECEDING/FOLLOWING for column type {}",
+                    key.name()
+                )));
+            }
+            _ => SqlType::of_form(DataType::UInt64),
+        };
+        let by_length =
+            units == WindowFrameUnits::Range && key.is_some_and(|key| key.oid() == pg::INTERVAL);
+        if by_length {
+            let span = plain_cast(keys[0].value.clone(), &offsets.form);
+            keys[0].value = Typed::of_form(length_of(span), LENGTH);
+        }
+        let mut bound = |bound| self.bound(bound, units, &offsets, by_length);
+        let frame = WindowFrame::new_bounds(units, bound(start_bound)?, bound(end_bound)?);
+        let mut order = self.sorts(keys)?;
+        if units == WindowFrameUnits::Range && order.is_empty() {
+            order.push(lit(1_u64).sort(true, false));
+        }
+        Ok(Window { partitions, order, frame })
+    }
+
+    fn bound(
+        &mut self,
+        bound: &ast::WindowFrameBound,
+        units: WindowFrameUnits,
+        ty: &SqlType,
+        by_length: bool,
+    ) -> Result<WindowFrameBound> {
+        let (make, tree): (fn(ScalarValue) -> WindowFrameBound, _) = match bound {
+            ast::WindowFrameBound::CurrentRow => return Ok(WindowFrameBound::CurrentRow),
+            ast::WindowFrameBound::Preceding(tree) => (WindowFrameBound::Preceding, tree),
+            ast::WindowFrameBound::Following(tree) => (WindowFrameBound::Following, tree),
+        };
+        let form = if by_length { &LENGTH } else { &ty.form };
+        let Some(tree) = tree else { return Ok(make(ScalarValue::try_new_null(form)?)) };
+        let offset = self.offset(tree, units, ty).at(tree.as_ref())?;
+        let offset = if by_length {
+            self.constant(&length_of(lit(offset)))?.unwrap_or(ScalarValue::Null)
+        } else {
+            offset
+        };
+        // An offset that the form cannot hold reaches beyond every value.
+        Ok(make(offset.cast_to(form).or_else(|_| ScalarValue::try_new_null(form))?))
+    }
+
+    fn offset(
+        &mut self,
+        tree: &ast::Expr,
+        units: WindowFrameUnits,
+        ty: &SqlType,
+    ) -> Result<ScalarValue> {
+        let mut value = self.expr(tree)?;
+        let is_span = ty.oid() == pg::INTERVAL;
+        // Released versions take a number for months.
+        if let (true, Origin::Number(months)) = (is_span && !self.is_postgresql(), &value.origin) {
+            value = Typed::quoted(&format!("{months} months"));
+        }
+        let read_as = if ty.form.is_integer() { self.usual(pg::INT8) } else { ty.clone() };
+        if !value.ty.is_unknown()
+            && (if is_span { value.ty.oid() != pg::INTERVAL } else { !value.ty.form.is_numeric() })
+        {
+            return Err(wrong_argument(&units.to_string(), &read_as.name(), &value.ty));
+        }
+        refuse(&[(
+            units == WindowFrameUnits::Range && ty.form.is_integer() && value.ty.form.is_floating(),
+            "a fraction as the offset of a frame of integers",
+        )])?;
+        let value = self.convert(value, &read_as)?;
+        if value.expr.any_column_refs() {
+            return Err(Error::new(
+                INVALID_COLUMN_REFERENCE,
+                format!("argument of {units} must not contain variables"),
+            ));
+        }
+        let zero = ScalarValue::new_zero(&value.ty.form)?;
+        let is_unknown_yet = value.expr.exists(|part| Ok(matches!(part, Expr::Placeholder(_))))?;
+        self.is_specific |= is_unknown_yet;
+        let offset = self.constant(&value.expr)?.or_else(|| is_unknown_yet.then(|| zero.clone()));
+        match offset
+            .ok_or_else(|| Error::unsupported("an offset of a frame that is no constant"))?
+        {
+            offset if offset.is_null() => {
+                Err(Error::new(NULL_VALUE_NOT_ALLOWED, "frame offset must not be null"))
+            }
+            offset if offset < zero => Err(Error::new(
+                INVALID_PRECEDING_OR_FOLLOWING_SIZE,
+                "invalid preceding or following size in window function",
+            )),
+            offset => Ok(offset),
+        }
+    }
+
+    pub(super) fn window_function(
+        &mut self,
+        name: &str,
+        arguments: Vec<Typed>,
+        clauses: &Clauses,
+        window: &Window,
+    ) -> Result<Typed> {
+        let clause = self.level()?.clause;
+        if !clause.allows_windows() {
+            return Err(invalid(format!("window functions are not allowed in {}", clause.name())));
+        }
+        if arguments.iter().any(|argument| has_window(&argument.expr)) {
+            return Err(invalid("window function calls cannot be nested"));
+        }
+        refuse(&[
+            (!clauses.order.is_empty(), "ORDER BY among the arguments of a window function"),
+            (
+                arguments.iter().any(|argument| has_set(&argument.expr)),
+                "a set-returning function within a window function",
+            ),
+        ])?;
+        let (fun, args, field) = match (
+            self.state.window_functions().get(name),
+            self.state.aggregate_functions().get(name),
+        ) {
+            (Some(function), _) => {
+                refuse(&[(
+                    clauses.filter.is_some() || clauses.is_distinct,
+                    "FILTER or DISTINCT of a window function that is no aggregate",
+                )])?;
+                let (args, fields) = fit(function.as_ref(), arguments)?;
+                (
+                    WindowFunctionDefinition::WindowUDF(Arc::clone(function)),
+                    args,
+                    function.field(WindowUDFFieldArgs::new(&fields, name)),
+                )
+            }
+            (None, Some(function)) => {
+                let (args, fields) = fit(function.as_ref(), arguments)?;
+                (
+                    WindowFunctionDefinition::AggregateUDF(Arc::clone(function)),
+                    args,
+                    function.return_field(&fields),
+                )
+            }
+            (None, None) if self.state.scalar_functions().contains_key(name) => {
+                let message = format!(
+                    "OVER specified, but {name} is not a window function nor an aggregate function"
+                );
+                return Err(Error::new(WRONG_OBJECT_TYPE, message));
+            }
+            (None, None) => return Err(unfit(name)),
+        };
+        let ty = SqlType::of_field(field.map_err(|error| refusal(name, error))?.as_ref());
+        let Window { partitions: partition_by, order: order_by, frame: window_frame } =
+            window.clone();
+        let (filter, null_treatment, distinct) =
+            (clauses.filter.clone().map(Box::new), clauses.nulls, clauses.is_distinct);
+        let params = WindowFunctionParams {
+            args,
+            partition_by,
+            order_by,
+            window_frame,
+            filter,
+            null_treatment,
+            distinct,
+        };
+        let call = Expr::from(WindowFunction { fun, params });
+        // PostgreSQL's numbers of rows have a sign.
+        Ok(match name {
+            "row_number" | "rank" | "dense_rank" | "ntile" => {
+                Typed::of_form(cast(call, DataType::Int64), DataType::Int64)
+            }
+            _ => Typed::new(call, ty),
+        })
+    }
+}

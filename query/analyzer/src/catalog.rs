@@ -1,0 +1,56 @@
+//! What the analyzer asks of a session.
+
+use std::sync::Arc;
+
+use datafusion::catalog::TableProvider;
+use datafusion::common::TableReference;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::sql::sqlparser::ast;
+use typing::Dialect;
+use values::error::Result;
+
+/// The objects that a session sees.
+pub trait Catalog {
+    /// Finds a table or a view.
+    ///
+    /// # Errors
+    /// It does not exist, or the session may not read it.
+    fn relation(&self, name: &[ast::Ident]) -> Result<Relation>;
+
+    /// Returns the definition of an enum type, as `values::enums` writes it.
+    fn enum_type(&self, name: &[String]) -> Option<String>;
+
+    /// Returns a table of timestamps, whose rows are made as they are read.
+    fn time_steps(&self, steps: TimeSteps) -> Arc<dyn TableProvider>;
+}
+
+/// What a name in FROM means.
+pub enum Relation {
+    Table {
+        /// The name of its scan.
+        name: TableReference,
+        /// Tenant, database and table: a column may be qualified by any end of these.
+        path: Vec<String>,
+        rows: Arc<dyn TableProvider>,
+        /// The primary key of an ordinary table.
+        key: Vec<String>,
+        /// Whether the names of its columns come from files, so that `time` finds `Time`.
+        ignores_case: bool,
+    },
+    View(View),
+}
+
+pub struct View {
+    pub path: Vec<String>,
+    pub query: Box<ast::Query>,
+    pub columns: Vec<String>,
+    /// The dialect in which it was made.
+    pub dialect: Dialect,
+}
+
+/// `generate_series` or `range` of timestamps in FROM.
+pub struct TimeSteps {
+    /// One row: the first timestamp, the last one and the step.
+    pub arguments: LogicalPlan,
+    pub includes_last: bool,
+}

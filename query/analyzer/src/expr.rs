@@ -1,0 +1,238 @@
+//! An expression of the syntax tree becomes a typed one. Each kind has its module.
+
+mod arithmetic;
+mod arrays;
+mod casts;
+mod choices;
+mod columns;
+mod comparisons;
+mod conversions;
+mod input;
+mod intervals;
+mod literals;
+mod operators;
+mod patterns;
+pub(crate) mod rows;
+pub(crate) mod subqueries;
+mod type_names;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast;
+use values::error::{Error, Result};
+use values::pg_type::BOOL;
+
+use crate::analyzer::Analyzer;
+use crate::errors::{Located, refuse, wrong_argument};
+use crate::typed::Typed;
+
+pub(crate) use choices::Choice;
+pub(crate) use conversions::plain_cast;
+use patterns::Pattern;
+
+/// Returns an expression without the parentheses around it.
+pub(crate) fn bare(mut tree: &ast::Expr) -> &ast::Expr {
+    while let ast::Expr::Nested(inner) = tree {
+        tree = inner;
+    }
+    tree
+}
+
+/// Joins conditions by AND or OR, in pairs, so that many are no deep expression.
+pub(crate) fn balanced(mut terms: Vec<Expr>, join: fn(Expr, Expr) -> Expr) -> Option<Expr> {
+    while terms.len() > 1 {
+        let mut left = terms.into_iter();
+        let pair = || {
+            let first = left.next()?;
+            Some(match left.next() {
+                Some(second) => join(first, second),
+                None => first,
+            })
+        };
+        terms = std::iter::from_fn(pair).collect();
+    }
+    terms.pop()
+}
+
+pub(crate) fn negated_if(negated: bool, condition: Expr) -> Typed {
+    Typed::boolean(if negated { Expr::Not(Box::new(condition)) } else { condition })
+}
+
+impl Analyzer<'_> {
+    #[recursive::recursive]
+    pub(crate) fn expr(&mut self, tree: &ast::Expr) -> Result<Typed> {
+        self.dispatch(tree).at(tree)
+    }
+
+    pub(crate) fn exprs<'t>(
+        &mut self,
+        trees: impl IntoIterator<Item = &'t ast::Expr>,
+    ) -> Result<Vec<Typed>> {
+        trees.into_iter().map(|tree| self.expr(tree)).collect()
+    }
+
+    /// Analyzes an argument of a construct that must be a boolean.
+    pub(crate) fn condition(&mut self, tree: &ast::Expr, construct: &str) -> Result<Expr> {
+        let value = self.expr(tree)?;
+        self.truth(value, construct).at(tree)
+    }
+
+    pub(crate) fn truth(&mut self, value: Typed, construct: &str) -> Result<Expr> {
+        // Released versions take a number or a text for the condition of WHEN and FILTER.
+        let is_lenient = matches!(construct, "CASE/WHEN" | "FILTER")
+            && (value.ty.form.is_numeric() || value.ty.form.is_string());
+        if value.ty.form != DataType::Boolean && !value.ty.is_unknown() && !is_lenient {
+            return Err(wrong_argument(construct, "boolean", &value.ty));
+        }
+        Ok(self.convert(value, &self.usual(BOOL))?.expr)
+    }
+
+    fn test(
+        &mut self,
+        tree: &ast::Expr,
+        construct: &str,
+        make: fn(Box<Expr>) -> Expr,
+    ) -> Result<Typed> {
+        Ok(Typed::boolean(make(Box::new(self.condition(tree, construct)?))))
+    }
+
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of expression")]
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn dispatch(&mut self, tree: &ast::Expr) -> Result<Typed> {
+        use ast::BinaryOperator::{Eq, NotEq};
+        match tree {
+            ast::Expr::Nested(inner) => self.expr(inner),
+            ast::Expr::Identifier(name) => self.column(std::slice::from_ref(name)),
+            ast::Expr::CompoundIdentifier(names) => self.column(names),
+            ast::Expr::QualifiedWildcard(name, _token) => self.whole_row_named(name),
+            ast::Expr::CompoundFieldAccess { root, access_chain } => {
+                self.access(root, access_chain)
+            }
+            ast::Expr::Value(value) => self.literal(&value.value),
+            ast::Expr::Interval(interval) => self.interval(interval),
+            ast::Expr::TypedString(ast::TypedString { data_type, value, uses_odbc_syntax: _ }) => {
+                let text = self.literal(&value.value)?;
+                self.typed_string(text, data_type)
+            }
+            ast::Expr::Cast { kind, expr, data_type, array, format } => {
+                refuse(&[
+                    (*array, "CAST to a type with ARRAY behind it"),
+                    (format.is_some(), "CAST with FORMAT"),
+                ])?;
+                self.written_cast(kind, expr, data_type)
+            }
+            ast::Expr::Collate { expr, collation } => self.collate(expr, collation),
+            ast::Expr::UnaryOp { op, expr } => self.unary(op, expr),
+            ast::Expr::BinaryOp { left, op, right } => self.binary(left, op, right),
+            ast::Expr::IsTrue(operand) => self.test(operand, "IS TRUE", Expr::IsTrue),
+            ast::Expr::IsNotTrue(operand) => self.test(operand, "IS NOT TRUE", Expr::IsNotTrue),
+            ast::Expr::IsFalse(operand) => self.test(operand, "IS FALSE", Expr::IsFalse),
+            ast::Expr::IsNotFalse(operand) => self.test(operand, "IS NOT FALSE", Expr::IsNotFalse),
+            ast::Expr::IsUnknown(operand) => self.test(operand, "IS UNKNOWN", Expr::IsUnknown),
+            ast::Expr::IsNotUnknown(operand) => {
+                self.test(operand, "IS NOT UNKNOWN", Expr::IsNotUnknown)
+            }
+            ast::Expr::IsNull(operand) => self.null_test(operand, Expr::IsNull),
+            ast::Expr::IsNotNull(operand) => self.null_test(operand, Expr::IsNotNull),
+            ast::Expr::IsDistinctFrom(left, right) => self.distinct(left, right, false),
+            ast::Expr::IsNotDistinctFrom(left, right) => self.distinct(left, right, true),
+            ast::Expr::Between { expr, negated, low, high } => {
+                self.between(expr, *negated, low, high)
+            }
+            ast::Expr::InList { expr, list, negated } => self.in_list(expr, list, *negated),
+            ast::Expr::InSubquery { expr, subquery, negated } => self.compare_with_rows(
+                expr,
+                if *negated { &NotEq } else { &Eq },
+                *negated,
+                subquery,
+            ),
+            ast::Expr::AnyOp { left, compare_op, right, is_some: _ } => {
+                self.quantified(left, compare_op, false, right)
+            }
+            ast::Expr::AllOp { left, compare_op, right } => {
+                self.quantified(left, compare_op, true, right)
+            }
+            ast::Expr::Like { negated, any, expr, pattern, escape_char } => self.written_pattern(
+                Pattern::Like,
+                (*negated, *any),
+                [expr, pattern],
+                escape_char.as_ref(),
+            ),
+            ast::Expr::ILike { negated, any, expr, pattern, escape_char } => self.written_pattern(
+                Pattern::ILike,
+                (*negated, *any),
+                [expr, pattern],
+                escape_char.as_ref(),
+            ),
+            ast::Expr::SimilarTo { negated, expr, pattern, escape_char } => self.written_pattern(
+                Pattern::Similar,
+                (*negated, false),
+                [expr, pattern],
+                escape_char.as_ref(),
+            ),
+            ast::Expr::Case { case_token: _, end_token: _, operand, conditions, else_result } => {
+                self.case(operand.as_deref(), conditions, else_result.as_deref())
+            }
+            ast::Expr::Exists { subquery, negated } => self.exists(subquery, *negated),
+            ast::Expr::Subquery(query) => self.scalar_subquery(query),
+            ast::Expr::Tuple(fields) => {
+                let fields = self.exprs(fields)?;
+                self.row(fields)
+            }
+            ast::Expr::Array(ast::Array { elem, named: _ }) => {
+                let elements = self.exprs(elem)?;
+                self.array(elements)
+            }
+            ast::Expr::Function(call) => self.written_call(call),
+            ast::Expr::AtTimeZone { timestamp, time_zone } => {
+                self.spelled("timezone", [&**time_zone, timestamp])
+            }
+            ast::Expr::Position { expr, r#in } => self.spelled("strpos", [&**r#in, expr]),
+            ast::Expr::Extract { field, syntax: _, expr } => self.extract(field, expr),
+            ast::Expr::Ceil { expr, field } => self.rounded("ceil", expr, field),
+            ast::Expr::Floor { expr, field } => self.rounded("floor", expr, field),
+            ast::Expr::Substring { expr, substring_from, substring_for, special: _, shorthand } => {
+                self.substring(
+                    expr,
+                    substring_from.as_deref(),
+                    substring_for.as_deref(),
+                    *shorthand,
+                )
+            }
+            ast::Expr::Trim { trim_where, trim_what, expr, trim_characters } => self.trim(
+                expr,
+                trim_where.as_ref(),
+                trim_what.as_deref(),
+                trim_characters.as_deref(),
+            ),
+            ast::Expr::Overlay { expr, overlay_what, overlay_from, overlay_for } => self.spelled(
+                "overlay",
+                [expr, overlay_what, overlay_from]
+                    .into_iter()
+                    .chain(overlay_for)
+                    .map(AsRef::as_ref),
+            ),
+            ast::Expr::GroupingSets(_) | ast::Expr::Cube(_) | ast::Expr::Rollup(_) => {
+                Err(Error::syntax("grouping sets stand only in GROUP BY"))
+            }
+            ast::Expr::Wildcard(_) => Err(Error::syntax("syntax error at or near \"*\"")),
+            ast::Expr::IsNormalized { .. } => Err(Error::unsupported("IS NORMALIZED")),
+            ast::Expr::Convert { .. } => Err(Error::unsupported("CONVERT").hint("use CAST")),
+            ast::Expr::RLike { .. } => Err(Error::unsupported("RLIKE").hint("use the operator ~")),
+            ast::Expr::JsonAccess { .. }
+            | ast::Expr::InUnnest { .. }
+            | ast::Expr::Prefixed { .. }
+            | ast::Expr::Struct { .. }
+            | ast::Expr::Named { .. }
+            | ast::Expr::MatchAgainst { .. }
+            | ast::Expr::Dictionary(_)
+            | ast::Expr::Map(_)
+            | ast::Expr::OuterJoin(_)
+            | ast::Expr::Prior(_)
+            | ast::Expr::Lambda(_)
+            | ast::Expr::MemberOf(_) => {
+                Err(Error::unsupported("this syntax of another SQL dialect"))
+            }
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! Several values that become one column: the results of CASE, `coalesce` and its like, arrays, VALUES and UNION.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::logical_expr::binary::{
+    binary_numeric_coercion, comparison_coercion, type_union_coercion, type_union_resolution,
+};
+use datafusion::logical_expr::{Case, Expr};
+use datafusion::sql::sqlparser::ast;
+use model::sqlstate::DATATYPE_MISMATCH;
+use typing::{Reach, SqlType, common_type};
+use values::error::{Error, Result};
+use values::named::is_reg;
+use values::pg_type as pg;
+
+use super::conversions::with_elements;
+use crate::analyzer::Analyzer;
+use crate::errors::Located;
+use crate::typed::{Origin, Typed};
+
+/// The construct that wants a common type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Choice<'a> {
+    Case,
+    /// UNION, INTERSECT or EXCEPT.
+    SetOperation(&'a str),
+    /// `coalesce`, `greatest`, ARRAY, VALUES and the like.
+    List(&'a str),
+}
+
+impl Choice<'_> {
+    /// Returns the form that released versions compute the values in. CASE and UNION make texts of numbers beside texts.
+    fn released_form(self, forms: &[DataType]) -> Option<DataType> {
+        let (first, rest) = forms.split_first()?;
+        if rest.iter().all(|form| form == first) {
+            return Some(first.clone());
+        }
+        let joined =
+            || rest.iter().try_fold(first.clone(), |all, form| type_union_coercion(&all, form));
+        match self {
+            Self::Case | Self::SetOperation(_) => joined(),
+            Self::List("ARRAY") => type_union_resolution(forms).or_else(joined),
+            Self::List("COALESCE") if forms.iter().any(DataType::is_string) => {
+                let read = || forms.iter().find(|form| !form.is_string()).cloned();
+                type_union_resolution(forms).or_else(joined).or_else(read)
+            }
+            Self::List("NULLIF" | "GREATEST" | "LEAST") => {
+                type_union_resolution(forms).or_else(|| {
+                    rest.iter().try_fold(first.clone(), |all, form| comparison_coercion(&all, form))
+                })
+            }
+            Self::List(_) => type_union_resolution(forms),
+        }
+    }
+
+    fn mismatch(self, types: &[&SqlType]) -> Error {
+        let name = match self {
+            Self::Case => "CASE",
+            Self::SetOperation(name) | Self::List(name) => name,
+        };
+        let oids: Vec<i32> = types.iter().map(|ty| ty.oid()).collect();
+        let pair = common_type(&oids)
+            .err()
+            .map(|pair| pair.map(|oid| oids.iter().position(|one| *one == oid).unwrap_or(0)));
+        let [first, second] = pair.unwrap_or([0, types.len() - 1]).map(|at| types[at].name());
+        Error::new(
+            DATATYPE_MISMATCH,
+            format!("{name} types {first} and {second} cannot be matched"),
+        )
+    }
+
+    /// Returns how far the dialect `cnosdb` tells clients of the common type.
+    fn reach(self, common: &SqlType, values: &[Typed]) -> Reach {
+        let known =
+            || values.iter().filter(|value| !value.is_null() && value.ty.base == common.base);
+        let is_sent_narrow = |value: &Typed| {
+            let is_narrow = matches!(value.ty.reach, Reach::Outermost | Reach::Written)
+                && !matches!(value.expr, Expr::BinaryExpr(_));
+            (value.ty.base == pg::INT4 && is_narrow) || (value.is_null() && value.ty.is_unknown())
+        };
+        match self {
+            Self::SetOperation(_) if known().any(|value| value.ty.reach == Reach::Stored) => {
+                Reach::Stored
+            }
+            Self::List("VALUES") if common.is_json() => Reach::Nowhere,
+            Self::SetOperation(_) | Self::List("VALUES") if common.base != pg::INT4 => values
+                .first()
+                .filter(|first| first.ty.base == common.base)
+                .map_or(Reach::Nowhere, |first| first.ty.reach),
+            Self::SetOperation(_) | Self::List("VALUES") => Reach::Nowhere,
+            _ if is_reg(common.base) => Reach::Stored,
+            _ if common.base == pg::INT4 && values.iter().all(is_sent_narrow) => Reach::Outermost,
+            _ if common.is_json() && known().any(|value| value.ty.reach == Reach::Written) => {
+                Reach::Written
+            }
+            _ => Reach::Nowhere,
+        }
+    }
+}
+
+/// Returns the decimal that holds the values of all of some decimals and integers.
+fn widest_decimal<'a>(forms: impl Iterator<Item = &'a DataType>) -> Option<DataType> {
+    let mut exact = forms.filter(|form| !form.is_floating());
+    exact.try_fold(DataType::Decimal128(1, 0), |all, form| binary_numeric_coercion(&all, form))
+}
+
+impl Analyzer<'_> {
+    /// Returns the common type of some types, none of them unknown.
+    fn common_of(&self, types: &[&SqlType], choice: Choice<'_>) -> Result<SqlType> {
+        let oids: Vec<i32> = types.iter().map(|ty| ty.oid()).collect();
+        let forms: Vec<DataType> = types.iter().map(|ty| ty.form.clone()).collect();
+        let of_postgresql = common_type(&oids)
+            .ok()
+            .and_then(|oid| types.iter().find(|ty| ty.oid() == oid).copied());
+        let exact = of_postgresql.and_then(|ty| match ty.base {
+            pg::NUMERIC if forms.iter().any(|form| *form != ty.form) => {
+                let elements: Vec<DataType> = types.iter().map(|ty| ty.element().form).collect();
+                Some(with_elements(ty, &widest_decimal(elements.iter())?))
+            }
+            typing::RECORD => choice.released_form(&forms),
+            _ => Some(ty.form.clone()),
+        });
+        let released = || choice.released_form(&forms);
+        let form =
+            if self.is_postgresql() { exact.or_else(released) } else { released().or(exact) };
+        let mut common = SqlType::of_form(form.ok_or_else(|| choice.mismatch(types))?);
+        let same_form = |ty: &&SqlType| {
+            ty.form == common.form
+                || (ty.base == pg::INT4 && common.element().form == DataType::Int64)
+        };
+        let document = || {
+            types
+                .iter()
+                .copied()
+                .find(|ty| ty.is_json() && ty.reach == Reach::Written && choice == Choice::Case)
+        };
+        let has_one_enum = types.iter().all(|ty| ty.labels == types[0].labels);
+        if let Some(named) =
+            of_postgresql.filter(|_| has_one_enum).or_else(document).filter(same_form)
+        {
+            (common.base, common.labels) = (named.base, named.labels.clone());
+        }
+        common.is_sum = common.form.is_integer() && types.iter().any(|ty| ty.is_sum);
+        Ok(common)
+    }
+
+    /// Makes texts of the untyped values that released versions take for texts, and returns whether there are any.
+    fn as_released(
+        &mut self,
+        values: &mut [Typed],
+        common: &SqlType,
+        choice: Choice<'_>,
+    ) -> Result<bool> {
+        if matches!(choice, Choice::SetOperation(_) | Choice::List("VALUES")) {
+            self.leave_texts(values);
+        }
+        let mut has_texts = false;
+        for value in values.iter_mut().filter(|one| one.ty.is_unknown() && one.ty.form.is_string())
+        {
+            let is_text = match &common.form {
+                DataType::Utf8 => {
+                    value.text().is_some_and(|text| self.input(text, common).is_err())
+                }
+                other => other.is_numeric() && choice == Choice::SetOperation("UNION"),
+            };
+            if is_text {
+                self.is_specific |= value.is_parameter();
+                *value = self.text_of(value.clone())?;
+                has_texts = true;
+            }
+        }
+        Ok(has_texts)
+    }
+
+    /// Gives some values their common type. Quoted literals and parameters get that of the others.
+    pub(crate) fn unify(
+        &mut self,
+        mut values: Vec<Typed>,
+        choice: Choice<'_>,
+    ) -> Result<(Vec<Typed>, SqlType)> {
+        let known = |values: &[Typed]| -> Vec<SqlType> {
+            let mut types: Vec<SqlType> = values
+                .iter()
+                .filter(|one| !one.ty.is_unknown())
+                .map(|one| one.ty.clone())
+                .collect();
+            types.dedup();
+            types
+        };
+        let types = known(&values);
+        let is_all_null = values.iter().all(|value| value.ty.form == DataType::Null);
+        let mut common = match types.is_empty() {
+            true if is_all_null && !self.is_postgresql() => SqlType::of_form(DataType::Null),
+            true => self.usual(pg::TEXT),
+            false => self.common_of(&types.iter().collect::<Vec<_>>(), choice)?,
+        };
+        if !self.is_postgresql() && self.as_released(&mut values, &common, choice)? {
+            common = self.common_of(&known(&values).iter().collect::<Vec<_>>(), choice)?;
+        }
+        let reach = choice.reach(&common, &values);
+        if values.iter().any(|value| value.origin == Origin::Quoted) {
+            let (has_released, text) = (
+                matches!(choice, Choice::Case | Choice::SetOperation("UNION"))
+                    || common.form == DataType::Utf8,
+                self.usual(pg::TEXT),
+            );
+            for value in values.iter_mut().filter(|value| value.origin == Origin::Quoted) {
+                *value = match self.convert(value.clone(), &common) {
+                    Ok(read) => read,
+                    Err(_)
+                        if has_released
+                            && common.labels.is_none()
+                            && (common.form.is_numeric() || common.form.is_string()) =>
+                    {
+                        self.convert(value.clone(), &text)?
+                    }
+                    // Released versions take a fraction beside an integer.
+                    Err(error) if common.form.is_integer() => {
+                        self.convert(value.clone(), &self.usual(pg::NUMERIC)).map_err(|_| error)?
+                    }
+                    Err(error) => return Err(error),
+                };
+            }
+            common = self.common_of(&known(&values).iter().collect::<Vec<_>>(), choice)?;
+        }
+        common.reach = reach;
+        let converted = values.into_iter().map(|value| {
+            match value.ty.form == common.form && !value.ty.is_unknown() {
+                true => Ok(value.with_type(common.clone())),
+                false => self.convert_exactly(value, &common),
+            }
+        });
+        Ok((converted.collect::<Result<_>>()?, common))
+    }
+
+    /// Gives a value a type in exactly its form.
+    pub(crate) fn convert_exactly(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
+        let value = self.convert(value, to)?;
+        if value.ty.dimensions() != to.dimensions()
+            && !value.is_null()
+            && Self::items(&value).is_none_or(|items| !items.is_empty())
+        {
+            return Err(Error::unsupported(
+                "a column of arrays with different numbers of dimensions",
+            ));
+        }
+        let origin = value.origin.clone();
+        Ok(Typed { expr: super::plain_cast(value, &to.form), ty: to.clone(), origin })
+    }
+
+    pub(super) fn case(
+        &mut self,
+        operand: Option<&ast::Expr>,
+        branches: &[ast::CaseWhen],
+        otherwise: Option<&ast::Expr>,
+    ) -> Result<Typed> {
+        let whens = branches.iter().map(|ast::CaseWhen { condition, result: _ }| condition);
+        let mut conditions = match operand {
+            Some(operand) => {
+                let mut compared = self.exprs(std::iter::once(operand).chain(whens))?;
+                self.leave_texts(&mut compared);
+                self.leave_unreadable(&mut compared);
+                self.comparable(compared, "=").at(operand)?
+            }
+            None => whens.map(|when| self.condition(when, "CASE/WHEN")).collect::<Result<_>>()?,
+        }
+        .into_iter()
+        .map(Box::new);
+        let operand = operand.and_then(|_| conditions.next());
+        // As in PostgreSQL, ELSE is looked at first.
+        let results =
+            self.exprs(otherwise.into_iter().chain(branches.iter().map(|branch| &branch.result)))?;
+        let (results, ty) = self.unify(results, Choice::Case)?;
+        let mut results = results.into_iter().map(|result| Box::new(result.expr));
+        let otherwise = otherwise.and_then(|_| results.next());
+        Ok(Typed::new(
+            Expr::Case(Case::new(operand, conditions.zip(results).collect(), otherwise)),
+            ty,
+        ))
+    }
+}

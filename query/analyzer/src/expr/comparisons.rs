@@ -1,0 +1,298 @@
+//! Comparisons: the operands get one form, in which Arrow compares them as PostgreSQL does.
+//!
+//! Where there is a choice the constant is cast, never the column: storage and indexes look for plain columns.
+
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::binary::comparison_coercion;
+use datafusion::logical_expr::{Between, Expr, Operator, binary_expr, lit};
+use datafusion::sql::sqlparser::ast;
+use expressions::functions::array_search::order_key;
+use expressions::functions::enums;
+use typing::{Reach, SqlType};
+use values::error::{Error, Result};
+use values::pg_type as pg;
+
+use super::literals::{decimal, double};
+use super::rows::{is_row, row_operands};
+use super::{balanced, negated_if, plain_cast};
+use crate::analyzer::Analyzer;
+use crate::errors::{Located, no_operator};
+use crate::typed::{Origin, Typed};
+
+/// Returns the comparison that a symbol is.
+pub(super) fn comparison(symbol: &str) -> Option<Operator> {
+    Some(match symbol {
+        "=" => Operator::Eq,
+        "<>" => Operator::NotEq,
+        "<" => Operator::Lt,
+        "<=" => Operator::LtEq,
+        ">" => Operator::Gt,
+        ">=" => Operator::GtEq,
+        _ => return None,
+    })
+}
+
+/// Returns the form in which some values are compared.
+fn compared_form(values: &[Typed]) -> Option<DataType> {
+    let forms = || values.iter().map(|value| &value.ty.form).filter(|form| !form.is_null());
+    let Some(first) = forms().next() else { return Some(DataType::Boolean) };
+    if forms().all(|form| form == first) {
+        return Some(first.clone());
+    }
+    if forms().all(DataType::is_numeric) && forms().any(DataType::is_floating) {
+        let fits_real = |value: &Typed| match &value.origin {
+            Origin::Number(number) => f64::from(double(number) as f32) == double(number),
+            _ => matches!(value.ty.form, DataType::Float32 | DataType::Null),
+        };
+        let has_real = forms().any(|form| *form == DataType::Float32);
+        return Some(if has_real && values.iter().all(fits_real) {
+            DataType::Float32
+        } else {
+            DataType::Float64
+        });
+    }
+    let instants = values.iter().filter(|value| {
+        matches!(value.ty.form, DataType::Timestamp(TimeUnit::Nanosecond, Some(_)))
+    });
+    if let Some(instant) = instants.min_by_key(|value| !value.expr.any_column_refs())
+        && forms().all(|form| matches!(form, DataType::Timestamp(..) | DataType::Date32))
+    {
+        return Some(instant.ty.form.clone());
+    }
+    forms().try_fold(first.clone(), |all, form| comparison_coercion(&all, form))
+}
+
+impl Analyzer<'_> {
+    /// Returns the type that an untyped value gets beside some others.
+    fn type_beside(&self, values: &[Typed]) -> SqlType {
+        let known = || values.iter().filter(|value| !value.ty.is_unknown());
+        let Some(first) = known().next() else { return self.usual(pg::TEXT) };
+        let oids: Vec<i32> = known().map(|value| value.ty.oid()).collect();
+        let common = typing::common_type(&oids)
+            .ok()
+            .and_then(|oid| known().find(|value| value.ty.oid() == oid));
+        match &common.unwrap_or(first).ty {
+            named if named.is_object() && named.base != pg::XID => self.usual(pg::OID),
+            other => other.clone().with_reach(Reach::Nowhere),
+        }
+    }
+
+    fn type_operand(&mut self, value: Typed, beside: &SqlType) -> Result<Typed> {
+        match (&value.origin, &beside.form) {
+            // A label that no value has matches nothing; its check would keep the plan from being kept.
+            (Origin::Parameter(_), _)
+                if beside.labels.is_some() && !beside.is_array() && value.text().is_none() =>
+            {
+                Ok(self.infer(value, beside))
+            }
+            // Released versions compare a document with any text.
+            (Origin::Quoted | Origin::Parameter(_), _)
+                if beside.is_json() && value.ty.is_unknown() =>
+            {
+                self.is_specific |= value.is_parameter();
+                let value = self.infer(value, beside);
+                Ok(value.text().and_then(|text| self.input(text, beside).ok()).unwrap_or(value))
+            }
+            (Origin::Number(number), DataType::Decimal128(..)) if value.ty.form.is_floating() => {
+                Ok(decimal(number).map_or(value, Typed::literal))
+            }
+            _ if value.ty.is_unknown() => self.convert(value, beside),
+            // Drivers declare their strings as text.
+            _ if beside.oid() == pg::UUID
+                && value.is_constant()
+                && value.ty.form == DataType::Utf8 =>
+            {
+                self.convert(value, beside)
+            }
+            _ => Ok(value),
+        }
+    }
+
+    /// Makes texts of enums and UUIDs beside a literal that is no such value, where released versions compare them so.
+    pub(super) fn leave_unreadable(&mut self, values: &mut [Typed]) {
+        let beside = self.type_beside(values);
+        if self.is_postgresql()
+            || beside.is_array()
+            || (beside.labels.is_none() && beside.base != pg::UUID)
+        {
+            return;
+        }
+        self.is_specific |= values.iter().any(Typed::is_parameter);
+        let mut texts = values.iter().filter(|value| value.ty.is_unknown()).filter_map(Typed::text);
+        if texts.any(|text| self.input(text, &beside).is_err()) {
+            for value in values.iter_mut().filter(|value| value.ty.oid() == beside.oid()) {
+                value.ty = self.usual(pg::TEXT);
+            }
+        }
+    }
+
+    /// Returns what some values are compared by, under an operator: all in one form.
+    pub(crate) fn comparable(&mut self, mut values: Vec<Typed>, symbol: &str) -> Result<Vec<Expr>> {
+        let is_equality = matches!(symbol, "=" | "<>");
+        let is_computed_enum =
+            |value: &Typed| value.ty.labels.is_some() && value.expr.try_as_col().is_none();
+        if is_equality && values.iter().any(is_computed_enum) {
+            self.leave_unreadable(&mut values);
+        }
+        let mut beside = self.type_beside(&values);
+        if let Some(exact) = values.iter().find(|value| {
+            matches!(value.ty.form, DataType::Decimal128(..)) && beside.base == pg::NUMERIC
+        }) {
+            beside.form = exact.ty.form.clone();
+        }
+        let mismatch = |values: &[Typed]| {
+            let other = values
+                .iter()
+                .find(|other| comparison_coercion(&values[0].ty.form, &other.ty.form).is_none());
+            no_operator(Some(&values[0].ty), symbol, &other.unwrap_or(&values[values.len() - 1]).ty)
+        };
+        let mut values = values
+            .into_iter()
+            .map(|value| self.type_operand(value, &beside))
+            .collect::<Result<Vec<_>>>()?;
+        if let Some(labelled) = values
+            .iter()
+            .map(|value| value.ty.clone())
+            .find(|ty| ty.labels.is_some() && !ty.is_array())
+            && !is_equality
+            && values.iter().all(|value| value.ty.base != pg::UUID)
+        {
+            if values.iter().any(|value| !value.ty.form.is_string()) {
+                return Err(mismatch(&values));
+            }
+            return values
+                .into_iter()
+                .map(|value| self.sort_key(value.with_type(labelled.clone())))
+                .collect();
+        }
+        let form = compared_form(&values).ok_or_else(|| mismatch(&values))?;
+        let common = SqlType::of_form(form);
+        for value in &mut values {
+            if value.ty.form != common.form
+                && matches!(value.origin, Origin::Number(_))
+                && common.form.is_floating()
+            {
+                *value = self.convert(value.clone(), &common)?;
+            }
+        }
+        let element = common.element().form;
+        let has_keys = is_equality
+            && common.is_array()
+            && (element.is_floating() || matches!(element, DataType::Interval(_)));
+        let compared = values.into_iter().map(|value| plain_cast(value, &common.form));
+        Ok(if has_keys { compared.map(order_key).collect() } else { compared.collect() })
+    }
+
+    /// Returns what a value is sorted by. That of an enum is the place of its label.
+    pub(crate) fn sort_key(&mut self, value: Typed) -> Result<Expr> {
+        match value.ty.labels.clone().filter(|_| !value.ty.is_array()) {
+            Some(definition) => Ok(self
+                .implementation(enums::RANK, vec![value, Typed::literal(&*definition)])?
+                .expr),
+            None => Ok(value.expr),
+        }
+    }
+
+    pub(crate) fn compare(&mut self, left: Typed, op: Operator, right: Typed) -> Result<Expr> {
+        let symbol = match op {
+            Operator::NotEq => "<>".to_owned(),
+            Operator::IsDistinctFrom | Operator::IsNotDistinctFrom => "=".to_owned(),
+            other => other.to_string(),
+        };
+        let both = <[Expr; 2]>::try_from(self.comparable(vec![left, right], &symbol)?);
+        let [left, right] = both.map_err(|_| Error::internal("a comparison has two operands"))?;
+        Ok(binary_expr(left, op, right))
+    }
+
+    pub(super) fn distinct(
+        &mut self,
+        left: &ast::Expr,
+        right: &ast::Expr,
+        negated: bool,
+    ) -> Result<Typed> {
+        let op = if negated { Operator::IsNotDistinctFrom } else { Operator::IsDistinctFrom };
+        if is_row(left) && is_row(right) {
+            return self.compare_written_rows(left, op, right);
+        }
+        let mut both = [self.expr(left)?, self.expr(right)?];
+        self.leave_unreadable(&mut both);
+        let [first, second] = both;
+        self.compare(first, op, second).map(Typed::boolean).after(left)
+    }
+
+    pub(super) fn between(
+        &mut self,
+        tree: &ast::Expr,
+        negated: bool,
+        low: &ast::Expr,
+        high: &ast::Expr,
+    ) -> Result<Typed> {
+        if [tree, low, high].into_iter().all(is_row) {
+            let from = self.compare_written_rows(tree, Operator::GtEq, low)?;
+            return Ok(negated_if(
+                negated,
+                from.expr.and(self.compare_written_rows(tree, Operator::LtEq, high)?.expr),
+            ));
+        }
+        let mut values = self.exprs([tree, low, high])?;
+        if values[0].is_parameter() && values[0].ty.is_unknown() {
+            self.leave_texts(&mut values);
+        }
+        let all = <[Expr; 3]>::try_from(self.comparable(values, ">=").after(tree)?);
+        let [value, low, high] =
+            all.map_err(|_| Error::internal("BETWEEN has three operands"))?.map(Box::new);
+        Ok(Typed::boolean(Expr::Between(Between::new(value, negated, low, high))))
+    }
+
+    pub(super) fn in_list(
+        &mut self,
+        tree: &ast::Expr,
+        list: &[ast::Expr],
+        negated: bool,
+    ) -> Result<Typed> {
+        if is_row(tree) && list.iter().all(is_row) {
+            return self.row_in_list(tree, list, negated);
+        }
+        let mut values = self.exprs(std::iter::once(tree).chain(list))?;
+        if values[0].is_parameter() && values[0].ty.is_unknown() {
+            self.leave_texts(&mut values);
+        }
+        if values[0].ty.is_unknown() {
+            self.leave_unreadable(&mut values);
+        }
+        self.among(values.remove(0), values, negated).after(tree)
+    }
+
+    /// Looks for a value among others.
+    pub(super) fn among(&mut self, value: Typed, list: Vec<Typed>, negated: bool) -> Result<Typed> {
+        if list.is_empty() {
+            return Ok(Typed::boolean(lit(negated)));
+        }
+        let mut compared = self.comparable(std::iter::once(value).chain(list).collect(), "=")?;
+        Ok(Typed::boolean(compared.remove(0).in_list(compared, negated)))
+    }
+
+    /// `IS NULL` and `IS NOT NULL`, which of a row ask whether all its fields are.
+    pub(super) fn null_test(
+        &mut self,
+        tree: &ast::Expr,
+        test: fn(Box<Expr>) -> Expr,
+    ) -> Result<Typed> {
+        let fields = match row_operands(tree) {
+            Some(fields) => self.row_fields(&fields)?,
+            None => {
+                let value = self.expr(tree)?;
+                if self.is_written_as_record(&value.ty) {
+                    self.fields_of(&value)?
+                } else {
+                    vec![value]
+                }
+            }
+        };
+        let tests = fields.into_iter().map(|field| test(Box::new(field.expr))).collect();
+        Ok(Typed::boolean(
+            balanced(tests, Expr::and).unwrap_or_else(|| lit(ScalarValue::Boolean(Some(true)))),
+        ))
+    }
+}

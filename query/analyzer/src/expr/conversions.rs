@@ -1,0 +1,200 @@
+//! Makes a value one of another type. Callers decide whether that may happen without a written cast.
+
+use bigdecimal::RoundingMode;
+use datafusion::arrow::compute::can_cast_types;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Expr, cast};
+use expressions::functions::objects::{self, TextOfObject};
+use expressions::functions::{enums, json};
+use expressions::rules::checked_arithmetic::round_numeric;
+use typing::{ENUM, Reach, SqlType};
+use values::error::Result;
+use values::named::reads_otherwise;
+use values::pg_type as pg;
+
+use super::literals::{decimal, double};
+use crate::analyzer::Analyzer;
+use crate::errors::no_cast;
+use crate::typed::{Origin, Typed};
+
+/// Gives an expression another Arrow form. A literal stays one where that loses nothing: functions and storage look
+/// for literals.
+pub(crate) fn plain_cast(value: Typed, form: &DataType) -> Expr {
+    if value.ty.form == *form {
+        return value.expr;
+    }
+    let from = &value.ty.form;
+    let is_exact =
+        (from.is_integer() && form.is_numeric()) || (from.is_string() && form.is_string());
+    let folded = match value.expr.as_literal() {
+        Some(literal) if literal.is_null() => ScalarValue::try_new_null(form).ok(),
+        Some(literal) if is_exact => literal.cast_to(form).ok(),
+        _ => None,
+    };
+    folded.map_or_else(|| cast(value.expr, form.clone()), |folded| Expr::Literal(folded, None))
+}
+
+/// Returns the decimal that holds all values of a form that is cast to `numeric` without digits.
+fn numeric_form(from: &DataType, usual: &DataType) -> DataType {
+    match from {
+        DataType::Decimal128(..) => from.clone(),
+        DataType::Int8 | DataType::Int16 | DataType::Int32 => DataType::Decimal128(10, 0),
+        whole if whole.is_integer() => DataType::Decimal128(20, 0),
+        _ => usual.clone(),
+    }
+}
+
+/// Returns the form of an array with the dimensions of one type and the elements of another.
+pub(super) fn with_elements(array: &SqlType, element: &DataType) -> DataType {
+    (0..array.dimensions()).fold(element.clone(), |form, _| DataType::new_list(form, true))
+}
+
+impl Analyzer<'_> {
+    /// Gives a value a type, or one of its kind: a quoted `numeric` keeps its digits, an array its dimensions.
+    pub(crate) fn convert(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
+        let value = self.infer(value, to);
+        if let (Origin::Quoted, Some(text)) = (&value.origin, value.text()) {
+            return self.input(text, to);
+        }
+        if value.is_null() && value.ty.is_unknown() {
+            return Typed::null_of(to.clone());
+        }
+        if let (Origin::Number(number), false) = (&value.origin, value.ty.form.is_integer()) {
+            if to.form == DataType::Float64 {
+                return Ok(Typed {
+                    expr: Typed::literal(double(number)).expr,
+                    ty: to.clone(),
+                    origin: value.origin,
+                });
+            }
+            let scale = match to.form {
+                DataType::Decimal128(_, scale) => Some(scale),
+                ref whole => whole.is_integer().then_some(0),
+            };
+            let rounded = scale.and_then(|scale| {
+                decimal(&number.with_scale_round(scale.into(), RoundingMode::HalfUp))
+            });
+            if let Some(rounded) = rounded.and_then(|rounded| rounded.cast_to(&to.form).ok()) {
+                return Ok(Typed::literal(rounded).with_type(to.clone()));
+            }
+        }
+        if value.ty.is_array() && to.is_array() {
+            return self.convert_array(value, to);
+        }
+        if value.ty.oid() != to.oid() || value.ty.labels != to.labels {
+            if let Some(checked) = self.checked(&value, to)? {
+                return Ok(checked.with_type(to.clone()));
+            }
+            if to.form == DataType::Utf8 && reads_otherwise(value.ty.oid()) {
+                return Ok(Typed::new(
+                    TextOfObject::function(value.ty.base).call(vec![value.expr]),
+                    to.clone(),
+                ));
+            }
+            if to.form == DataType::Utf8 && self.is_written_as_record(&value.ty) {
+                return Ok(self.record_text(value)?.with_type(to.clone()));
+            }
+        }
+        if !(can_cast_types(&value.ty.form, &to.form) || value.ty.form.is_string() && to.is_array())
+        {
+            return Err(no_cast(&value.ty, to));
+        }
+        let mut value = value;
+        if value.ty.base == pg::NUMERIC && value.ty.form.is_floating() && to.form.is_integer() {
+            value.expr = round_numeric(value.expr);
+        }
+        let keeps_origin =
+            value.ty.form == to.form || (value.is_constant() && to.form.is_numeric());
+        let origin = if keeps_origin { value.origin.clone() } else { Origin::Computed };
+        Ok(Typed { expr: plain_cast(value, &to.form), ty: to.clone(), origin })
+    }
+
+    /// Calls the function that checks or spells the values of a type, if the type has one.
+    fn checked(&mut self, value: &Typed, to: &SqlType) -> Result<Option<Typed>> {
+        let name = match to.oid() {
+            pg::UUID => "__uuid",
+            pg::JSON => json::CHECKED,
+            pg::JSONB => json::BINARY,
+            ENUM if to.labels.is_some() => enums::CAST,
+            _ if to.is_object() => {
+                let Some(read) = objects::reads(to.base) else { return Ok(None) };
+                return self
+                    .scalar(&read, vec![value.clone()])
+                    .map(Some)
+                    .map_err(|_| no_cast(&value.ty, to));
+            }
+            _ => return Ok(None),
+        };
+        let mut arguments = vec![self.text_of(value.clone())?];
+        arguments.extend(to.labels.as_deref().map(Typed::literal));
+        self.implementation(name, arguments).map(Some)
+    }
+
+    fn convert_array(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
+        let (from, element) = (value.ty.element(), to.element());
+        let ty = SqlType { form: with_elements(&value.ty, &element.form), ..to.clone() };
+        if from.base == element.base && from.labels == element.labels && from.form == element.form {
+            return Ok(Typed::new(value.expr, SqlType { form: value.ty.form, ..ty }));
+        }
+        if let Some(items) = Self::items(&value).filter(|items| !items.is_empty()) {
+            let item = ty.item().unwrap_or(element);
+            let items =
+                items.into_iter().map(|one| self.convert(one, &item)).collect::<Result<_>>()?;
+            return self.array_of(items, item);
+        }
+        if !can_cast_types(&value.ty.form, &ty.form) {
+            return Err(no_cast(&value.ty, to));
+        }
+        Ok(Typed::new(plain_cast(value, &ty.form), ty))
+    }
+
+    pub(crate) fn text_of(&mut self, value: Typed) -> Result<Typed> {
+        self.convert(value, &self.usual(pg::TEXT))
+    }
+
+    /// Returns the type that a value gets where a signature declares an OID, if that has values here. A value that has
+    /// the declared type keeps its form, and one beside such a value gets that.
+    pub(crate) fn declared_type(
+        &self,
+        oid: i32,
+        value: &Typed,
+        beside: &[&SqlType],
+    ) -> Option<SqlType> {
+        let known = || std::iter::once(&value.ty).chain(beside.iter().copied());
+        let same = known().find(|ty| ty.oid() == oid).cloned();
+        if let Some(same) = same.filter(|same| {
+            value.ty.is_unknown() || same.base != pg::NUMERIC || value.ty.oid() == oid
+        }) {
+            return Some(SqlType { is_sum: false, ..same.with_reach(Reach::Nowhere) });
+        }
+        let mut usual = self.supported(oid)?;
+        let like = known().map(SqlType::element).find(|element| element.base == usual.base);
+        match like {
+            Some(like) if value.ty.is_unknown() || usual.base == ENUM => {
+                (usual.form, usual.labels) = (with_elements(&usual, &like.form), like.labels);
+            }
+            _ if usual.base == pg::NUMERIC => {
+                usual.form = with_elements(
+                    &usual,
+                    &numeric_form(&value.ty.element().form, &usual.element().form),
+                );
+            }
+            _ => {}
+        }
+        Some(usual)
+    }
+
+    /// Gives a value the type that a signature declares, unless that has no values here.
+    pub(crate) fn as_declared(
+        &mut self,
+        value: Typed,
+        oid: i32,
+        beside: &[&SqlType],
+    ) -> Result<Typed> {
+        match self.declared_type(oid, &value, beside) {
+            Some(ty) if value.ty.oid() != oid => self.convert(value, &ty),
+            _ => Ok(value),
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Reads a quoted literal as the type that its place gives it.
+
+use bigdecimal::ToPrimitive;
+use datafusion::arrow::array::StringArray;
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Expr, cast, lit};
+use expressions::functions::{json, text_input};
+use model::sqlstate::{INVALID_TEXT_REPRESENTATION, NUMERIC_VALUE_OUT_OF_RANGE};
+use typing::{ENUM, SqlType};
+use values::array::parse_nested;
+use values::error::{Error, Result};
+use values::infinity::bound;
+use values::pg_type as pg;
+
+use super::literals::{PRECISION_MAX, decimal, exact};
+use crate::analyzer::Analyzer;
+use crate::typed::{Origin, Typed};
+
+fn invalid(text: &str, ty: &SqlType) -> Error {
+    Error::new(
+        INVALID_TEXT_REPRESENTATION,
+        format!("invalid input syntax for type {}: \"{text}\"", ty.name()),
+    )
+}
+
+fn boolean(text: &str) -> Option<bool> {
+    let text = text.trim().to_ascii_lowercase();
+    let begins = |word: &str, least: usize| text.len() >= least && word.starts_with(&text);
+    match text.as_str() {
+        "1" | "on" => Some(true),
+        "0" => Some(false),
+        _ if begins("true", 1) || begins("yes", 1) => Some(true),
+        _ => (begins("false", 1) || begins("no", 1) || begins("off", 2)).then_some(false),
+    }
+}
+
+fn integer(text: &str, ty: &SqlType) -> Result<ScalarValue> {
+    let digits = text.trim();
+    let unsigned = digits.strip_prefix(['+', '-']).unwrap_or(digits);
+    if unsigned.is_empty() || !unsigned.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(invalid(text, ty));
+    }
+    ScalarValue::from(digits).cast_to(&ty.form).map_err(|_| {
+        Error::new(
+            NUMERIC_VALUE_OUT_OF_RANGE,
+            format!("value \"{text}\" is out of range for type {}", ty.name()),
+        )
+    })
+}
+
+/// Reads a `numeric` with its own digits. The form of `ty` is kept only if it holds the number as it is.
+fn numeric(text: &str, ty: &SqlType) -> Result<Typed> {
+    let Some(number) = exact(text.trim()).filter(|_| !text.contains('_')) else {
+        return Err(match text.trim().parse::<f64>() {
+            Ok(special) if !special.is_finite() => {
+                Error::unsupported("a numeric that is NaN or infinite")
+            }
+            Ok(_) => Error::unsupported(format!("a numeric of more than {PRECISION_MAX} digits")),
+            Err(_) => invalid(text, ty),
+        });
+    };
+    let whole = number.to_i128().filter(|_| number.is_integer() && ty.form.is_integer());
+    let whole = whole.and_then(|whole| ScalarValue::from(whole.to_string()).cast_to(&ty.form).ok());
+    let value = whole.or_else(|| decimal(&number));
+    let value = value.ok_or_else(|| {
+        Error::unsupported(format!("a numeric of more than {PRECISION_MAX} digits"))
+    })?;
+    Ok(Typed { origin: Origin::Number(Box::new(number)), ..Typed::literal(value) })
+}
+
+impl Analyzer<'_> {
+    /// Reads a text as a value of a type. Digits of a `numeric` and dimensions of an array are those of the text.
+    pub(crate) fn input(&mut self, text: &str, ty: &SqlType) -> Result<Typed> {
+        let of_type = |value: ScalarValue| Ok(Typed::new(Expr::Literal(value, None), ty.clone()));
+        match &ty.form {
+            _ if ty.is_array() => self.array_input(text, ty),
+            _ if ty.is_object() => self.convert(Typed::literal(text), ty),
+            DataType::Utf8 => self.text_input(text, ty),
+            DataType::Boolean => of_type(boolean(text).ok_or_else(|| invalid(text, ty))?.into()),
+            form if ty.base == pg::NUMERIC && !form.is_floating() => numeric(text, ty),
+            form if form.is_integer() => of_type(integer(text, ty)?),
+            // Only a later rule knows whether it is compared with, which alone is allowed.
+            DataType::Timestamp(..) | DataType::Date32
+                if bound(text).is_some() && self.read(text, &ty.form).is_err() =>
+            {
+                Ok(Typed::new(cast(lit(text), ty.form.clone()), ty.clone()))
+            }
+            DataType::Float32
+            | DataType::Float64
+            | DataType::Date32
+            | DataType::Binary
+            | DataType::Time64(TimeUnit::Nanosecond)
+            | DataType::Timestamp(TimeUnit::Nanosecond, _) => of_type(self.read(text, &ty.form)?),
+            DataType::Interval(_) | DataType::Duration(_) => {
+                Ok(Typed::literal(self.read(text, &self.usual(pg::INTERVAL).form)?))
+            }
+            DataType::Timestamp(_, zone) => of_type(
+                self.read(text, &DataType::Timestamp(TimeUnit::Nanosecond, zone.clone()))?
+                    .cast_to(&ty.form)?,
+            ),
+            DataType::Struct(_) => Err(Error::unsupported("input of anonymous composite types")),
+            form => of_type(ScalarValue::from(text).cast_to(form).map_err(|_| invalid(text, ty))?),
+        }
+    }
+
+    fn read(&self, text: &str, form: &DataType) -> Result<ScalarValue> {
+        let read = text_input::read(&StringArray::from(vec![text]), form, &self.zone)?;
+        Ok(ScalarValue::try_from_array(&read, 0)?)
+    }
+
+    /// Reads a value of a type that is held as a text.
+    fn text_input(&mut self, text: &str, ty: &SqlType) -> Result<Typed> {
+        let mut expr = lit(text);
+        match (ty.base, &ty.labels) {
+            (pg::UUID, _) => expr = lit(values::declared::uuid(text)?),
+            (pg::JSON, _) => drop(values::json::parse(text)?),
+            (pg::JSONB, _) => {
+                values::json::parse(text)?;
+                let written = self.implementation(json::BINARY, vec![Typed::literal(text)])?.expr;
+                expr = self.constant(&written)?.map_or(written, |value| Expr::Literal(value, None));
+            }
+            (ENUM, Some(definition)) => drop(values::enums::position(definition, text)?),
+            _ => {}
+        }
+        Ok(Typed::new(expr, ty.clone()))
+    }
+
+    /// Returns the elements of the text of an array as quoted literals, and the lengths of its dimensions.
+    pub(super) fn array_text(text: &str) -> Result<(Vec<Typed>, Vec<usize>)> {
+        let read = parse_nested(text)?;
+        let element =
+            |element: &Option<String>| element.as_deref().map_or_else(Typed::null, Typed::quoted);
+        Ok((read.elements.iter().map(element).collect(), read.lengths))
+    }
+
+    fn array_input(&mut self, text: &str, ty: &SqlType) -> Result<Typed> {
+        let (element, (quoted, lengths)) = (ty.element(), Self::array_text(text)?);
+        let elements =
+            quoted.into_iter().map(|one| self.convert(one, &element)).collect::<Result<_>>()?;
+        self.shaped(elements, &lengths, &element)
+    }
+}

@@ -1,0 +1,353 @@
+//! Operators: PostgreSQL's signatures give the operands their types, and a module for each family computes them.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Expr, Operator};
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator, UnaryOperator};
+use expressions::functions::intervals::OVERLAPS;
+use expressions::functions::json;
+use model::sqlstate::{AMBIGUOUS_FUNCTION, UNDEFINED_FUNCTION};
+use sql::parser::PG_CATALOG;
+use typing::{Reach, Resolved, SqlType, Unresolved, resolve_operator};
+use values::error::{Error, Result};
+use values::pg_type as pg;
+
+use super::comparisons::comparison;
+use super::patterns::pattern_operator;
+use super::rows::{is_row, row_operands};
+use crate::analyzer::Analyzer;
+use crate::errors::{Located, no_operator};
+use crate::typed::{Origin, Typed};
+
+/// Operators that are calls: the symbol, the function, and whether its result is a document like its left operand.
+const CALLS: [(&str, &str, bool); 11] = [
+    ("->", json::GET, true),
+    ("->>", json::GET_TEXT, false),
+    ("#>", json::AT_PATH, true),
+    ("#>>", json::AT_PATH_TEXT, false),
+    ("#-", json::WITHOUT_PATH, true),
+    ("?", json::HAS, false),
+    ("?|", json::HAS_ANY, false),
+    ("?&", json::HAS_ALL, false),
+    ("@?", json::IS_AT_PATH, false),
+    ("@@", json::HOLDS_AT_PATH, false),
+    ("^@", "starts_with", false),
+];
+
+/// Returns the symbol by which PostgreSQL's catalog knows an operator.
+pub(super) fn symbol_of(op: &BinaryOperator) -> Result<String> {
+    Ok(match op {
+        BinaryOperator::Xor | BinaryOperator::BitwiseXor => "#".to_owned(),
+        BinaryOperator::PGCustomBinaryOperator(name) => match name.as_slice() {
+            [symbol] => symbol.replace("!=", "<>"),
+            [schema, symbol] if schema == PG_CATALOG => symbol.replace("!=", "<>"),
+            _ => {
+                return Err(Error::new(
+                    UNDEFINED_FUNCTION,
+                    format!("operator does not exist: {}", name.join(".")),
+                ));
+            }
+        },
+        other => other.to_string(),
+    })
+}
+
+/// Returns whether `||` and `-` take a value for a document. Released versions take a `json` column for a text.
+fn is_document(value: &Typed) -> bool {
+    value.ty.is_json() && (value.ty.base == pg::JSONB || !matches!(value.expr, Expr::Column(_)))
+}
+
+impl Analyzer<'_> {
+    pub(super) fn binary(
+        &mut self,
+        left: &ast::Expr,
+        op: &BinaryOperator,
+        right: &ast::Expr,
+    ) -> Result<Typed> {
+        match op {
+            BinaryOperator::And => {
+                return Ok(Typed::boolean(
+                    self.condition(left, "AND")?.and(self.condition(right, "AND")?),
+                ));
+            }
+            BinaryOperator::Or => {
+                return Ok(Typed::boolean(
+                    self.condition(left, "OR")?.or(self.condition(right, "OR")?),
+                ));
+            }
+            BinaryOperator::Spaceship => return self.distinct(left, right, true),
+            BinaryOperator::Overlaps => return self.overlaps(left, right),
+            _ => {}
+        }
+        let symbol = symbol_of(op)?;
+        match (comparison(&symbol), super::bare(right)) {
+            (Some(op), _) if is_row(left) && is_row(right) => {
+                return self.compare_written_rows(left, op, right);
+            }
+            (Some(op), ast::Expr::Subquery(query)) if is_row(left) => {
+                return self.compare_row_with_query(left, op, query);
+            }
+            _ => {}
+        }
+        let (first, second) = (self.expr(left)?, self.expr(right)?);
+        let mut value = self.operator(first, &symbol, second).after(left)?;
+        if matches!(op, BinaryOperator::PGCustomBinaryOperator(_)) && value.ty.base == pg::INT4 {
+            value.ty = SqlType::of_form(value.ty.form);
+        }
+        Ok(value)
+    }
+
+    pub(crate) fn operator(&mut self, left: Typed, symbol: &str, right: Typed) -> Result<Typed> {
+        if let Some(op) = comparison(symbol) {
+            return self.compare(left, op, right).map(Typed::boolean);
+        }
+        if let Some(pattern) = pattern_operator(symbol) {
+            return self.matches(left, pattern, right);
+        }
+        let written = [left.ty.clone(), right.ty.clone()];
+        let resolved = resolve_operator(symbol, &[left.ty.oid(), right.ty.oid()]);
+        let [left, right] = match &resolved {
+            Ok(resolved) => self.operands([left, right], symbol, resolved)?,
+            Err(_) => [left, right],
+        };
+        let Some(value) = self.computed(left, symbol, right)? else {
+            let [left, right] = &written;
+            let call = format!("{} {symbol} {}", left.name(), right.name());
+            return Err(match resolved {
+                Ok(_) => Error::unsupported(format!("operator {call}")),
+                Err(Unresolved::Missing) => no_operator(Some(left), symbol, right),
+                Err(Unresolved::Ambiguous) => {
+                    Error::new(AMBIGUOUS_FUNCTION, format!("operator is not unique: {call}"))
+                        .hint("cast an operand")
+                }
+            });
+        };
+        match resolved {
+            Ok(resolved) if self.is_postgresql() => self.as_declared(value, resolved.returns, &[]),
+            _ => Ok(value),
+        }
+    }
+
+    /// Gives the operands the types of a signature: in the dialect `cnosdb`, only those that have none.
+    fn operands(
+        &mut self,
+        [left, right]: [Typed; 2],
+        symbol: &str,
+        resolved: &Resolved,
+    ) -> Result<[Typed; 2]> {
+        let types = [left.ty.clone(), right.ty.clone()];
+        let mut typed = |value: Typed, at: usize| {
+            let beside = &types[1 - at];
+            // Released versions append a text that does not look like an array.
+            if symbol == "||"
+                && value.ty.is_unknown()
+                && beside.oid() == pg::TEXT_ARRAY
+                && !self.is_postgresql()
+            {
+                self.is_specific |= value.is_parameter();
+                if !value.is_null()
+                    && !value.text().is_some_and(|text| text.trim_start().starts_with('{'))
+                {
+                    return self.text_of(value);
+                }
+            }
+            // They give a factor the digits of the other, which must not round it.
+            if let (true, DataType::Decimal128(..), Some(text)) = (
+                symbol == "*" && value.origin == Origin::Quoted && !self.is_postgresql(),
+                &beside.form,
+                value.text(),
+            ) {
+                let read = self.input(text, beside)?;
+                let fitted = self.convert(read.clone(), beside)?;
+                let is_exact = |own: &ScalarValue| {
+                    own.cast_to(&read.ty.form).ok().as_ref() == read.expr.as_literal()
+                };
+                return Ok(if fitted.expr.as_literal().is_some_and(is_exact) {
+                    fitted
+                } else {
+                    read
+                });
+            }
+            // They read a path from its text, and give these the type of the other operand.
+            let is_beside = matches!(symbol, "<<" | ">>") || beside.oid() == pg::TIME;
+            let is_left = value.is_parameter() && (beside.is_json() || is_beside);
+            let is_left = is_left || (value.is_null() && beside.oid() == pg::TIME);
+            match (value.ty.is_unknown() && !is_left) || self.is_postgresql() {
+                true => self.as_declared(value, resolved.arguments[at], &[beside]),
+                false => Ok(value),
+            }
+        };
+        Ok([typed(left, 0)?, typed(right, 1)?])
+    }
+
+    /// Computes an operator; `None` if nothing takes these operands.
+    fn computed(&mut self, left: Typed, symbol: &str, right: Typed) -> Result<Option<Typed>> {
+        let has_array = left.ty.is_array() || right.ty.is_array();
+        let is_text = |value: &Typed| value.ty.form.is_string() || value.ty.form.is_null();
+        if let Some((_, function, gives_document)) =
+            CALLS.iter().find(|(known, ..)| *known == symbol)
+        {
+            return self.on_document(function, *gives_document, left, right);
+        }
+        match symbol {
+            "^" => fitting(self.function("power", vec![left, right])),
+            "-" if is_document(&left) => self.on_document(json::WITHOUT, true, left, right),
+            "||" if has_array => match self.concatenated_arrays(left.clone(), right.clone())? {
+                None if !self.is_postgresql() => self.concatenated(left, right),
+                joined => Ok(joined),
+            },
+            "||" if [(&left, &right), (&right, &left)].iter().any(|(one, other)| {
+                is_document(one) && (is_document(other) || other.ty.is_unknown())
+            }) =>
+            {
+                let like = if is_document(&left) { left.ty.clone() } else { right.ty.clone() };
+                let reach = left.ty.reach.max(right.ty.reach);
+                Ok(self
+                    .on_document(json::MERGED, false, left, right)?
+                    .map(|merged| merged.with_type(part_of(&like.with_reach(reach)))))
+            }
+            "||" => self.concatenated(left, right),
+            "@>" | "<@" | "&&" if has_array => self.searched_arrays(left, symbol, right),
+            "@>" if is_text(&left) && is_text(&right) => {
+                self.on_document(json::CONTAINS, false, left, right)
+            }
+            "<@" if is_text(&left) && is_text(&right) => {
+                self.on_document(json::CONTAINS, false, right, left)
+            }
+            "@>" | "<@" if left.is_null() || right.is_null() => {
+                Typed::null_of(self.usual(pg::BOOL)).map(Some)
+            }
+            _ => self.arithmetic(left, symbol, right),
+        }
+    }
+
+    /// Calls a function of a document, which in a series table is a text.
+    fn on_document(
+        &mut self,
+        function: &str,
+        gives_document: bool,
+        left: Typed,
+        right: Typed,
+    ) -> Result<Option<Typed>> {
+        let like = part_of(&left.ty);
+        let value = fitting(self.implementation(function, vec![left, right]))?;
+        Ok(value.map(|value| if gives_document { value.with_type(like) } else { value }))
+    }
+
+    fn concatenated(&mut self, left: Typed, right: Typed) -> Result<Option<Typed>> {
+        let is_bytes = |value: &Typed| value.ty.base == pg::BYTEA;
+        if is_bytes(&left) && is_bytes(&right) {
+            return self.by_arrow(left, Operator::StringConcat, right);
+        }
+        if [&left, &right].iter().all(|value| !value.ty.form.is_string() && !value.ty.is_unknown())
+        {
+            return Ok(None);
+        }
+        let (left, right) = (self.text_of(left)?, self.text_of(right)?);
+        self.by_arrow(left, Operator::StringConcat, right)
+    }
+
+    fn overlaps(&mut self, left: &ast::Expr, right: &ast::Expr) -> Result<Typed> {
+        let pair = |side| row_operands(side).filter(|fields| fields.len() == 2);
+        let wrong = || Error::syntax("wrong number of parameters on a side of OVERLAPS expression");
+        let (left, right) = pair(left).zip(pair(right)).ok_or_else(wrong)?;
+        let ends = self.row_fields(&[left, right].concat())?;
+        self.implementation(OVERLAPS, ends)
+    }
+
+    #[deny(clippy::wildcard_enum_match_arm)]
+    pub(super) fn unary(&mut self, op: &UnaryOperator, tree: &ast::Expr) -> Result<Typed> {
+        match op {
+            UnaryOperator::Not => {
+                Ok(Typed::boolean(Expr::Not(Box::new(self.condition(tree, "NOT")?))))
+            }
+            UnaryOperator::Minus => self.negative(tree),
+            UnaryOperator::Plus => {
+                let value = self.expr(tree)?;
+                let value = if value.ty.is_unknown() {
+                    self.convert(value, &self.usual(pg::FLOAT8))?
+                } else {
+                    value
+                };
+                let is_signed = value.ty.form.is_numeric()
+                    || matches!(value.ty.base, pg::INTERVAL | pg::TIMESTAMP | pg::TIMESTAMPTZ);
+                if is_signed { Ok(value) } else { Err(no_operator(None, "+", &value.ty)) }
+            }
+            UnaryOperator::BitwiseNot => {
+                let mut value = self.expr(tree)?;
+                if value.is_parameter() && value.ty.is_unknown() {
+                    value = self.convert(value, &self.usual(pg::INT8))?;
+                }
+                let (ty, ones) = (value.ty.clone(), self.number("-1")?);
+                let ones = if self.is_postgresql() && ty.form.is_integer() {
+                    self.convert(ones, &ty)?
+                } else {
+                    ones
+                };
+                self.by_arrow(value, Operator::BitwiseXor, ones)?
+                    .ok_or_else(|| no_operator(None, "~", &ty))
+            }
+            UnaryOperator::PGAbs => self.spelled("abs", [tree]),
+            UnaryOperator::PGSquareRoot | UnaryOperator::PGCubeRoot => {
+                let mut value = self.expr(tree)?;
+                if self.is_postgresql() && value.ty.form.is_numeric() {
+                    value = self.convert(value, &self.usual(pg::FLOAT8))?;
+                }
+                self.function(
+                    if *op == UnaryOperator::PGSquareRoot { "sqrt" } else { "cbrt" },
+                    vec![value],
+                )
+            }
+            UnaryOperator::DoubleAt => {
+                self.function("current_setting", vec![Typed::quoted(&tree.to_string())])
+            }
+            UnaryOperator::AtDashAt
+            | UnaryOperator::BangNot
+            | UnaryOperator::Hash
+            | UnaryOperator::PGPostfixFactorial
+            | UnaryOperator::PGPrefixFactorial
+            | UnaryOperator::QuestionDash
+            | UnaryOperator::QuestionPipe => {
+                Err(no_operator(None, &op.to_string(), &self.expr(tree)?.ty))
+            }
+        }
+    }
+
+    #[recursive::recursive]
+    fn negative(&mut self, tree: &ast::Expr) -> Result<Typed> {
+        match tree {
+            ast::Expr::Value(ast::ValueWithSpan {
+                value: ast::Value::Number(digits, _),
+                span: _,
+            }) => self.number(&format!("-{digits}")),
+            // The parser binds a power tighter than its sign; PostgreSQL does not.
+            ast::Expr::BinaryOp { left, op: BinaryOperator::PGExp, right } => {
+                let (base, exponent) = (self.negative(left)?, self.expr(right)?);
+                self.operator(base, "^", exponent)
+            }
+            other => {
+                let value = self.expr(other)?;
+                self.negated(value)
+            }
+        }
+    }
+}
+
+/// Returns the type of a part of a document, or of a changed one.
+pub(super) fn part_of(document: &SqlType) -> SqlType {
+    let base = if document.is_json() { document.base } else { pg::JSON };
+    let reach = if document.is_json() && document.reach == Reach::Written {
+        Reach::Written
+    } else {
+        Reach::Nowhere
+    };
+    SqlType::new(base, DataType::Utf8).with_reach(reach)
+}
+
+/// Returns `None` for the error of a call that no function takes.
+pub(super) fn fitting(called: Result<Typed>) -> Result<Option<Typed>> {
+    match called {
+        Err(error) if error.sqlstate == UNDEFINED_FUNCTION => Ok(None),
+        other => other.map(Some),
+    }
+}

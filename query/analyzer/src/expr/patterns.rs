@@ -1,0 +1,135 @@
+//! LIKE, SIMILAR TO and regular expressions.
+
+use datafusion::logical_expr::binary::{like_coercion, regex_coercion};
+use datafusion::logical_expr::{Expr, Like, Operator, binary_expr};
+use datafusion::sql::sqlparser::ast;
+use expressions::functions::texts::{LIKE_OF, REGEX_OF, REGEX_OF_SIMILAR};
+use values::error::{Error, Result};
+use values::regex::{of_like, of_similar, translated};
+
+use super::plain_cast;
+use crate::analyzer::Analyzer;
+use crate::errors::{Located, no_operator};
+use crate::typed::Typed;
+
+/// The escape that Arrow's LIKE knows.
+const BACKSLASH: &str = "\\";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pattern {
+    Like,
+    ILike,
+    Similar,
+    Regex,
+    IRegex,
+}
+
+/// An operator: its symbol, its kind of pattern, and whether it is negated.
+type Matching = (&'static str, Pattern, bool);
+
+const OPERATORS: [Matching; 8] = [
+    ("~~", Pattern::Like, false),
+    ("!~~", Pattern::Like, true),
+    ("~~*", Pattern::ILike, false),
+    ("!~~*", Pattern::ILike, true),
+    ("~", Pattern::Regex, false),
+    ("!~", Pattern::Regex, true),
+    ("~*", Pattern::IRegex, false),
+    ("!~*", Pattern::IRegex, true),
+];
+
+pub(super) fn pattern_operator(symbol: &str) -> Option<Matching> {
+    OPERATORS.into_iter().find(|(known, ..)| *known == symbol)
+}
+
+impl Analyzer<'_> {
+    pub(super) fn written_pattern(
+        &mut self,
+        kind: Pattern,
+        (negated, is_any): (bool, bool),
+        [tree, pattern]: [&ast::Expr; 2],
+        escape: Option<&ast::ValueWithSpan>,
+    ) -> Result<Typed> {
+        let plain = if kind == Pattern::Similar { Pattern::Regex } else { kind };
+        let operator = OPERATORS.into_iter().find(|one| (one.1, one.2) == (plain, negated));
+        let operator = operator.ok_or_else(|| Error::internal("a pattern has an operator"))?;
+        if is_any && escape.is_none() {
+            return self.quantified(
+                tree,
+                &ast::BinaryOperator::Custom(operator.0.to_owned()),
+                false,
+                pattern,
+            );
+        }
+        let escape = escape.map_or(Some(BACKSLASH.to_owned()), |escape| {
+            escape.value.clone().into_string().filter(|_| !is_any)
+        });
+        let escape = escape.ok_or_else(|| {
+            Error::unsupported("this ESCAPE").hint("write one character in quotes")
+        })?;
+        let (value, pattern) = (self.expr(tree)?, self.expr(pattern)?);
+        let pattern = match (kind, pattern.text()) {
+            (Pattern::Similar, Some(text)) if escape.chars().count() <= 1 => {
+                Typed::quoted(&of_similar(text, escape.chars().next()))
+            }
+            (Pattern::Similar, _) => {
+                self.implementation(REGEX_OF_SIMILAR, vec![pattern, Typed::literal(escape)])?
+            }
+            _ if escape == BACKSLASH => pattern,
+            (_, Some(text)) => Typed::quoted(&of_like(text, &escape)?),
+            (_, None) => self.implementation(LIKE_OF, vec![pattern, Typed::literal(escape)])?,
+        };
+        self.matches_as_written(value, operator, pattern).after(tree)
+    }
+
+    /// Matches a pattern as PostgreSQL writes it.
+    pub(super) fn matches(
+        &mut self,
+        value: Typed,
+        operator: Matching,
+        mut pattern: Typed,
+    ) -> Result<Typed> {
+        if matches!(operator.1, Pattern::Regex | Pattern::IRegex) {
+            pattern = match pattern.text().and_then(|text| translated(text, "").ok()) {
+                Some(text) => Typed::quoted(&text),
+                None => self.implementation(REGEX_OF, vec![pattern])?,
+            };
+        }
+        self.matches_as_written(value, operator, pattern)
+    }
+
+    /// Matches a pattern as Arrow reads it.
+    fn matches_as_written(
+        &mut self,
+        value: Typed,
+        (symbol, kind, negated): Matching,
+        pattern: Typed,
+    ) -> Result<Typed> {
+        let mut text =
+            |value: Typed| if value.ty.is_unknown() { self.text_of(value) } else { Ok(value) };
+        let types = [value.ty.clone(), pattern.ty.clone()];
+        let (value, pattern) = (text(value)?, text(pattern)?);
+        let is_like = matches!(kind, Pattern::Like | Pattern::ILike);
+        let coercion = if is_like { like_coercion } else { regex_coercion };
+        let form = coercion(&value.ty.form, &pattern.ty.form)
+            .ok_or_else(|| no_operator(Some(&types[0]), symbol, &types[1]))?;
+        let (value, pattern) = (plain_cast(value, &form), plain_cast(pattern, &form));
+        let op = match (kind, negated) {
+            (Pattern::Like | Pattern::ILike, _) => {
+                let like = Like::new(
+                    negated,
+                    Box::new(value),
+                    Box::new(pattern),
+                    None,
+                    kind == Pattern::ILike,
+                );
+                return Ok(Typed::boolean(Expr::Like(like)));
+            }
+            (Pattern::Similar | Pattern::Regex, false) => Operator::RegexMatch,
+            (Pattern::Similar | Pattern::Regex, true) => Operator::RegexNotMatch,
+            (Pattern::IRegex, false) => Operator::RegexIMatch,
+            (Pattern::IRegex, true) => Operator::RegexNotIMatch,
+        };
+        Ok(Typed::boolean(binary_expr(value, op, pattern)))
+    }
+}

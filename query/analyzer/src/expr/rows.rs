@@ -1,0 +1,272 @@
+//! Rows as values. They are compared field by field, so that a NULL leaves open only what the other fields do not decide.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::logical_expr::{Case, Expr, Operator};
+use datafusion::sql::sqlparser::ast;
+use expressions::functions::records::RECORD_TEXT;
+use model::sqlstate::{PROGRAM_LIMIT_EXCEEDED, UNDEFINED_COLUMN, WRONG_OBJECT_TYPE};
+use sql::ast::call;
+use typing::{Reach, SqlType};
+use values::error::{Error, Result};
+use values::pg_type::BOOL;
+
+use super::{balanced, bare, negated_if};
+use crate::analyzer::{Analyzer, Nested};
+use crate::errors::Located;
+use crate::typed::Typed;
+
+/// The most rows of a list that a row is looked for in; each becomes a term of the condition.
+const ROWS_MAX: usize = 10_000;
+
+/// Returns the fields of `(a, b)` or `ROW(a, b)`.
+pub(crate) fn row_operands(tree: &ast::Expr) -> Option<Vec<&ast::Expr>> {
+    let fields = match bare(tree) {
+        ast::Expr::Tuple(fields) => fields.iter().collect(),
+        ast::Expr::Function(function) => call(function).filter(|(name, _)| name == "row")?.1,
+        _ => return None,
+    };
+    Some(fields).filter(|fields: &Vec<_>| !fields.is_empty())
+}
+
+pub(super) fn is_row(tree: &ast::Expr) -> bool {
+    row_operands(tree).is_some()
+}
+
+pub(crate) fn idents(name: &ast::ObjectName) -> Result<Vec<ast::Ident>> {
+    let parts = name.0.iter().map(|part| part.as_ident().cloned());
+    parts.collect::<Option<_>>().ok_or_else(|| Error::syntax("a name is expected"))
+}
+
+impl Analyzer<'_> {
+    /// Analyzes the fields of a row. `t.*` stands for the columns of `t`.
+    pub(super) fn row_fields(&mut self, trees: &[&ast::Expr]) -> Result<Vec<Typed>> {
+        let mut fields = Vec::new();
+        for tree in trees {
+            match tree {
+                ast::Expr::QualifiedWildcard(name, _token) => {
+                    fields.extend(self.columns_of(name)?.into_iter().map(|(_, value)| value))
+                }
+                other => fields.push(self.expr(other)?),
+            }
+        }
+        Ok(fields)
+    }
+
+    /// Returns the columns that `t.*` stands for.
+    pub(crate) fn columns_of(&self, name: &ast::ObjectName) -> Result<Vec<(String, Typed)>> {
+        let (up, entry) = self.required_entry(&idents(name)?)?;
+        Ok(entry
+            .columns
+            .iter()
+            .map(|named| (named.name.clone(), self.reference(named, up)))
+            .collect())
+    }
+
+    pub(crate) fn row(&mut self, fields: Vec<Typed>) -> Result<Typed> {
+        if fields.is_empty() {
+            return Err(Error::unsupported("a row without fields"));
+        }
+        if !self.is_postgresql() {
+            return self.implementation("struct", fields);
+        }
+        self.record(
+            fields
+                .into_iter()
+                .enumerate()
+                .map(|(at, field)| (format!("f{}", at + 1), field))
+                .collect(),
+        )
+    }
+
+    /// Makes a record of named fields. It is written as PostgreSQL writes one, in both dialects.
+    pub(crate) fn record(&mut self, fields: Vec<(String, Typed)>) -> Result<Typed> {
+        let arguments =
+            fields.into_iter().flat_map(|(name, field)| [Typed::literal(name), field]).collect();
+        let mut record = self.implementation("named_struct", arguments)?;
+        record.ty.reach = Reach::Stored;
+        Ok(record)
+    }
+
+    pub(crate) fn whole_row_named(&mut self, name: &ast::ObjectName) -> Result<Typed> {
+        self.whole_row(&idents(name)?)
+    }
+
+    pub(crate) fn whole_row(&mut self, name: &[ast::Ident]) -> Result<Typed> {
+        self.whole_row_with(name, |_, field| Ok(field))
+    }
+
+    /// Returns the row of an item of FROM. It is NULL where an outer join found none, which all its columns then are.
+    pub(crate) fn whole_row_with(
+        &mut self,
+        name: &[ast::Ident],
+        prepare: fn(&mut Self, Typed) -> Result<Typed>,
+    ) -> Result<Typed> {
+        let (up, entry) = self.required_entry(name)?;
+        let (is_scalar, is_optional) = (entry.is_scalar, entry.is_optional);
+        let mut columns: Vec<_> = entry
+            .columns
+            .iter()
+            .map(|named| (named.name.clone(), self.reference(named, up)))
+            .collect();
+        if is_scalar {
+            return Ok(columns.swap_remove(0).1);
+        }
+        let found = columns
+            .iter()
+            .filter(|_| is_optional)
+            .map(|(_, value)| value.expr.clone().is_not_null())
+            .collect();
+        let fields = columns
+            .into_iter()
+            .map(|(name, value)| Ok((name, prepare(self, value)?)))
+            .collect::<Result<_>>()?;
+        let mut row = self.record(fields)?;
+        if let Some(found) = balanced(found, Expr::or) {
+            row.expr =
+                Expr::Case(Case::new(None, vec![(Box::new(found), Box::new(row.expr))], None));
+        }
+        Ok(row)
+    }
+
+    /// `(record).name`.
+    pub(crate) fn field(&mut self, record: Typed, name: &str) -> Result<Typed> {
+        match &record.ty.form {
+            DataType::Struct(fields) if fields.find(name).is_none() => Err(Error::new(
+                UNDEFINED_COLUMN,
+                format!("could not identify column \"{name}\" in record data type"),
+            )),
+            DataType::Struct(_) | DataType::Map(..) => {
+                self.implementation("get_field", vec![record, Typed::literal(name)])
+            }
+            // Released versions read a field of a document so.
+            DataType::Utf8 => {
+                self.implementation("jsonb_extract_path", vec![record, Typed::literal(name)])
+            }
+            _ => {
+                let message = format!(
+                    "column notation .{name} applied to type {}, which is not a composite type",
+                    record.ty.name()
+                );
+                Err(Error::new(WRONG_OBJECT_TYPE, message))
+            }
+        }
+    }
+
+    /// Returns the fields of a record with their names.
+    pub(crate) fn named_fields(&mut self, record: &Typed) -> Result<Vec<(String, Typed)>> {
+        let DataType::Struct(fields) = &record.ty.form else {
+            return Err(Error::new(
+                WRONG_OBJECT_TYPE,
+                format!("type {} is not composite", record.ty.name()),
+            ));
+        };
+        let read = |name: &String| {
+            let record = self.copy(record)?;
+            Ok((name.clone(), self.field(record, name)?))
+        };
+        fields.iter().map(|field| field.name()).map(read).collect()
+    }
+
+    pub(super) fn fields_of(&mut self, record: &Typed) -> Result<Vec<Typed>> {
+        Ok(self.named_fields(record)?.into_iter().map(|(_, field)| field).collect())
+    }
+
+    /// Returns whether values of a type read as `(1,a)`, and not as `{c0: 1, c1: a}` does in released versions.
+    pub(crate) fn is_written_as_record(&self, ty: &SqlType) -> bool {
+        matches!(ty.form, DataType::Struct(_)) && ty.reach == Reach::Stored
+    }
+
+    pub(crate) fn record_text(&mut self, record: Typed) -> Result<Typed> {
+        let mut texts = vec![Typed::boolean(record.expr.clone().is_not_null())];
+        for mut field in self.fields_of(&record)? {
+            field.ty.reach = Reach::Stored;
+            texts.push(match field.ty.oid() {
+                BOOL => self.expand("left($1::text, 1)", vec![field])?,
+                _ => self.text_of(field)?,
+            });
+        }
+        self.implementation(RECORD_TEXT, texts)
+    }
+
+    pub(super) fn written_row(&mut self, tree: &ast::Expr) -> Result<Vec<Typed>> {
+        self.row_fields(&row_operands(tree).unwrap_or_else(|| vec![tree]))
+    }
+
+    pub(super) fn compare_written_rows(
+        &mut self,
+        left: &ast::Expr,
+        op: Operator,
+        right: &ast::Expr,
+    ) -> Result<Typed> {
+        let compare = |own: &mut Self| {
+            let (first, second) = (own.written_row(left)?, own.written_row(right)?);
+            own.compare_rows(first, op, second).map(Typed::boolean).after(left)
+        };
+        match op {
+            Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq => {
+                self.nested(Nested::RowComparisons, compare)
+            }
+            _ => compare(self),
+        }
+    }
+
+    pub(super) fn compare_rows(
+        &mut self,
+        left: Vec<Typed>,
+        op: Operator,
+        right: Vec<Typed>,
+    ) -> Result<Expr> {
+        if left.len() != right.len() {
+            return Err(Error::syntax("unequal number of entries in row expressions"));
+        }
+        let mut pairs = left.into_iter().zip(right);
+        let no_fields = || Error::unsupported("a comparison of rows without fields");
+        let strict = match op {
+            Operator::Lt | Operator::LtEq => Operator::Lt,
+            Operator::Gt | Operator::GtEq => Operator::Gt,
+            _ => {
+                let terms = pairs
+                    .map(|(left, right)| self.compare(left, op, right))
+                    .collect::<Result<_>>()?;
+                let join = if matches!(op, Operator::Eq | Operator::IsNotDistinctFrom) {
+                    Expr::and
+                } else {
+                    Expr::or
+                };
+                return balanced(terms, join).ok_or_else(no_fields);
+            }
+        };
+        // From the last field on, which alone may be equal.
+        let (left, right) = pairs.next_back().ok_or_else(no_fields)?;
+        let mut decided = self.compare(left, op, right)?;
+        for (left, right) in pairs.rev() {
+            let copies = (self.copy(&left)?, self.copy(&right)?);
+            let same = self.compare(copies.0, Operator::Eq, copies.1)?;
+            decided = self.compare(left, strict, right)?.or(same.and(decided));
+        }
+        Ok(decided)
+    }
+
+    pub(super) fn row_in_list(
+        &mut self,
+        tree: &ast::Expr,
+        list: &[ast::Expr],
+        negated: bool,
+    ) -> Result<Typed> {
+        if list.len() > ROWS_MAX {
+            let error =
+                Error::new(PROGRAM_LIMIT_EXCEEDED, format!("a list has more than {ROWS_MAX} rows"));
+            return Err(error.hint("join with VALUES, or with a table"));
+        }
+        let (row, mut terms) = (self.written_row(tree)?, Vec::new());
+        for other in list {
+            let copy = row.iter().map(|field| self.copy(field)).collect::<Result<_>>()?;
+            let fields = self.written_row(other)?;
+            terms.push(self.compare_rows(copy, Operator::Eq, fields).at(other)?);
+        }
+        Ok(negated_if(
+            negated,
+            balanced(terms, Expr::or).unwrap_or_else(|| Typed::literal(false).expr),
+        ))
+    }
+}

@@ -1,0 +1,170 @@
+//! The type that a cast names.
+
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::sql::sqlparser::ast;
+use model::sqlstate::{INVALID_PARAMETER_VALUE, UNDEFINED_OBJECT};
+use sql::ast::{element_type, parts};
+use typing::{BPCHAR, SqlType};
+use values::error::{Error, Result};
+use values::pg_type as pg;
+use values::types::short_name;
+
+use super::literals::PRECISION_MAX;
+use crate::analyzer::Analyzer;
+
+/// Types of PostgreSQL's catalog that are plain texts here.
+const TEXTS: [&str; 5] = ["aclitem", "cidr", "inet", "pg_lsn", "pg_node_tree"];
+
+/// A type as it is written.
+pub(super) struct Target {
+    pub(super) ty: SqlType,
+    pub(super) modifier: Modifier,
+}
+
+/// What stands in parentheses behind the name of a type, or the fields of an interval.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Modifier {
+    None,
+    /// The most characters.
+    Length(u64),
+    /// Those of a `numeric`, which its form has.
+    Digits,
+    /// The digits of a fraction of a second.
+    Precision(u64),
+    Interval(Option<ast::IntervalFields>, Option<u64>),
+}
+
+fn digits(digits: &ast::ExactNumberInfo) -> Result<Option<DataType>> {
+    let (precision, scale) = match *digits {
+        ast::ExactNumberInfo::None => return Ok(None),
+        ast::ExactNumberInfo::Precision(precision) => (precision, 0),
+        ast::ExactNumberInfo::PrecisionAndScale(precision, scale) => (precision, scale),
+    };
+    if !(1..=1000).contains(&precision) {
+        let message = format!("NUMERIC precision {precision} must be between 1 and 1000");
+        return Err(Error::new(INVALID_PARAMETER_VALUE, message));
+    }
+    match (u8::try_from(precision), i8::try_from(scale)) {
+        (Ok(precision @ ..=PRECISION_MAX), Ok(scale @ 0..))
+            if scale.unsigned_abs() <= precision =>
+        {
+            Ok(Some(DataType::Decimal128(precision, scale)))
+        }
+        (Ok(precision @ ..=76), Ok(scale @ 0..)) if scale.unsigned_abs() <= precision => {
+            Ok(Some(DataType::Decimal256(precision, scale)))
+        }
+        _ => Err(Error::unsupported(format!("numeric({precision}, {scale})"))),
+    }
+}
+
+fn length(length: Option<&ast::CharacterLength>, otherwise: Modifier) -> Modifier {
+    match length {
+        Some(ast::CharacterLength::IntegerLength { length, unit: _ }) => Modifier::Length(*length),
+        Some(ast::CharacterLength::Max) | None => otherwise,
+    }
+}
+
+impl Analyzer<'_> {
+    pub(super) fn target(&mut self, written: &ast::DataType) -> Result<Target> {
+        use ast::DataType as Sql;
+        use ast::TimezoneInfo::{Tz, WithTimeZone};
+        let of_form = |form| Ok(Target { ty: SqlType::of_form(form), modifier: Modifier::None });
+        let precision = |digits: &Option<u64>| digits.map_or(Modifier::None, Modifier::Precision);
+        let (oid, modifier) = match written {
+            Sql::TinyInt(_) => return of_form(DataType::Int8),
+            Sql::TinyIntUnsigned(_) => return of_form(DataType::UInt8),
+            Sql::SmallIntUnsigned(_) | Sql::Int2Unsigned(_) => return of_form(DataType::UInt16),
+            Sql::IntUnsigned(_) | Sql::IntegerUnsigned(_) | Sql::Int4Unsigned(_) => {
+                return of_form(DataType::UInt32);
+            }
+            Sql::BigIntUnsigned(_) | Sql::Int8Unsigned(_) => return of_form(DataType::UInt64),
+            Sql::SmallInt(_) | Sql::Int2(_) => (pg::INT2, Modifier::None),
+            Sql::Int(_) | Sql::Integer(_) | Sql::Int4(_) => (pg::INT4, Modifier::None),
+            Sql::BigInt(_) | Sql::Int8(_) => (pg::INT8, Modifier::None),
+            Sql::Float(ast::ExactNumberInfo::Precision(bits))
+                if *bits <= 24 || !self.is_postgresql() =>
+            {
+                (pg::FLOAT4, Modifier::None)
+            }
+            Sql::Float(_) => (pg::FLOAT8, Modifier::None),
+            Sql::Numeric(written) | Sql::Decimal(written) | Sql::Dec(written) => {
+                match digits(written)? {
+                    Some(form) => {
+                        return Ok(Target {
+                            ty: SqlType::of_form(form),
+                            modifier: Modifier::Digits,
+                        });
+                    }
+                    None => (pg::NUMERIC, Modifier::None),
+                }
+            }
+            Sql::String(_) => (pg::TEXT, Modifier::None),
+            Sql::Char(most) | Sql::Character(most) => {
+                (BPCHAR, length(most.as_ref(), Modifier::Length(1)))
+            }
+            Sql::Varchar(most) | Sql::CharacterVarying(most) | Sql::CharVarying(most) => {
+                (pg::VARCHAR, length(most.as_ref(), Modifier::None))
+            }
+            Sql::Timestamp(digits, Tz | WithTimeZone) => (pg::TIMESTAMPTZ, precision(digits)),
+            Sql::Timestamp(digits, _without_zone) => (pg::TIMESTAMP, precision(digits)),
+            Sql::Time(_, Tz | WithTimeZone) => {
+                return Err(Error::unsupported("type time with time zone"));
+            }
+            Sql::Time(digits, _without_zone) => (pg::TIME, precision(digits)),
+            Sql::Interval { fields: None, precision: None } => (pg::INTERVAL, Modifier::None),
+            Sql::Interval { fields, precision } => {
+                (pg::INTERVAL, Modifier::Interval(*fields, *precision))
+            }
+            Sql::Array(of) => {
+                let element = element_type(of)
+                    .ok_or_else(|| Error::syntax("an array needs the type of its elements"))?;
+                let Target { ty, modifier } = self.target(element)?;
+                return Ok(Target { ty: ty.array(), modifier });
+            }
+            Sql::Custom(name, arguments) => {
+                return self.named_type(&parts(name)?, !arguments.is_empty());
+            }
+            other => {
+                let written = other.to_string().to_lowercase();
+                let (name, has_arguments) =
+                    written.split_once('(').map_or((&*written, false), |(name, _)| (name, true));
+                return self.named_type(&[short_name(name.trim()).to_owned()], has_arguments);
+            }
+        };
+        Ok(Target { ty: self.usual(oid), modifier })
+    }
+
+    fn named_type(&mut self, path: &[String], has_arguments: bool) -> Result<Target> {
+        let name = path.last().map_or("", String::as_str);
+        let own = typing::type_named(name);
+        let ty = match (self.catalog.enum_type(path), own) {
+            (Some(definition), _) => {
+                self.is_specific = true;
+                Some(SqlType::of_enum(&definition))
+            }
+            (None, Some(_)) if TEXTS.contains(&name) => Some(self.usual(pg::TEXT)),
+            (None, Some(oid)) => self.supported(oid),
+            (None, None) => {
+                return Err(Error::new(
+                    UNDEFINED_OBJECT,
+                    format!("type \"{}\" does not exist", path.join(".")),
+                ));
+            }
+        };
+        match ty {
+            Some(ty) if !has_arguments => Ok(Target { ty, modifier: Modifier::None }),
+            Some(_) => Err(Error::unsupported(format!("a modifier of type {name}"))),
+            None => Err(Error::unsupported(format!("type {name}"))),
+        }
+    }
+}
+
+/// Returns the unit in which released versions hold a `timestamp(p)`.
+pub(super) fn released_unit(precision: u64) -> TimeUnit {
+    match precision {
+        0 => TimeUnit::Second,
+        3 => TimeUnit::Millisecond,
+        6 => TimeUnit::Microsecond,
+        _ => TimeUnit::Nanosecond,
+    }
+}

@@ -1,0 +1,309 @@
+//! FROM: tables, views, subqueries and functions become a plan and a scope. Each has a qualifier of its own in the plan.
+
+mod functions;
+mod joins;
+
+use std::sync::Arc;
+
+use datafusion::catalog::TableProvider;
+use datafusion::common::TableReference;
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
+use datafusion::sql::sqlparser::ast;
+use model::sqlstate::{INVALID_COLUMN_REFERENCE, UNDEFINED_COLUMN};
+use sql::early_views::selects_all;
+use sql::parser::{PG_CATALOG, fold};
+use sql::relations::{RELATIONS_MAX, too_many_relations};
+use typing::{Reach, SqlType};
+use values::error::{Error, Result};
+
+use crate::analyzer::{Analyzer, Context, Nested};
+use crate::catalog::{Relation, View};
+use crate::errors::{Located, refuse};
+use crate::expr::rows::idents;
+use crate::query::{Rows, project};
+use crate::scope::{Clause, Entry, Level, Named, Scope};
+
+/// A part of a FROM clause.
+pub(crate) struct Source {
+    pub(crate) plan: LogicalPlan,
+    pub(crate) scope: Scope,
+}
+
+/// Applies an alias to an item of FROM.
+fn with_alias(mut entry: Entry, alias: Option<&ast::TableAlias>) -> Result<Entry> {
+    let Some(ast::TableAlias { explicit: _, name, columns, at }) = alias else { return Ok(entry) };
+    refuse(&[(at.is_some(), "AT behind an alias")])?;
+    entry.path = vec![fold(name)];
+    if columns.len() > entry.columns.len() {
+        let (name, available, specified) = (entry.name(), entry.columns.len(), columns.len());
+        let message = format!(
+            "table \"{name}\" has {available} columns available but {specified} columns specified"
+        );
+        return Err(Error::new(INVALID_COLUMN_REFERENCE, message));
+    }
+    // The types of a column definition list have been used by their function.
+    for (named, ast::TableAliasColumnDef { name, data_type: _ }) in
+        entry.columns.iter_mut().zip(columns)
+    {
+        named.name = fold(name);
+    }
+    Ok(entry)
+}
+
+fn alias_name(alias: Option<&ast::TableAlias>) -> Option<String> {
+    alias.map(|alias| fold(&alias.name))
+}
+
+/// Returns the name of the only table of a subquery that passes on its columns. Released versions let that name qualify
+/// them outside, if the subquery has no alias.
+fn passed_on(subquery: &ast::Query) -> Option<String> {
+    let select = subquery.body.as_select()?;
+    let is_passed = |item: &ast::SelectItem| match item {
+        ast::SelectItem::UnnamedExpr(value) => {
+            matches!(value, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_))
+        }
+        other => {
+            matches!(other, ast::SelectItem::Wildcard(_) | ast::SelectItem::QualifiedWildcard(..))
+        }
+    };
+    match select.from.as_slice() {
+        [only] if only.joins.is_empty() && select.projection.iter().all(is_passed) => {
+            sql::ast::name_of(&only.relation).as_ref().map(fold)
+        }
+        _ => None,
+    }
+}
+
+fn refuse_sample(sample: Option<&ast::TableSampleKind>) -> Result<()> {
+    sample.map_or(Ok(()), |_| {
+        Err(Error::unsupported("TABLESAMPLE").hint("use sample(column, count)"))
+    })
+}
+
+impl Analyzer<'_> {
+    pub(crate) fn count_relations(&mut self, count: usize) -> Result<()> {
+        self.relations += count;
+        if self.relations > RELATIONS_MAX { Err(too_many_relations()) } else { Ok(()) }
+    }
+
+    /// Analyzes an item of FROM. A function or a LATERAL subquery sees the columns of the items `before` it.
+    #[recursive::recursive]
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn factor(&mut self, factor: &ast::TableFactor, before: &[&Scope]) -> Result<Source> {
+        let lateral = || Level::of(joins::beside(before), Clause::From);
+        match factor {
+            ast::TableFactor::Table {
+                name,
+                alias,
+                args,
+                with_hints: _change_no_rows,
+                version,
+                with_ordinality,
+                partitions,
+                json_path,
+                sample,
+                index_hints,
+            } => {
+                refuse_sample(sample.as_ref())?;
+                refuse(&[
+                    (!index_hints.is_empty(), "a hint behind a table"),
+                    (version.is_some(), "a version of a table"),
+                    (!partitions.is_empty(), "PARTITION behind a table"),
+                    (json_path.is_some(), "a path behind a table"),
+                    (args.as_ref().is_some_and(|args| args.settings.is_some()), "SETTINGS"),
+                    (*with_ordinality && args.is_none(), "WITH ORDINALITY of a table"),
+                ])?;
+                match args {
+                    None => self.named(&idents(name)?, alias.as_ref()),
+                    Some(ast::TableFunctionArgs { args, settings: _refused }) => self
+                        .function_in_from(
+                            lateral(),
+                            name,
+                            args,
+                            (alias.as_ref(), *with_ordinality),
+                        ),
+                }
+            }
+            ast::TableFactor::Function { lateral: _always, name, args, with_ordinality, alias } => {
+                self.function_in_from(lateral(), name, args, (alias.as_ref(), *with_ordinality))
+            }
+            ast::TableFactor::UNNEST {
+                alias,
+                array_exprs,
+                with_offset,
+                with_offset_alias,
+                with_ordinality,
+            } => {
+                refuse(&[(*with_offset || with_offset_alias.is_some(), "WITH OFFSET")])?;
+                let name = ast::ObjectName::from(vec![ast::Ident::new("unnest")]);
+                let argument = |array: &ast::Expr| {
+                    ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(array.clone()))
+                };
+                let arguments: Vec<_> = array_exprs.iter().map(argument).collect();
+                self.function_in_from(
+                    lateral(),
+                    &name,
+                    &arguments,
+                    (alias.as_ref(), *with_ordinality),
+                )
+            }
+            ast::TableFactor::Derived { lateral: is_lateral, subquery, alias, sample } => {
+                refuse_sample(sample.as_ref())?;
+                let rows = if *is_lateral {
+                    self.within(lateral(), |own| own.query(subquery))?.0
+                } else {
+                    self.query(subquery)?
+                };
+                let path =
+                    passed_on(subquery).filter(|_| !self.is_postgresql()).into_iter().collect();
+                let rows = self.named_apart(rows.into_relation(), alias.is_some());
+                self.relation_of(rows, Entry { path, ..Entry::default() }, alias.as_ref())
+            }
+            ast::TableFactor::NestedJoin { table_with_joins, alias } => {
+                let mut source = self.joined(table_with_joins, before)?;
+                if alias.is_some() {
+                    source.scope = Scope::of(with_alias(
+                        Entry { columns: source.scope.columns, ..Entry::default() },
+                        alias.as_ref(),
+                    )?);
+                }
+                Ok(source)
+            }
+            ast::TableFactor::TableFunction { .. } => Err(Error::unsupported("TABLE(…) in FROM")),
+            ast::TableFactor::JsonTable { .. } | ast::TableFactor::OpenJsonTable { .. } => {
+                Err(Error::unsupported("JSON_TABLE"))
+            }
+            ast::TableFactor::XmlTable { .. } => Err(Error::unsupported("XMLTABLE")),
+            ast::TableFactor::Pivot { .. } | ast::TableFactor::Unpivot { .. } => {
+                Err(Error::unsupported("PIVOT or UNPIVOT"))
+            }
+            ast::TableFactor::MatchRecognize { .. } => Err(Error::unsupported("MATCH_RECOGNIZE")),
+            ast::TableFactor::SemanticView { .. } => Err(Error::unsupported("SEMANTIC_VIEW")),
+        }
+        .at(factor)
+    }
+
+    /// Makes an item of FROM of the rows of a query.
+    fn relation_of(
+        &mut self,
+        mut rows: Rows,
+        entry: Entry,
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<Source> {
+        let qualifier =
+            self.unique_name(&alias_name(alias).unwrap_or_else(|| entry.name().to_owned()));
+        rows.plan = Rows::aliased(rows.plan, &qualifier)?;
+        let entry = with_alias(Entry { columns: rows.named(), ..entry }, alias)?;
+        Ok(Source { plan: rows.plan, scope: Scope::of(entry) })
+    }
+
+    /// Analyzes a WITH query, a table or a view by its name.
+    fn named(&mut self, name: &[ast::Ident], alias: Option<&ast::TableAlias>) -> Result<Source> {
+        if let [bare] = name
+            && let Some(rows) = self.named_query(bare)?
+        {
+            return self.relation_of(
+                self.named_apart(rows, true),
+                Entry { path: vec![fold(bare)], ..Entry::default() },
+                alias,
+            );
+        }
+        match self.catalog.relation(name)? {
+            Relation::View(view) => {
+                let entry = Entry { path: view.path.clone(), is_view: true, ..Entry::default() };
+                let rows = self.nested(Nested::Views, |own| own.view(view))?;
+                self.relation_of(rows, entry, alias)
+            }
+            Relation::Table { name, path, rows, key, ignores_case } => {
+                // These views have a column `xmin` of their own, or no system columns.
+                let is_system = |table: &&String| {
+                    *table != "pg_replication_slots" && !table.starts_with("pg_stat_")
+                };
+                let system_table = path
+                    .last()
+                    .filter(|last| path.contains(&PG_CATALOG.to_owned()) || last.starts_with("pg_"))
+                    .filter(is_system)
+                    .cloned();
+                self.scan(
+                    name,
+                    rows,
+                    Entry { path, system_table, ignores_case, ..Entry::default() },
+                    &key,
+                    alias,
+                )
+            }
+        }
+    }
+
+    fn scan(
+        &mut self,
+        name: TableReference,
+        rows: Arc<dyn TableProvider>,
+        mut entry: Entry,
+        key: &[String],
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<Source> {
+        self.count_relations(1)?;
+        let qualifier =
+            self.unique_name(&alias_name(alias).unwrap_or_else(|| name.table().to_owned()));
+        let has_own_name = qualifier == name.table();
+        let mut plan = LogicalPlanBuilder::scan(name, provider_as_source(rows), None)?.build()?;
+        if !has_own_name {
+            plan = Rows::aliased(plan, &qualifier)?;
+        }
+        let both = plan.schema().fields().iter().zip(plan.schema().columns());
+        entry.columns = both
+            .map(|(field, column)| Named {
+                name: column.name.clone(),
+                column,
+                ty: SqlType::of_field(field),
+            })
+            .collect();
+        entry.key = entry
+            .columns
+            .iter()
+            .filter(|named| key.contains(&named.name))
+            .map(|named| named.column.clone())
+            .collect();
+        Ok(Source { plan, scope: Scope::of(with_alias(entry, alias)?) })
+    }
+
+    /// Analyzes a view in its own dialect, and with the rights of who asks.
+    fn view(&mut self, View { path: _, query, columns, dialect }: View) -> Result<Rows> {
+        let has_early_wildcards = selects_all(&query.body);
+        let context = Context { dialect, has_early_wildcards, ..Context::default() };
+        let mut rows = self.apart(context, |own| own.query(&query))?.into_relation();
+        if has_early_wildcards && rows.columns.len() != columns.len() {
+            // A table has got or lost a column, perhaps in the middle.
+            let (values, mut places) = (rows.values(), Vec::new());
+            for name in &columns {
+                let missing =
+                    || Error::new(UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
+                places.push(
+                    rows.columns
+                        .iter()
+                        .position(|column| column.name == *name)
+                        .ok_or_else(missing)?,
+                );
+            }
+            rows.plan = project(
+                rows.plan,
+                columns
+                    .iter()
+                    .map(String::as_str)
+                    .zip(places.iter().map(|at| values[*at].expr.clone())),
+            )?;
+            rows.columns = places.iter().map(|at| rows.columns[*at].clone()).collect();
+        }
+        for (column, name) in rows.columns.iter_mut().zip(columns) {
+            column.name = name;
+            column.ty.reach = match dialect {
+                typing::Dialect::Postgresql if column.ty.form.is_string() => Reach::Stored,
+                _ if column.ty.reach == Reach::Written => Reach::Nowhere,
+                _ => column.ty.reach,
+            };
+        }
+        Ok(rows)
+    }
+}

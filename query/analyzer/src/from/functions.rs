@@ -1,0 +1,340 @@
+//! Functions in FROM. Most are a select list without a table; series and PromQL are scans, whose rows are made as they
+//! are read.
+
+use std::sync::Arc;
+
+use datafusion::catalog::{TableFunctionArgs, TableProvider};
+use datafusion::common::TableReference;
+use datafusion::datasource::provider_as_source;
+use datafusion::functions_window::expr_fn::row_number;
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Window, cast};
+use datafusion::sql::sqlparser::ast;
+use expressions::functions::json;
+use model::sqlstate::INVALID_PARAMETER_VALUE;
+use sql::ast::parts;
+use sql::parser::fold;
+use typing::{Reach, SqlType};
+use values::error::{Error, Result};
+use values::pg_type as pg;
+
+use super::{Source, alias_name};
+use crate::analyzer::Analyzer;
+use crate::calls::sets::is_sent_as_integer;
+use crate::calls::{Clauses, function_name};
+use crate::catalog::TimeSteps;
+use crate::errors::refuse;
+use crate::query::{Output, Rows, project, set_returning};
+use crate::scope::{Clause, Entry, Level};
+use crate::typed::Typed;
+
+/// A function with so many arguments, as a query of them (`templates`).
+const QUERIES: [(&str, usize, &str); 14] = [
+    ("_pg_expandarray", 1, "SELECT e.x, e.n FROM (SELECT _pg_expandarray($1) AS e) AS elements"),
+    ("aclexplode", 1, "SELECT e.grantor::oid, e.grantee::oid, e.privilege_type, e.is_grantable FROM (SELECT aclexplode($1) AS e) AS privileges"),
+    ("pg_available_extension_versions", 0, "SELECT * FROM pg_catalog.pg_available_extension_versions"),
+    ("pg_available_extensions", 0, "SELECT name, default_version, comment FROM pg_catalog.pg_available_extensions"),
+    ("pg_config", 0, "SELECT * FROM pg_catalog.pg_config"),
+    ("pg_get_keywords", 0, "SELECT * FROM pg_catalog.pg_get_keywords"),
+    ("pg_lock_status", 0, "SELECT * FROM pg_catalog.pg_locks"),
+    ("pg_options_to_table", 1, "SELECT split_part(o, '=', 1) AS option_name,
+        CASE WHEN strpos(o, '=') > 0 THEN substr(o, strpos(o, '=') + 1) END AS option_value FROM (SELECT unnest($1) AS o) AS options"),
+    // No table has partitions, so it has no rows.
+    ("pg_partition_tree", 1, "SELECT inhrelid::regclass AS relid, inhparent::regclass AS parentrelid, true AS isleaf, 1 AS level
+        FROM pg_catalog.pg_inherits WHERE inhparent = $1::regclass"),
+    ("pg_prepared_statement", 0, "SELECT * FROM pg_catalog.pg_prepared_statements"),
+    ("pg_show_all_settings", 0, "SELECT * FROM pg_catalog.pg_settings"),
+    ("pg_timezone_abbrevs", 0, "SELECT * FROM pg_catalog.pg_timezone_abbrevs"),
+    ("pg_timezone_names", 0, "SELECT * FROM pg_catalog.pg_timezone_names"),
+    // The tokens of the only row of `pg_ts_parser`.
+    ("ts_token_type", 1, "SELECT * FROM (VALUES
+        (1, 'asciiword', 'Word, all ASCII'), (2, 'word', 'Word, all letters'), (3, 'numword', 'Word, letters and digits'),
+        (4, 'email', 'Email address'), (5, 'url', 'URL'), (6, 'host', 'Host'), (7, 'sfloat', 'Scientific notation'),
+        (8, 'version', 'Version number'), (9, 'hword_numpart', 'Hyphenated word part, letters and digits'),
+        (10, 'hword_part', 'Hyphenated word part, all letters'), (11, 'hword_asciipart', 'Hyphenated word part, all ASCII'),
+        (12, 'blank', 'Space symbols'), (13, 'tag', 'XML tag'), (14, 'protocol', 'Protocol head'),
+        (15, 'numhword', 'Hyphenated word, letters and digits'), (16, 'asciihword', 'Hyphenated word, all ASCII'),
+        (17, 'hword', 'Hyphenated word, all letters'), (18, 'url_path', 'URL path'), (19, 'file', 'File or path name'),
+        (20, 'float', 'Decimal notation'), (21, 'int', 'Signed integer'), (22, 'uint', 'Unsigned integer'),
+        (23, 'entity', 'XML entity')) AS tokens (tokid, alias, description) WHERE $1 = 3722"),
+];
+
+/// A function whose columns its alias defines, and the function that gives its documents.
+const RECORDS: [(&str, &str); 4] = [
+    ("json_to_record", json::CHECKED),
+    ("jsonb_to_record", json::BINARY),
+    ("json_to_recordset", "json_array_elements"),
+    ("jsonb_to_recordset", "jsonb_array_elements"),
+];
+
+const PROMQL: &str = "promql";
+
+/// The alias of a function, and whether its rows are numbered.
+type Naming<'t> = (Option<&'t ast::TableAlias>, bool);
+
+fn scan_of(name: &str, rows: Arc<dyn TableProvider>) -> Result<Rows> {
+    let columns = rows
+        .schema()
+        .fields()
+        .iter()
+        .map(|field| Output::new(field.name().clone(), SqlType::of_field(field)))
+        .collect();
+    let plan = LogicalPlanBuilder::scan(
+        TableReference::bare(format!("{name}()")),
+        provider_as_source(rows),
+        None,
+    )?
+    .build()?;
+    Ok(Rows { plan, columns })
+}
+
+/// WITH ORDINALITY.
+fn numbered(rows: Rows) -> Result<Rows> {
+    let Rows { plan, mut columns } = rows;
+    for column in columns.iter_mut().filter(|column| column.ty.is_json()) {
+        column.ty.reach = Reach::Nowhere;
+    }
+    let window = LogicalPlan::Window(Window::try_new(
+        vec![row_number().alias("?ordinality?")],
+        Arc::new(plan),
+    )?);
+    let ty = SqlType::of_form(datafusion::arrow::datatypes::DataType::Int64);
+    let mut exprs: Vec<Expr> = window.schema().columns().into_iter().map(Expr::Column).collect();
+    let number = exprs.pop().map(|number| cast(number, ty.form.clone()));
+    columns.push(Output::new("ordinality".to_owned(), ty));
+    let plan = project(
+        window,
+        columns.iter().map(|column| column.name.as_str()).zip(exprs.into_iter().chain(number)),
+    )?;
+    Ok(Rows { plan, columns })
+}
+
+impl Analyzer<'_> {
+    /// `before` is the level of the items before it, whose columns the arguments may read.
+    pub(super) fn function_in_from(
+        &mut self,
+        before: Level,
+        name: &ast::ObjectName,
+        list: &[ast::FunctionArg],
+        (alias, is_numbered): Naming<'_>,
+    ) -> Result<Source> {
+        self.count_relations(1)?;
+        let path = parts(name)?;
+        let called = if path.last().is_some_and(|last| last == PROMQL) {
+            PROMQL.to_owned()
+        } else {
+            function_name(name)?
+        };
+        let analyze = |own: &mut Self| {
+            let mut clauses = Clauses::default();
+            let arguments = own.arguments(&called, list, &mut clauses)?;
+            refuse(&[(clauses.has_star, "* as an argument of a function in FROM")])?;
+            match path.as_slice() {
+                [database, _] if called == PROMQL => own.table_function(
+                    PROMQL,
+                    [vec![Typed::literal(true), Typed::literal(database.as_str())], arguments]
+                        .concat(),
+                ),
+                [_, _, _, ..] if called == PROMQL => {
+                    Err(Error::syntax("write promql(…) or database.promql(…)"))
+                }
+                _ => own.rows_of_function(&called, arguments, (alias, is_numbered)),
+            }
+        };
+        let ((rows, _), _) =
+            self.within(before, |own| own.within(Level::empty(Clause::Function), analyze))?;
+        let entry = Entry {
+            path: vec![called],
+            is_scalar: rows.columns.len() == 1 && !is_numbered,
+            ..Entry::default()
+        };
+        self.relation_of(if is_numbered { numbered(rows)? } else { rows }, entry, alias)
+    }
+
+    fn rows_of_function(
+        &mut self,
+        called: &str,
+        arguments: Vec<Typed>,
+        (alias, is_numbered): Naming<'_>,
+    ) -> Result<Rows> {
+        if let Some((.., text)) =
+            QUERIES.iter().find(|known| (known.0, known.1) == (called, arguments.len()))
+        {
+            return Ok(self.expand_query(text, arguments)?.into_relation());
+        }
+        let own_name = alias_name(alias).unwrap_or_else(|| called.to_owned());
+        let columns = match called {
+            PROMQL => return self.table_function(called, arguments),
+            "generate_series" | "range" => {
+                let is_constant =
+                    !arguments.iter().any(|one| one.is_parameter() || one.expr.contains_outer());
+                let mut rows = self.series(called, arguments, is_numbered)?;
+                // Without an alias, released versions leave the column of a constant series its own name.
+                let keeps_name =
+                    alias.is_none() && is_constant && !is_numbered && !self.is_postgresql();
+                rows.columns[0].name = if keeps_name { "value".to_owned() } else { own_name };
+                return Ok(rows);
+            }
+            // Several arrays stand side by side.
+            "unnest" if arguments.len() > 1 => {
+                let name = |array: &Typed| match self.is_postgresql() {
+                    true => called.to_owned(),
+                    false => format!("UNNEST({})", array.expr.schema_name()),
+                };
+                let names: Vec<String> = arguments.iter().map(name).collect();
+                let arrays = arguments.into_iter().map(|array| self.function(called, vec![array]));
+                names.into_iter().zip(arrays.collect::<Result<Vec<_>>>()?).collect()
+            }
+            "json_each" | "jsonb_each" | "json_each_text" | "jsonb_each_text" => {
+                let pair = self.function(called, arguments)?;
+                let mut columns = self.named_fields(&pair)?;
+                if let Some((_, value)) = columns.last_mut().filter(|_| !called.ends_with("_text"))
+                {
+                    (value.ty.base, value.ty.reach) =
+                        (if called == "json_each" { pg::JSON } else { pg::JSONB }, Reach::Written);
+                }
+                columns
+            }
+            _ => match RECORDS.iter().find(|(known, _)| *known == called) {
+                Some((_, source)) => {
+                    let document = self.function(source, arguments)?;
+                    self.record_columns(called, &document, alias)?
+                }
+                None => vec![(
+                    if called.contains("_array_elements") { "value".to_owned() } else { own_name },
+                    self.function(called, arguments)?,
+                )],
+            },
+        };
+        Ok(self.without_table(columns)?.into_relation())
+    }
+
+    /// Returns the rows of a select list without FROM.
+    fn without_table(&mut self, mut list: Vec<(String, Typed)>) -> Result<Rows> {
+        let one_row = LogicalPlanBuilder::empty(true).build()?;
+        let plan = set_returning::expand(
+            self,
+            one_row,
+            list.iter_mut().map(|(_, value)| &mut value.expr).collect(),
+        )?;
+        let columns = list.iter().map(|(name, value)| self.output(name.clone(), value)).collect();
+        let plan =
+            project(plan, list.iter().map(|(name, value)| (name.as_str(), value.expr.clone())))?;
+        Ok(Rows { plan, columns })
+    }
+
+    /// Reads the columns that an alias defines of a document.
+    fn record_columns(
+        &mut self,
+        called: &str,
+        document: &Typed,
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<Vec<(String, Typed)>> {
+        let defined = alias
+            .iter()
+            .flat_map(|alias| &alias.columns)
+            .map(|column| Some((fold(&column.name), column.data_type.as_ref()?)));
+        let Some(defined) =
+            defined.collect::<Option<Vec<_>>>().filter(|defined| !defined.is_empty())
+        else {
+            let message = "a column definition list is required for functions returning \"record\"";
+            return Err(
+                Error::syntax(message).hint(format!("write {called}(…) AS r (a integer, b text)"))
+            );
+        };
+        let mut columns = Vec::new();
+        for (name, written) in defined {
+            let reader = match written {
+                ast::DataType::JSON | ast::DataType::JSONB => json::RECORD_JSON,
+                ast::DataType::Array(_) => json::RECORD_ARRAY,
+                _ => json::RECORD_TEXT,
+            };
+            let text =
+                self.implementation(reader, vec![document.clone(), Typed::literal(name.as_str())])?;
+            let mut value = self.cast(text, written)?;
+            value.ty.reach = Reach::Nowhere;
+            columns.push((name, value));
+        }
+        Ok(columns)
+    }
+
+    /// Calls a function of the registry that returns a table. Its arguments must be constants.
+    fn table_function(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Rows> {
+        let mut literals = Vec::new();
+        for argument in arguments {
+            let no_constant = || {
+                Error::new(
+                    INVALID_PARAMETER_VALUE,
+                    format!("the arguments of {name}() must be constants other than NULL"),
+                )
+            };
+            literals
+                .push(Expr::Literal(self.constant(&argument.expr)?.ok_or_else(no_constant)?, None));
+        }
+        let function = self
+            .state
+            .table_functions()
+            .get(name)
+            .ok_or_else(|| Error::unsupported(format!("{name} here")))?;
+        scan_of(
+            name,
+            function
+                .create_table_provider_with_args(TableFunctionArgs::new(&literals, self.state))?,
+        )
+    }
+
+    fn series(&mut self, name: &str, written: Vec<Typed>, is_numbered: bool) -> Result<Rows> {
+        let types: Vec<i32> = written.iter().map(|one| one.ty.oid()).collect();
+        let is_narrow = name != "range" && written.iter().all(is_sent_as_integer);
+        let Ok(arguments) = self.series_arguments(name, written.clone()) else {
+            // It has the words for what is wrong.
+            return self
+                .function("generate_series", written)
+                .and_then(|_| Err(Error::unsupported(format!("{name} of these types"))));
+        };
+        let mut constants = Vec::new();
+        for argument in &arguments {
+            constants.extend(self.constant(&argument.expr)?);
+        }
+        if constants.get(2).is_some_and(|step| constants.len() == 3 && *step == 0_i64.into()) {
+            return Err(Error::new(INVALID_PARAMETER_VALUE, "step size cannot equal zero"));
+        }
+        let is_whole = arguments[0].ty.form.is_integer();
+        let reads_rows =
+            |one: &Typed| one.expr.contains_outer() || crate::calls::sets::has_set(&one.expr);
+        let mut rows = if is_whole
+            && constants.len() == arguments.len()
+            && !constants.iter().any(|one| one.is_null())
+        {
+            self.table_function(name, arguments)?
+        } else if !is_whole && !arguments.iter().any(reads_rows) && !is_numbered {
+            let list = ["first", "last", "step"]
+                .into_iter()
+                .zip(arguments.into_iter().map(|one| one.expr));
+            let arguments = project(LogicalPlanBuilder::empty(true).build()?, list)?;
+            if !crate::scope::outer_columns(&arguments)?.is_empty() {
+                return Err(Error::unsupported(
+                    "a bound of a series that a subquery computes of another item of FROM",
+                ));
+            }
+            scan_of(
+                name,
+                self.catalog.time_steps(TimeSteps { arguments, includes_last: name != "range" }),
+            )?
+        } else {
+            let array = self.implementation(name, arguments)?;
+            let value = self.rows_of(array, name)?;
+            self.without_table(vec![(name.to_owned(), value)])?
+        };
+        if self.is_postgresql()
+            && typing::resolve_function(name, &types)
+                .is_ok_and(|resolved| resolved.returns == pg::INT4)
+        {
+            let ty = self.usual(pg::INT4);
+            let narrow = cast(rows.values().swap_remove(0).expr, ty.form.clone());
+            (rows.plan, rows.columns[0].ty) = (project(rows.plan, [(name, narrow)])?, ty);
+        } else if is_narrow && !self.is_postgresql() {
+            (rows.columns[0].ty.base, rows.columns[0].ty.reach) = (pg::INT4, Reach::Outermost);
+        }
+        Ok(rows)
+    }
+}

@@ -1,0 +1,307 @@
+//! Joins: their conditions, the columns that USING merges, and items that read the columns of those before them.
+
+use datafusion::common::{Column, JoinType, TableReference};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Operator};
+use datafusion::sql::sqlparser::ast::{self, JoinConstraint, JoinOperator};
+use expressions::functions::asof_match::MATCH_FUNCTION;
+use model::sqlstate::{
+    AMBIGUOUS_COLUMN, DUPLICATE_COLUMN, INVALID_COLUMN_REFERENCE, UNDEFINED_COLUMN,
+};
+use sql::ast::parts;
+use typing::Reach;
+use values::error::{Error, Result};
+
+use super::Source;
+use crate::analyzer::Analyzer;
+use crate::errors::{DUPLICATE_ALIAS, Located};
+use crate::expr::subqueries::subquery;
+use crate::expr::{Choice, balanced};
+use crate::query::{Rows, extended};
+use crate::scope::{Clause, Level, Named, Scope, outer_columns};
+use crate::typed::Typed;
+
+/// Returns one scope of several that stand side by side.
+pub(super) fn beside(scopes: &[&Scope]) -> Scope {
+    let entries = scopes.iter().flat_map(|scope| scope.entries.iter().cloned()).collect();
+    Scope {
+        entries,
+        columns: scopes.iter().flat_map(|scope| scope.columns.iter().cloned()).collect(),
+    }
+}
+
+/// Returns the kind of a join, its constraint, and the MATCH_CONDITION of an ASOF JOIN.
+#[deny(clippy::wildcard_enum_match_arm)]
+fn kind_of(operator: &JoinOperator) -> Result<(JoinType, &JoinConstraint, Option<&ast::Expr>)> {
+    let (kind, constraint) = match operator {
+        JoinOperator::Join(on) | JoinOperator::Inner(on) | JoinOperator::CrossJoin(on) => {
+            (JoinType::Inner, on)
+        }
+        JoinOperator::Left(on) | JoinOperator::LeftOuter(on) => (JoinType::Left, on),
+        JoinOperator::Right(on) | JoinOperator::RightOuter(on) => (JoinType::Right, on),
+        JoinOperator::FullOuter(on) => (JoinType::Full, on),
+        JoinOperator::Semi(on) | JoinOperator::LeftSemi(on) => (JoinType::LeftSemi, on),
+        JoinOperator::RightSemi(on) => (JoinType::RightSemi, on),
+        JoinOperator::Anti(on) | JoinOperator::LeftAnti(on) => (JoinType::LeftAnti, on),
+        JoinOperator::RightAnti(on) => (JoinType::RightAnti, on),
+        JoinOperator::AsOf { match_condition, constraint } => {
+            return Ok((JoinType::Left, constraint, Some(match_condition)));
+        }
+        JoinOperator::CrossApply | JoinOperator::OuterApply => {
+            return Err(Error::unsupported("APPLY").hint("use JOIN LATERAL"));
+        }
+        JoinOperator::StraightJoin(_)
+        | JoinOperator::ArrayJoin
+        | JoinOperator::LeftArrayJoin
+        | JoinOperator::InnerArrayJoin => {
+            return Err(Error::unsupported("this kind of join"));
+        }
+    };
+    Ok((kind, constraint, None))
+}
+
+/// Removes the only column of a name from a side of a join.
+fn take(columns: &mut Vec<Named>, name: &str, side: &str) -> Result<Named> {
+    let missing = || {
+        Error::new(
+            UNDEFINED_COLUMN,
+            format!("column \"{name}\" specified in USING clause does not exist in {side} table"),
+        )
+    };
+    let taken =
+        columns.remove(columns.iter().position(|named| named.name == name).ok_or_else(missing)?);
+    if columns.iter().any(|named| named.name == name) {
+        return Err(Error::new(
+            AMBIGUOUS_COLUMN,
+            format!("common column name \"{name}\" appears more than once in {side} table"),
+        ));
+    }
+    Ok(taken)
+}
+
+/// Returns the names that USING or NATURAL shares.
+fn shared_names(constraint: &JoinConstraint, left: &Scope, right: &Scope) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    match constraint {
+        JoinConstraint::On(_) | JoinConstraint::None => {}
+        JoinConstraint::Natural => {
+            let is_shared =
+                |named: &&Named| right.columns.iter().any(|other| other.name == named.name);
+            names.extend(left.columns.iter().filter(is_shared).map(|named| named.name.clone()));
+        }
+        JoinConstraint::Using(written) => {
+            for name in written {
+                let [name] = <[String; 1]>::try_from(parts(name)?)
+                    .map_err(|_| Error::syntax("USING names columns"))?;
+                if names.contains(&name) {
+                    return Err(Error::new(
+                        DUPLICATE_COLUMN,
+                        format!("column name \"{name}\" appears more than once in USING clause"),
+                    ));
+                }
+                names.push(name);
+            }
+        }
+    }
+    Ok(names)
+}
+
+/// Marks a plan that reads the columns of another as one to run for each row of that.
+fn lateral(plan: LogicalPlan, left: &LogicalPlan, kind: JoinType) -> Result<LogicalPlan> {
+    if !outer_columns(&plan)?.iter().any(|column| left.schema().has_column(column)) {
+        return Ok(plan);
+    }
+    if !matches!(kind, JoinType::Inner | JoinType::Left) {
+        let message = "invalid reference to FROM-clause entry: the combining JOIN type must be INNER or LEFT for a LATERAL reference";
+        return Err(Error::new(INVALID_COLUMN_REFERENCE, message));
+    }
+    match plan {
+        LogicalPlan::SubqueryAlias(named) => Rows::aliased(
+            LogicalPlan::Subquery(subquery(std::sync::Arc::unwrap_or_clone(named.input))),
+            named.alias.table(),
+        ),
+        other => Ok(LogicalPlan::Subquery(subquery(other))),
+    }
+}
+
+/// Orders the columns of joins as version 0.1.0 did: by their relations, where a shared column has its place in the
+/// relation whose name sorts first.
+fn in_early_order(scope: &mut Scope) {
+    let names: Vec<String> = scope.columns.iter().map(|named| named.name.clone()).collect();
+    let all: Vec<_> = scope
+        .entries
+        .iter()
+        .flat_map(|entry| {
+            // A view had no database in its name.
+            let path = &entry.path[if entry.is_view { entry.path.len() - 1 } else { 0 }..];
+            entry.columns.iter().map(move |named| (path, named))
+        })
+        .collect();
+    scope.columns.sort_by_cached_key(|column| {
+        let is_only = names.iter().filter(|name| **name == column.name).count() == 1;
+        let places = all.iter().enumerate().filter(|(_, (_, other))| {
+            other.name == column.name && (is_only || other.column == column.column)
+        });
+        places.min_by_key(|(_, (path, _))| (path.len(), *path)).map(|(at, _)| at)
+    });
+}
+
+impl Analyzer<'_> {
+    pub(crate) fn from(&mut self, items: &[ast::TableWithJoins]) -> Result<Source> {
+        let Some((first, rest)) = items.split_first() else {
+            return Ok(Source {
+                plan: LogicalPlanBuilder::empty(true).build()?,
+                scope: Scope::default(),
+            });
+        };
+        let mut all = self.joined(first, &[])?;
+        for item in rest {
+            let next = self.joined(item, &[&all.scope])?;
+            all = self.join(all, next, (JoinType::Inner, &JoinConstraint::None, None)).at(item)?;
+        }
+        Ok(all)
+    }
+
+    pub(super) fn joined(
+        &mut self,
+        item: &ast::TableWithJoins,
+        before: &[&Scope],
+    ) -> Result<Source> {
+        let ast::TableWithJoins { relation, joins } = item;
+        let mut all = self.factor(relation, before)?;
+        // Every join sees the rows of all nodes.
+        for ast::Join { relation, global: _always, join_operator } in joins {
+            let next = self.factor(relation, &[before, &[&all.scope]].concat())?;
+            all = self.join(all, next, kind_of(join_operator)?).at(relation)?;
+        }
+        if self.context.has_early_wildcards && !joins.is_empty() {
+            in_early_order(&mut all.scope);
+        }
+        Ok(all)
+    }
+
+    /// Released versions take two items of one name if their columns have different names.
+    fn check_names(&self, left: &Scope, right: &Scope) -> Result<()> {
+        for (one, other) in
+            left.entries.iter().flat_map(|one| right.entries.iter().map(move |other| (one, other)))
+        {
+            let is_same = !one.path.is_empty()
+                && !other.path.is_empty()
+                && one.path.iter().rev().zip(other.path.iter().rev()).all(|(a, b)| a == b);
+            let shares_column = || {
+                one.columns
+                    .iter()
+                    .any(|named| other.columns.iter().any(|own| own.name == named.name))
+            };
+            if is_same && (self.is_postgresql() || shares_column()) {
+                return Err(Error::new(
+                    DUPLICATE_ALIAS,
+                    format!("table name \"{}\" specified more than once", one.name()),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn join(
+        &mut self,
+        mut left: Source,
+        mut right: Source,
+        (kind, constraint, nearest): (JoinType, &JoinConstraint, Option<&ast::Expr>),
+    ) -> Result<Source> {
+        self.check_names(&left.scope, &right.scope)?;
+        let (mut conditions, mut pairs) = (Vec::new(), Vec::new());
+        let on = if let JoinConstraint::On(on) = constraint { Some(on) } else { None };
+        if on.is_some() || nearest.is_some() {
+            self.within(Level::of(beside(&[&left.scope, &right.scope]), Clause::On), |own| {
+                conditions.extend(on.map(|on| own.filter_condition(on, "JOIN/ON")).transpose()?);
+                if let Some(nearest) = nearest {
+                    let nearest = Typed::boolean(own.condition(nearest, "MATCH_CONDITION")?);
+                    conditions.push(own.implementation(MATCH_FUNCTION, vec![nearest])?.expr);
+                }
+                Ok(())
+            })?;
+        }
+        let kept = match kind {
+            JoinType::LeftSemi | JoinType::LeftAnti => Some(left.scope.clone()),
+            JoinType::RightSemi | JoinType::RightAnti => Some(right.scope.clone()),
+            _ => None,
+        };
+        for name in shared_names(constraint, &left.scope, &right.scope)? {
+            let pair = [
+                take(&mut left.scope.columns, &name, "left")?,
+                take(&mut right.scope.columns, &name, "right")?,
+            ];
+            conditions.push(self.compare(pair[0].value(), Operator::Eq, pair[1].value())?);
+            pairs.push(pair);
+        }
+        let other = lateral(right.plan, &left.plan, kind)?;
+        let plan = match balanced(conditions, Expr::and) {
+            None if kind == JoinType::Inner => {
+                LogicalPlanBuilder::from(left.plan).cross_join(other)?
+            }
+            condition => LogicalPlanBuilder::from(left.plan).join_on(
+                other,
+                kind,
+                [condition.unwrap_or_else(|| Typed::literal(true).expr)],
+            )?,
+        };
+        if let Some(scope) = kept {
+            return Ok(Source { plan: plan.build()?, scope });
+        }
+        left.scope.entries.iter_mut().for_each(|entry| {
+            entry.is_optional |= matches!(kind, JoinType::Right | JoinType::Full)
+        });
+        right
+            .scope
+            .entries
+            .iter_mut()
+            .for_each(|entry| entry.is_optional |= matches!(kind, JoinType::Left | JoinType::Full));
+        let (plan, mut columns) = self.merged(plan.build()?, pairs, kind)?;
+        columns.extend(left.scope.columns.into_iter().chain(right.scope.columns));
+        let mut scope =
+            Scope { entries: [left.scope.entries, right.scope.entries].concat(), columns };
+        let all =
+            scope.entries.iter_mut().flat_map(|entry| &mut entry.columns).chain(&mut scope.columns);
+        for named in all.filter(|named| named.ty.reach == Reach::Outermost) {
+            named.ty = typing::SqlType::of_form(named.ty.form.clone());
+        }
+        Ok(Source { plan, scope })
+    }
+
+    /// Returns one column for each pair that USING merges: that of the side which has all rows, or else a new one.
+    fn merged(
+        &mut self,
+        plan: LogicalPlan,
+        pairs: Vec<[Named; 2]>,
+        kind: JoinType,
+    ) -> Result<(LogicalPlan, Vec<Named>)> {
+        let (mut columns, mut computed) = (Vec::new(), Vec::new());
+        for [left, right] in pairs {
+            let is_common = left.ty.oid() == right.ty.oid() || !self.is_postgresql();
+            let value = match kind {
+                JoinType::Full => self.function("coalesce", vec![left.value(), right.value()])?,
+                _ => {
+                    let at = usize::from(kind == JoinType::Right);
+                    if is_common {
+                        columns.push(if at == 0 { left } else { right });
+                        continue;
+                    }
+                    self.unify(vec![left.value(), right.value()], Choice::List("JOIN/USING"))?
+                        .0
+                        .swap_remove(at)
+                }
+            };
+            let (qualifier, name) = (
+                TableReference::bare(self.unique_name("using")),
+                self.unique_name(&format!("merged_{}", left.name)),
+            );
+            computed.push(value.expr.alias_qualified(Some(qualifier.clone()), &name));
+            columns.push(Named {
+                name: left.name,
+                column: Column::new(Some(qualifier), name),
+                ty: value.ty,
+            });
+        }
+        Ok((if computed.is_empty() { plan } else { extended(plan, computed)? }, columns))
+    }
+}

@@ -1,0 +1,37 @@
+//! Turns the syntax tree of a query into a fully typed plan, by PostgreSQL's rules for names and types.
+//!
+//! | module       | holds                                                                        |
+//! |--------------|------------------------------------------------------------------------------|
+//! | `catalog`    | what the analyzer asks of a session                                          |
+//! | `analyzer`   | the state of one analysis, and its limits                                    |
+//! | `typed`      | an expression with its type                                                  |
+//! | `scope`      | the relations and columns that each level of a query sees                    |
+//! | `parameters` | `$1`: its value, or the type that its place gives it                         |
+//! | `expr`       | literals, columns, casts, operators, arrays, rows, subqueries                |
+//! | `calls`      | functions, aggregates and window functions                                   |
+//! | `from`       | tables, views, functions in FROM, joins                                      |
+//! | `query`      | SELECT and its clauses, VALUES, WITH, set operations                         |
+//! | `output`     | the columns of the answer; EXPLAIN                                           |
+//! | `templates`  | expressions and queries that are defined in SQL                              |
+//! | `errors`     | errors that several modules raise, and their positions                       |
+//!
+//! Every field of the syntax tree is used or refused: patterns name all fields, so a new one fails to compile. Each
+//! cast is written out, and no later rule changes a type. Nothing here waits or reads rows.
+
+mod analyzer;
+mod calls;
+mod catalog;
+mod errors;
+mod expr;
+mod from;
+mod output;
+mod parameters;
+mod query;
+mod scope;
+mod templates;
+mod typed;
+
+pub use catalog::{Catalog, Relation, TimeSteps, View};
+pub use output::{Analyzed, analyze, answer_form};
+pub use parameters::{Parameter, Parameters};
+pub use typing::Dialect;

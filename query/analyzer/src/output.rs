@@ -1,0 +1,169 @@
+//! The entry of the analyzer: the plan of a statement and the columns of its answer.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::common::ToDFSchema;
+use datafusion::common::display::{PlanType, ToStringifiedPlan};
+use datafusion::common::format::{ExplainFormat, ExplainStatementOptions};
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::{Analyze, Explain, LogicalPlan};
+use datafusion::sql::parser::{ExplainStatement, Statement};
+use datafusion::sql::sqlparser::ast;
+use typing::{Dialect, RECORD, Reach, SqlType};
+use values::error::{Error, Result};
+use values::pg_type::INT4;
+
+use crate::analyzer::Analyzer;
+use crate::catalog::Catalog;
+use crate::errors::refuse;
+use crate::parameters::{Parameter, Parameters};
+use crate::query::{Rows, project};
+use crate::typed::Typed;
+
+/// Marks a column that is computed in 64 bits and sent to clients as `integer`.
+const NARROW: &str = "answer.narrow";
+
+/// A statement, ready for the optimizer.
+pub struct Analyzed {
+    pub plan: LogicalPlan,
+    /// The names and types of its columns for clients. Those of the plan are its own affair.
+    pub columns: SchemaRef,
+    /// The parameters, if they stayed placeholders.
+    pub parameters: Vec<Parameter>,
+    /// Whether the plan serves only these values of the parameters, or the enum types as they are now.
+    pub is_specific: bool,
+}
+
+/// Analyzes a query, or EXPLAIN of one. `state` has the functions and the settings.
+///
+/// # Errors
+/// What is wrong with its names, types or clauses, with a place in its text.
+pub fn analyze(
+    statement: &Statement,
+    (state, catalog): (&SessionState, &dyn Catalog),
+    dialect: Dialect,
+    parameters: Parameters<'_>,
+) -> Result<Analyzed> {
+    let mut analyzer = Analyzer::new(state, catalog, dialect, parameters.into());
+    let (plan, columns) = match statement {
+        Statement::Explain(ExplainStatement { options, statement }) => {
+            let plan = explain(analyzer.answer(statement)?.0, options, state)?;
+            (plan, LogicalPlan::explain_schema())
+        }
+        query => analyzer.answer(query)?,
+    };
+    Ok(Analyzed {
+        plan,
+        columns,
+        parameters: analyzer.parameters.types,
+        is_specific: analyzer.is_specific,
+    })
+}
+
+/// Returns the form in which a client gets a column, if that is not the one in which it is computed. Tables and files
+/// that are made of a query keep the latter.
+pub fn answer_form(column: &Field) -> Option<DataType> {
+    fn narrowed(form: &DataType) -> Option<DataType> {
+        match form {
+            DataType::Int64 => Some(DataType::Int32),
+            DataType::List(item) => Some(DataType::new_list(narrowed(item.data_type())?, true)),
+            _ => None,
+        }
+    }
+    narrowed(column.data_type()).filter(|_| column.metadata().contains_key(NARROW))
+}
+
+impl Analyzer<'_> {
+    fn answer(&mut self, statement: &Statement) -> Result<(LogicalPlan, SchemaRef)> {
+        let query = match statement {
+            Statement::Statement(statement) => statement.as_ref(),
+            _ => return Err(Error::unsupported("this statement in the place of a query")),
+        };
+        let ast::Statement::Query(query) = query else {
+            return Err(Error::unsupported("EXPLAIN of a statement that is no query"));
+        };
+        let rows = self.query(query)?;
+        let Rows { plan, columns } = self.records_as_text(rows)?;
+        let field = |name: &str, ty: &SqlType| {
+            let mut field = ty.field(name, self.context.dialect);
+            if !self.is_postgresql() && ty.base == INT4 && ty.reach == Reach::Outermost {
+                field.metadata_mut().insert(NARROW.to_owned(), String::new());
+            }
+            field
+        };
+        let fields: Vec<Field> =
+            columns.iter().map(|column| field(&column.name, &column.ty)).collect();
+        Ok((plan, Arc::new(Schema::new(fields))))
+    }
+
+    /// Writes the records of an answer as PostgreSQL does.
+    fn records_as_text(&mut self, mut rows: Rows) -> Result<Rows> {
+        if !rows
+            .columns
+            .iter()
+            .any(|column| column.ty.base == RECORD && self.is_written_as_record(&column.ty))
+        {
+            return Ok(rows);
+        }
+        let mut exprs = Vec::new();
+        for (value, column) in rows.values().into_iter().zip(&mut rows.columns) {
+            let Typed { expr, ty, origin: _ } = match self.is_written_as_record(&value.ty) {
+                true => self.record_text(value)?,
+                false => value,
+            };
+            column.ty = ty;
+            exprs.push(expr);
+        }
+        let names = rows.columns.iter().map(|column| column.name.as_str());
+        let plan = project(rows.plan, names.zip(exprs))?;
+        Ok(Rows { plan, columns: rows.columns })
+    }
+}
+
+fn explain(
+    plan: LogicalPlan,
+    options: &ExplainStatementOptions,
+    state: &SessionState,
+) -> Result<LogicalPlan> {
+    let ExplainStatementOptions {
+        analyze,
+        verbose,
+        format,
+        analyze_level,
+        analyze_categories,
+        show_statistics,
+    } = options.clone();
+    let is_drawn = matches!(format, Some(ExplainFormat::Tree | ExplainFormat::Graphviz));
+    refuse(&[
+        (verbose && format.is_some(), "EXPLAIN VERBOSE with FORMAT"),
+        (!analyze && analyze_level.is_some(), "EXPLAIN LEVEL without ANALYZE"),
+        (!analyze && analyze_categories.is_some(), "EXPLAIN METRICS without ANALYZE"),
+        (analyze && show_statistics.is_some(), "EXPLAIN COSTS with ANALYZE"),
+        (analyze && is_drawn, "EXPLAIN ANALYZE in this format"),
+    ])?;
+    let (plan, schema) = (Arc::new(plan), LogicalPlan::explain_schema().to_dfschema_ref()?);
+    let format = format.unwrap_or_else(|| match verbose || analyze {
+        true => ExplainFormat::Indent,
+        false => state.config_options().explain.format.clone(),
+    });
+    if analyze {
+        return Ok(LogicalPlan::Analyze(Analyze {
+            verbose,
+            format,
+            input: plan,
+            schema,
+            analyze_level,
+            analyze_categories,
+        }));
+    }
+    Ok(LogicalPlan::Explain(Explain {
+        verbose,
+        explain_format: format,
+        stringified_plans: vec![plan.to_stringified(PlanType::InitialLogicalPlan)],
+        plan,
+        schema,
+        logical_optimization_succeeded: false,
+        show_statistics,
+    }))
+}

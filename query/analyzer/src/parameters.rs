@@ -1,0 +1,134 @@
+//! `$1`: its value, or the type that its place gives it.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::expr::Placeholder;
+use model::sqlstate::UNDEFINED_PARAMETER;
+use typing::{SqlType, UNKNOWN};
+use values::error::{Error, Result};
+use values::named::is_reg;
+use values::parameter::placeholder;
+use values::pg_type as pg;
+
+use crate::analyzer::Analyzer;
+use crate::typed::{Origin, Typed};
+
+/// What is known of the parameters of a statement. One that is a text is read as the type of its place, as a quoted
+/// literal is.
+#[derive(Clone, Copy, Debug)]
+pub enum Parameters<'a> {
+    /// They become literals.
+    Values(&'a [ScalarValue]),
+    /// They stay placeholders. Those without a type get that of their first place.
+    Types(&'a [Option<DataType>]),
+}
+
+/// The type of a parameter that stayed a placeholder.
+#[derive(Clone, Debug, Default)]
+pub struct Parameter {
+    /// `None` if nothing tells it.
+    pub form: Option<DataType>,
+    /// PostgreSQL's name of the type, where clients are told another than that of the form.
+    pub told: Option<&'static str>,
+}
+
+/// The parameters, as far as the analysis has found them.
+pub(crate) struct Found<'a> {
+    values: Option<&'a [ScalarValue]>,
+    pub(crate) types: Vec<Parameter>,
+}
+
+impl<'a> From<Parameters<'a>> for Found<'a> {
+    fn from(parameters: Parameters<'a>) -> Self {
+        match parameters {
+            Parameters::Values(values) => Self { values: Some(values), types: Vec::new() },
+            Parameters::Types(types) => {
+                let types = types.iter().map(|form| Parameter { form: form.clone(), told: None });
+                Self { values: None, types: types.collect() }
+            }
+        }
+    }
+}
+
+fn typed(number: usize, expr: Expr, form: DataType) -> Typed {
+    let ty =
+        if form == DataType::Utf8 { SqlType::new(UNKNOWN, form) } else { SqlType::of_form(form) };
+    Typed { expr, ty, origin: Origin::Parameter(number) }
+}
+
+fn slot(number: usize, form: DataType) -> Typed {
+    let field = Arc::new(Field::new("", form.clone(), true));
+    typed(
+        number,
+        Expr::Placeholder(Placeholder::new_with_field(format!("${number}"), Some(field))),
+        form,
+    )
+}
+
+impl Analyzer<'_> {
+    pub(crate) fn parameter(&mut self, name: &str) -> Result<Typed> {
+        let missing = || Error::new(UNDEFINED_PARAMETER, format!("there is no parameter {name}"));
+        let number = placeholder(name).ok_or_else(missing)?;
+        if self.context.arguments.is_some() {
+            return self.template_argument(number);
+        }
+        if let Some(values) = self.parameters.values {
+            let value = values.get(number - 1).ok_or_else(missing)?;
+            return Ok(typed(number, Expr::Literal(value.clone(), None), value.data_type()));
+        }
+        let types = &mut self.parameters.types;
+        types.resize(types.len().max(number), Parameter::default());
+        Ok(slot(number, types[number - 1].form.clone().unwrap_or(DataType::Utf8)))
+    }
+
+    /// Keeps this place from giving a parameter its type. Released versions ask for a text there, and a driver that
+    /// checks the types of its arguments would refuse the string that a program passes.
+    pub(crate) fn leave_text(&self, value: &mut Typed) {
+        let is_untyped = |number: usize| {
+            self.parameters.types.get(number - 1).is_some_and(|found| found.form.is_none())
+        };
+        if matches!(value.origin, Origin::Parameter(number) if is_untyped(number))
+            && !self.is_postgresql()
+        {
+            value.origin = Origin::Computed;
+        }
+    }
+
+    /// Does [`Self::leave_text`] for the parameters beside a number, an interval or bytes.
+    pub(crate) fn leave_texts(&self, values: &mut [Typed]) {
+        let is_unasked = |form: &DataType| {
+            form.is_numeric() || matches!(form, DataType::Binary | DataType::Interval(_))
+        };
+        if values.iter().any(|value| is_unasked(&value.ty.form)) {
+            values.iter_mut().for_each(|value| self.leave_text(value));
+        }
+    }
+
+    /// Gives a parameter that has no type yet the type of its place. Any other value stays as it is.
+    pub(crate) fn infer(&mut self, value: Typed, wanted: &SqlType) -> Typed {
+        let is_postgresql = self.is_postgresql();
+        let Origin::Parameter(number) = value.origin else { return value };
+        let Some(found) = self.parameters.types.get_mut(number - 1) else { return value };
+        if found.form.is_none() && !wanted.is_unknown() {
+            // The value of a `regclass` is a name.
+            let is_name = is_reg(wanted.oid());
+            found.form = Some(if is_name { DataType::Utf8 } else { wanted.form.clone() });
+            found.told = match wanted.oid() {
+                pg::OID => Some("oid"),
+                pg::UUID if is_postgresql => Some("uuid"),
+                pg::JSON if is_postgresql => Some("json"),
+                pg::JSONB if is_postgresql => Some("jsonb"),
+                _ => None,
+            };
+        }
+        match (&found.form, &value.expr) {
+            (Some(form), Expr::Placeholder(_)) if value.ty.is_unknown() => {
+                slot(number, form.clone())
+            }
+            _ => value,
+        }
+    }
+}

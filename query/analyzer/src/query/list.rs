@@ -1,0 +1,237 @@
+//! The select list: wildcards, the names of columns, and the calls that decide which rows there are.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::sql::sqlparser::ast;
+use model::sqlstate::INVALID_PARAMETER_VALUE;
+use sql::ast::{REPAIRS, TOPS, call};
+use sql::column_names::{UNKNOWN, column_name};
+use sql::parser::fold;
+use values::error::{Error, Result};
+
+use super::order::{SortKey, Sorting};
+use super::select::Block;
+use crate::analyzer::Analyzer;
+use crate::errors::{Located, refuse};
+use crate::expr::bare;
+use crate::typed::Typed;
+
+/// The most rows of `topk` and `bottom`.
+const TOP_MAX: usize = 255;
+
+pub(super) struct Item<'t> {
+    pub(super) name: String,
+    pub(super) value: Typed,
+    /// As it is written, unless it comes of a wildcard.
+    pub(super) tree: Option<&'t ast::Expr>,
+    pub(super) has_alias: bool,
+}
+
+fn refuse_options(options: &ast::WildcardAdditionalOptions) -> Result<()> {
+    let ast::WildcardAdditionalOptions {
+        wildcard_token: _,
+        opt_ilike,
+        opt_exclude,
+        opt_except,
+        opt_replace,
+        opt_rename,
+        opt_alias,
+    } = options;
+    refuse(&[
+        (opt_ilike.is_some(), "* ILIKE"),
+        (opt_exclude.is_some(), "* EXCLUDE"),
+        (opt_except.is_some(), "* EXCEPT"),
+        (opt_replace.is_some(), "* REPLACE"),
+        (opt_rename.is_some(), "* RENAME"),
+        (opt_alias.is_some(), "an alias of *"),
+    ])
+}
+
+/// Returns the name that PostgreSQL gives a column, where released versions give another.
+fn postgresql_name(tree: &ast::Expr) -> Option<String> {
+    Some(match bare(tree) {
+        ast::Expr::Tuple(_) => "row".to_owned(),
+        ast::Expr::Collate { expr, collation: _ } => {
+            postgresql_name(expr).unwrap_or_else(|| column_name(expr))
+        }
+        ast::Expr::Cast { kind: _, expr, data_type: _, array: _, format: _ } => {
+            postgresql_name(expr).filter(|name| name != UNKNOWN)?
+        }
+        ast::Expr::CompoundFieldAccess { root, access_chain } => {
+            let field = access_chain.iter().rev().find_map(|access| match access {
+                ast::AccessExpr::Dot(field) => Some(field),
+                ast::AccessExpr::Subscript(_) => None,
+            });
+            column_name(field.unwrap_or(root))
+        }
+        ast::Expr::Substring {
+            expr: _,
+            substring_from: _,
+            substring_for: _,
+            special: _,
+            shorthand: true,
+        } => "substr".to_owned(),
+        ast::Expr::Trim { trim_where: Some(side), trim_what: _, expr: _, trim_characters: _ } => {
+            match side {
+                ast::TrimWhereField::Leading => "ltrim".to_owned(),
+                ast::TrimWhereField::Trailing => "rtrim".to_owned(),
+                ast::TrimWhereField::Both => "btrim".to_owned(),
+            }
+        }
+        _ => return None,
+    })
+}
+
+impl Analyzer<'_> {
+    /// `is_ordered` if the query has ORDER BY or LIMIT.
+    pub(super) fn list<'t>(
+        &mut self,
+        list: &'t [ast::SelectItem],
+        is_ordered: bool,
+    ) -> Result<Block<'t>> {
+        let mut block = Block::default();
+        for item in list {
+            let of_wildcard = match item {
+                ast::SelectItem::UnnamedExpr(tree) => {
+                    self.item(&mut block, None, tree, (list.len() == 1, is_ordered)).at(tree)?
+                }
+                ast::SelectItem::ExprWithAlias { expr, alias } => self
+                    .item(&mut block, Some(fold(alias)), expr, (list.len() == 1, is_ordered))
+                    .at(expr)?,
+                ast::SelectItem::ExprWithAliases { .. } => {
+                    return Err(Error::unsupported("several aliases of one item"));
+                }
+                ast::SelectItem::Wildcard(options) => {
+                    refuse_options(options).and_then(|()| self.all_columns()).at(item)?
+                }
+                ast::SelectItem::QualifiedWildcard(of, options) => {
+                    refuse_options(options)?;
+                    match of {
+                        ast::SelectItemQualifiedWildcardKind::ObjectName(name) => {
+                            self.columns_of(name).at(name)?
+                        }
+                        ast::SelectItemQualifiedWildcardKind::Expr(record) => self
+                            .expr(record)
+                            .and_then(|value| self.named_fields(&value))
+                            .at(record)?,
+                    }
+                }
+            };
+            block.items.extend(of_wildcard.into_iter().map(|(name, value)| Item {
+                name,
+                value,
+                tree: None,
+                has_alias: false,
+            }));
+        }
+        Ok(block)
+    }
+
+    fn all_columns(&mut self) -> Result<Vec<(String, Typed)>> {
+        let scope = &self.level()?.scope;
+        if scope.entries.is_empty() {
+            return Err(Error::syntax("SELECT * with no tables specified is not valid"));
+        }
+        Ok(scope.columns.iter().map(|named| (named.name.clone(), named.value())).collect())
+    }
+
+    /// Adds an item to a list, or returns the columns that it stands for.
+    fn item<'t>(
+        &mut self,
+        block: &mut Block<'t>,
+        alias: Option<String>,
+        tree: &'t ast::Expr,
+        (is_alone, is_ordered): (bool, bool),
+    ) -> Result<Vec<(String, Typed)>> {
+        let called = match tree {
+            ast::Expr::Function(function) => call(function).or_else(|| {
+                let name = function.name.to_string().to_lowercase();
+                REPAIRS.contains(&name.as_str()).then(|| (name, Vec::new()))
+            }),
+            _ => None,
+        };
+        let value =
+            match called.as_ref().map(|(name, arguments)| (name.as_str(), arguments.as_slice())) {
+                Some((top, arguments)) if TOPS.contains(&top) => {
+                    refuse(&[
+                        (is_ordered, &format!("{top} with ORDER BY or LIMIT")),
+                        (block.top.is_some(), "a second topk or bottom"),
+                    ])?;
+                    self.top(block, top, arguments)?
+                }
+                Some((repair, _)) if REPAIRS.contains(&repair) => {
+                    refuse(&[(
+                        !is_alone,
+                        &format!("{repair} beside other columns: it makes rows of its own"),
+                    )])?;
+                    let pairs = self.expr(tree)?;
+                    let pair = self.rows_of(pairs, repair)?;
+                    return self.named_fields(&pair);
+                }
+                // Released versions make columns of the fields of a record.
+                Some(("unnest", [argument])) => {
+                    let argument = self.expr(argument)?;
+                    if matches!(argument.ty.form, DataType::Struct(_))
+                        && !crate::calls::sets::has_set(&argument.expr)
+                    {
+                        let mut fields = self.named_fields(&argument)?;
+                        for (name, _) in fields.iter_mut().filter(|_| !self.is_postgresql()) {
+                            *name = format!("{}.{name}", argument.expr.schema_name());
+                        }
+                        return Ok(fields);
+                    }
+                    self.function("unnest", vec![argument])?
+                }
+                _ => self.expr(tree)?,
+            };
+        let value = self.unless_series_value(value, tree)?;
+        let has_alias = alias.is_some();
+        let name = alias
+            .or_else(|| postgresql_name(tree).filter(|_| self.is_postgresql()))
+            .unwrap_or_else(|| column_name(tree));
+        block.items.push(Item { name, value: Self::narrowed(value), tree: Some(tree), has_alias });
+        Ok(Vec::new())
+    }
+
+    /// Released versions send the column of a `generate_series` without an alias as `bigint`, if it is named.
+    fn unless_series_value(&mut self, value: Typed, tree: &ast::Expr) -> Result<Typed> {
+        let entries = &self.level()?.scope.entries;
+        let is_named = matches!(tree, ast::Expr::Identifier(name) if fold(name) == "value")
+            && value.ty.form == DataType::Int64
+            && entries.iter().any(|entry| entry.name() == "generate_series");
+        Ok(if is_named { Typed::of_form(value.expr, DataType::Int64) } else { value })
+    }
+
+    /// `topk(x, n)` is `x … ORDER BY x DESC LIMIT n`.
+    fn top(
+        &mut self,
+        block: &mut Block<'_>,
+        name: &str,
+        arguments: &[&ast::Expr],
+    ) -> Result<Typed> {
+        let count = match arguments {
+            [
+                _,
+                ast::Expr::Value(ast::ValueWithSpan {
+                    value: ast::Value::Number(digits, _),
+                    span: _,
+                }),
+            ] => digits.parse().ok(),
+            _ => None,
+        };
+        let usage = || {
+            Error::new(
+                INVALID_PARAMETER_VALUE,
+                format!("write {name}(column, n), n between 1 and {TOP_MAX}"),
+            )
+        };
+        block.top = Some(count.filter(|count| (1..=TOP_MAX).contains(count)).ok_or_else(usage)?);
+        let value = Self::narrowed(self.expr(arguments[0])?);
+        let key = SortKey {
+            value: value.clone(),
+            is_ascending: name == "bottom",
+            has_nulls_first: false,
+        };
+        block.order.push(Sorting { key, item: Some(block.items.len()) });
+        Ok(value)
+    }
+}

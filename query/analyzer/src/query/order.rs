@@ -1,0 +1,404 @@
+//! What follows the select list: DISTINCT, ORDER BY and LIMIT.
+
+use std::sync::Arc;
+
+use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::{
+    Distinct, DistinctOn, Expr, Limit, LogicalPlan, LogicalPlanBuilder, Projection, Sort, SortExpr,
+    ident,
+};
+use datafusion::sql::sqlparser::ast;
+use model::sqlstate::{
+    AMBIGUOUS_COLUMN, INVALID_COLUMN_REFERENCE, INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
+    INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
+};
+use values::error::{Error, Result};
+use values::pg_type::INT8;
+
+use super::list::Item;
+use super::select::Block;
+use super::{Rows, extended, project};
+use crate::analyzer::Analyzer;
+use crate::errors::{Located, refuse, wrong_argument};
+use crate::expr::bare;
+use crate::scope::{Clause, Entry, Level, Scope, means};
+use crate::typed::Typed;
+
+#[derive(Clone)]
+pub(crate) struct SortKey {
+    pub(crate) value: Typed,
+    pub(crate) is_ascending: bool,
+    pub(crate) has_nulls_first: bool,
+}
+
+/// A key of ORDER BY or DISTINCT ON, and the item of the select list that it names.
+#[derive(Clone)]
+pub(super) struct Sorting {
+    pub(super) key: SortKey,
+    pub(super) item: Option<usize>,
+}
+
+pub(super) fn keys_of(order: Option<&ast::OrderBy>) -> Result<&[ast::OrderByExpr]> {
+    let Some(ast::OrderBy { kind, interpolate }) = order else { return Ok(&[]) };
+    refuse(&[(interpolate.is_some(), "INTERPOLATE")])?;
+    match kind {
+        ast::OrderByKind::Expressions(keys) => Ok(keys),
+        ast::OrderByKind::All(_) => Err(Error::unsupported("ORDER BY ALL")),
+    }
+}
+
+fn key_of(written: &ast::OrderByExpr, value: Typed) -> Result<SortKey> {
+    let ast::OrderByExpr {
+        expr: _analyzed,
+        options: ast::OrderByOptions { asc, nulls_first },
+        with_fill,
+    } = written;
+    refuse(&[(with_fill.is_some(), "WITH FILL")])?;
+    let is_ascending = asc.unwrap_or(true);
+    Ok(SortKey { value, is_ascending, has_nulls_first: nulls_first.unwrap_or(!is_ascending) })
+}
+
+/// Returns the item that a key names by its position, or that is written the same.
+pub(super) fn written_item(
+    items: &[Item<'_>],
+    tree: &ast::Expr,
+    clause: &str,
+) -> Result<Option<usize>> {
+    if let ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), span: _ }) =
+        tree
+    {
+        let position = digits
+            .parse::<usize>()
+            .map_err(|_| Error::syntax(format!("non-integer constant in {clause}")))?;
+        let at = position.checked_sub(1).filter(|at| *at < items.len());
+        let missing = || {
+            Error::new(
+                INVALID_COLUMN_REFERENCE,
+                format!("{clause} position {position} is not in select list"),
+            )
+        };
+        return at.map(Some).ok_or_else(missing);
+    }
+    Ok(items.iter().position(|item| item.tree.map(bare) == Some(bare(tree))))
+}
+
+/// Returns the item that has a name.
+pub(super) fn named_item(
+    items: &[Item<'_>],
+    tree: &ast::Expr,
+    clause: &str,
+) -> Result<Option<usize>> {
+    let ast::Expr::Identifier(name) = tree else { return Ok(None) };
+    let is_meant = means(name);
+    let mut found = items.iter().enumerate().filter(|(_, item)| is_meant(&item.name));
+    let Some((at, first)) = found.next() else { return Ok(None) };
+    match found.find(|(_, other)| other.value.expr != first.value.expr) {
+        Some(_) => {
+            Err(Error::new(AMBIGUOUS_COLUMN, format!("{clause} \"{}\" is ambiguous", first.name)))
+        }
+        None => Ok(Some(at)),
+    }
+}
+
+impl Analyzer<'_> {
+    /// Analyzes the keys of an aggregate or a window, which never mean items of the select list.
+    pub(crate) fn sort_keys(&mut self, written: &[ast::OrderByExpr]) -> Result<Vec<SortKey>> {
+        written.iter().map(|key| key_of(key, self.expr(&key.expr)?)).collect()
+    }
+
+    pub(crate) fn sorts(
+        &mut self,
+        keys: impl IntoIterator<Item = SortKey>,
+    ) -> Result<Vec<SortExpr>> {
+        keys.into_iter()
+            .map(|key| Ok(self.sort_key(key.value)?.sort(key.is_ascending, key.has_nulls_first)))
+            .collect()
+    }
+
+    fn sorted_value(
+        &mut self,
+        items: &[Item<'_>],
+        tree: &ast::Expr,
+        clause: &str,
+    ) -> Result<(Typed, Option<usize>)> {
+        let named = match named_item(items, tree, clause) {
+            // Released versions take the first item of that name.
+            Err(_) if !self.is_postgresql() => Ok(items.iter().position(
+                |item| matches!(tree, ast::Expr::Identifier(name) if means(name)(&item.name)),
+            )),
+            other => other,
+        };
+        match named
+            .and_then(|named| {
+                named.map_or_else(|| written_item(items, tree, clause), |at| Ok(Some(at)))
+            })
+            .at(tree)?
+        {
+            Some(at) => Ok((items[at].value.clone(), Some(at))),
+            None => Ok((self.expr(tree)?, None)),
+        }
+    }
+
+    pub(super) fn order_by(
+        &mut self,
+        block: &mut Block<'_>,
+        order: &[ast::OrderByExpr],
+        on: &[ast::Expr],
+    ) -> Result<()> {
+        let prefers_aliases = !self.is_postgresql();
+        let level = self.level()?;
+        level.clause = Clause::OrderBy;
+        // Released versions let a written alias hide a column within an expression too.
+        if prefers_aliases {
+            let is_implicit = |name: &String| {
+                block.items.iter().any(|item| item.name == *name && !item.has_alias)
+            };
+            let columns = &level.scope.columns;
+            level.aliases.retain(|(name, _)| {
+                !is_implicit(name) || columns.iter().all(|column| column.name != *name)
+            });
+        }
+        level.prefers_aliases = prefers_aliases;
+        for written in order {
+            let (value, item) = self.sorted_value(&block.items, &written.expr, "ORDER BY")?;
+            block.order.push(Sorting { key: key_of(written, value)?, item });
+        }
+        self.level()?.prefers_aliases = false;
+        for tree in on {
+            let (value, item) = self.sorted_value(&block.items, tree, "DISTINCT ON")?;
+            block.distinct_on.push(Sorting {
+                key: SortKey { value, is_ascending: true, has_nulls_first: false },
+                item,
+            });
+        }
+        Ok(())
+    }
+
+    /// Sorts the rows of a set operation or of VALUES.
+    pub(super) fn sorted(&mut self, rows: Rows, order: &[ast::OrderByExpr]) -> Result<Rows> {
+        if order.is_empty() {
+            return Ok(rows);
+        }
+        let columns = rows.named();
+        let items = columns.iter().map(|named| Item {
+            name: named.name.clone(),
+            value: named.value(),
+            tree: None,
+            has_alias: false,
+        });
+        let mut block = Block { items: items.collect(), ..Block::default() };
+        let level = Level::of(Scope::of(Entry { columns, ..Entry::default() }), Clause::OrderBy);
+        self.within(level, |own| own.order_by(&mut block, order, &[]))?;
+        let is_misplaced = |expr: &Expr| {
+            Ok(matches!(
+                expr,
+                Expr::AggregateFunction(_) | Expr::WindowFunction(_) | Expr::Unnest(_)
+            ))
+        };
+        let has_misplaced =
+            block.exprs().into_iter().any(|expr| expr.exists(is_misplaced).unwrap_or(false));
+        refuse(&[(
+            has_misplaced,
+            "an aggregate, window or set-returning function in the ORDER BY of a set operation",
+        )])?;
+        self.finished(rows.plan, block, false)
+    }
+
+    /// Computes the select list, DISTINCT and ORDER BY.
+    pub(super) fn finished(
+        &mut self,
+        plan: LogicalPlan,
+        block: Block<'_>,
+        is_distinct: bool,
+    ) -> Result<Rows> {
+        let columns =
+            block.items.iter().map(|item| self.output(item.name.clone(), &item.value)).collect();
+        let top = block.top;
+        let plan = if block.distinct_on.is_empty() {
+            self.listed(plan, block, is_distinct)?
+        } else {
+            self.first_of_each(plan, block)?
+        };
+        let plan = if top.is_some() {
+            LogicalPlanBuilder::from(plan).limit(0, top)?.build()?
+        } else {
+            plan
+        };
+        Ok(Rows { plan, columns })
+    }
+
+    /// A key that is no item becomes a further column, which is dropped after the sort.
+    fn listed(
+        &mut self,
+        plan: LogicalPlan,
+        block: Block<'_>,
+        is_distinct: bool,
+    ) -> Result<LogicalPlan> {
+        let width = block.items.len();
+        let mut list: Vec<(String, Expr)> =
+            block.items.into_iter().map(|item| (item.name, item.value.expr)).collect();
+        let mut keys = Vec::new();
+        for Sorting { key, item } in
+            block.order.into_iter().filter(|sorting| !sorting.key.value.is_constant())
+        {
+            let at = item
+                .or_else(|| list.iter().position(|(_, expr)| *expr == key.value.expr))
+                .unwrap_or_else(|| {
+                    let name =
+                        key.value.expr.try_as_col().map_or("sort_key", |column| &column.name);
+                    list.push((name.to_owned(), key.value.expr.clone()));
+                    list.len() - 1
+                });
+            keys.push((at, key));
+        }
+        // Released versions order distinct rows by what is computed of their columns.
+        let is_listed =
+            |column| list[..width].iter().any(|(_, expr)| expr.try_as_col() == Some(column));
+        if is_distinct
+            && !list[width..].iter().all(|(_, expr)| {
+                !expr.is_volatile() && expr.column_refs().into_iter().all(is_listed)
+            })
+        {
+            return Err(Error::new(
+                INVALID_COLUMN_REFERENCE,
+                "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
+            ));
+        }
+        let (names, exprs): (Vec<String>, Vec<Expr>) = list.into_iter().unzip();
+        let mut plan = project(plan, names.iter().map(String::as_str).zip(exprs))?;
+        let columns = plan.schema().columns();
+        if is_distinct {
+            plan = LogicalPlan::Distinct(Distinct::All(Arc::new(plan)));
+        }
+        if !keys.is_empty() {
+            let of_column = |(at, key): (usize, SortKey)| SortKey {
+                value: Typed::new(Expr::Column(columns[at].clone()), key.value.ty),
+                ..key
+            };
+            plan = LogicalPlan::Sort(Sort {
+                expr: self.sorts(keys.into_iter().map(of_column))?,
+                input: Arc::new(plan),
+                fetch: None,
+            });
+        }
+        if columns.len() == width {
+            return Ok(plan);
+        }
+        Ok(LogicalPlan::Projection(Projection::try_new(
+            columns.into_iter().take(width).map(Expr::Column).collect(),
+            Arc::new(plan),
+        )?))
+    }
+
+    /// DISTINCT ON.
+    fn first_of_each(
+        &mut self,
+        mut plan: LogicalPlan,
+        mut block: Block<'_>,
+    ) -> Result<LogicalPlan> {
+        // DataFusion would compute a key once for the groups and once more for their order.
+        let mut computed: Vec<(Expr, String)> = Vec::new();
+        for sorting in block.distinct_on.iter_mut().chain(&mut block.order) {
+            let value = &mut sorting.key.value;
+            let key = self.sort_key(value.clone())?;
+            if key.try_as_col().is_some() {
+                continue;
+            }
+            let known =
+                computed.iter().find(|(expr, _)| *expr == key).map(|(_, name)| name.clone());
+            let name = known.clone().unwrap_or_else(|| self.unique_name("distinct_key"));
+            if let Some(item) = sorting.item.filter(|_| key == value.expr) {
+                block.items[item].value.expr = ident(&name);
+            }
+            computed.extend(known.is_none().then(|| (key, name.clone())));
+            (value.expr, value.ty.labels) = (ident(name), None);
+        }
+        if !computed.is_empty() {
+            plan = extended(plan, computed.into_iter().map(|(expr, name)| expr.alias(name)))?;
+        }
+        let is_on =
+            |key: &SortKey| block.distinct_on.iter().any(|on| on.key.value.expr == key.value.expr);
+        let mut order: Vec<SortKey> = Vec::new();
+        let leading = block.order.iter().take_while(|sorting| is_on(&sorting.key)).count();
+        let mut add = |sortings: &[Sorting]| {
+            for Sorting { key, item: _ } in sortings {
+                if order.iter().all(|known| known.value.expr != key.value.expr) {
+                    order.push(key.clone());
+                }
+            }
+            order.len()
+        };
+        let (sorted_first, keys) = (add(&block.order[..leading]), add(&block.distinct_on));
+        if add(&block.order[leading..]) > keys && keys > sorted_first {
+            let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
+            return Err(Error::new(INVALID_COLUMN_REFERENCE, message));
+        }
+        let order = self.sorts(order)?;
+        let on = order[..keys].iter().map(|sort| sort.expr.clone()).collect();
+        let list = block.items.iter().map(|item| (item.name.as_str(), item.value.expr.clone()));
+        let LogicalPlan::Projection(Projection { expr, input, .. }) = project(plan, list)? else {
+            return Err(Error::internal("a projection was made"));
+        };
+        let order = (!block.order.is_empty()).then_some(order);
+        Ok(LogicalPlan::Distinct(Distinct::On(DistinctOn::try_new(on, expr, order, input)?)))
+    }
+
+    pub(super) fn limited(
+        &mut self,
+        plan: LogicalPlan,
+        limit: Option<&ast::LimitClause>,
+        fetch: Option<&ast::Fetch>,
+    ) -> Result<LogicalPlan> {
+        let (mut count, skipped) = match limit {
+            None => (None, None),
+            Some(ast::LimitClause::OffsetCommaLimit { offset, limit }) => {
+                (Some(limit), Some(offset))
+            }
+            Some(ast::LimitClause::LimitOffset { limit, offset, limit_by }) => {
+                refuse(&[(!limit_by.is_empty(), "LIMIT BY")])?;
+                (limit.as_ref(), offset.as_ref().map(|ast::Offset { value, rows: _ }| value))
+            }
+        };
+        let one = sql::ast::number(1);
+        if let Some(ast::Fetch { with_ties, percent, quantity }) = fetch {
+            refuse(&[(*with_ties || *percent, "FETCH FIRST ... WITH TIES or PERCENT")])?;
+            if count.replace(quantity.as_ref().unwrap_or(&one)).is_some() {
+                return Err(Error::syntax("multiple LIMIT clauses not allowed"));
+            }
+        }
+        if count.is_none() && skipped.is_none() {
+            return Ok(plan);
+        }
+        let skip = skipped
+            .map(|tree| {
+                self.row_count(tree, "OFFSET", INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE).at(tree)
+            })
+            .transpose()?;
+        let fetch = count
+            .map(|tree| self.row_count(tree, "LIMIT", INVALID_ROW_COUNT_IN_LIMIT_CLAUSE).at(tree))
+            .transpose()?;
+        Ok(LogicalPlan::Limit(Limit { skip, fetch, input: Arc::new(plan) }))
+    }
+
+    fn row_count(
+        &mut self,
+        tree: &ast::Expr,
+        clause: &str,
+        negative: &'static str,
+    ) -> Result<Box<Expr>> {
+        let (value, _) = self.within(Level::empty(Clause::Limit), |own| own.expr(tree))?;
+        if !value.ty.form.is_numeric() && !value.ty.is_unknown() {
+            return Err(wrong_argument(clause, "bigint", &value.ty));
+        }
+        let count = self.convert(value, &self.usual(INT8))?.expr;
+        Ok(Box::new(match self.constant(&count)? {
+            Some(ScalarValue::Int64(Some(..0))) => {
+                return Err(Error::new(negative, format!("{clause} must not be negative")));
+            }
+            Some(count) => Expr::Literal(count, None),
+            None if count.exists(|part| Ok(matches!(part, Expr::Placeholder(_))))? => count,
+            None => return Err(Error::unsupported(format!("a {clause} that is no constant"))),
+        }))
+    }
+}

@@ -1,0 +1,305 @@
+//! WITH. A named query is analyzed once, and each reader gets a copy of its plan.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{Field, Schema};
+use datafusion::common::TableReference;
+use datafusion::datasource::cte_worktable::CteWorkTable;
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, RecursiveQuery, Volatility};
+use datafusion::sql::sqlparser::ast;
+use expressions::rules::random_once::ONCE_PREFIX;
+use expressions::rules::walk::for_each_expression;
+use model::sqlstate::{DATATYPE_MISMATCH, INVALID_COLUMN_REFERENCE};
+use sql::parser::{fold, is_copied};
+use values::error::{Error, Result};
+use values::pg_type::TEXT;
+
+use super::set_operations::{renamed, values_of};
+use super::{Rows, opaque, order};
+use crate::analyzer::Analyzer;
+use crate::errors::{DUPLICATE_ALIAS, INVALID_RECURSION, Located, refuse};
+use crate::scope::means;
+use crate::typed::Typed;
+
+/// Why a WITH query has no rows yet.
+#[derive(Clone, Copy)]
+enum Unreadable {
+    /// The part of it is being analyzed that must not read it.
+    Itself,
+    Later,
+}
+
+type Readable = std::result::Result<Rows, Unreadable>;
+
+pub(crate) struct NamedQuery {
+    name: String,
+    rows: Readable,
+    /// How many relations it reads.
+    relations: usize,
+    /// How often it has been read.
+    readers: usize,
+}
+
+fn is_volatile(plan: &LogicalPlan) -> Result<bool> {
+    let mut found = false;
+    for_each_expression(plan, |expr| {
+        found |= expr.is_volatile_node()
+            || matches!(expr, Expr::AggregateFunction(call) if call.func.signature().volatility == Volatility::Volatile);
+    })?;
+    Ok(found)
+}
+
+/// Gives the first columns the names of an alias.
+fn with_names(mut rows: Rows, alias: &ast::TableAlias) -> Result<Rows> {
+    let ast::TableAlias { explicit: _, name, columns, at } = alias;
+    refuse(&[(
+        at.is_some() || columns.iter().any(|column| column.data_type.is_some()),
+        "this alias of a WITH query",
+    )])?;
+    if columns.len() > rows.columns.len() {
+        let (name, available, specified) = (fold(name), rows.columns.len(), columns.len());
+        let message = format!(
+            "WITH query \"{name}\" has {available} columns available but {specified} columns specified"
+        );
+        return Err(Error::new(INVALID_COLUMN_REFERENCE, message));
+    }
+    rows.columns
+        .iter_mut()
+        .zip(columns)
+        .for_each(|(column, written)| column.name = fold(&written.name));
+    Ok(rows)
+}
+
+impl Analyzer<'_> {
+    pub(super) fn with(&mut self, with: &ast::With) -> Result<()> {
+        let ast::With { with_token: _, recursive, cte_tables } = with;
+        let known = self.context.with.len();
+        // MATERIALIZED changes no answer: a volatile query runs once in any case.
+        for (at, named) in cte_tables.iter().enumerate() {
+            let ast::Cte { alias, query, from, materialized: _, closing_paren_token: _ } = named;
+            refuse(&[(from.is_some(), "FROM behind a WITH query")])?;
+            let (name, before) = (fold(&alias.name), self.relations);
+            if self.context.with[known..].iter().any(|other| other.name == name) {
+                return Err(Error::new(
+                    DUPLICATE_ALIAS,
+                    format!("WITH query name \"{name}\" specified more than once"),
+                ))
+                .at(alias);
+            }
+            let rows = if *recursive {
+                self.before(&cte_tables[at + 1..], |own| own.recursive(alias, query))
+            } else {
+                self.query(query).and_then(|rows| with_names(rows, alias))
+            };
+            let mut rows = rows.at(alias)?.into_relation();
+            if is_volatile(&rows.plan)? {
+                let mut once = self.unique_name(ONCE_PREFIX);
+                if is_copied(with) {
+                    once = self.copies.entry(name.clone()).or_insert(once).clone();
+                }
+                rows.plan = Rows::aliased(rows.plan, &once)?;
+            }
+            let relations = std::mem::replace(&mut self.relations, before) - before;
+            self.context.with.push(NamedQuery {
+                name,
+                rows: Ok(rows),
+                relations: relations.max(1),
+                readers: 0,
+            });
+        }
+        Ok(())
+    }
+
+    /// Analyzes a query of WITH RECURSIVE. The names of the `later` ones hide tables from it.
+    fn before(
+        &mut self,
+        later: &[ast::Cte],
+        analyze: impl FnOnce(&mut Self) -> Result<Rows>,
+    ) -> Result<Rows> {
+        let known = self.context.with.len();
+        self.context.with.extend(later.iter().map(|named| NamedQuery {
+            name: fold(&named.alias.name),
+            rows: Err(Unreadable::Later),
+            relations: 1,
+            readers: 0,
+        }));
+        let rows = analyze(self);
+        self.context.with.truncate(known);
+        rows
+    }
+
+    /// Returns the rows of the WITH query that a name means, if it means one.
+    pub(crate) fn named_query(&mut self, name: &ast::Ident) -> Result<Option<Rows>> {
+        let is_meant = means(name);
+        let Some(named) = self.context.with.iter_mut().rev().find(|named| is_meant(&named.name))
+        else {
+            return Ok(None);
+        };
+        let name = &named.name;
+        let rows = named.rows.clone().map_err(|why| match why {
+            Unreadable::Itself => {
+                let form = "non-recursive-term UNION [ALL] recursive-term";
+                let message = format!("recursive query \"{name}\" does not have the form {form}");
+                Error::new(INVALID_RECURSION, message)
+            }
+            Unreadable::Later => {
+                Error::unsupported(format!("a reference to the later WITH query \"{name}\""))
+                    .hint("define it first, or qualify the table of that name with its database")
+            }
+        })?;
+        named.readers += 1;
+        let relations = named.relations;
+        self.count_relations(relations)?;
+        Ok(Some(rows))
+    }
+
+    /// Analyzes something that sees a recursive query with these rows. Returns how often it read them, too.
+    fn reading<T>(
+        &mut self,
+        name: &str,
+        rows: Readable,
+        analyze: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<(T, usize)> {
+        let at = self.context.with.len();
+        self.context.with.push(NamedQuery {
+            name: name.to_owned(),
+            rows,
+            relations: 1,
+            readers: 0,
+        });
+        let analyzed = analyze(self)?;
+        Ok((analyzed, self.context.with.remove(at).readers))
+    }
+
+    fn recursive(&mut self, alias: &ast::TableAlias, query: &ast::Query) -> Result<Rows> {
+        let name = fold(&alias.name);
+        let mut body = query.body.as_ref();
+        while let ast::SetExpr::Query(inner) = body
+            && **inner == (ast::Query { body: inner.body.clone(), ..sql::ast::template() })
+        {
+            body = &inner.body;
+        }
+        let ast::SetExpr::SetOperation {
+            left,
+            op: op @ ast::SetOperator::Union,
+            set_quantifier,
+            right,
+        } = body
+        else {
+            return with_names(
+                self.reading(&name, Err(Unreadable::Itself), |own| own.query(query))?.0,
+                alias,
+            );
+        };
+        let known = self.context.with.len();
+        query.with.iter().try_for_each(|with| self.with(with))?;
+        let (first, _) = self.reading(&name, Err(Unreadable::Itself), |own| own.body(left))?;
+        let first = with_names(first, alias)?;
+        let (table, start, working) = self.working_table(&name, first.clone())?;
+        let (next, readers) = self.reading(&name, Ok(working.clone()), |own| own.body(right))?;
+        let order = order::keys_of(query.order_by.as_ref())?;
+        let rows = match readers {
+            0 => {
+                let rows = self.set_operation(first, *op, *set_quantifier, next)?;
+                let rows = self.sorted(rows, order)?;
+                Rows {
+                    plan: self.limited(
+                        rows.plan,
+                        query.limit_clause.as_ref(),
+                        query.fetch.as_ref(),
+                    )?,
+                    columns: rows.columns,
+                }
+            }
+            1 => {
+                let is_limited = query.limit_clause.is_some() || query.fetch.is_some();
+                refuse(&[
+                    (!order.is_empty(), "ORDER BY in a recursive query"),
+                    (is_limited, "LIMIT in a recursive query"),
+                ])?;
+                let next = self.next_step(&name, next, &working)?;
+                let is_distinct = !matches!(
+                    set_quantifier,
+                    ast::SetQuantifier::All | ast::SetQuantifier::AllByName
+                );
+                let plan = LogicalPlan::RecursiveQuery(RecursiveQuery::try_new(
+                    table,
+                    // DataFusion wants the same metadata of both.
+                    Arc::new(opaque(start)?),
+                    Arc::new(opaque(next)?),
+                    is_distinct,
+                )?);
+                Rows { plan, columns: working.columns }
+            }
+            _ => {
+                let message = format!(
+                    "recursive reference to query \"{name}\" must not appear more than once"
+                );
+                return Err(Error::new(INVALID_RECURSION, message));
+            }
+        };
+        self.context.with.truncate(known);
+        Ok(rows)
+    }
+
+    /// Returns the name of the table that holds the rows of the last step, the plan of its first rows, and its scan.
+    fn working_table(&mut self, name: &str, first: Rows) -> Result<(String, LogicalPlan, Rows)> {
+        let mut first = first.into_relation();
+        let mut values = first.values();
+        for (value, column) in
+            values.iter_mut().zip(&mut first.columns).filter(|(value, _)| value.ty.form.is_null())
+        {
+            *value = self.convert(value.clone(), &self.usual(TEXT))?;
+            column.ty = value.ty.clone();
+        }
+        let (table, names) = (self.unique_name(name), self.plan_names(&first.columns));
+        let fields: Vec<Field> = names
+            .iter()
+            .zip(&values)
+            .map(|(name, value)| Field::new(name, value.ty.form.clone(), true))
+            .collect();
+        let source =
+            provider_as_source(Arc::new(CteWorkTable::new(&table, Arc::new(Schema::new(fields)))));
+        let scan = LogicalPlanBuilder::scan(TableReference::bare(table.as_str()), source, None)?
+            .build()?;
+        Ok((
+            table,
+            renamed(first.plan, values, &names)?,
+            Rows { plan: scan, columns: first.columns },
+        ))
+    }
+
+    /// Gives the rows of a step the types of the first rows.
+    fn next_step(&mut self, name: &str, next: Rows, working: &Rows) -> Result<LogicalPlan> {
+        if next.columns.len() != working.columns.len() {
+            return Err(Error::syntax("each UNION query must have the same number of columns"));
+        }
+        let mut values = Vec::new();
+        for (at, (value, column)) in values_of(&next).into_iter().zip(&working.columns).enumerate()
+        {
+            // Released versions cast any type.
+            let overall = typing::common_type(&[column.ty.oid(), value.ty.oid()]);
+            if self.is_postgresql()
+                && overall != Ok(column.ty.oid())
+                && !(value.ty.form.is_integer() && column.ty.form.is_integer())
+            {
+                let (at, first, then) = (at + 1, column.ty.name(), value.ty.name());
+                let message = format!(
+                    "recursive query \"{name}\" column {at} has type {first} in non-recursive term but type {then} overall"
+                );
+                return Err(Error::new(DATATYPE_MISMATCH, message)
+                    .hint("cast the output of the non-recursive term to the correct type"));
+            }
+            // They round a fraction as a double.
+            let value = match value.ty.form.is_floating() {
+                true => Typed::of_form(value.expr, value.ty.form),
+                false => value,
+            };
+            values.push(self.convert_exactly(value, &column.ty)?);
+        }
+        let names: Vec<String> =
+            working.plan.schema().fields().iter().map(|field| field.name().clone()).collect();
+        renamed(next.plan, values, &names)
+    }
+}

@@ -1,0 +1,167 @@
+//! The tables, views and types that the analyzer finds through a session.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use analyzer::{Catalog, Relation, TimeSteps};
+use catalog::temporary::qualified;
+use datafusion::catalog::{SchemaProvider, TableProvider};
+use datafusion::common::TableReference;
+use datafusion::execution::SessionState;
+use datafusion::sql::sqlparser::ast;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use meta::View;
+use model::sqlstate::{INVALID_CATALOG_NAME, INVALID_SCHEMA_NAME, UNDEFINED_TABLE};
+use ordinary_tables::read::OrdinaryRows;
+use parking_lot::Mutex;
+use sql::parser::{PG_CATALOG, fold};
+use values::error::{Error, Result, nearest};
+
+use crate::planning::files::FILES;
+use crate::planning::views;
+use crate::state::Session;
+
+type Found = Arc<dyn TableProvider>;
+type Lookup = BoxFuture<'static, datafusion::error::Result<Option<Found>>>;
+
+/// What one statement has looked up.
+///
+/// The analyzer does not wait, but a few system tables ask other nodes. Such a lookup ends the analysis, which begins
+/// again after [`Self::wait`].
+pub(super) struct Relations<'a> {
+    session: &'a Session,
+    state: &'a SessionState,
+    found: Mutex<HashMap<Vec<String>, Found>>,
+    pending: Mutex<Option<(Vec<String>, Lookup)>>,
+}
+
+fn missing(name: &[String]) -> Error {
+    Error::new(UNDEFINED_TABLE, format!("relation \"{}\" does not exist", name.join(".")))
+}
+
+impl<'a> Relations<'a> {
+    pub(super) fn new(session: &'a Session, state: &'a SessionState) -> Self {
+        Self { session, state, found: Mutex::default(), pending: Mutex::default() }
+    }
+
+    /// Finishes the lookup that has ended an analysis. Returns whether there was one.
+    pub(super) async fn wait(&self) -> Result<bool> {
+        let Some((path, lookup)) = self.pending.lock().take() else { return Ok(false) };
+        let table = lookup.await?.ok_or_else(|| missing(&path))?;
+        self.found.lock().insert(path, table);
+        Ok(true)
+    }
+
+    fn database(&self, tenant: &str, database: &str) -> Result<Arc<dyn SchemaProvider>> {
+        let no_tenant =
+            || Error::new(INVALID_CATALOG_NAME, format!("tenant \"{tenant}\" does not exist"));
+        let found =
+            self.state.catalog_list().catalog(tenant).ok_or_else(no_tenant)?.schema(database);
+        found.ok_or_else(|| {
+            Error::new(INVALID_SCHEMA_NAME, format!("database \"{database}\" does not exist"))
+        })
+    }
+
+    fn rows(&self, written: &[String], path: &[String; 3]) -> Result<Found> {
+        if let Some(found) = self.found.lock().get(path.as_slice()) {
+            return Ok(Arc::clone(found));
+        }
+        let (database, name) = (self.database(&path[0], &path[1])?, path[2].clone());
+        if !database.table_exist(&name) {
+            let names = database.table_names();
+            return Err(match nearest(&name, names.iter().map(String::as_str)) {
+                Some(near) => missing(written).hint(format!("perhaps you meant \"{near}\"")),
+                None => missing(written),
+            });
+        }
+        let mut lookup = async move { database.table(&name).await }.boxed();
+        let Some(found) = (&mut lookup).now_or_never() else {
+            *self.pending.lock() = Some((path.to_vec(), lookup));
+            return Err(Error::internal("a table is still being looked up"));
+        };
+        let found = found?.ok_or_else(|| missing(written))?;
+        self.found.lock().insert(path.to_vec(), Arc::clone(&found));
+        Ok(found)
+    }
+
+    fn named(&self, written: &[String]) -> Result<Relation> {
+        let session = self.session;
+        let parts = match written {
+            [table] if session.temporary.contains(table) => sql::ast::parts(&qualified(table))?,
+            _ => written.to_vec(),
+        };
+        let (name, mut path) = match parts.clone().as_slice() {
+            [table] => (
+                TableReference::bare(table.as_str()),
+                [session.tenant_name(), session.database_name(), table.clone()],
+            ),
+            [database, table] => (
+                TableReference::partial(database.as_str(), table.as_str()),
+                [session.tenant_name(), database.clone(), table.clone()],
+            ),
+            [tenant, database, table] => (
+                TableReference::full(tenant.as_str(), database.as_str(), table.as_str()),
+                [tenant.clone(), database.clone(), table.clone()],
+            ),
+            _ => {
+                return Err(Error::syntax(format!("improper qualified name: {}", parts.join("."))));
+            }
+        };
+        if let Some(view) = session.view_named(&parts) {
+            return Ok(Relation::View(views::analyzed(&view, path.into())?));
+        }
+        let rows = self.rows(written, &path)?;
+        let key =
+            rows.downcast_ref::<OrdinaryRows>().map(OrdinaryRows::primary_key).unwrap_or_default();
+        let ignores_case = path[0] == FILES || session.external(&parts).is_some();
+        if parts.len() == 1 && path[2].starts_with("pg_") && key.is_empty() {
+            PG_CATALOG.clone_into(&mut path[1]);
+        }
+        Ok(Relation::Table { name, path: path.into(), rows, key, ignores_case })
+    }
+}
+
+impl Catalog for Relations<'_> {
+    /// Line protocol makes tables whose names keep capital letters beyond ASCII, which our DDL folds.
+    fn relation(&self, name: &[ast::Ident]) -> Result<Relation> {
+        let in_ascii = |part: &ast::Ident| {
+            part.quote_style.map_or_else(|| part.value.to_ascii_lowercase(), |_| part.value.clone())
+        };
+        let (exact, folded): (Vec<_>, Vec<_>) =
+            name.iter().map(|part| (in_ascii(part), fold(part))).unzip();
+        match self.named(&exact) {
+            Err(error) if error.names_unknown() && exact != folded => self.named(&folded),
+            other => other,
+        }
+    }
+
+    /// Views and defaults name their types without a database, so a name that the session's database lacks means the
+    /// only type of the tenant that has it.
+    fn enum_type(&self, name: &[String]) -> Option<String> {
+        let (catalog, tenant) = (self.session.catalog(), self.session.identity().tenant);
+        let (database, bare) = self.session.split_table(name).ok()?;
+        let of = |database: &meta::Database| {
+            database.enums.iter().find(|one| one.name == bare).map(values::enums::definition)
+        };
+        catalog.database(tenant, &database).and_then(|database| of(database)).or_else(|| {
+            let mut all = catalog.databases(tenant).filter_map(|database| of(database));
+            all.next().filter(|_| name.len() == 1 && all.next().is_none())
+        })
+    }
+
+    fn time_steps(&self, steps: TimeSteps) -> Found {
+        execution::time_series::table(steps.arguments, steps.includes_last)
+    }
+}
+
+impl Session {
+    /// Returns the external table that a dotted name means, and its database.
+    pub fn external(&self, name: &[String]) -> Option<(Arc<meta::Database>, Arc<View>)> {
+        let (database, table) = self.split_table(name).ok()?;
+        let catalog = self.catalog();
+        let database = catalog.database(self.identity().tenant, &database)?;
+        let view = catalog.view(database.id, table).filter(|view| view.external)?;
+        Some((Arc::clone(database), Arc::clone(view)))
+    }
+}
