@@ -96,6 +96,10 @@ class Leaving(PodTest):
         start(first, query)
         query.stop(signal.SIGTERM)
         self.assertEqual(len(first.nodes()), 1)
+        first.connect().execute("ALTER NODE 2 DRAIN")
+        first.connect().execute("REMOVE NODE 2")
+        with self.assertRaises(psycopg.errors.UndefinedObject):
+            first.connect().execute("REMOVE NODE 3")
         query.start()
         with query.paused():
             eventually(lambda: len(first.nodes()) == 1)

@@ -1,5 +1,6 @@
 //! The one row of the catalog that counts its ids and changes, and says which formats are in use.
 
+use model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::Catalog;
@@ -84,6 +85,11 @@ impl Catalog {
     /// Returns whether `Command::EnableFormats` has allowed a version of the formats. Apply may depend on it.
     pub fn uses_formats(&self, version: u32) -> bool {
         self.counters.formats >= version
+    }
+
+    /// Returns whether a number was given to a node that is not listed any more.
+    pub fn has_left(&self, node: NodeId) -> bool {
+        (1..=self.counters.node).contains(&node.0) && self.node(node).is_none()
     }
 
     /// Returns `REPLICA` of the databases that are created without one.

@@ -13,6 +13,7 @@ use model::{NodeId, ReplicaSetId, VnodeId, sqlstate};
 use sql::statement::{NodeRef, NodeStatement};
 use values::error::{Error, Result};
 
+use crate::statements::ddl::skip;
 use crate::statements::jobs;
 use crate::statements::output::{Output, rows};
 use crate::statements::policies;
@@ -88,6 +89,14 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
             policies::drop_policy(session, name, *if_exists).await
         }
         Node::Retire { node, if_exists } => retire::retire(session, node, *if_exists).await,
+        Node::Remove(NodeRef::Number(id)) if session.catalog().has_left(*id) => {
+            Ok(skip_departed(session, *id, "REMOVE NODE"))
+        }
+        Node::State(NodeRef::Number(id), NodeState::Draining)
+            if session.catalog().has_left(*id) =>
+        {
+            Ok(skip_departed(session, *id, "ALTER NODE"))
+        }
         Node::Promote(set, node) => {
             let catalog = session.catalog();
             let vnode = vnode_on(&catalog, *set, node_id(&catalog, node)?)?;
@@ -128,6 +137,11 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
             Ok(Output::Done(tag))
         }
     }
+}
+
+/// Replaced nodes and stopped query nodes leave by themselves, but scripts may still drain and remove them.
+fn skip_departed(session: &Session, node: NodeId, tag: &'static str) -> Output {
+    skip(session, "node", &node.to_string(), "has left the cluster", tag)
 }
 
 /// Refuses a feature that nodes of 0.2.0 lack, unless all nodes are upgraded.
