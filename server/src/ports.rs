@@ -23,7 +23,7 @@ pub(crate) struct Listeners {
     pub(crate) telnet: Option<(TcpListener, SocketAddr)>,
 }
 
-/// The ports of a node that starts. They answer 57P03 and 503.
+/// The ports of a node that starts. If it has a status port, they answer 57P03 and 503.
 pub(crate) struct StartingPorts {
     listeners: Listeners,
     refusals: JoinSet<()>,
@@ -45,9 +45,12 @@ impl StartingPorts {
         let (pg, http) = (listen(config.pg_addr()?).await?, listen(config.http_addr()?).await?);
         let tls = certificates.clone().map(https_acceptor);
         let mut refusals = JoinSet::new();
-        refusals
-            .spawn(after_grace(pg::refuse_while_starting(duplicate(&pg.0)?, certificates.clone())));
-        refusals.spawn(after_grace(http::refuse_while_starting(duplicate(&http.0)?, tls)));
+        // Without probes, scripts take an open port for the sign that they will be served.
+        if config.status_addr()?.is_some() {
+            let refuse_pg = pg::refuse_while_starting(duplicate(&pg.0)?, certificates.clone());
+            refusals.spawn(after_grace(refuse_pg));
+            refusals.spawn(after_grace(http::refuse_while_starting(duplicate(&http.0)?, tls)));
+        }
         Ok(Self { listeners: Listeners { certificates, pg, http, telnet }, refusals })
     }
 

@@ -59,9 +59,9 @@ class Server:
         self.arguments += [f"--join={seed.address('rpc')}" for seed in seeds]
         return self
 
-    def start(self):
+    def start(self, ports=("pg", "http", "status")):
         command = [BINARY, "run", "--data-dir", self.folder / "data", "--config", self.folder / "settings", *self.arguments]
-        command += [f"--{port}-addr={self.address(port)}" for port in ["pg", "http", "status"]]
+        command += [f"--{port}-addr={self.address(port)}" for port in ports]
         with open(self.folder / "log", "w") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log, env={**os.environ, **self.environment})
         return self
@@ -161,6 +161,15 @@ def test_alone_a_node_that_waits_for_its_cluster_is_live_and_refuses_clients(sta
     assert not node.passes_health_check()
     first.start()
     assert node.ready().passes_health_check() and node.connect().execute("SELECT 1").fetchone() == (1,)
+
+
+def test_alone_without_a_status_port_clients_wait_for_the_start(stack: contextlib.ExitStack) -> None:
+    first = Server(stack).join()
+    node = Server(stack).join(first).start(ports=["pg", "http"])
+    # The time limit is longer than that after which a node with a status port refuses.
+    until(lambda: "timeout" in node.refusal(connect_timeout=2), seconds=30)
+    first.start()
+    assert node.connect().execute("SELECT 1").fetchone() == (1,)
 
 
 def test_alone_a_stop_ends_idle_sessions_and_waits_for_transactions(stack):
