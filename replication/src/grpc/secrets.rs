@@ -30,7 +30,8 @@ impl std::fmt::Debug for Secrets {
 
 impl Secrets {
     /// Reads one secret a line. A file with a line shorter than [`SECRET_BYTES_MIN`] is one secret,
-    /// because `base64` wraps lines and raw bytes may contain line breaks. `None`: it is too short.
+    /// because `base64` wraps lines and raw bytes may contain line breaks. So is a file with a comment
+    /// or the armour of PEM, which others can guess. `None`: it is too short.
     pub fn parse(file: &[u8]) -> Option<Self> {
         let whole = file.trim_ascii();
         if whole.len() < SECRET_BYTES_MIN {
@@ -38,7 +39,8 @@ impl Secrets {
         }
         let lines = whole.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
         let mut lines: Vec<&[u8]> = lines.filter(|line| !line.is_empty()).collect();
-        if lines.iter().any(|line| line.len() < SECRET_BYTES_MIN) {
+        let is_guessable = |line: &[u8]| line.starts_with(b"#") || line.starts_with(b"-----");
+        if lines.iter().any(|line| line.len() < SECRET_BYTES_MIN || is_guessable(line)) {
             lines = vec![whole];
         }
         let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
@@ -50,7 +52,7 @@ impl Secrets {
         Some(Self { list: lines.into_iter().map(secret).collect(), whole: key(whole) })
     }
 
-    /// Returns whether a short line has made one secret of several lines.
+    /// Returns whether a short or guessable line has made one secret of several lines.
     pub fn spans_lines(&self) -> bool {
         self.first().bytes.contains(&b'\n')
     }
@@ -95,6 +97,8 @@ mod tests {
         let (a, b) = ("a".repeat(32), "b".repeat(40));
         assert_eq!(lengths(&format!(" {a}\r\n\r\n{b}\n")), Some(vec![32, 40]));
         assert_eq!(lengths(&format!("{b}\ntail==\n")), Some(vec![47]));
+        assert_eq!(lengths(&format!("-----{a}\n{b}\n")), Some(vec![78]));
+        assert_eq!(lengths(&format!("# {a}\n{b}\n")), Some(vec![75]));
         assert_eq!(lengths(&format!("{}\n", &a[1..])), None);
         assert_eq!(lengths(&"\n".repeat(40)), None);
     }

@@ -84,7 +84,10 @@ impl Credentials {
         let secrets = parse_secrets(&secret, path)?;
         // Taken as one secret, the file would cut this node off from all others.
         if secrets.spans_lines() {
-            return Err(format!("{path}: each line needs at least {SECRET_BYTES_MIN} bytes"));
+            return Err(format!(
+                "{path}: each line needs at least {SECRET_BYTES_MIN} bytes, and none may begin with \
+                 # or -----"
+            ));
         }
         self.handshaker.set_secrets(secrets);
         self.secret = secret;
