@@ -32,6 +32,8 @@ use crate::ports::{Listeners, StartingPorts, https_acceptor};
 const FORMAT: &str = "1\n";
 /// How long one round of hand-overs may take. It must leave time for the transactions of clients.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(8);
+/// The pause between two rounds of hand-overs while clients finish.
+const HAND_OVER_PAUSE: Duration = Duration::from_millis(500);
 /// How long a stop waits for the queries of other nodes. An open cursor there may last for hours.
 const REMOTE_SCANS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -182,7 +184,11 @@ impl Node {
         let finished = async {
             hand_over(&cluster).await;
             if let Some(front) = &mut front {
-                front.drain().await;
+                let mut drained = Box::pin(front.drain());
+                // A busy node may have missed the first round, and an election may bring a lead back.
+                while timeout(HAND_OVER_PAUSE, &mut drained).await.is_err() {
+                    hand_over(&cluster).await;
+                }
             }
             // Statements may have woken replica sets that this node leads.
             hand_over(&cluster).await;

@@ -16,6 +16,7 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Iterator
 
 import psycopg
 import requests
@@ -23,6 +24,11 @@ from clusters import rows
 
 #: The longest pause of writes while a leader stops. A busy machine misses any such limit, so only long runs set it.
 PAUSE_SECONDS_MAX = float(os.environ.get("CNOSDB_HAND_OVER_PAUSE_SECONDS", "inf"))
+IS_TIMED = PAUSE_SECONDS_MAX < float("inf")
+#: How long each phase of that measurement lasts.
+LINGER_SECONDS = 2 if IS_TIMED else 0
+#: Longer than a fit heir of a lead may have been silent.
+STALL_SECONDS = 2.1
 POLL_SECONDS = 0.05
 
 
@@ -121,10 +127,22 @@ class Server:
         assert self.process.wait(90) == 0, self.log()
 
 
-def three_nodes(stack, last_roles="meta,data,query"):
-    first = Server(stack).join().start().ready()
-    others = [Server(stack).join(first, roles=roles).start().ready() for roles in ["meta,data,query", last_roles]]
+def three_nodes(stack, last_roles="meta,data,query", settings=""):
+    first = Server(stack, settings).join().start().ready()
+    others = [Server(stack, settings).join(first, roles=roles).start().ready() for roles in ["meta,data,query", last_roles]]
     return [first, *others]
+
+
+@contextlib.contextmanager
+def stalled(nodes: list[Server]) -> Iterator[None]:
+    """Runs its block once the nodes have stood still for a while, as they may on a busy machine."""
+    for node in nodes:
+        node.process.send_signal(signal.SIGSTOP)
+    time.sleep(STALL_SECONDS)
+    yield
+    time.sleep(2 * POLL_SECONDS)
+    for node in nodes:
+        node.process.send_signal(signal.SIGCONT)
 
 
 def sqlstate_of(db, statement):
@@ -314,7 +332,9 @@ def test_hand_over_a_leader_gives_all_leads_away_before_it_stops(stack):
     def leads(node):
         return sum(value for name, value in node.metrics().items() if name == "meta_leads" or 'role="leader"' in name)
 
-    nodes = three_nodes(stack)
+    # With a long round trip, the stalls of a busy machine cause no elections.
+    patience = "" if IS_TIMED else "[cluster]\nround_trip_ms = 300"
+    nodes = three_nodes(stack, settings=f"[shutdown]\nseconds = 600\n{patience}")
     nodes.sort(key=lambda node: -node.metrics()["meta_leads"])
     leader, other, _ = nodes
     writer, reader, transaction, is_over = other.connect(), other.connect(), leader.connect(), threading.Event()
@@ -324,27 +344,33 @@ def test_hand_over_a_leader_gives_all_leads_away_before_it_stops(stack):
     replica_set = rows(reader, "SHOW REPLICAS")[0]["replica_id"]
     reader.execute(f"REPLICA PROMOTE REPLICA_ID {replica_set} NODE_ID {number}")
     until(lambda: any('role="leader"' in name and value for name, value in leader.metrics().items()))
-    if PAUSE_SECONDS_MAX < float("inf"):
-        # A leader that was elected within the last second takes longer to hand over.
-        time.sleep(5)
+    # A leader that was elected within the last second takes longer to hand over.
+    time.sleep(2 * LINGER_SECONDS)
     transaction.execute("BEGIN; INSERT INTO d.t SELECT now(), n::text, -2 FROM generate_series(1, 60) AS g(n)")
+    if not IS_TIMED:
+        # The first round of hand-overs finds no heir.
+        with stalled(nodes[1:]):
+            leader.process.terminate()
     with concurrent.futures.ThreadPoolExecutor() as threads:
         writing = threads.submit(write)
         try:
-            leader.process.terminate()
-            until(lambda: leads(leader) == 0, seconds=20)
+            if IS_TIMED:
+                leader.process.terminate()
+            until(lambda: leads(leader) == 0)
+            time.sleep(LINGER_SECONDS)
             transaction.execute("COMMIT")
             leader.ends_well()
+            time.sleep(LINGER_SECONDS)
         finally:
             is_over.set()
     longest, count = writing.result()
     print(f"{count} writes, the longest pause {longest:.3f} s")
     assert longest < PAUSE_SECONDS_MAX
     writer.execute("INSERT INTO d.t SELECT now(), n::text, -3 FROM generate_series(1, 60) AS g(n)")
-    # Ready means caught up, so its own replicas have all rows.
+    # Ready means caught up, so its own replicas have all rows. But it cannot ask a leader that a busy machine holds up.
     returned = leader.start().ready().connect(options="-c read_from=unconfirmed")
-    for db in [returned, reader]:
-        assert db.execute("SELECT count(*) FROM d.t").fetchone() == (180 + count,)
+    until(lambda: returned.execute("SELECT count(*) FROM d.t").fetchone() == (180 + count,), seconds=0 if IS_TIMED else 90)
+    assert reader.execute("SELECT count(*) FROM d.t").fetchone() == (180 + count,)
 
 
 if __name__ == "__main__":
