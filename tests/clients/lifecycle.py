@@ -296,6 +296,14 @@ def test_alone_init_sql_goes_on_after_a_failure_and_runs_once(stack):
     assert node.start().ready().connect().execute("SELECT n FROM plant.steps ORDER BY n").fetchall() == [(1,), (2,)]
 
 
+def test_alone_the_first_password_comes_from_a_file(stack: contextlib.ExitStack) -> None:
+    node = Server(stack)
+    (node.folder / "password").write_text("\ufeffa secret\r\n")
+    node.environment["CNOSDB_ROOT_PASSWORD_FILE"] = str(node.folder / "password")
+    assert "authentication failed" in node.start().ready().refusal(password="wrong")
+    assert not node.refusal(password="a secret")
+
+
 def test_alone_a_scheduled_backup_has_metrics(stack):
     node = Server(stack, "[stores.good]\nurl = 'FOLDER/store'").start().ready()
     node.connect().execute("BACKUP ALL TO 'good' EVERY '1 hour'")
@@ -319,6 +327,13 @@ def test_majority_a_node_that_has_lost_it_is_live_and_not_ready(stack):
     assert data_only.metrics()["under_replicated_sets"] == 1
     first.start()
     data_only.ready()
+
+
+def test_majority_a_retired_node_is_not_ready(stack: contextlib.ExitStack) -> None:
+    first = Server(stack).join().start().ready()
+    second = Server(stack).join(first).start().ready()
+    first.connect().execute("ALTER NODE 2 RETIRE")
+    until(lambda: second.probe("ready") == (503, "removed from the cluster\n"))
 
 
 def test_hand_over_a_leader_gives_all_leads_away_before_it_stops(stack):
