@@ -10,7 +10,7 @@ use std::process::{Command, ExitCode};
 const USAGE: &str = "usage: cargo xtask ci | clients [CLIENT …] | long | package [BINARIES]\n\
   ci        what CI runs\n\
   clients   installs PostgreSQL's clients, runs them, and writes the tables of docs/clients.md\n\
-  long      crash enumeration, kill -9 and power cuts in their long forms (as root)\n\
+  long      crash enumeration, kill -9 and power cuts in their long forms; the Helm chart (as root)\n\
   package   builds for packages, or takes the binaries of a folder; makes a Debian package, an archive,\n\
   \u{20}         a wheel and an npm package in target/package, installs them and tries them (as root)";
 
@@ -54,6 +54,14 @@ fn clients() -> bool {
         && (arguments.len() > 1 || run("tests/clients/frameworks.py", &arguments, &[]))
 }
 
+/// Runs a test script on the server of a debug build: all of it, or the classes that are named.
+fn script(path: &str, classes: &[&str]) -> bool {
+    let target = std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned());
+    let python = std::env::var("CNOSDB_CLIENTS_PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    let server = format!("{target}/debug/cnosdb");
+    run(&python, &[&[path, server.as_str()][..], classes].concat(), &[])
+}
+
 fn main() -> ExitCode {
     let task = std::env::args().nth(1).unwrap_or_default();
     let done = match task.as_str() {
@@ -94,6 +102,13 @@ fn main() -> ExitCode {
                 && test("hostile_bodies", &[("CNOSDB_HOSTILE_BODIES", "10000")])
                 && test("backups_under_writers", &[("CNOSDB_BACKUPS", "20")])
                 && test("a_leader_hands_over", &[("CNOSDB_HAND_OVER_PAUSE_SECONDS", "0.25")])
+                && test("equal_nodes_found", &[("CNOSDB_WHOLE_REPLACEMENT", "1")])
+                && script("tests/clients/healing.py", &["Shrinking"])
+                && script("tests/clients/regions.py", &["Distance"])
+                // These two skip themselves without CNOSDB_OLD_BINARY.
+                && script("tests/clients/guarantees.py", &["RollingUpgrade"])
+                && script("tests/clients/encryption.py", &["Upgrade"])
+                && script("tests/kubernetes/chart.py", &[])
         }
         "package" => package(std::env::args().nth(2)),
         _ => {
