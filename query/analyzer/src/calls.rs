@@ -5,6 +5,7 @@ mod definitions;
 mod documents;
 mod implementations;
 mod overloads;
+mod postgresql;
 pub(crate) mod sets;
 mod times;
 mod windows;

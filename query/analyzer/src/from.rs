@@ -203,9 +203,10 @@ impl Analyzer<'_> {
         if let [bare] = name
             && let Some(rows) = self.named_query(bare)?
         {
+            let is_last_step = matches!(rows.plan, LogicalPlan::TableScan(_));
             return self.relation_of(
                 self.named_apart(rows, true),
-                Entry { path: vec![fold(bare)], ..Entry::default() },
+                Entry { path: vec![fold(bare)], is_last_step, ..Entry::default() },
                 alias,
             );
         }

@@ -10,7 +10,7 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Analyze, Explain, LogicalPlan};
 use datafusion::sql::parser::{ExplainStatement, Statement};
 use datafusion::sql::sqlparser::ast;
-use typing::{Dialect, RECORD, Reach, SqlType};
+use typing::{Dialect, Reach, SqlType};
 use values::error::{Error, Result};
 use values::pg_type::INT4;
 
@@ -98,18 +98,14 @@ impl Analyzer<'_> {
     }
 
     /// Writes the records of an answer as PostgreSQL does.
-    fn records_as_text(&mut self, mut rows: Rows) -> Result<Rows> {
-        if !rows
-            .columns
-            .iter()
-            .any(|column| column.ty.base == RECORD && self.is_written_as_record(&column.ty))
-        {
+    fn records_as_text(&self, mut rows: Rows) -> Result<Rows> {
+        if !rows.columns.iter().any(|column| self.is_written_as_record(&column.ty)) {
             return Ok(rows);
         }
         let mut exprs = Vec::new();
         for (value, column) in rows.values().into_iter().zip(&mut rows.columns) {
             let Typed { expr, ty, origin: _ } = match self.is_written_as_record(&value.ty) {
-                true => self.record_text(value)?,
+                true => self.record_text(value),
                 false => value,
             };
             column.ty = ty;

@@ -39,6 +39,8 @@ pub(crate) struct Entry {
     /// Whether an outer join may find no row of it.
     pub(crate) is_optional: bool,
     pub(crate) is_view: bool,
+    /// Whether it is the rows of the last step of a recursive query.
+    pub(crate) is_last_step: bool,
     pub(crate) ignores_case: bool,
 }
 

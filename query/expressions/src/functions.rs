@@ -45,7 +45,6 @@
 //! | `asof_match`      | the marker around what MATCH_CONDITION of an ASOF JOIN says              |
 //! | `array_of`        | the marker around the subquery of `ARRAY(SELECT …)`                      |
 //! | `first_last`      | the names `first` and `last`                                             |
-//! | `records`         | the text of a record                                                     |
 //! | `json`            | operators and functions of JSON                                          |
 //! | `time_window`     | `time_window`                                                            |
 //!
@@ -86,7 +85,6 @@ mod of_texts;
 pub mod percentiles;
 pub mod postgres;
 mod quality;
-pub mod records;
 pub mod regex;
 mod repair;
 mod replaced;
@@ -159,7 +157,6 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
         [crate::rules::newer_zones::later(), crate::rules::newer_zones::earlier()].map(Arc::new),
     );
     all.push(Arc::new(crate::rules::timestamps::instant_of()));
-    all.push(records::scalar());
     all
 }
 

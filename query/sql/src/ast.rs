@@ -17,6 +17,9 @@ pub const REPAIRS: [&str; 3] = ["timestamp_repair", "value_fill", "value_repair"
 /// Functions that keep the rows with the greatest or the least values.
 pub const TOPS: [&str; 2] = ["topk", "bottom"];
 
+/// The column of a row's number, where rows are wanted with it. It is no part of the whole row.
+pub const ROW_NUMBER: &str = "?number?";
+
 /// Returns a query as a statement.
 pub fn of_query(query: Box<ast::Query>) -> Statement {
     let query = ast::Statement::Query(query);

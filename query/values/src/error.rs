@@ -220,6 +220,7 @@ impl From<DataFusionError> for Error {
     fn from(error: DataFusionError) -> Self {
         if let DataFusionError::Plan(message)
         | DataFusionError::NotImplemented(message)
+        | DataFusionError::Execution(message)
         | DataFusionError::Internal(message) = error.find_root()
             && let Some(reworded) = wording::reworded(message)
         {
@@ -324,6 +325,13 @@ fn arrow(error: &ArrowError) -> Error {
         && let Some(told) = cast(message)
     {
         return told;
+    }
+    if let ArrowError::CastError(message)
+    | ArrowError::ComputeError(message)
+    | ArrowError::InvalidArgumentError(message) = error
+        && let Some(reworded) = wording::reworded(message)
+    {
+        return reworded;
     }
     let sqlstate = match error {
         ArrowError::DivideByZero => return Error::new("22012", "division by zero"),

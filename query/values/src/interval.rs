@@ -117,6 +117,10 @@ impl Sum {
         }
         if let Some(months) = rest.strip_prefix('-').filter(|months| end(months, &[]) > 0) {
             let (months, rest) = months.split_at(end(months, &[]));
+            // A date is no interval.
+            if rest.starts_with('-') {
+                return None;
+            }
             let (years, months) = (digits.parse::<i64>().ok()?, months.parse::<i64>().ok()?);
             let all = years.checked_mul(12)?.checked_add(months)?;
             self.months += if is_negative { -all } else { all };

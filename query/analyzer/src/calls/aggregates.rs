@@ -134,6 +134,20 @@ impl Analyzer<'_> {
             ("array_agg", [_]) | ("string_agg", [_, _]) if clauses.is_distinct && !is_window => {
                 return self.distinct_values(arguments, clauses);
             }
+            // Two calls of `string_agg` could not have different orders.
+            ("string_agg", [value, delimiter])
+                if !is_window
+                    && !clauses.order.is_empty()
+                    && value.ty.form == DataType::Utf8
+                    && delimiter.text().is_some() =>
+            {
+                let texts = self.over_groups(
+                    "array_agg",
+                    vec![value.clone()],
+                    &without_nulls(clauses, value),
+                )?;
+                return self.implementation("array_to_string", vec![texts, delimiter.clone()]);
+            }
             ("avg", [value])
                 if self.is_postgresql()
                     && !is_window

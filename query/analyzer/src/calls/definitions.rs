@@ -82,9 +82,6 @@ const PASSING_ON: [&str; 10] = [
     WITHOUT,
 ];
 
-/// Functions of decimals whose implementations keep too few digits.
-const INEXACT: [&str; 3] = ["log", "pow", "power"];
-
 /// The most digits to which a literal is rounded exactly.
 const ROUNDED_DIGITS_MAX: u64 = 80;
 
@@ -137,23 +134,18 @@ impl Analyzer<'_> {
         }
     }
 
-    fn plain(&mut self, name: &str, mut arguments: Vec<Typed>) -> Result<Typed> {
+    fn plain(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
+        if self.is_postgresql()
+            && let Some(value) = self.as_postgresql(name, &arguments)?
+        {
+            return Ok(value);
+        }
         if let Some((.., text)) =
             EXPRESSIONS.iter().find(|known| (known.0, known.1) == (name, arguments.len()))
         {
             let mut value = self.expand(text, arguments)?;
             value.ty.reach = Reach::Nowhere;
             return Ok(value);
-        }
-        if self.is_postgresql() && INEXACT.contains(&name) {
-            let double = self.usual(pg::FLOAT8);
-            arguments =
-                arguments
-                    .into_iter()
-                    .map(|one| {
-                        if one.ty.form.is_numeric() { self.convert(one, &double) } else { Ok(one) }
-                    })
-                    .collect::<Result<_>>()?;
         }
         let like =
             arguments.first().filter(|_| PASSING_ON.contains(&name)).map(|first| first.ty.clone());
@@ -262,12 +254,12 @@ impl Analyzer<'_> {
             return self.label_at(best, &ty);
         }
         let value = self.implementation(name, arguments)?;
-        if name == "nullif"
-            && self.is_postgresql()
-            && first.form.is_integer()
-            && ty.form.is_integer()
-        {
-            return self.convert(value, &first);
+        if name == "nullif" && self.is_postgresql() {
+            // It has the type that `=` gives its left operand.
+            let resolved = typing::resolve_operator("=", &[first.oid(), ty.oid()]);
+            if let Some(left) = resolved.ok().filter(|_| !first.is_unknown() && !ty.is_array()) {
+                return self.as_declared(value.with_type(ty), left.arguments[0], &[]);
+            }
         }
         Ok(if value.ty.form == ty.form { value.with_type(ty) } else { value })
     }

@@ -5,6 +5,7 @@ use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::json;
 use values::error::Result;
+use values::named::is_reg;
 
 use super::Clauses;
 use super::implementations::unfit;
@@ -54,6 +55,9 @@ impl Analyzer<'_> {
     fn as_document_value(&mut self, value: Typed) -> Result<Typed> {
         if value.ty.is_json() {
             return self.implementation(json::AS_VALUE, vec![value]);
+        }
+        if is_reg(value.ty.oid()) {
+            return self.text_of(value);
         }
         let Some(item) = value.ty.item().filter(typing::SqlType::is_json) else { return Ok(value) };
         if let Some(items) = Self::items(&value) {

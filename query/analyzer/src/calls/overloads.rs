@@ -52,6 +52,13 @@ enum Attempt {
     None,
 }
 
+/// Returns whether a double would lose its digits as a `numeric`, which has ten behind the point. It stays a double then.
+fn is_cut(value: &Typed, declared: &SqlType, arguments: &[SqlType]) -> bool {
+    value.ty.form.is_floating()
+        && declared.base == pg::NUMERIC
+        && arguments.iter().any(|argument| argument.base == pg::NUMERIC)
+}
+
 impl Analyzer<'_> {
     /// Analyzes a call without clauses.
     pub(crate) fn function(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
@@ -69,6 +76,12 @@ impl Analyzer<'_> {
             && value.origin == Origin::Quoted
         {
             *value = self.text_of(value.clone())?;
+        }
+        if let ("lag" | "lead", [value, offset, otherwise]) = (name, arguments.as_slice())
+            && clauses.window.is_some()
+            && (otherwise.expr.any_column_refs() || self.would_be_rounded(otherwise, value))
+        {
+            return self.shifted_or(name, [value, offset, otherwise].map(Typed::clone), clauses);
         }
         let types: Vec<SqlType> = arguments.iter().map(|argument| argument.ty.clone()).collect();
         let resolved = resolve_function(name, &types.iter().map(SqlType::oid).collect::<Vec<_>>());
@@ -101,6 +114,16 @@ impl Analyzer<'_> {
             return self.cast_as(value.clone(), ty);
         }
         Err(invalid.unwrap_or_else(|| self.no_function(name, &types, resolved.err(), hint)))
+    }
+
+    /// Returns whether a default may lose digits in the type of the value that it stands for.
+    fn would_be_rounded(&self, otherwise: &Typed, value: &Typed) -> bool {
+        let has_fraction =
+            matches!(&otherwise.origin, Origin::Number(number) if !number.is_integer());
+        match self.is_postgresql() {
+            true => otherwise.ty.form.is_numeric() && otherwise.ty.form != value.ty.form,
+            false => has_fraction && value.ty.form.is_integer(),
+        }
     }
 
     fn fitted(
@@ -155,7 +178,10 @@ impl Analyzer<'_> {
                 && (value.ty.reach == Reach::Nowhere || self.is_postgresql())
             {
                 (value.ty.base, value.ty.labels) = (declared.base, declared.labels);
-            } else if self.is_postgresql() && !declared.is_object() {
+            } else if self.is_postgresql()
+                && !declared.is_object()
+                && !is_cut(&value, &declared, arguments)
+            {
                 value = self.convert(value.clone(), &declared).unwrap_or(value);
             }
         }

@@ -20,9 +20,18 @@ const PARTS: [(&[&str], &str); 11] = [
     (&["timezone"], "__zone_seconds($1)"),
     (&["timezone_hour"], "__zone_seconds($1) / 3600"),
     (&["timezone_minute"], "__zone_seconds($1) / 60 % 60"),
-    (&["decade", "decades"], "own.date_part('year', $1) / 10"),
-    (&["century", "centuries"], "(own.date_part('year', $1) + 99) / 100"),
-    (&["millennium", "millennia"], "(own.date_part('year', $1) + 999) / 1000"),
+    (
+        &["decade", "decades"],
+        "(own.date_part('year', $1) - CASE WHEN own.date_part('year', $1) < 0 THEN 9 ELSE 0 END) / 10",
+    ),
+    (
+        &["century", "centuries"],
+        "(own.date_part('year', $1) + CASE WHEN own.date_part('year', $1) > 0 THEN 99 ELSE -100 END) / 100",
+    ),
+    (
+        &["millennium", "millennia"],
+        "(own.date_part('year', $1) + CASE WHEN own.date_part('year', $1) > 0 THEN 999 ELSE -1000 END) / 1000",
+    ),
     // The Julian day that begins at midnight.
     (&["julian"], "__epoch_of($1) / 86400 + 2440588"),
 ];
@@ -89,12 +98,17 @@ impl Analyzer<'_> {
                 format!("the unit of {name} must be a constant"),
             ));
         };
-        let value = match PARTS
-            .iter()
-            .find(|(names, _)| names.contains(&text.to_ascii_lowercase().as_str()))
-        {
-            Some((_, definition)) => self.expand(definition, vec![time])?,
-            None => self.implementation("date_part", vec![unit.clone(), time])?,
+        let text = text.to_ascii_lowercase();
+        let is_named = |names: &[&str]| names.contains(&text.as_str());
+        let of_span =
+            LONG_UNITS.iter().find(|unit| time.ty.oid() == pg::INTERVAL && is_named(unit.0));
+        let value = match (of_span, PARTS.iter().find(|(names, _)| is_named(names))) {
+            (Some((.., years)), _) => {
+                let years = self.number(&years.to_string())?;
+                self.expand("own.date_part('year', $1) / $2", vec![time, years])?
+            }
+            (None, Some((_, definition))) => self.expand(definition, vec![time])?,
+            (None, None) => self.implementation("date_part", vec![unit.clone(), time])?,
         };
         let value = Typed::of_form(value.expr, value.ty.form);
         if unit.is_parameter() {

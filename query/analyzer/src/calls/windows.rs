@@ -8,8 +8,8 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::expr::{WindowFunction, WindowFunctionParams};
 use datafusion::logical_expr::function::WindowUDFFieldArgs;
 use datafusion::logical_expr::{
-    Expr, SortExpr, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition,
-    cast, lit,
+    Case, Expr, SortExpr, WindowFrame, WindowFrameBound, WindowFrameUnits,
+    WindowFunctionDefinition, cast, lit,
 };
 use datafusion::sql::sqlparser::ast;
 use expressions::rules::checked_arithmetic::length_of;
@@ -27,7 +27,7 @@ use super::implementations::{fit, refusal, unfit};
 use super::sets::has_set;
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, refuse, wrong_argument};
-use crate::expr::plain_cast;
+use crate::expr::{Choice, plain_cast};
 use crate::typed::{Origin, Typed};
 
 /// The form of the length of an interval, by which intervals are ordered.
@@ -227,8 +227,14 @@ impl Analyzer<'_> {
         units: WindowFrameUnits,
         ty: &SqlType,
     ) -> Result<ScalarValue> {
-        let mut value = self.expr(tree)?;
         let is_span = ty.oid() == pg::INTERVAL;
+        let mut value = match tree {
+            // The parser takes any quoted offset for an interval.
+            ast::Expr::Interval(interval) if !is_span && interval.leading_field.is_none() => {
+                self.expr(&interval.value)?
+            }
+            other => self.expr(other)?,
+        };
         // Released versions take a number for months.
         if let (true, Origin::Number(months)) = (is_span && !self.is_postgresql(), &value.origin) {
             value = Typed::quoted(&format!("{months} months"));
@@ -266,6 +272,22 @@ impl Analyzer<'_> {
             )),
             offset => Ok(offset),
         }
+    }
+
+    /// `lag` or `lead` with a default that DataFusion's does not take: one that is computed, or of a wider type.
+    pub(super) fn shifted_or(
+        &mut self,
+        name: &str,
+        [value, offset, otherwise]: [Typed; 3],
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        refuse(&[(clauses.nulls.is_some(), "IGNORE NULLS or RESPECT NULLS with this default")])?;
+        let has_row = self.aggregate(name, vec![Typed::literal(true), offset.clone()], clauses)?;
+        let shifted = self.aggregate(name, vec![value, offset], clauses)?;
+        let (both, ty) = self.unify(vec![shifted, otherwise], Choice::List(name))?;
+        let mut both = both.into_iter().map(|value| Box::new(value.expr));
+        let branch = both.next().map(|shifted| (Box::new(has_row.expr), shifted));
+        Ok(Typed::new(Expr::Case(Case::new(None, branch.into_iter().collect(), both.next())), ty))
     }
 
     pub(super) fn window_function(

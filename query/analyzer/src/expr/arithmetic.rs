@@ -204,7 +204,7 @@ impl Analyzer<'_> {
     }
 
     /// Returns a time of day as an interval.
-    fn since_midnight(&self, time: Typed) -> Typed {
+    pub(super) fn since_midnight(&self, time: Typed) -> Typed {
         let ns = cast(plain_cast(time, &self.usual(pg::TIME).form), DataType::Int64);
         let span = cast(ns, DataType::Duration(TimeUnit::Nanosecond));
         let interval = self.usual(pg::INTERVAL);

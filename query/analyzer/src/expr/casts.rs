@@ -220,7 +220,7 @@ impl Analyzer<'_> {
     }
 
     /// Rounds a time or a timestamp to some digits of a second.
-    fn round_seconds(&mut self, value: Typed, digits: u64) -> Result<Typed> {
+    pub(crate) fn round_seconds(&mut self, value: Typed, digits: u64) -> Result<Typed> {
         let Some(dropped @ 1..) = 9_u32.checked_sub(u32::try_from(digits).unwrap_or(u32::MAX))
         else {
             return Ok(value);

@@ -283,7 +283,7 @@ impl Analyzer<'_> {
             Some(fields) => self.row_fields(&fields)?,
             None => {
                 let value = self.expr(tree)?;
-                if self.is_written_as_record(&value.ty) {
+                if self.is_written_as_record(&value.ty) && !value.ty.is_array() {
                     self.fields_of(&value)?
                 } else {
                     vec![value]

@@ -82,19 +82,10 @@ impl Analyzer<'_> {
         if value.ty.is_array() && to.is_array() {
             return self.convert_array(value, to);
         }
-        if value.ty.oid() != to.oid() || value.ty.labels != to.labels {
-            if let Some(checked) = self.checked(&value, to)? {
-                return Ok(checked.with_type(to.clone()));
-            }
-            if to.form == DataType::Utf8 && reads_otherwise(value.ty.oid()) {
-                return Ok(Typed::new(
-                    TextOfObject::function(value.ty.base).call(vec![value.expr]),
-                    to.clone(),
-                ));
-            }
-            if to.form == DataType::Utf8 && self.is_written_as_record(&value.ty) {
-                return Ok(self.record_text(value)?.with_type(to.clone()));
-            }
+        if (value.ty.oid() != to.oid() || value.ty.labels != to.labels)
+            && let Some(converted) = self.by_function(&value, to)?
+        {
+            return Ok(converted.with_type(to.clone()));
         }
         if !(can_cast_types(&value.ty.form, &to.form) || value.ty.form.is_string() && to.is_array())
         {
@@ -108,6 +99,28 @@ impl Analyzer<'_> {
             value.ty.form == to.form || (value.is_constant() && to.form.is_numeric());
         let origin = if keeps_origin { value.origin.clone() } else { Origin::Computed };
         Ok(Typed { expr: plain_cast(value, &to.form), ty: to.clone(), origin })
+    }
+
+    /// Makes a value one of another type where Arrow's cast would give another result.
+    fn by_function(&mut self, value: &Typed, to: &SqlType) -> Result<Option<Typed>> {
+        if let Some(checked) = self.checked(value, to)? {
+            return Ok(Some(checked));
+        }
+        let (from, all) = (&value.ty, || value.clone());
+        Ok(Some(match (from.oid(), to.form == DataType::Utf8) {
+            (oid, true) if reads_otherwise(oid) => {
+                Typed::new(TextOfObject::function(from.base).call(vec![all().expr]), to.clone())
+            }
+            (_, true) if self.is_written_as_record(from) => {
+                Typed::new(plain_cast(self.record_text(all()), &to.form), to.clone())
+            }
+            // Arrow writes three, six or nine digits of a second.
+            (pg::TIME, true) if self.is_postgresql() => {
+                self.expand(r"regexp_replace($1::text, '(\.\d*[1-9])0+$', '\1')", vec![all()])?
+            }
+            (pg::TIME, false) if to.oid() == pg::INTERVAL => self.since_midnight(all()),
+            _ => return Ok(None),
+        }))
     }
 
     /// Calls the function that checks or spells the values of a type, if the type has one.

@@ -123,7 +123,10 @@ impl Analyzer<'_> {
             });
         };
         match resolved {
-            Ok(resolved) if self.is_postgresql() => self.as_declared(value, resolved.returns, &[]),
+            // A power of numerics stays a double, as that of `power` does.
+            Ok(resolved) if self.is_postgresql() && symbol != "^" => {
+                self.as_declared(value, resolved.returns, &[])
+            }
             _ => Ok(value),
         }
     }

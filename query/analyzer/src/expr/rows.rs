@@ -1,18 +1,20 @@
 //! Rows as values. They are compared field by field, so that a NULL leaves open only what the other fields do not decide.
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::logical_expr::{Case, Expr, Operator};
 use datafusion::sql::sqlparser::ast;
-use expressions::functions::records::RECORD_TEXT;
+use expressions::rules::text_casts::record_texts;
 use model::sqlstate::{PROGRAM_LIMIT_EXCEEDED, UNDEFINED_COLUMN, WRONG_OBJECT_TYPE};
-use sql::ast::call;
+use sql::ast::{ROW_NUMBER, call};
 use typing::{Reach, SqlType};
 use values::error::{Error, Result};
-use values::pg_type::BOOL;
+use values::named::is_reg;
+use values::pg_type::TEXT;
 
 use super::{balanced, bare, negated_if};
 use crate::analyzer::{Analyzer, Nested};
 use crate::errors::Located;
+use crate::scope::Entry;
 use crate::typed::Typed;
 
 /// The most rows of a list that a row is looked for in; each becomes a term of the condition.
@@ -55,11 +57,12 @@ impl Analyzer<'_> {
     /// Returns the columns that `t.*` stands for.
     pub(crate) fn columns_of(&self, name: &ast::ObjectName) -> Result<Vec<(String, Typed)>> {
         let (up, entry) = self.required_entry(&idents(name)?)?;
-        Ok(entry
-            .columns
-            .iter()
-            .map(|named| (named.name.clone(), self.reference(named, up)))
-            .collect())
+        Ok(self.values_of(entry, up))
+    }
+
+    fn values_of(&self, entry: &Entry, up: usize) -> Vec<(String, Typed)> {
+        let columns = entry.columns.iter().filter(|named| named.name != ROW_NUMBER);
+        columns.map(|named| (named.name.clone(), self.reference(named, up))).collect()
     }
 
     pub(crate) fn row(&mut self, fields: Vec<Typed>) -> Result<Typed> {
@@ -80,8 +83,11 @@ impl Analyzer<'_> {
 
     /// Makes a record of named fields. It is written as PostgreSQL writes one, in both dialects.
     pub(crate) fn record(&mut self, fields: Vec<(String, Typed)>) -> Result<Typed> {
-        let arguments =
-            fields.into_iter().flat_map(|(name, field)| [Typed::literal(name), field]).collect();
+        let mut arguments = Vec::new();
+        for (name, field) in fields {
+            let field = if is_reg(field.ty.oid()) { self.text_of(field)? } else { field };
+            arguments.extend([Typed::literal(name), field]);
+        }
         let mut record = self.implementation("named_struct", arguments)?;
         record.ty.reach = Reach::Stored;
         Ok(record)
@@ -103,11 +109,7 @@ impl Analyzer<'_> {
     ) -> Result<Typed> {
         let (up, entry) = self.required_entry(name)?;
         let (is_scalar, is_optional) = (entry.is_scalar, entry.is_optional);
-        let mut columns: Vec<_> = entry
-            .columns
-            .iter()
-            .map(|named| (named.name.clone(), self.reference(named, up)))
-            .collect();
+        let mut columns = self.values_of(entry, up);
         if is_scalar {
             return Ok(columns.swap_remove(0).1);
         }
@@ -160,6 +162,16 @@ impl Analyzer<'_> {
                 format!("type {} is not composite", record.ty.name()),
             ));
         };
+        // The columns of a whole row may have the same name.
+        if let Expr::ScalarFunction(call) = &record.expr
+            && call.name() == "named_struct"
+        {
+            let pairs = fields.iter().zip(call.args.iter().skip(1).step_by(2));
+            let field = |(field, value): (&FieldRef, &Expr)| {
+                (field.name().clone(), Typed::of_form(value.clone(), field.data_type().clone()))
+            };
+            return Ok(pairs.map(field).collect());
+        }
         let read = |name: &String| {
             let record = self.copy(record)?;
             Ok((name.clone(), self.field(record, name)?))
@@ -171,21 +183,18 @@ impl Analyzer<'_> {
         Ok(self.named_fields(record)?.into_iter().map(|(_, field)| field).collect())
     }
 
-    /// Returns whether values of a type read as `(1,a)`, and not as `{c0: 1, c1: a}` does in released versions.
+    /// Returns whether values of a type, or its elements, read as `(1,a)` and not as `{c0: 1, c1: a}` does in released
+    /// versions.
     pub(crate) fn is_written_as_record(&self, ty: &SqlType) -> bool {
-        matches!(ty.form, DataType::Struct(_)) && ty.reach == Reach::Stored
+        matches!(ty.element().form, DataType::Struct(_))
+            && (self.is_postgresql() || (ty.reach == Reach::Stored && !ty.is_array()))
     }
 
-    pub(crate) fn record_text(&mut self, record: Typed) -> Result<Typed> {
-        let mut texts = vec![Typed::boolean(record.expr.clone().is_not_null())];
-        for mut field in self.fields_of(&record)? {
-            field.ty.reach = Reach::Stored;
-            texts.push(match field.ty.oid() {
-                BOOL => self.expand("left($1::text, 1)", vec![field])?,
-                _ => self.text_of(field)?,
-            });
-        }
-        self.implementation(RECORD_TEXT, texts)
+    /// Returns the text of a record, or an array of the texts of records.
+    pub(crate) fn record_text(&self, records: Typed) -> Typed {
+        let dimensions = records.ty.dimensions();
+        let ty = (0..dimensions).fold(self.usual(TEXT), |item, _| item.array());
+        Typed::new(record_texts(records.expr, &self.zone, dimensions as u64), ty)
     }
 
     pub(super) fn written_row(&mut self, tree: &ast::Expr) -> Result<Vec<Typed>> {

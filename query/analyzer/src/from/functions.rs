@@ -176,11 +176,15 @@ impl Analyzer<'_> {
             }
             // Several arrays stand side by side.
             "unnest" if arguments.len() > 1 => {
-                let name = |array: &Typed| match self.is_postgresql() {
-                    true => called.to_owned(),
-                    false => format!("UNNEST({})", array.expr.schema_name()),
+                let is_plain =
+                    !is_numbered && !arguments.iter().any(|one| one.expr.contains_outer());
+                let name = |(at, array): (usize, &Typed)| match at {
+                    _ if self.is_postgresql() => called.to_owned(),
+                    _ if is_plain => format!("UNNEST({})", array.expr.schema_name()),
+                    0 => own_name.clone(),
+                    _ => format!("{called}_{at}"),
                 };
-                let names: Vec<String> = arguments.iter().map(name).collect();
+                let names: Vec<String> = arguments.iter().enumerate().map(name).collect();
                 let arrays = arguments.into_iter().map(|array| self.function(called, vec![array]));
                 names.into_iter().zip(arrays.collect::<Result<Vec<_>>>()?).collect()
             }

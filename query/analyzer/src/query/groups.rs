@@ -18,7 +18,7 @@ use super::order::{named_item, written_item};
 use super::select::Block;
 use super::{extended, set_returning};
 use crate::analyzer::{Analyzer, UniqueNames};
-use crate::errors::Located;
+use crate::errors::{INVALID_RECURSION, Located};
 use crate::expr::bare;
 use crate::scope::{Clause, Scope, means, outer_columns, subquery_of};
 
@@ -378,6 +378,14 @@ impl Analyzer<'_> {
             || block.exprs().into_iter().any(|expr| has(expr, is_aggregate));
         if groups.is_none() && block.having.is_none() && !has_aggregates {
             return Ok(plan);
+        }
+        if has_aggregates
+            && self.is_postgresql()
+            && self.level()?.scope.entries.iter().any(|entry| entry.is_last_step)
+        {
+            let message =
+                "aggregate functions are not allowed in a recursive query's recursive term";
+            return Err(Error::new(INVALID_RECURSION, message));
         }
         let Groups { mut keys, sets } = groups.unwrap_or_default();
         let count_of_keys = keys.len();

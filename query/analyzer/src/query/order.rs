@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use datafusion::common::ScalarValue;
+use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::TreeNode;
+use datafusion::common::{Column, ScalarValue};
+use datafusion::logical_expr::expr_rewriter::replace_col;
 use datafusion::logical_expr::{
     Distinct, DistinctOn, Expr, Limit, LogicalPlan, LogicalPlanBuilder, Projection, Sort, SortExpr,
     ident,
@@ -20,6 +22,7 @@ use super::list::Item;
 use super::select::Block;
 use super::{Rows, extended, project};
 use crate::analyzer::Analyzer;
+use crate::calls::sets::has_set;
 use crate::errors::{Located, refuse, wrong_argument};
 use crate::expr::bare;
 use crate::scope::{Clause, Entry, Level, Scope, means};
@@ -289,6 +292,45 @@ impl Analyzer<'_> {
             columns.into_iter().take(width).map(Expr::Column).collect(),
             Arc::new(plan),
         )?))
+    }
+
+    /// Computes DISTINCT ON before the set-returning functions of the select list, as PostgreSQL does unless they are keys.
+    pub(super) fn distinct_before_sets(
+        &mut self,
+        plan: LogicalPlan,
+        block: &mut Block<'_>,
+    ) -> Result<LogicalPlan> {
+        let mut keys = block.order.iter().chain(&block.distinct_on);
+        if !self.is_postgresql()
+            || block.distinct_on.is_empty()
+            || !block.items.iter().any(|item| has_set(&item.value.expr))
+            || keys.any(|sorting| has_set(&sorting.key.value.expr))
+        {
+            return Ok(plan);
+        }
+        let before = plan.schema().columns();
+        let item = |(column, field): (&Column, &FieldRef)| Item {
+            name: column.name.clone(),
+            value: Typed::of_form(Expr::Column(column.clone()), field.data_type().clone()),
+            tree: None,
+            has_alias: false,
+        };
+        let unlisted = |sortings: &[Sorting]| {
+            sortings.iter().map(|sorting| Sorting { item: None, ..sorting.clone() }).collect()
+        };
+        let all = Block {
+            items: before.iter().zip(plan.schema().fields()).map(item).collect(),
+            order: unlisted(&block.order),
+            distinct_on: unlisted(&std::mem::take(&mut block.distinct_on)),
+            ..Block::default()
+        };
+        let plan = self.first_of_each(plan, all)?;
+        let after = plan.schema().columns();
+        let renamed = before.iter().zip(&after).collect();
+        for expr in block.exprs() {
+            *expr = replace_col(std::mem::take(expr), &renamed)?;
+        }
+        Ok(plan)
     }
 
     /// DISTINCT ON.

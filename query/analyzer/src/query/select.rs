@@ -171,6 +171,7 @@ impl Analyzer<'_> {
             );
         }
         let plan = filtered(plan, block.qualify.take())?;
+        let plan = self.distinct_before_sets(plan, &mut block)?;
         let plan = set_returning::expand(self, plan, block.exprs())?;
         self.finished(plan, block, written.distinct == Some(&ast::Distinct::Distinct))
     }

@@ -197,6 +197,7 @@ impl Analyzer<'_> {
         let (first, _) = self.reading(&name, Err(Unreadable::Itself), |own| own.body(left))?;
         let first = with_names(first, alias)?;
         let (table, start, working) = self.working_table(&name, first.clone())?;
+        let outer_readers = self.readers_of_steps();
         let (next, readers) = self.reading(&name, Ok(working.clone()), |own| own.body(right))?;
         let order = order::keys_of(query.order_by.as_ref())?;
         let rows = match readers {
@@ -213,11 +214,7 @@ impl Analyzer<'_> {
                 }
             }
             1 => {
-                let is_limited = query.limit_clause.is_some() || query.fetch.is_some();
-                refuse(&[
-                    (!order.is_empty(), "ORDER BY in a recursive query"),
-                    (is_limited, "LIMIT in a recursive query"),
-                ])?;
+                self.check_step(query, outer_readers)?;
                 let next = self.next_step(&name, next, &working)?;
                 let is_distinct = !matches!(
                     set_quantifier,
@@ -241,6 +238,29 @@ impl Analyzer<'_> {
         };
         self.context.with.truncate(known);
         Ok(rows)
+    }
+
+    /// Returns how often the last steps of the recursive queries around have been read.
+    fn readers_of_steps(&self) -> usize {
+        let is_step = |rows: &Rows| matches!(rows.plan, LogicalPlan::TableScan(_));
+        let steps = self.context.with.iter().filter(|named| named.rows.as_ref().is_ok_and(is_step));
+        steps.map(|named| named.readers).sum()
+    }
+
+    /// Refuses what a recursive query cannot have. The rows of a step are there to be read once.
+    fn check_step(&self, query: &ast::Query, outer_readers: usize) -> Result<()> {
+        refuse(&[
+            (query.order_by.is_some(), "ORDER BY in a recursive query"),
+            (query.limit_clause.is_some() || query.fetch.is_some(), "LIMIT in a recursive query"),
+            (
+                !query.locks.is_empty() && self.is_postgresql(),
+                "FOR UPDATE or FOR SHARE in a recursive query",
+            ),
+            (
+                self.readers_of_steps() > outer_readers,
+                "a recursive term that reads another recursive query around it",
+            ),
+        ])
     }
 
     /// Returns the name of the table that holds the rows of the last step, the plan of its first rows, and its scan.

@@ -18,8 +18,7 @@ use execution::scan_by;
 use parking_lot::Mutex;
 use values::error::{Error, Result};
 
-/// The column of a row's number, where rows are wanted with it.
-pub const NUMBER: &str = "?number?";
+pub use sql::ast::ROW_NUMBER as NUMBER;
 
 /// The id of the next table.
 static NEXT_ID: AtomicU32 = AtomicU32::new(0);

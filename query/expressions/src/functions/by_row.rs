@@ -12,6 +12,7 @@ use datafusion::arrow::array::{
     Time64NanosecondArray, TimestampNanosecondArray,
 };
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
+use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Float64Type, Int64Type, TimeUnit};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{
@@ -120,10 +121,14 @@ impl<'a> Row<'a> {
         flags.map_or(otherwise, |flags| flags.value(self.row))
     }
 
-    /// Returns an array of texts, or one that a text reads as.
+    /// Returns the elements of an array as texts, or those that a text reads as.
     pub(super) fn texts(&self, at: usize) -> error::Result<Vec<Option<String>>> {
         if let Some(lists) = self.arrays[at].as_list_opt::<i32>() {
-            let texts = lists.value(self.row);
+            let items = lists.value(self.row);
+            if items.data_type().is_nested() {
+                return Err(Error::new("2202E", "wrong number of array subscripts"));
+            }
+            let texts = cast(&items, &DataType::Utf8)?;
             return Ok(texts.as_string::<i32>().iter().map(|one| one.map(str::to_owned)).collect());
         }
         let text = self.text(at);

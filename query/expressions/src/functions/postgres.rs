@@ -157,6 +157,9 @@ impl Postgres {
             (Kind::NsOfMinute, [DataType::Time32(_) | DataType::Time64(_)]) => {
                 Some(vec![DataType::Time64(TimeUnit::Nanosecond)])
             }
+            (Kind::NsOfMinute, [DataType::Timestamp(_, None) | DataType::Date32]) => {
+                Some(vec![DataType::Timestamp(TimeUnit::Nanosecond, None)])
+            }
             (Kind::NsOfMinute, [time]) => Some(vec![as_time(time)?]),
             (Kind::ZoneSeconds, [DataType::Timestamp(_, zone @ Some(_))]) => {
                 Some(vec![DataType::Timestamp(TimeUnit::Nanosecond, zone.clone())])

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray, ListBuilder, StringBuilder};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, ListArray, ListBuilder, StringArray, StringBuilder, StructArray,
+};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
@@ -81,8 +83,18 @@ fn with_elements_as_texts(mut expr: Expr, schema: &DFSchema, zone: &Zone) -> Tra
 }
 
 fn text_of(value: Expr, zone: &Zone, dimensions: u64) -> Expr {
-    let signature = Signature::any(2, Volatility::Immutable);
-    let function = TextOf { interval_style: zone.interval_style(), dimensions, signature };
+    written(value, zone, dimensions, false)
+}
+
+/// Returns the text of a record, `(1,"a b",)`, or the texts of the records in an array of so many dimensions.
+pub fn record_texts(value: Expr, zone: &Zone, dimensions: u64) -> Expr {
+    written(value, zone, dimensions, true)
+}
+
+fn written(value: Expr, zone: &Zone, dimensions: u64, as_records: bool) -> Expr {
+    let (interval_style, signature) =
+        (zone.interval_style(), Signature::any(2, Volatility::Immutable));
+    let function = TextOf { interval_style, dimensions, as_records, signature };
     ScalarUDF::from(function).call(vec![Expr::Literal(ScalarValue::from(zone.name()), None), value])
 }
 
@@ -108,6 +120,8 @@ struct TextOf {
     interval_style: IntervalStyle,
     /// How many dimensions of an array stay, with texts as their elements.
     dimensions: u64,
+    /// Whether records are written as in PostgreSQL, and not as `{a: 1}`.
+    as_records: bool,
     signature: Signature,
 }
 
@@ -132,11 +146,11 @@ impl ScalarUDFImpl for TextOf {
         let zone = zone.with_interval_style(self.interval_style);
         match value {
             ColumnarValue::Scalar(value) => {
-                let texts = texts(&value.to_array()?, &zone, self.dimensions)?;
+                let texts = texts(&value.to_array()?, &zone, self.dimensions, self.as_records)?;
                 Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&texts, 0)?))
             }
             ColumnarValue::Array(values) => {
-                Ok(ColumnarValue::Array(texts(values, &zone, self.dimensions)?))
+                Ok(ColumnarValue::Array(texts(values, &zone, self.dimensions, self.as_records)?))
             }
         }
     }
@@ -187,9 +201,16 @@ impl ScalarUDFImpl for ArrayOf {
     }
 }
 
-fn texts(values: &ArrayRef, zone: &Zone, dimensions: u64) -> Result<ArrayRef> {
+fn texts(values: &ArrayRef, zone: &Zone, dimensions: u64, as_records: bool) -> Result<ArrayRef> {
+    if let Some(records) = values.as_struct_opt().filter(|_| as_records) {
+        return texts_of_records(records, zone);
+    }
+    let form = values.data_type();
+    if as_records && dimensions == 0 && matches!(base_type(form), DataType::Struct(_)) {
+        return texts(&texts(values, zone, list_ndims(form), true)?, zone, 0, false);
+    }
     if let Some(lists) = values.as_list_opt::<i32>().filter(|_| dimensions > 0) {
-        let items = texts(lists.values(), zone, dimensions - 1)?;
+        let items = texts(lists.values(), zone, dimensions - 1, as_records)?;
         let item = Arc::new(Field::new_list_field(items.data_type().clone(), true));
         let (offsets, nulls) = (lists.offsets().clone(), lists.nulls().cloned());
         return Ok(Arc::new(ListArray::try_new(item, offsets, items, nulls)?));
@@ -206,4 +227,22 @@ fn texts(values: &ArrayRef, zone: &Zone, dimensions: u64) -> Result<ArrayRef> {
         }
     }
     Ok(Arc::new(texts.finish()))
+}
+
+fn texts_of_records(records: &StructArray, zone: &Zone) -> Result<ArrayRef> {
+    let fields = records.columns().iter().map(|field| texts(field, zone, 0, true));
+    let fields = fields.collect::<Result<Vec<_>>>()?;
+    let needs_quotes = |c: char| "(),\"\\".contains(c) || c.is_ascii_whitespace();
+    let field = |texts: &ArrayRef, row: usize| match texts.as_string::<i32>().value(row) {
+        _ if texts.is_null(row) => String::new(),
+        text if text.is_empty() || text.contains(needs_quotes) => {
+            format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\""))
+        }
+        text => text.to_owned(),
+    };
+    let record = |row: usize| {
+        let fields = fields.iter().map(|texts| field(texts, row));
+        records.is_valid(row).then(|| format!("({})", fields.collect::<Vec<_>>().join(",")))
+    };
+    Ok(Arc::new((0..records.len()).map(record).collect::<StringArray>()))
 }

@@ -109,8 +109,23 @@ fn of_pairs(row: &Row<'_>) -> Result<Option<String>> {
 }
 
 /// `json_object`: of keys and values in turn, or of an array of each.
+/// Returns the first argument of `json_object`. If it is the only one, it may be an array of pairs.
+fn keys_and_values(row: &Row<'_>) -> Result<Vec<Option<String>>> {
+    let lists = row.arrays[0].as_list_opt::<i32>().filter(|_| row.arrays.len() == 1);
+    let items = lists.map(|lists| lists.value(row.row));
+    let Some(pairs) = items.filter(|items| items.as_list_opt::<i32>().is_some()) else {
+        return row.texts(0);
+    };
+    let arrays = [pairs];
+    let pair = |at: usize| match (Row { arrays: &arrays, row: at }).texts(0)? {
+        pair if pair.len() == 2 => Ok(pair),
+        _ => Err(Error::new("2202E", "array must have two columns")),
+    };
+    Ok((0..arrays[0].len()).map(pair).collect::<Result<Vec<_>>>()?.concat())
+}
+
 fn object_of_texts(row: &Row<'_>) -> Result<String> {
-    let first = row.texts(0)?;
+    let first = keys_and_values(row)?;
     let pairs: Vec<(Option<String>, Option<String>)> = if row.arrays.len() == 2 {
         let second = row.texts(1)?;
         if first.len() != second.len() {

@@ -1,0 +1,67 @@
+//! Functions whose results differ between the dialects, as `postgresql` has them.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::cast;
+use typing::SqlType;
+use values::error::Result;
+use values::pg_type as pg;
+
+use crate::analyzer::Analyzer;
+use crate::typed::Typed;
+
+/// The form of a `numeric` without a fraction.
+const WHOLE: DataType = DataType::Decimal128(38, 0);
+
+impl Analyzer<'_> {
+    /// Computes such a function; `None` for any other.
+    pub(super) fn as_postgresql(
+        &mut self,
+        name: &str,
+        arguments: &[Typed],
+    ) -> Result<Option<Typed>> {
+        let is_exact = |value: &Typed| matches!(value.ty.form, DataType::Decimal128(..));
+        let mut all = arguments.to_vec();
+        let value = match (name, arguments) {
+            ("ceil" | "floor" | "round" | "signum" | "trunc", [number]) if is_exact(number) => {
+                let whole = self.implementation(name, all)?;
+                self.convert(whole, &SqlType::of_form(WHOLE))?
+            }
+            ("div", [left, right]) if is_exact(left) && is_exact(right) => {
+                let whole = self.expand("($1 - $1 % $2) / $2", all)?;
+                self.convert(whole, &SqlType::of_form(WHOLE))?
+            }
+            // A literal would be rounded as a `numeric` is.
+            ("round", [number]) if number.is_constant() && number.ty.form.is_floating() => {
+                all[0].expr = cast(number.expr.clone(), number.ty.form.clone());
+                self.implementation(name, all)?
+            }
+            // Their implementations for decimals keep too few digits.
+            ("log" | "pow" | "power", _) => {
+                for number in all.iter_mut().filter(|one| one.ty.form.is_numeric()) {
+                    *number = self.convert(number.clone(), &self.usual(pg::FLOAT8))?;
+                }
+                self.implementation(name, all)?
+            }
+            ("concat" | "concat_ws", _) => {
+                for value in all.iter_mut().filter(|one| !one.ty.form.is_string()) {
+                    *value = match value.ty.oid() {
+                        pg::BOOL => self.expand("left($1::text, 1)", vec![value.clone()])?,
+                        _ => self.text_of(value.clone())?,
+                    };
+                }
+                self.implementation(name, all)?
+            }
+            ("current_timestamp" | "localtime" | "localtimestamp", [digits]) => {
+                let Some(ScalarValue::Int32(Some(digits @ 0..))) = digits.expr.as_literal() else {
+                    return Ok(None);
+                };
+                let now = self.function(name, Vec::new())?;
+                self.round_seconds(now, digits.unsigned_abs().into())?
+            }
+            ("date_bin", [_, time, origin]) if origin.is_null() => Typed::null_of(time.ty.clone())?,
+            _ => return Ok(None),
+        };
+        Ok(Some(value))
+    }
+}
