@@ -8,6 +8,7 @@ import { sql } from "../web/languages/sql";
 import { problemsOf, replicaSets } from "../web/operate/health";
 import { withoutSecrets } from "../web/query/library";
 import { stepsOf } from "../web/result/plan";
+import { extentOf, pointsOf } from "../web/result/points";
 import { chartDataOf } from "../web/result/series";
 import { delimited, jsonObjects } from "../web/text/delimited";
 import { influxqlTokens, spanOf, sqlTokens, statementAt } from "../web/text/tokens";
@@ -88,18 +89,31 @@ test("numbers of JSON keep their digits in both directions", () => {
   assert.equal(delimited([[null, "", 'a,"b"']], ","), ',"","a,""b"""');
 });
 
-test("missing points, NULL and NaN are gaps, but the points of other series are not", async () => {
+test("missing points, NULL and NaN are gaps of their whole length, but the times of other series make none", async () => {
   const steady = [0, 10, 20, 30, 40, 50, 90].map((time) => [
     String(time),
     "a",
     time === 10 ? null : time === 20 ? "NaN" : "1",
   ]);
-  const { times, series } = await chartOf([...steady, ["5", "b", "2"]]);
+  const { series } = await chartOf([...steady, ["35", "b", "2"], ["55", "b", "2"], ["80", "b", "2"]]);
+  const { times, lines } = await pointsOf(series, extentOf(series), 100);
   assert.deepEqual(
     times.map((time) => time / 1000),
-    [0, 5, 10, 20, 30, 40, 50, 60, 90],
+    [0, 10, 20, 30, 35, 40, 50, 55, 60, 80, 90],
   );
-  assert.deepEqual(series[0].values, [1, undefined, null, null, 1, 1, 1, null, 1]);
+  assert.deepEqual(lines[0].values, [1, null, null, 1, undefined, 1, 1, null, null, null, 1]);
+});
+
+test("of too many points the extremes and the gaps are drawn, and all of a narrower range", async () => {
+  const peaks = { 7: "9007199254740993", 8: "-5", 100: "7" };
+  const seconds = Array.from({ length: 101 }, (_, at) => at).filter((at) => at <= 45 || at > 75);
+  const { series } = await chartOf(seconds.map((at) => [String(at), "a", peaks[at] ?? "1"]).reverse());
+  const { lines, stretchMs } = await pointsOf(series, extentOf(series), 16);
+  assert.equal(stretchMs, 25_000);
+  assert.deepEqual(lines[0].values, [2 ** 53, -5, 1, 1, null, null, 1, 7]);
+  assert.equal(lines[0].textAt(0), "9007199254740993");
+  const narrow = await pointsOf(series, { from: 7000, to: 8500 }, 16);
+  assert.deepEqual([narrow.times, narrow.stretchMs], [[6000, 7000, 8000, 9000], undefined]);
 });
 
 test("a chart counts the series and rows that it leaves out", async () => {

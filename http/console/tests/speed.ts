@@ -17,20 +17,25 @@ after(() => Promise.all([server.kill(), browser.close()]));
 
 const open = () => User.open(browser, `${server.url}/console/#/query`);
 
-/** Runs steps, and checks the longest task of the page in each. The browser reports only tasks above 50 ms. */
-async function measurePauses(context: TestContext, { page }: User, steps: Record<string, () => Promise<unknown>>) {
-  await page.evaluate(() => {
-    globalThis.pauses = [];
-    new PerformanceObserver((list) =>
-      globalThis.pauses.push(...list.getEntries().map(({ duration }) => duration)),
-    ).observe({ type: "longtask" });
-  });
+/** Returns the CPU time of the page's longest task during a step. Unlike its duration, it hardly depends on the load. */
+async function longestTaskMs({ page }: User, step: () => Promise<unknown>) {
+  await browser.startTracing(page, { categories: ["disabled-by-default-devtools.timeline"] });
+  await step();
+  await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
+  const { traceEvents } = JSON.parse(String(await browser.stopTracing()));
+  const mains = traceEvents.filter(({ name, args }) => name === "thread_name" && args.name === "CrRendererMain");
+  const tasks = traceEvents.filter(
+    ({ name, pid, tid }) => name === "RunTask" && mains.some((main) => main.pid === pid && main.tid === tid),
+  );
+  assert.ok(tasks.length > 0, "the trace has no task of the page");
+  return Math.round(tasks.reduce((longest, { tdur = 0 }) => Math.max(longest, tdur), 0) / 1000);
+}
+
+async function measurePauses(context: TestContext, user: User, steps: Record<string, () => Promise<unknown>>) {
   let longest = 0;
   for (const [name, step] of Object.entries(steps)) {
-    await step();
-    await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
-    const pause = Math.max(0, ...(await page.evaluate(() => globalThis.pauses.splice(0))));
-    context.diagnostic(`${name}: ${pause === 0 ? "under 50" : pause} ms`);
+    const pause = await longestTaskMs(user, step);
+    context.diagnostic(`${name}: ${pause} ms`);
     longest = Math.max(longest, pause);
   }
   assert.ok(longest <= PAUSE_MS_MAX, `a pause of ${longest} ms`);
@@ -48,21 +53,32 @@ test("the editor is usable within a second, with nothing cached", async (context
   assert.ok(times[2] <= USABLE_MS_MAX);
 });
 
-test("200,000 rows cause no pause over 100 ms", async (context) => {
-  const user = await open();
-  await user.run(`SELECT to_timestamp(1767225600 + n / 4) AS time, 'room ' || n % 4 AS room, sin(n / 5000.0) + n % 4 AS value
-    FROM generate_series(1, 200000) AS n`);
-  const grid = user.page.locator(".grid");
-  await measurePauses(context, user, {
-    loading: () => user.click("Show up to 200,000").then(() => user.settled()),
-    scrolling: async () => {
-      for (const key of ["Control+End", "PageUp", "PageUp", "Control+Home"]) await grid.press(key);
-    },
-    charting: () => user.click("Chart").then(() => user.page.locator("canvas").waitFor()),
+const SHAPES = {
+  "4 smooth series": "to_timestamp(1767225600 + n / 4) AS time, 'room ' || n % 4, sin(n / 5000.0) + n % 4",
+  "100 noisy series with times of their own":
+    "to_timestamp(1767225600 + n) AS time, 'room ' || n % 100, random() + n % 100",
+};
+
+for (const [shape, columns] of Object.entries(SHAPES)) {
+  test(`200,000 rows of ${shape} cause no pause over 100 ms`, async (context) => {
+    const user = await open();
+    await user.run(`SELECT ${columns} FROM generate_series(1, 200000) AS n`);
+    const grid = user.page.locator(".grid");
+    const drawn = () => user.settled().then(() => user.page.locator("canvas").waitFor());
+    await measurePauses(context, user, {
+      loading: () => user.click("Show up to 200,000").then(() => user.settled()),
+      scrolling: async () => {
+        for (const key of ["Control+End", "PageUp", "PageUp", "Control+Home"]) await grid.press(key);
+      },
+      lines: () => user.click("Chart").then(drawn),
+      areas: () => user.choose("Kind of chart", "Areas").then(drawn),
+      bars: () => user.choose("Kind of chart", "Bars").then(drawn),
+      points: () => user.choose("Kind of chart", "Points").then(drawn),
+    });
+    await user.sees("200,000 rows");
+    await user.leave();
   });
-  await user.sees("200,000 rows");
-  await user.leave();
-});
+}
 
 test("10,000 tables cause no pause over 100 ms", async (context) => {
   const user = await open();

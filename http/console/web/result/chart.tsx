@@ -2,14 +2,15 @@
 
 import { type Signal, signal, useSignal } from "@preact/signals";
 import type { JSX } from "preact";
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
 import type { Result } from "../api/result";
-import { counted } from "../text/format";
+import { counted, duration } from "../text/format";
 import { type Bounds, between } from "../time/range";
-import { wallTime, zone } from "../time/zone";
+import { SECOND_MS, wallTime, zone } from "../time/zone";
 import { Button, Empty } from "../ui/parts";
-import { type ChartKind, colourOf, plotOptions } from "./plot";
+import { type ChartKind, colourOf, POINTS_MAX, plotOptions } from "./plot";
+import { extentOf, type Points, pointsOf } from "./points";
 import { type ChartData, chartDataOf, SERIES_MAX } from "./series";
 
 export interface ChartSetup {
@@ -31,6 +32,17 @@ interface ChartProps {
 interface Cursor {
   index: number;
   left: number;
+  /** The width of the chart. */
+  width: number;
+}
+
+/** What is on the canvas. It stays there until the next is ready. */
+interface Drawn {
+  result: Result;
+  data: ChartData;
+  points: Points;
+  kind: ChartKind;
+  bounds?: Bounds;
 }
 
 const TOOLTIP_SERIES_MAX = 10;
@@ -54,26 +66,29 @@ function boundsAfter(key: string, { from, to }: Bounds): Bounds | undefined {
   return step && between(from + step[0] * quarter, to + step[1] * quarter);
 }
 
+/** Leaves out the milliseconds of a time that is less exact than they are. */
+function roundedTime(time: number, errorMs: number): number {
+  return errorMs < SECOND_MS ? time : Math.round(time / SECOND_MS) * SECOND_MS;
+}
+
 function Swatch({ index }: { index: number }): JSX.Element {
   return <span class="swatch" style={{ background: colourOf(index, isDark.value) }} />;
 }
 
 function Tooltip({
-  data,
+  points,
   cursor,
   hidden,
   inZone,
-  width,
 }: {
-  data: ChartData;
+  points: Points;
   cursor: Signal<Cursor | undefined>;
   hidden: string[];
   inZone: string;
-  width: number;
 }): JSX.Element | null {
-  const { index = -1, left = 0 } = cursor.value ?? {};
-  const time = data.times[index];
-  const present = data.series
+  const { index = -1, left = 0, width = 0 } = cursor.value ?? {};
+  const time = points.times[index];
+  const present = points.lines
     .map((series, at) => ({ at, label: series.label, text: series.textAt(index), value: series.values[index] ?? 0 }))
     .filter(({ label, text }) => text !== undefined && !hidden.includes(label))
     .sort((one, other) => other.value - one.value);
@@ -81,7 +96,9 @@ function Tooltip({
   const side = left < width / 2 ? { left: `${left + 64}px` } : { right: `${Math.max(0, width - left - 24)}px` };
   return (
     <div class="tooltip" role="tooltip" style={side}>
-      <time>{wallTime(time, inZone)}</time>
+      <time>
+        {points.stretchMs ? `Near ${wallTime(roundedTime(time, points.stretchMs), inZone)}` : wallTime(time, inZone)}
+      </time>
       {present.slice(0, TOOLTIP_SERIES_MAX).map(({ at, label, text }) => (
         <div key={at}>
           <Swatch index={at} />
@@ -125,32 +142,35 @@ function Legend({ data, setup, onSetup }: { data: ChartData } & Pick<ChartProps,
 export function Chart({ result, setup, onSetup, bounds: asked, onZoom }: ChartProps): JSX.Element {
   const element = useRef<HTMLDivElement>(null);
   const cursor = useSignal<Cursor | undefined>(undefined);
-  const [prepared, setPrepared] = useState<{ data: ChartData; bounds?: Bounds } | undefined>(undefined);
-  const [enlarged, setEnlarged] = useState<Bounds | undefined>(undefined);
-  const zoom = useRef<(bounds: Bounds) => void>(setEnlarged);
-  zoom.current = onZoom ?? setEnlarged;
+  const [drawn, setDrawn] = useState<Drawn | undefined>(undefined);
+  const [enlargement, setEnlargement] = useState<{ of: Result; bounds: Bounds } | undefined>(undefined);
+  const enlarged = enlargement?.of === result ? enlargement.bounds : undefined;
+  const zoom = useRef<(bounds: Bounds) => void>(() => undefined);
+  zoom.current = onZoom ?? ((bounds) => setEnlargement({ of: result, bounds }));
+  const preparing = useMemo(() => chartDataOf(result), [result]);
+  const [wanted, kind] = [enlarged ?? asked, setup.kind];
   useEffect(() => {
     let isCurrent = true;
-    void chartDataOf(result).then((data) => {
-      if (!isCurrent) return;
-      setPrepared({ data, bounds: asked });
-      setEnlarged(undefined);
+    void preparing.then(async (data) => {
+      const points = await pointsOf(data.series, wanted ?? extentOf(data.series), POINTS_MAX[kind]);
+      if (isCurrent) setDrawn({ result, data, points, kind, bounds: wanted });
     });
     return () => {
       isCurrent = false;
     };
-  }, [result]);
+  }, [preparing, wanted, kind]);
 
-  const [data, bounds] = [prepared?.data, enlarged ?? prepared?.bounds];
+  const { data, points, bounds } = drawn ?? {};
   const inZone = data?.isWallTime ? "UTC" : zone.value;
   useLayoutEffect(() => {
     const target = element.current;
-    if (!target || !data?.times.length) return;
+    if (!target || !drawn || !points?.times.length) return;
     const onCursor = (index: number | undefined, left: number): void => {
-      cursor.value = index === undefined ? undefined : { index, left };
+      cursor.value = index === undefined ? undefined : { index, left, width: target.clientWidth };
     };
     const look = {
-      ...setup,
+      kind: drawn.kind,
+      hidden: setup.hidden,
       zone: inZone,
       isDark: isDark.peek(),
       bounds,
@@ -158,8 +178,8 @@ export function Chart({ result, setup, onSetup, bounds: asked, onZoom }: ChartPr
       onCursor,
     };
     const plot = new uPlot(
-      plotOptions(data, look, target),
-      [data.times, ...data.series.map(({ values }) => values)],
+      plotOptions(points, look, target),
+      [points.times, ...points.lines.map(({ values }) => values)],
       target,
     );
     const observer = new ResizeObserver(() => {
@@ -172,24 +192,25 @@ export function Chart({ result, setup, onSetup, bounds: asked, onZoom }: ChartPr
       plot.destroy();
       cursor.value = undefined;
     };
-  }, [data, bounds, setup, inZone, isDark.value]);
+  }, [drawn, setup.hidden, inZone, isDark.value]);
 
-  if (!data) return <div class="chart" aria-busy="true" />;
-  if (data.times.length === 0) {
+  if (!drawn || !data || !points) return <div class="chart" aria-busy="true" />;
+  if (data.series.length === 0) {
     return (
       <Empty icon="chart" title="Nothing to draw">
         <p>{asked ? "There are no rows in this time range." : "The result has no rows with a time."}</p>
       </Empty>
     );
   }
-  const shown = bounds ?? between(data.times[0] ?? 0, data.times.at(-1) ?? 0);
+  const extent = extentOf(data.series);
+  const shown = bounds ?? between(extent.from, extent.to);
   const onKeyDown = (event: KeyboardEvent): void => {
-    const wanted = event.ctrlKey || event.metaKey || event.altKey ? undefined : boundsAfter(event.key, shown);
-    if (wanted) zoom.current(wanted);
+    const next = event.ctrlKey || event.metaKey || event.altKey ? undefined : boundsAfter(event.key, shown);
+    if (next) zoom.current(next);
   };
   const description = `Chart of ${counted(data.series.length, "series", "series")} from ${wallTime(shown.from, inZone)} to ${wallTime(shown.to, inZone)}. Plus and minus zoom, the arrow keys move.`;
   return (
-    <div class="chart">
+    <div class="chart" aria-busy={drawn.result !== result || drawn.kind !== kind || bounds !== wanted}>
       <div class="chart-area">
         <div
           ref={element}
@@ -200,19 +221,18 @@ export function Chart({ result, setup, onSetup, bounds: asked, onZoom }: ChartPr
           aria-label={description}
           onKeyDown={onKeyDown}
         />
-        <Tooltip
-          data={data}
-          cursor={cursor}
-          hidden={setup.hidden}
-          inZone={inZone}
-          width={element.current?.clientWidth ?? 0}
-        />
+        <Tooltip points={points} cursor={cursor} hidden={setup.hidden} inZone={inZone} />
       </div>
       <footer>
         <Legend data={data} setup={setup} onSetup={onSetup} />
-        {enlarged && <Button label="Whole range" icon="back" look="quiet" onClick={() => setEnlarged(undefined)} />}
+        {enlarged && <Button label="Whole range" icon="back" look="quiet" onClick={() => setEnlargement(undefined)} />}
         <span class="muted">{data.isWallTime ? "Times without a zone" : inZone}</span>
       </footer>
+      {points.stretchMs !== undefined && (
+        <p class="chart-remark">
+          Of each {duration(points.stretchMs)}, only the lowest and the highest value are drawn. Zoom in to see all.
+        </p>
+      )}
       {data.omittedSeries > 0 && (
         <p class="chart-remark">
           Only {SERIES_MAX} series are drawn; {counted(data.omittedSeries, "more is", "more are")} left out.

@@ -3,9 +3,12 @@
 import uPlot from "uplot";
 import { type Bounds, between } from "../time/range";
 import { DAY_MS, MINUTE_MS, SECOND_MS, wallTime } from "../time/zone";
-import type { ChartData } from "./series";
+import type { Points } from "./points";
 
 export type ChartKind = "lines" | "areas" | "bars" | "points";
+
+/** The most points that each kind draws without a pause that is felt. */
+export const POINTS_MAX: Record<ChartKind, number> = { lines: 81_000, areas: 50_000, bars: 6000, points: 15_000 };
 
 const LIGHT = [
   "#0f8f83",
@@ -90,7 +93,7 @@ function isolatedPoints(values: (number | null | undefined)[]): number[] {
   return isolated;
 }
 
-export function plotOptions(data: ChartData, setup: PlotSetup, element: HTMLElement): uPlot.Options {
+export function plotOptions(data: Points, setup: PlotSetup, element: HTMLElement): uPlot.Options {
   const { kind, zone, bounds } = setup;
   const style = getComputedStyle(element);
   const axis: uPlot.Axis = {
@@ -99,8 +102,8 @@ export function plotOptions(data: ChartData, setup: PlotSetup, element: HTMLElem
     grid: { stroke: style.getPropertyValue("--line-faint"), width: 1 },
     ticks: { show: false },
   };
-  const count = data.series.length;
-  const series = data.series.map(({ label, values }, at): uPlot.Series => {
+  const count = data.lines.length;
+  const series = data.lines.map(({ label, values }, at): uPlot.Series => {
     const colour = colourOf(at, setup.isDark);
     const lone = kind === "lines" || kind === "areas" ? isolatedPoints(values) : [];
     return {

@@ -14,14 +14,15 @@ const STEADY_SHARE = 0.8;
 
 export interface Series {
   label: string;
-  /** A value for each time of the chart: `null` is a gap, and `undefined` means that the series has no row then. */
-  values: (number | null | undefined)[];
-  /** Returns the exact value at an index of the chart's times. */
+  /** Ascending, and each only once. */
+  times: Float64Array;
+  /** A value for each time; NaN is a gap. */
+  values: Float64Array;
+  /** Returns the exact value at an index, or `undefined` where the series has no row. */
   textAt: (index: number) => string | null | undefined;
 }
 
 export interface ChartData {
-  times: number[];
   series: Series[];
   /** How many series are beyond the limit. */
   omittedSeries: number;
@@ -60,15 +61,29 @@ function gapsOf(times: Float64Array): number[] {
   return gaps;
 }
 
-function indexOf(sorted: number[], time: number): number {
+/** Returns the index of the first time that is not before `time`, or the length. */
+export function indexOf(sorted: Float64Array, time: number): number {
   let low = 0;
-  let high = sorted.length - 1;
+  let high = sorted.length;
   while (low < high) {
     const middle = (low + high) >> 1;
     if ((sorted[middle] ?? 0) < time) low = middle + 1;
     else high = middle;
   }
   return low;
+}
+
+/** Returns the times of several lists in ascending order, each once. */
+export function merged(lists: ArrayLike<number>[]): Float64Array {
+  const all = new Float64Array(lists.reduce((sum, { length }) => sum + length, 0));
+  let count = 0;
+  for (const list of lists) {
+    all.set(list, count);
+    count += list.length;
+  }
+  count = 0;
+  for (const time of all.sort()) if (time !== all[count - 1]) all[count++] = time;
+  return all.subarray(0, count);
 }
 
 /** Reads the time of each row, and groups the rows by their texts. */
@@ -105,50 +120,31 @@ export async function chartDataOf(result: Result): Promise<ChartData> {
   // Sorted, so that a series keeps its colour when the range changes.
   const drawn = groups.slice(0, Math.ceil(SERIES_MAX / numbers.length));
   drawn.sort((one, other) => one.label.localeCompare(other.label, "en", { numeric: true }));
-  const gaps: number[][] = [];
-  for (const group of drawn) {
-    await pause();
-    gaps.push(gapsOf(new Float64Array(group.rows).map((row) => instants[row] ?? 0).sort()));
-  }
-  await pause();
-  const all = new Float64Array(drawn.reduce((sum, group, at) => sum + group.rows.length + (gaps[at]?.length ?? 0), 0));
-  let filled = 0;
-  for (const group of drawn) for (const row of group.rows) all[filled++] = instants[row] ?? 0;
-  all.set(gaps.flat(), filled);
-  all.sort();
-  await pause();
-  const times: number[] = [];
-  all.forEach((instant, at) => {
-    if (instant !== all[at - 1]) times.push(instant);
-  });
-
   const series: Series[] = [];
   let hiddenRows = 0;
-  for (const [number, group] of drawn.entries()) {
+  for (const group of drawn) {
     await pause();
+    const own = merged([group.rows.map((row) => instants[row] ?? 0)]);
+    hiddenRows += group.rows.length - own.length;
+    await pause();
+    const times = merged([own, gapsOf(own)]);
     const rowAt = new Int32Array(times.length).fill(-1);
     for (const [count, row] of group.rows.entries()) {
       if (count % (4 * STEP_ROWS) === STEP_ROWS) await pause();
-      const index = indexOf(times, instants[row] ?? 0);
-      if (rowAt[index] !== -1) hiddenRows += 1;
-      rowAt[index] = row;
+      rowAt[indexOf(times, instants[row] ?? 0)] = row;
     }
     for (const column of numbers.slice(0, SERIES_MAX - series.length)) {
-      if (times.length > STEP_ROWS) await pause();
       const textAt = (index: number): string | null | undefined => rows[rowAt[index] ?? -1]?.[column];
-      const values = new Array<number | null | undefined>(times.length).fill(undefined);
-      for (const gap of gaps[number] ?? []) values[indexOf(times, gap)] = null;
-      rowAt.forEach((row, index) => {
-        if (row < 0) return;
-        const value = Number(rows[row]?.[column] ?? Number.NaN);
-        values[index] = Number.isFinite(value) ? value : null;
-      });
+      const values = new Float64Array(times.length);
+      for (let index = 0; index < times.length; index++) {
+        if (index % (8 * STEP_ROWS) === STEP_ROWS) await pause();
+        const value = Number(textAt(index) ?? Number.NaN);
+        values[index] = Number.isFinite(value) ? value : Number.NaN;
+      }
       const name = numbers.length > 1 || !group.label ? columns[column]?.name : "";
-      series.push({ label: [name, group.label].filter(Boolean).join(" · "), values, textAt });
+      series.push({ label: [name, group.label].filter(Boolean).join(" · "), times, values, textAt });
     }
   }
-  // Drawing follows, and gets a task of its own.
-  await pause();
   const isWallTime = ["timestamp without time zone", "date"].includes(columns[time]?.type ?? "");
-  return { times, series, omittedSeries: groups.length * numbers.length - series.length, hiddenRows, isWallTime };
+  return { series, omittedSeries: groups.length * numbers.length - series.length, hiddenRows, isWallTime };
 }
