@@ -6,7 +6,7 @@ import { useState } from "preact/hooks";
 import { languageOf } from "../languages/all";
 import { SchemaTree } from "../schema/tree";
 import { wallTime, zone } from "../time/zone";
-import { Button, Empty, Switch } from "../ui/parts";
+import { Button, Empty, Search, Switch } from "../ui/parts";
 import { type Query, queryHistory, savedQueries } from "./library";
 import { openQuery, type Tab } from "./tabs";
 
@@ -55,16 +55,9 @@ function History(): JSX.Element {
     );
   return (
     <>
-      <div class="sidebar-search">
-        <input
-          type="search"
-          aria-label="Search the history"
-          placeholder="Search the history"
-          value={search}
-          onInput={(event) => setSearch(event.currentTarget.value)}
-        />
+      <Search label="Search the history" value={search} onChange={setSearch}>
         <Button label="Clear the history" icon="trash" look="icon" onClick={() => queryHistory.change(() => [])} />
-      </div>
+      </Search>
       <ul class="entries" aria-label="History">
         {entries
           .filter(({ text }) => text.toLowerCase().includes(search.toLowerCase()))

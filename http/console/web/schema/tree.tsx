@@ -15,7 +15,7 @@ import { grouped } from "../text/format";
 import { name } from "../text/quote";
 import { useLoaded, useViewport, visibleRows } from "../ui/hooks";
 import { Icon, type IconName } from "../ui/icon";
-import { Button, FailureNote } from "../ui/parts";
+import { Button, FailureNote, Search } from "../ui/parts";
 import { confirmBriefly } from "../ui/transfer";
 import { columns, databases, type Table, type TableColumn, tables } from "./catalog";
 import { fieldChart } from "./field_chart";
@@ -193,18 +193,13 @@ export function SchemaTree({ onChoose }: { onChoose: () => void }): JSX.Element 
   const indices = visibleRows(viewport, ROW_PX, items.length);
   return (
     <>
-      <div class="sidebar-search">
-        <input
-          type="search"
-          aria-label="Search tables"
-          placeholder="Search tables"
-          value={search}
-          onInput={(event) => setSearch(event.currentTarget.value)}
-        />
+      <Search label="Search tables" value={search} onChange={setSearch}>
         <Button label="Reload the schema" icon="refresh" look="icon" onClick={reload} />
-      </div>
+      </Search>
       <FailureNote failure={failure} />
-      {isLoaded && items.length === 0 && <p class="sidebar-remark">No table has such a name.</p>}
+      {isLoaded && items.length === 0 && (
+        <p class="sidebar-remark">{search.trim() ? "No table has such a name." : "There is no database."}</p>
+      )}
       <div
         ref={element}
         class="tree"

@@ -91,6 +91,27 @@ export function Switch({ label, value, choices, onChange }: ChoiceProps): JSX.El
   );
 }
 
+/** A search field; its children stand beside it. */
+export function Search({
+  label,
+  value,
+  onChange,
+  children,
+}: Omit<ChoiceProps, "choices"> & { children: ComponentChildren }): JSX.Element {
+  return (
+    <div class="search">
+      <input
+        type="search"
+        aria-label={label}
+        placeholder={label}
+        value={value}
+        onInput={(event) => onChange(event.currentTarget.value)}
+      />
+      {children}
+    </div>
+  );
+}
+
 /** A control with a label above it. */
 export function Labelled({
   label,
