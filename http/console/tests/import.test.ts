@@ -118,3 +118,21 @@ test("line protocol is stored wholly, or refused with the numbers of its lines",
   assert.deepEqual(await server.sql("SELECT * FROM cpu"), [["2026-01-01 00:00:01+00", "a", "2"]]);
   await user.leave(/status of 400/);
 });
+
+test("an import that fails after the user has entered another tenant drops nothing there", async () => {
+  await server.sql("CREATE TENANT other");
+  const inOther = async (text: string) => (await server.post("/api/v1/script?tenant=other", text)).lines;
+  await inOther("CREATE DATABASE IF NOT EXISTS public; CREATE TABLE public.moved (value DOUBLE)");
+  const user = await open();
+  await user.drop("moved.csv", "time,value\n2026-01-01,1\n");
+  await user.sees(/Proposed from/);
+  await user.page.route(/\/import\?.*table=moved/, async (route) => {
+    await user.choose("Tenant", "other");
+    await route.abort();
+  });
+  await user.click("Import");
+  await user.sees("The new table was dropped again.");
+  assert.deepEqual((await inOther("SHOW TABLES"))[1].rows, [["moved"]]);
+  assert.ok(!(await server.sql("SHOW TABLES")).flat().includes("moved"));
+  await user.leave(/ERR_FAILED/);
+});

@@ -16,6 +16,8 @@ import {
 } from "./result";
 
 export interface ScriptOptions {
+  /** The current one by default. */
+  tenant?: string;
   database?: string;
   rowsMax?: number;
   isReadOnly?: boolean;
@@ -67,6 +69,7 @@ export class AnswerReader {
 export async function runScript(text: string, options: ScriptOptions = {}): Promise<Answer> {
   const reader = new AnswerReader(text);
   const parameters = {
+    ...(options.tenant !== undefined && { tenant: options.tenant }),
     db: options.database,
     rows_max: String(options.rowsMax ?? ROWS_MAX),
     timezone: zone.peek(),

@@ -1,7 +1,7 @@
 // Runs an import. It goes on while the user looks at other screens, and ends by saying exactly what is stored.
 
 import { effect, signal } from "@preact/signals";
-import { type Failure, failureOf, type Parameters, request } from "../api/request";
+import { tenant as currentTenant, type Failure, failureOf, type Parameters, request } from "../api/request";
 import type { Notice } from "../api/result";
 import { changes, runScript } from "../api/script";
 import { owner } from "../app/storage";
@@ -56,12 +56,15 @@ effect(() => {
 
 addEventListener("beforeunload", (event) => job.peek() && event.preventDefault());
 
-async function run(work: () => Promise<Ending>): Promise<void> {
+/** `work` must name the tenant in each request, because the user may enter another one meanwhile. */
+async function run(work: (tenant: string) => Promise<Ending>): Promise<void> {
+  const tenant = currentTenant.peek();
   ending.value = undefined;
   job.value = { progress: { phase: "sending", share: 0 } };
-  const ended = await work();
+  const ended = await work(tenant);
   changes.value += 1;
-  ending.value = ended;
+  const elsewhere = { stored: `In the tenant ${tenant}: ${ended.stored}`, table: undefined };
+  ending.value = tenant === currentTenant.peek() ? ended : { ...ended, ...elsewhere };
   job.value = undefined;
 }
 
@@ -76,9 +79,9 @@ function storedAfter({ failure, wasSent }: UploadAnswer): string {
 }
 
 export function importTable(file: File, { table, create, parameters }: TableImport): Promise<void> {
-  return run(async () => {
+  return run(async (tenant) => {
     const full = name(table.database, table.name);
-    const refused = create === undefined ? undefined : (await runScript(create)).failure;
+    const refused = create === undefined ? undefined : (await runScript(create, { tenant })).failure;
     if (refused) return { stored: NOTHING, failure: refused, notices: [] };
     const stopper = new AbortController();
     const report = (progress: Progress): void => {
@@ -90,7 +93,7 @@ export function importTable(file: File, { table, create, parameters }: TableImpo
     };
     const answer = await upload(
       file,
-      { ...parameters, db: table.database, table: table.name, name: file.name },
+      { ...parameters, tenant, db: table.database, table: table.name, name: file.name },
       stopper.signal,
       report,
     );
@@ -98,7 +101,7 @@ export function importTable(file: File, { table, create, parameters }: TableImpo
     if (!failure)
       return { stored: `Imported ${counted(results[0]?.changed ?? 0, "row")} into ${table.name}.`, notices, table };
     if (create === undefined) return { stored: storedAfter(answer), failure, notices };
-    const left = (await runScript(`DROP TABLE ${full}`)).failure;
+    const left = (await runScript(`DROP TABLE ${full}`, { tenant })).failure;
     if (left)
       return { stored: `${storedAfter(answer)} The new table could not be dropped: ${left.message}`, failure, notices };
     failure.hint = failure.hint?.replace(KEPT, "") || undefined;
@@ -117,7 +120,7 @@ async function pieceAt(file: File, offset: number): Promise<{ piece: Blob; lines
 }
 
 export function importLines(file: File, database: string, precision: string): Promise<void> {
-  return run(async () => {
+  return run(async (tenant) => {
     let [offset, stored, isCancelled] = [0, 0, false];
     const cancel = (): void => {
       isCancelled = true;
@@ -129,7 +132,11 @@ export function importLines(file: File, database: string, precision: string): Pr
       while (offset < file.size && !isCancelled) {
         job.value = { progress: { phase: "loading", share: offset / file.size, rows: stored }, cancel };
         const { piece, lines } = await pieceAt(file, offset);
-        await request("api/v1/write", { db: database, precision, strict: "true" }, { method: "POST", body: piece });
+        await request(
+          "api/v1/write",
+          { tenant, db: database, precision, strict: "true" },
+          { method: "POST", body: piece },
+        );
         [offset, stored] = [offset + piece.size, stored + lines];
       }
     } catch (error) {
