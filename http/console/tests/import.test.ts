@@ -136,3 +136,20 @@ test("an import that fails after the user has entered another tenant drops nothi
   assert.ok(!(await server.sql("SHOW TABLES")).flat().includes("moved"));
   await user.leave(/ERR_FAILED/);
 });
+
+test("an answer that a proxy cuts off is no success, of an import or of a query", async () => {
+  await server.sql("CREATE TABLE cut (value DOUBLE)");
+  const user = await open();
+  await user.drop("cut.csv", "time,value\n2026-01-01,1\n");
+  await user.click("Existing table");
+  await user.sees(/rows? to load/);
+  await user.page.route(/\/import\?(?!.*preview)/, (route) => route.fulfill({ body: '{"progress": {"rows": 1}}\n' }));
+  await user.click("Import");
+  await user.sees("The answer was lost, so some rows may be stored.");
+  await user.visit("Query");
+  const body = '{"columns": [{"name": "n", "type": "text"}]}\n{"rows": [["1"]]}\n';
+  await user.page.route(/\/script\?.*read_only=false/, (route) => route.fulfill({ body }));
+  await user.run("SELECT 1");
+  await user.role("alert").getByText("The answer was cut off.").waitFor();
+  await user.leave();
+});

@@ -45,6 +45,13 @@ export function unanswered(): Failure {
   });
 }
 
+export function cutOff(): Failure {
+  return new Failure("The answer was cut off.", {
+    hint: "The server may have stopped, or a proxy may have ended the request.",
+    isUnanswered: true,
+  });
+}
+
 export function urlOf(path: string, parameters: Parameters = {}): URL {
   const url = new URL(`../${path}`, location.href);
   for (const [name, values] of Object.entries({ tenant: tenant.peek(), ...parameters })) {

@@ -1,8 +1,9 @@
 // Runs SQL through `/api/v1/script`, and reads the lines of JSON that it and `/api/v1/import` answer with.
 
 import { signal } from "@preact/signals";
+import { sqlTokens, statementsOf } from "../text/tokens";
 import { zone } from "../time/zone";
-import { Failure, failureOf, linesOf, request } from "./request";
+import { cutOff, Failure, failureOf, linesOf, request } from "./request";
 import {
   type Answer,
   type Column,
@@ -63,6 +64,12 @@ export class AnswerReader {
       });
     }
   }
+
+  /** Returns whether a statement has ended, and no other is under way. A proxy may hide that an answer was cut off. */
+  isComplete(): boolean {
+    const { failure, results } = this.answer;
+    return failure !== undefined || (results.length > 0 && this.current.columns.length === 0);
+  }
 }
 
 /** Runs statements. A failure is part of the answer. */
@@ -78,6 +85,7 @@ export async function runScript(text: string, options: ScriptOptions = {}): Prom
   try {
     const response = await request("api/v1/script", parameters, { method: "POST", body: text, signal: options.signal });
     for await (const line of linesOf(response)) reader.add(JSON.parse(line));
+    if (!reader.isComplete() && statementsOf(sqlTokens(text)).length > 0) throw cutOff();
   } catch (error) {
     reader.answer.failure = failureOf(error);
   }

@@ -1,7 +1,7 @@
 // Sends a file, or its start, to `/api/v1/import`. It uses XMLHttpRequest, because `fetch` does not report how much of
 // a body is sent.
 
-import { commonHeaders, failureOf, type Parameters, refusedWith, unanswered, urlOf } from "../api/request";
+import { commonHeaders, cutOff, failureOf, type Parameters, refusedWith, unanswered, urlOf } from "../api/request";
 import type { Answer, Row } from "../api/result";
 import { type AnswerLine, AnswerReader } from "../api/script";
 import { zone } from "../time/zone";
@@ -94,11 +94,13 @@ export function upload(
   request.onprogress = readLines;
   return new Promise((resolve) => {
     request.onloadend = () => {
+      answer.wasSent ||= request.status === 200;
       readLines();
       if (signal.aborted) answer.failure = failureOf(signal.reason);
       else if (request.status === 0) answer.failure = unanswered();
       else if (request.status !== 200)
         answer.failure = refusedWith(request.status, request.responseText, headers.Authorization);
+      else if (!answer.preview && !reader.isComplete()) answer.failure = cutOff();
       resolve(answer);
     };
     request.open("POST", urlOf("api/v1/import", { timezone: zone.peek(), ...parameters }));

@@ -1,7 +1,7 @@
 // Downloads of a result. A single query of SQL is run again by the server, so that the file has all its rows.
 
 import type { JSX } from "preact";
-import { Failure, failureOf, linesOf, request, urlOf } from "../api/request";
+import { cutOff, Failure, failureOf, linesOf, request, urlOf } from "../api/request";
 import type { Column, Result } from "../api/result";
 import type { AnswerLine } from "../api/script";
 import { login } from "../app/session";
@@ -60,8 +60,10 @@ async function* allRows(statement: string, database: string): AsyncGenerator<Bat
     const line: AnswerLine = JSON.parse(text);
     if (line.error) throw new Failure(line.error.message, { sqlstate: line.error.sqlstate });
     columns = line.columns ?? columns;
-    yield { columns, rows: line.rows ?? [] };
+    if (line.end) return;
+    if (line.columns || line.rows) yield { columns, rows: line.rows ?? [] };
   }
+  throw cutOff();
 }
 
 async function* csvPieces(batches: Batches): AsyncGenerator<string> {
