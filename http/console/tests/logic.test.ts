@@ -64,10 +64,29 @@ test("statements with passwords or keys are left out of what is stored", () => {
     "-- CREATE USER a PASSWORD 'hunter2'\n",
     "BACKUP ALL TO 's3://b' CONNECTION = (secret_key = 'hunter2')",
     "CREATE USER a PASSWORD 'hunter2",
+    "SELECT * FROM read_csv('s3://b/a.csv', token => 'hunter2')",
+    "CREATE EXTERNAL TABLE t STORED AS CSV LOCATION 's3://b' OPTIONS ('secret_key' 'hunter2')",
+    "COPY INTO t FROM 'https://a:hunter2@host/a.csv'",
   ];
   for (const secret of secrets)
     assert.equal(withoutSecrets({ language: "sql", text: `SELECT 1; ${secret}` }), "SELECT 1;");
   assert.equal(withoutSecrets({ language: "sql", text: "SELECT 'password'" }), "SELECT 'password'");
+});
+
+test("the statements around one with a password keep their lines and comments", () => {
+  const [before, after] = ["-- rooms\nSELECT 1\n  FROM air;", "\nSELECT 2 -- two\n"];
+  assert.equal(
+    withoutSecrets({ language: "sql", text: `${before}\nCREATE USER a PASSWORD 'x';${after}` }),
+    before + after,
+  );
+});
+
+test("a tag named token or connection is no secret", () => {
+  for (const [language, text] of [
+    ["sql", "CREATE TABLE t (v DOUBLE); SELECT * FROM trades WHERE token = 'ETH'"],
+    ["promql", 'rate(sent_bytes{connection="eth0"}[5m])'],
+  ])
+    assert.equal(withoutSecrets({ language, text }), text);
 });
 
 test("times keep their instant in zones with changing and odd offsets", () => {

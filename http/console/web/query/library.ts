@@ -3,7 +3,7 @@
 import { newId, StoredList } from "../app/storage";
 import { languageOf } from "../languages/all";
 import type { ChartSetup } from "../result/chart";
-import { hasSecret, spanOf, statementsOf } from "../text/tokens";
+import { hasSecret, type Token } from "../text/tokens";
 import type { TimeRange } from "../time/range";
 
 export interface Query {
@@ -35,17 +35,17 @@ export const pinnedCharts = new StoredList<SavedQuery>("pinned");
 export function withoutSecrets({ language, text }: Pick<Query, "language" | "text">): string {
   const tokens = languageOf(language).tokens(text);
   if (!hasSecret(tokens)) return text;
-  const statements = statementsOf(tokens);
-  const harmless = statements.filter((statement) => !hasSecret(statement));
-  const isInComment = tokens.some((token) => hasSecret([token]));
-  if (harmless.length === statements.length && !isInComment) return text;
-  // Rebuilt from the tokens, which leaves out the comments too.
-  const written = harmless.map((statement) =>
-    statement
-      .map((token, at) => (at > 0 && spanOf(statement.slice(at - 1, at)).to < token.from ? " " : "") + token.text)
-      .join(""),
-  );
-  return written.map((statement) => `${statement};`).join("\n");
+  // Each piece ends behind a semicolon, so the comments above a statement go with it.
+  const pieces: Token[][] = [[]];
+  for (const token of tokens) {
+    pieces.at(-1)?.push(token);
+    if (token.text === ";") pieces.push([]);
+  }
+  const kept = pieces.map((piece, at) => {
+    const from = pieces[at - 1]?.at(-1)?.to ?? 0;
+    return hasSecret(piece) ? "" : text.slice(from, pieces[at + 1] && piece.at(-1)?.to);
+  });
+  return kept.join("");
 }
 
 export function remember({ language, database, text, range }: Query, hasFailed: boolean): void {

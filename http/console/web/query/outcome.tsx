@@ -14,7 +14,7 @@ import { askForName } from "../ui/dialog";
 import { Button, Empty, FailureNote, Notices, Select, Switch } from "../ui/parts";
 import { confirmBriefly } from "../ui/transfer";
 import { Download } from "./download";
-import { keep, pinnedCharts } from "./library";
+import { keep, pinnedCharts, withoutSecrets } from "./library";
 import { isRepeatable, type Run, rangeEntry, runAgain, runOf, zoomTo } from "./runs";
 import { changeTab, type Tab } from "./tabs";
 
@@ -63,6 +63,10 @@ function Elapsed({ since }: { since: number }): JSX.Element {
 
 function ChartActions({ tab, last }: { tab: Tab; last: Last }): JSX.Element {
   const pin = (title: string): void => {
+    if (withoutSecrets(last.source) !== last.source.text) {
+      confirmBriefly("A query that holds a password or key cannot be pinned.");
+      return;
+    }
     const isKept = keep(pinnedCharts, { ...tab, ...last.source, title });
     confirmBriefly(isKept ? "Pinned" : "Pinned, but the browser does not store it");
   };

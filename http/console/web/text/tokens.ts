@@ -96,15 +96,25 @@ export function statementAt(text: string, tokens: Token[], cursor: number): Toke
   return isOnLineOfAfter && text.slice(spanOf(before).to, cursor).includes("\n") ? after : before;
 }
 
-const SECRET_WORDS =
-  /^(?:(?:hash_)?password|connection|secret(?:_key)?|access_key(?:_id)?|private_key|(?:bearer_)?token)$/i;
+const SECRET_WORDS = /^(?:(?:hash_)?password|secret(?:_key)?|access_key(?:_id)?|private_key|bearer_token)$/i;
+/** These are usual names of tags too, so they count only in a statement that has one of `TAKES_KEYS`. */
+const DOUBTFUL_WORDS = /^(?:connection|token)$/i;
+const TAKES_KEYS = /^(?:create|alter|copy|backups?|restore|read_\w+)$/i;
+const URL_WITH_PASSWORD = /:\/\/[^\s/:@]*:[^\s/@]+@/;
 
 /** Returns whether a statement may hold a password or a key. Such a statement is never stored or put into a link. */
 export function hasSecret(tokens: Token[]): boolean {
-  const isSecret = ({ kind, text }: Token): boolean => kind !== "string" && SECRET_WORDS.test(text.replaceAll('"', ""));
+  // In `OPTIONS ('secret_key' '…')`, a name is a string.
+  const isNamed =
+    (words: RegExp) =>
+    ({ kind, text }: Token, at: number): boolean =>
+      (kind !== "string" || tokens[at + 1]?.kind === "string") && words.test(text.replace(/["']/g, ""));
+  const takesKeys = tokens.some(isNamed(TAKES_KEYS));
+  const isSecret = (token: Token, at: number): boolean =>
+    isNamed(SECRET_WORDS)(token, at) || (takesKeys && isNamed(DOUBTFUL_WORDS)(token, at));
   const commentsOutOne = ({ kind, text }: Token): boolean =>
     kind === "comment" && hasSecret(sqlTokens(text.replace(/--|\/\*|\*\/|#/g, " ")));
   const first = tokens.findIndex(isSecret);
   const hasValue = first >= 0 && tokens.slice(first + 1).some(({ kind }) => kind === "string");
-  return hasValue || tokens.some(commentsOutOne);
+  return hasValue || tokens.some(({ text }) => URL_WITH_PASSWORD.test(text)) || tokens.some(commentsOutOne);
 }
