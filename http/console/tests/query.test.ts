@@ -188,6 +188,21 @@ test("HTML and quotes in names are text in the tree, the chart and the table's p
   await user.leave();
 });
 
+test("the page of a view, a materialized view or an external table drops it", async () => {
+  await server.sql(`CREATE DATABASE kinds; USE kinds; ${AIR}; CREATE VIEW plain AS SELECT 1 AS one;
+    CREATE MATERIALIZED VIEW kept AS SELECT date_bin(INTERVAL '1h', time) AS time, avg(temperature) FROM air GROUP BY 1;
+    COPY INTO 'air/' FROM air FILE_FORMAT = (type = 'parquet');
+    CREATE EXTERNAL TABLE filed STORED AS PARQUET LOCATION 'air/'`);
+  const user = await open();
+  for (const name of ["plain", "kept", "filed"]) {
+    await user.page.goto(`${server.url}/console/#/table?db=kinds&name=${name}`);
+    await user.click(/^Drop /);
+    await user.submit("Drop", { [`Type ${name} to confirm`]: name });
+  }
+  assert.deepEqual(await server.sql("USE kinds; SHOW TABLES"), [["air"]]);
+  await user.leave();
+});
+
 test("Tab takes the first completion, and Enter makes a new line instead", async () => {
   const user = await open();
   const text = () => user.role("textbox", "Query").innerText();

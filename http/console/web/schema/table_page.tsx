@@ -121,22 +121,30 @@ function Details({ table, own }: { table: Table; own: TableColumn[] }): JSX.Elem
   );
 }
 
+/** Returns the word that DROP needs. The catalog lists a materialized view as a view. */
+async function kindOf(table: Table): Promise<string> {
+  if (!table.isView) return "table";
+  const [definition = ""] = await readColumn(`SHOW CREATE TABLE ${name(table.database, table.name)}`).catch(() => []);
+  if (definition.startsWith("CREATE EXTERNAL")) return "table";
+  return definition.startsWith("CREATE MATERIALIZED") ? "materialized view" : "view";
+}
+
 export function TablePage(): JSX.Element {
   const { parameters } = route.value;
   const [database, own] = [parameters.get("db") ?? "public", parameters.get("name") ?? ""];
   const { value, failure } = useLoaded(name(database, own), async () => {
     const table = (await tables(database)).find((table) => table.name === own);
     if (!table) throw new Failure(`There is no table ${name(database, own)} that you may read.`);
-    return { table, own: await columns(table) };
+    return { table, own: await columns(table), kind: await kindOf(table) };
   });
-  const kind = value?.table.isView ? "view" : "table";
+  const kind = value?.kind ?? "table";
   const drop = (): void =>
     openDropForm(kind, own, `DROP ${kind.toUpperCase()} ${name(database, own)}`, () => navigate("query"));
   const actions = value && rights.value?.is_owner && <Button label={`Drop ${kind}`} icon="trash" onClick={drop} />;
   return (
     <Page title={own || "Table"} subtitle={`A ${kind} of the database ${database}`} actions={actions}>
       <FailureNote failure={failure} />
-      {value && <Details key={name(database, own)} {...value} />}
+      {value && <Details key={name(database, own)} table={value.table} own={value.own} />}
     </Page>
   );
 }
