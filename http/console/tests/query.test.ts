@@ -314,3 +314,26 @@ test("a refresh runs again read-only, and never repeats a change", async () => {
   await user.role("gridcell", "2").waitFor();
   await user.leave();
 });
+
+test("a refresh leaves the error of a failed change on the screen", async () => {
+  const user = await open();
+  await user.run("DROP TABLE missing");
+  const refreshed = user.page.waitForRequest((request) => request.postData()?.includes("missing"));
+  await user.choose("Refresh", "Every second");
+  await refreshed;
+  await user.settled();
+  assert.match(await user.role("alert").textContent(), /does not exist/);
+  await user.leave();
+});
+
+test("a click in the tree does not cancel what the user runs from a link or the history", async () => {
+  const user = await open(`query?${new URLSearchParams({ q: ENDLESS })}`);
+  await user.role("textbox", "Query").getByText("generate_series").waitFor();
+  await user.click("Run");
+  await user.role("treeitem", "air").click();
+  await user.role("treeitem", "room").click();
+  await user.role("button", "air.room").waitFor();
+  await user.click("From a link");
+  await user.click("Cancel");
+  await user.leave();
+});

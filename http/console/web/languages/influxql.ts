@@ -108,7 +108,8 @@ async function run(text: string, options: RunOptions): Promise<Answer> {
   const builders: TableBuilder[] = [];
   const onlyReads = commands.every((command) => command === undefined);
   try {
-    if (options.isReadOnly && !onlyReads) throw new Failure("Only SELECT and SHOW are run again by themselves.");
+    if (options.isReadOnly && !onlyReads)
+      throw new Failure("Only SELECT and SHOW are run again by themselves.", { sqlstate: "25006" });
     const body = new URLSearchParams({ q: text, chunked: "true", chunk_size: String(CHUNK_ROWS) });
     const response = await request("query", { db: options.database }, { method: "POST", body, signal: options.signal });
     for await (const line of linesOf(response)) {

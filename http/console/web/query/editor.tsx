@@ -51,21 +51,26 @@ effect(() => {
   for (const id of states.keys()) if (!open.has(id)) states.delete(id);
 });
 
-export function runAll(tabId: string): void {
+function runForUser(tabId: string, from?: number, to?: number): void {
   if (shown) closeCompletion(shown.view);
-  void runTab(tabId);
+  // The tab is the user's now. If a click in the tree reused it, that would cancel the run.
+  changeTab(tabId, { written: undefined });
+  void runTab(tabId, from, to);
+}
+
+export function runAll(tabId: string): void {
+  runForUser(tabId);
 }
 
 /** Runs the selection, or else the statement at the cursor. */
 export function runAtCursor(tabId: string): void {
   const tab = tabById(tabId);
   if (!tab || shown?.tabId !== tabId) return;
-  closeCompletion(shown.view);
   const selection = shown.view.state.selection.main;
   const statement = (): { from: number; to: number } =>
     spanOf(statementAt(tab.text, languageOf(tab.language).tokens(tab.text), selection.head));
   const { from, to } = selection.empty ? statement() : selection;
-  void runTab(tabId, from, to);
+  runForUser(tabId, from, to);
 }
 
 export function focusEditor(): void {

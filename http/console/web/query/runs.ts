@@ -27,6 +27,8 @@ export interface Run {
 /** The tags of commands after which the catalog is the same. */
 const HARMLESS_TAGS = new Set(["SET", "RESET", "BEGIN", "UPDATE", "DELETE"]);
 
+const READ_ONLY = "25006";
+
 const runs = new Map<string, Signal<Run>>();
 
 effect(() => {
@@ -50,7 +52,11 @@ async function execute(tab: Tab, source: Source, isReadOnly: boolean): Promise<R
   run.value = { last: run.peek().last, pending: { stopper, since: Date.now(), isReadOnly } };
   const options = { database: source.database, bounds, rowsMax: tab.rowsMax, isReadOnly, signal: stopper.signal };
   const answer = await runInRange(languageOf(source.language), source.text, options);
-  if (run.peek().pending?.stopper === stopper) run.value = { last: { source, bounds, answer } };
+  if (run.peek().pending?.stopper !== stopper) return answer;
+  // If a change has failed, its own error says more than the refusal to repeat it.
+  const { last } = run.peek();
+  const isRefusedAgain = isReadOnly && answer.failure?.sqlstate === READ_ONLY && last?.answer.failure;
+  run.value = { last: isRefusedAgain ? last : { source, bounds, answer } };
   return answer;
 }
 
