@@ -67,6 +67,15 @@ test("a doubt is shown with its remedy, and the user's choices make the table", 
   await user.leave();
 });
 
+test("a column without a name is stored as the preview shows it", async () => {
+  const user = await open();
+  await user.drop("pandas.csv", ",Time,Value\n7,2026-01-01,1.5\n");
+  await user.click("Import");
+  await user.sees("Imported 1 row into pandas.");
+  assert.deepEqual(await server.sql("SELECT column_1, value FROM pandas"), [["7", "1.5"]]);
+  await user.leave();
+});
+
 test("a file without a time becomes an ordinary table, unless that would refuse its numbers", async () => {
   const user = await open();
   await user.drop("rooms.csv", "Room;Area\nhall;20,5\nlab;31,25\n");

@@ -78,6 +78,9 @@ export function mappingOf(columns: FileColumn[]): Parameters {
   const pairs = columns.filter(
     (column) => isExpressible(column) && (column.role === "skip" || column.source !== column.name),
   );
+  // The preview calls a column without a name, such as the index that pandas writes, by its place.
+  const unnamed = columns.filter(({ source }, at) => source === `column_${at + 1}`);
+  if (unnamed.length === 1) pairs.push(...unnamed.filter(isExpressible).map((column) => ({ ...column, source: "" })));
   const names = pairs.map(({ source, name: own, role }) => `${source}=${role === "skip" ? "" : own}`).join(", ");
   return { column: stored(columns).map((column) => column.name), names: names || undefined };
 }
