@@ -25,6 +25,9 @@ interface Body {
 /** The scrape interval that Grafana assumes for `$__rate_interval`. */
 const SCRAPE_MS = 15 * SECOND_MS;
 
+/** The end of a range vector without its spaces: brackets, and perhaps `offset` and `@`. */
+const RANGE_VECTOR_END = /\](?:offset-?\w+|@(?:-?[\d.]+|(?:start|end)\(\))){0,2}$/;
+
 async function ask(path: string, fields: Record<string, string>, options: RunOptions): Promise<Body> {
   const init = { method: "POST", body: new URLSearchParams(fields), signal: options.signal };
   return (await request(`api/v1/${path}`, { db: options.database }, init)).json();
@@ -35,7 +38,8 @@ async function evaluate(query: string, options: RunOptions): Promise<Body> {
   const step = stepOf(options.bounds);
   const seconds = (ms: number): string => String(ms / SECOND_MS);
   // A range vector has no steps: its samples are asked for once, at the end of the range.
-  if (/\]\s*(offset\s+\S+\s*)?$/.test(query)) return ask("query", { query, time: seconds(to) }, options);
+  const words = promqlTokens(query).flatMap(({ kind, text }) => (kind === "comment" ? [] : [text]));
+  if (RANGE_VECTOR_END.test(words.join(""))) return ask("query", { query, time: seconds(to) }, options);
   // Aligned steps give the same points at each refresh.
   const [start, end] = [Math.floor(from / step) * step, Math.ceil(to / step) * step];
   const fields = { query, start: seconds(start), end: seconds(to > Date.now() - step ? to : end), step: seconds(step) };

@@ -109,11 +109,11 @@ export function Schedules({ rows, empty }: { rows: Loaded<NamedRow[]>; empty: st
 
 function Verdict({
   nodes,
-  sets,
+  sets: { value: sets, failure },
   schedules,
 }: {
   nodes: Loaded<NamedRow[]>;
-  sets?: NamedRow[];
+  sets: Loaded<NamedRow[]>;
   schedules?: NamedRow[];
 }): JSX.Element {
   const problems = nodes.failure
@@ -125,6 +125,12 @@ function Verdict({
         <output>
           <b>{problems.join(" ")}</b>
         </output>
+      </Note>
+    );
+  if (failure)
+    return (
+      <Note tone="warning">
+        <output>The state of the replica sets is unknown: {failure.message}</output>
       </Note>
     );
   if (!nodes.value || !sets)
@@ -148,7 +154,7 @@ export function ClusterScreen(): JSX.Element {
   const nodes = useRows("SHOW NODES", NODES_MS);
   const vnodes = useRows("SHOW VNODES", LISTS_MS);
   const schedules = useRows("SHOW SCHEDULES", LISTS_MS);
-  const sets = vnodes.value && nodes.value && replicaSets(vnodes.value, nodes.value);
+  const sets = { ...vnodes, value: vnodes.value && nodes.value && replicaSets(vnodes.value, nodes.value) };
   const { node_id, version } = login.value?.server ?? {};
   const giveUp = ({ job = "" }: NamedRow): JSX.Element => {
     const form = {
@@ -189,7 +195,7 @@ export function ClusterScreen(): JSX.Element {
         title="Replica sets"
         subtitle="Of this tenant"
         statement="SHOW VNODES"
-        rows={{ value: sets, failure: vnodes.failure }}
+        rows={sets}
         columns={replicaColumns(nodes.value ?? [])}
         empty="The first write makes one."
       />

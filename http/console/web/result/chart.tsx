@@ -194,7 +194,8 @@ export function Chart({ result, setup, onSetup, bounds: asked, onZoom }: ChartPr
     };
   }, [drawn, setup.hidden, inZone, isDark.value]);
 
-  if (!drawn || !data || !points) return <div class="chart" aria-busy="true" />;
+  const isStale = drawn?.result !== result || drawn.kind !== kind || bounds !== wanted;
+  if (!data || !points || (isStale && data.series.length === 0)) return <div class="chart" aria-busy="true" />;
   if (data.series.length === 0) {
     return (
       <Empty icon="chart" title="Nothing to draw">
@@ -210,7 +211,7 @@ export function Chart({ result, setup, onSetup, bounds: asked, onZoom }: ChartPr
   };
   const description = `Chart of ${counted(data.series.length, "series", "series")} from ${wallTime(shown.from, inZone)} to ${wallTime(shown.to, inZone)}. Plus and minus zoom, the arrow keys move.`;
   return (
-    <div class="chart" aria-busy={drawn.result !== result || drawn.kind !== kind || bounds !== wanted}>
+    <div class="chart" aria-busy={isStale}>
       <div class="chart-area">
         <div
           ref={element}

@@ -5,7 +5,7 @@ import type { JSX } from "preact";
 import { useId, useMemo, useRef, useState } from "preact/hooks";
 import { type Column, isNumber, type Row, type Value } from "../api/result";
 import { delimited } from "../text/delimited";
-import { counted } from "../text/format";
+import { counted, shortened } from "../text/format";
 import { useViewport, visibleRows } from "../ui/hooks";
 import { copyText } from "../ui/transfer";
 
@@ -41,8 +41,7 @@ function widthsOf(columns: Column[], rows: Row[]): number[] {
 export function ValueText({ value }: { value: Value | undefined }): JSX.Element {
   if (value === null || value === undefined) return <i class="absent">NULL</i>;
   if (value === "") return <i class="absent">empty</i>;
-  const isLong = value.length > CELL_CHARACTERS_MAX;
-  return <>{(isLong ? `${value.slice(0, CELL_CHARACTERS_MAX)}…` : value).replace(/\r?\n/g, "↵")}</>;
+  return <>{shortened(value, CELL_CHARACTERS_MAX).replace(/\r?\n/g, "↵")}</>;
 }
 
 /** Returns the cell that a key moves to. */

@@ -124,7 +124,7 @@ export function plotOptions(data: Points, setup: PlotSetup, element: HTMLElement
     width: element.clientWidth,
     height: element.clientHeight,
     ms: 1,
-    padding: [12, 24, 0, 0],
+    padding: [12, 34, 0, 0],
     tzDate: (instant) => uPlot.tzDate(new Date(instant), zone),
     legend: { show: false },
     cursor: { y: false, drag: { setScale: false }, points: { show: count <= 20, size: 7 } },

@@ -1,4 +1,4 @@
-// Numbers, sizes and durations for people. Values of results never pass through these.
+// Numbers, sizes and durations for people. Numbers of results never pass through these.
 
 const GROUPED = new Intl.NumberFormat("en-US");
 
@@ -32,4 +32,8 @@ export function duration(ms: number): string {
 /** Makes "Disk free bytes" of `disk_free_bytes`. */
 export function heading(columnName: string): string {
   return columnName.charAt(0).toUpperCase() + columnName.slice(1).replaceAll("_", " ");
+}
+
+export function shortened(text: string, charactersMax: number): string {
+  return text.length > charactersMax ? `${text.slice(0, charactersMax)}…` : text;
 }

@@ -4,6 +4,7 @@ import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 import type { Failure } from "../api/request";
 import type { Notice } from "../api/result";
+import { shortened } from "../text/format";
 import { Icon, type IconName } from "./icon";
 import { copyText } from "./transfer";
 
@@ -185,6 +186,9 @@ export function Popover({ label, text, icon, children }: PopoverProps): JSX.Elem
   );
 }
 
+/** An error may quote all of a file. */
+const MESSAGE_CHARACTERS_MAX = 1000;
+
 export function FailureNote({
   failure,
   children,
@@ -198,7 +202,8 @@ export function FailureNote({
       <Icon name="alert" />
       <div>
         <p class="note-message">
-          {failure.message} {failure.sqlstate && <span class="sqlstate">{failure.sqlstate}</span>}
+          {shortened(failure.message, MESSAGE_CHARACTERS_MAX)}{" "}
+          {failure.sqlstate && <span class="sqlstate">{failure.sqlstate}</span>}
         </p>
         {failure.detail && <p>{failure.detail}</p>}
         {failure.hint && <p>Hint: {failure.hint}</p>}
