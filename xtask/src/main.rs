@@ -22,10 +22,14 @@ fn run(program: &str, arguments: &[&str], envs: &[(&str, &str)]) -> bool {
 
 /// Makes the packages and tries them.
 fn package(binaries: Option<String>) -> bool {
+    // The console is bundled with npm, and so is the npm package.
+    if !run("bash", &["-c", ". scripts/packages.sh && ensure_node"], &[]) {
+        return false;
+    }
     let binaries = binaries.or_else(|| {
         let build = ["build", "--profile", "dist", "--locked", "--workspace", "--bins"];
         let target = std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned());
-        run("cargo", &build, &[]).then(|| format!("{target}/dist"))
+        run("cargo", &build, &[("CNOSDB_REQUIRE_CONSOLE", "1")]).then(|| format!("{target}/dist"))
     });
     let Some(binaries) = binaries else { return false };
     match package::make(Path::new(&binaries), Path::new("target/package")) {
