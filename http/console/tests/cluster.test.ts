@@ -52,5 +52,6 @@ test("a killed node shows on the screens of the cluster and of its activity", as
   await user.role("region", "Replica sets").getByText("degraded").first().waitFor();
   await user.visit("Activity");
   await user.sees(/The statements of node 3 are missing/);
-  await user.leave();
+  // If that node led the catalog, requests may be refused until another does.
+  await user.leave(/status of 503/);
 });

@@ -67,6 +67,18 @@ test("a doubt is shown with its remedy, and the user's choices make the table", 
   await user.leave();
 });
 
+test("HTML, quotes and all digits are text in the preview and in the new table", async () => {
+  const [html, time] = ["<img src=x onerror=alert(1)>'", "2026-01-01 00:00:00.000000001+00"];
+  const user = await open();
+  await user.drop("markup.csv", `time,<b>'big,note\n${time},9007199254740993,${html}\n`);
+  await user.role("rowheader", "<b>'big").waitFor();
+  for (const value of [time, "9007199254740993", html]) await user.role("cell", value).waitFor();
+  await user.click("Import");
+  await user.click("Show the table");
+  assert.deepEqual((await user.cells("Rows")).sort(), [time, "9007199254740993", html]);
+  await user.leave();
+});
+
 test("a column without a name is stored as the preview shows it", async () => {
   const user = await open();
   await user.drop("pandas.csv", ",Time,Value\n7,2026-01-01,1.5\n");
