@@ -52,6 +52,7 @@ export interface PlotSetup {
 
 /** Drags shorter than this are clicks. */
 const DRAG_PX_MIN = 6;
+const BAR_PX_MAX = 48;
 const COMPACT = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 6 });
 
 function timeLabels(zone: string): uPlot.Axis.DynamicValues {
@@ -93,6 +94,26 @@ function isolatedPoints(values: (number | null | undefined)[]): number[] {
   return isolated;
 }
 
+/** Fills each bar by itself. uPlot's one path of 750 narrow bars takes 100 ms without a GPU. */
+function drawBars(plot: uPlot, { times, lines }: Points, index: number, colour: string): void {
+  const { ctx, bbox } = plot;
+  const bars = (lines[index]?.values ?? []).flatMap((value, at) =>
+    typeof value === "number" ? [{ x: plot.valToPos(times[at] ?? 0, "x", true), value }] : [],
+  );
+  const distance = bars.reduce((least, { x }, at) => Math.min(least, x - (bars[at - 1]?.x ?? -Infinity)), bbox.width);
+  const [width, zero] = [
+    Math.max(1, Math.min(BAR_PX_MAX * uPlot.pxRatio, 0.8 * distance)),
+    plot.valToPos(0, "y", true),
+  ];
+  ctx.save();
+  ctx.beginPath();
+  ctx.rect(bbox.left, bbox.top, bbox.width, bbox.height);
+  ctx.clip();
+  ctx.fillStyle = colour;
+  for (const { x, value } of bars) ctx.fillRect(x - width / 2, zero, width, plot.valToPos(value, "y", true) - zero);
+  ctx.restore();
+}
+
 export function plotOptions(data: Points, setup: PlotSetup, element: HTMLElement): uPlot.Options {
   const { kind, zone, bounds } = setup;
   const style = getComputedStyle(element);
@@ -109,10 +130,9 @@ export function plotOptions(data: Points, setup: PlotSetup, element: HTMLElement
     return {
       show: !setup.hidden.includes(label),
       stroke: colour,
-      width: kind === "bars" ? 0 : data.times.length > 5000 || count > 20 ? 1 : 1.5,
-      fill: kind === "areas" ? `${colour}24` : kind === "bars" ? `${colour}${count > 1 ? "99" : "dd"}` : undefined,
-      ...(kind === "bars" && { paths: uPlot.paths.bars?.({ size: [0.8, 48] }) }),
-      ...(kind === "points" && { paths: () => null }),
+      width: data.times.length > 5000 || count > 20 ? 1 : 1.5,
+      fill: kind === "areas" ? `${colour}24` : undefined,
+      ...((kind === "points" || kind === "bars") && { paths: () => null }),
       points: { show: kind === "points", size: 4, width: 0, fill: colour, ...(lone.length > 0 && { filter: lone }) },
     };
   });
@@ -142,6 +162,10 @@ export function plotOptions(data: Points, setup: PlotSetup, element: HTMLElement
       },
     ],
     hooks: {
+      drawSeries:
+        kind === "bars"
+          ? [(plot, at) => drawBars(plot, data, at - 1, colourOf(at - 1, setup.isDark) + (count > 1 ? "99" : "dd"))]
+          : [],
       setCursor: [({ cursor }) => setup.onCursor(cursor.idx ?? undefined, cursor.left ?? 0)],
       setSelect: [
         (plot) => {
