@@ -167,23 +167,26 @@ impl<'a> Change<'a> {
             columns[*at] = ctx.filled(value, &table.definition.columns[*at], count).await?;
         }
         let new = table.batch(columns, count)?;
+        let (kept, mut writer) = (self.assignments.is_some().then_some(&new), None);
         if count > 0 {
             let keys = table.row_keys(&old.ids);
             ctx.lock(&keys).await?;
-            let kept = self.assignments.is_some().then_some(&new);
-            let mut writer = unchanged(ctx, table, (&keys, &stored)).await?;
+            writer = Some(unchanged(ctx, table, (&keys, &stored)).await?);
             // Only now: the keys of rows that have changed meanwhile are not worth a wait.
             if ctx.lock_references(table, Some(&old.rows), kept).await? {
-                writer = unchanged(ctx, table, (&keys, &stored)).await?;
+                writer = Some(unchanged(ctx, table, (&keys, &stored)).await?);
             }
-            writer.replace(table, &old, kept).await?;
-            writer.finish().await?;
         }
         let mut outcome = Outcome { count: count as u64, returned: None };
+        // First, because the subqueries of RETURNING do not see what the statement writes.
         if let Some(items) = self.returning {
-            let mut relations = vec![(self.alias.clone(), new)];
+            let mut relations = vec![(self.alias.clone(), new.clone())];
             relations.extend(divided(&found, carried)?);
             outcome.returned = Some(ctx.returned(table, relations, items, params).await?);
+        }
+        if let Some(mut writer) = writer {
+            writer.replace(table, &old, kept).await?;
+            writer.finish().await?;
         }
         Ok(outcome)
     }

@@ -22,6 +22,7 @@ use crate::write::assign::assign;
 use crate::write::change::Assignments;
 use crate::write::compiled::truth_values;
 use crate::write::given::Given;
+use crate::write::insert::Unwritten;
 use crate::write::returning::plain_column;
 use crate::write::writer::{Found, Keys, Writer};
 use crate::write::{Context, Relation, Table, stale, take_rows, true_rows};
@@ -71,14 +72,14 @@ impl<'a> OnConflict<'a> {
         Ok(Self { table, arbiters, update })
     }
 
-    /// Inserts or updates. Returns the rows that were written, in the order they were proposed.
+    /// Decides which rows are inserted, and which are updated.
     pub(super) async fn run(
         &self,
         ctx: &'a Context<'a>,
         alias: &ast::Ident,
         proposed: &RecordBatch,
         params: &[ScalarValue],
-    ) -> Result<RecordBatch> {
+    ) -> Result<Unwritten<'a>> {
         let table = self.table;
         ctx.check_rows(table, proposed).await?;
         let mut keys = Vec::with_capacity(self.arbiters.len());
@@ -86,9 +87,9 @@ impl<'a> OnConflict<'a> {
             keys.push(ctx.keys(table, index, proposed).await?);
         }
         let count = proposed.num_rows();
-        let (mut writer, owners) = self.owners(ctx, &keys, count).await?;
+        let (writer, owners) = self.owners(ctx, &keys, count).await?;
         let Sorted { inserted, conflicting } = self.sorted(&keys, &owners, count)?;
-        let (mut positions, mut written) = (Vec::new(), Vec::new());
+        let (mut positions, mut written, mut replaced) = (Vec::new(), Vec::new(), None);
         if !conflicting.is_empty() {
             let (rows, ids): (Vec<usize>, Vec<RowId>) = conflicting.into_iter().unzip();
             let existing = writer.read(table, ids).await?;
@@ -106,18 +107,17 @@ impl<'a> OnConflict<'a> {
                 rows: relations[0].1.clone(),
             };
             let new = self.updated(ctx, relations, params).await?;
-            writer.replace(table, &old, Some(&new)).await?;
+            replaced = Some((old, new.clone()));
             positions.extend(chosen.iter().map(|at| rows[*at]));
             written.push(new);
         }
         let new = take_rows(proposed, inserted.iter().copied())?;
-        writer.insert(table, &new).await?;
-        writer.finish().await?;
         positions.extend(inserted);
-        written.push(new);
+        written.push(new.clone());
         let mut order: Vec<usize> = (0..positions.len()).collect();
         order.sort_unstable_by_key(|at| positions[*at]);
-        take_rows(&concat_batches(&table.columns, &written)?, order)
+        let all = take_rows(&concat_batches(&table.columns, &written)?, order)?;
+        Ok(Unwritten { writer, replaced, inserted: new, all })
     }
 
     /// Finds the rows that have the proposed keys. DO UPDATE locks them, and then takes another snapshot.

@@ -20,7 +20,7 @@ use crate::write::conflict::OnConflict;
 use crate::write::given::{Given, is_own_type};
 use crate::write::returning::numbered_items;
 use crate::write::violations::generated_always;
-use crate::write::writer::Writer;
+use crate::write::writer::{Found, Writer};
 use crate::write::{Context, LOCKED_KEYS_MAX, Outcome, Table};
 
 /// How many expressions of VALUES one query computes.
@@ -34,6 +34,16 @@ pub(super) struct Insert<'a> {
     pub(super) targets: Vec<usize>,
     pub(super) alias: ast::Ident,
     pub(super) on_conflict: Option<OnConflict<'a>>,
+}
+
+/// The rows that an INSERT is about to write.
+pub(super) struct Unwritten<'a> {
+    pub(super) writer: Writer<'a>,
+    /// Those that ON CONFLICT updates, as they are and as they become.
+    pub(super) replaced: Option<(Found, RecordBatch)>,
+    pub(super) inserted: RecordBatch,
+    /// Both kinds, in the order in which they were proposed.
+    pub(super) all: RecordBatch,
 }
 
 pub(super) async fn insert<'a>(
@@ -50,26 +60,29 @@ pub(super) async fn insert<'a>(
         positions.any(|at| given[at].is_none() && has_sequence(&table.definition.columns[at]))
     };
     let contended: Vec<&Index> = table.unique_indexes().filter(|index| !is_drawn(index)).collect();
-    let mut rows = ctx.completed(table, given, count).await?;
+    let rows = ctx.completed(table, given, count).await?;
     if !ctx.is_alone || insert.on_conflict.is_some() {
         ctx.lock_keys(table, &contended, &rows).await?;
     }
     ctx.lock_references(table, None, Some(&rows)).await?;
-    match &insert.on_conflict {
-        Some(on_conflict) => {
-            rows = Box::pin(on_conflict.run(ctx, &insert.alias, &rows, params)).await?
-        }
+    let Unwritten { mut writer, replaced, inserted, all } = match &insert.on_conflict {
+        Some(on_conflict) => Box::pin(on_conflict.run(ctx, &insert.alias, &rows, params)).await?,
         None => {
-            let mut writer = Writer::open(ctx, table.schema.database).await?;
-            writer.insert(table, &rows).await?;
-            writer.finish().await?;
+            let writer = Writer::open(ctx, table.schema.database).await?;
+            Unwritten { writer, replaced: None, inserted: rows.clone(), all: rows }
         }
-    }
-    let mut outcome = Outcome { count: rows.num_rows() as u64, returned: None };
+    };
+    let mut outcome = Outcome { count: all.num_rows() as u64, returned: None };
+    // First, because the subqueries of RETURNING do not see what the statement writes.
     if let Some(items) = &statement.returning {
         outcome.returned =
-            Some(ctx.returned(table, vec![(insert.alias.clone(), rows)], items, params).await?);
+            Some(ctx.returned(table, vec![(insert.alias.clone(), all)], items, params).await?);
     }
+    if let Some((old, new)) = replaced {
+        writer.replace(table, &old, Some(&new)).await?;
+    }
+    writer.insert(table, &inserted).await?;
+    writer.finish().await?;
     Ok(outcome)
 }
 
