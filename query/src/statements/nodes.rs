@@ -75,10 +75,7 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
         Node::Repair(set) => repair_replicas(session, ReplicaSetId(*set)).await,
         Node::TruncateShards(database) => truncate_shards(session, database.as_deref()).await,
         Node::KillJob(name) => jobs::kill_job(session, name).await,
-        Node::ConfirmClock => {
-            session.database().cluster().confirm_clock().await.map_err(storage_error)?;
-            Ok(Output::Done("ALTER SYSTEM"))
-        }
+        Node::ConfirmClock => confirm_clock(session).await,
         Node::CreatePolicy { name, if_not_exists, terms } => {
             policies::create_policy(session, name, *if_not_exists, terms).await
         }
@@ -137,6 +134,11 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
             Ok(Output::Done(tag))
         }
     }
+}
+
+async fn confirm_clock(session: &Session) -> Result<Output> {
+    session.database().cluster().confirm_clock().await.map_err(storage_error)?;
+    Ok(Output::Done("ALTER SYSTEM"))
 }
 
 /// Replaced nodes and stopped query nodes leave by themselves, but scripts may still drain and remove them.
