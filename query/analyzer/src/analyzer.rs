@@ -69,6 +69,10 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) is_specific: bool,
     /// The aliases of volatile WITH queries that a write has copied, by their names.
     pub(crate) copies: HashMap<String, String>,
+    /// Whether it has met a table whose columns are named by files.
+    pub(crate) reads_files: bool,
+    /// Whether such columns have their names in lower case.
+    pub(crate) folds_files: bool,
     names: UniqueNames,
     depths: [usize; 4],
     copied_nodes: usize,
@@ -98,6 +102,25 @@ impl UniqueNames {
     }
 }
 
+/// Numbers the names that repeat, as released versions do: `id`, `id:1`, `id:2`.
+#[derive(Default)]
+pub(crate) struct Repeats {
+    taken: HashSet<String>,
+    counts: HashMap<String, usize>,
+}
+
+impl Repeats {
+    pub(crate) fn numbered(&mut self, name: &str) -> String {
+        let mut own = name.to_owned();
+        while !self.taken.insert(own.clone()) {
+            let count = self.counts.entry(name.to_owned()).or_default();
+            *count += 1;
+            own = format!("{name}:{count}");
+        }
+        own
+    }
+}
+
 impl<'a> Analyzer<'a> {
     pub(crate) fn new(
         state: &'a SessionState,
@@ -114,6 +137,8 @@ impl<'a> Analyzer<'a> {
             relations: 0,
             is_specific: false,
             copies: HashMap::new(),
+            reads_files: false,
+            folds_files: false,
             names: UniqueNames::default(),
             depths: [0; 4],
             copied_nodes: 0,

@@ -46,7 +46,7 @@ fn with_alias(mut entry: Entry, alias: Option<&ast::TableAlias>) -> Result<Entry
     for (named, ast::TableAliasColumnDef { name, data_type: _ }) in
         entry.columns.iter_mut().zip(columns)
     {
-        named.name = fold(name);
+        (named.name, named.also) = (fold(name), None);
     }
     Ok(entry)
 }
@@ -164,7 +164,7 @@ impl Analyzer<'_> {
                 let mut source = self.joined(table_with_joins, before)?;
                 if alias.is_some() {
                     source.scope = Scope::of(with_alias(
-                        Entry { columns: source.scope.columns, ..Entry::default() },
+                        Entry { columns: self.under_one_alias(source.scope), ..Entry::default() },
                         alias.as_ref(),
                     )?);
                 }
@@ -226,23 +226,18 @@ impl Analyzer<'_> {
                     .filter(|last| path.contains(&PG_CATALOG.to_owned()) || last.starts_with("pg_"))
                     .filter(is_system)
                     .cloned();
-                self.scan(
-                    name,
-                    rows,
-                    Entry { path, system_table, ignores_case, ..Entry::default() },
-                    &key,
-                    alias,
-                )
+                self.reads_files |= ignores_case;
+                let entry = Entry { path, system_table, ..Entry::default() };
+                self.scan((name, rows), entry, (&key, ignores_case && self.folds_files), alias)
             }
         }
     }
 
     fn scan(
         &mut self,
-        name: TableReference,
-        rows: Arc<dyn TableProvider>,
+        (name, rows): (TableReference, Arc<dyn TableProvider>),
         mut entry: Entry,
-        key: &[String],
+        (key, is_folded): (&[String], bool),
         alias: Option<&ast::TableAlias>,
     ) -> Result<Source> {
         self.count_relations(1)?;
@@ -256,7 +251,12 @@ impl Analyzer<'_> {
         let both = plan.schema().fields().iter().zip(plan.schema().columns());
         entry.columns = both
             .map(|(field, column)| Named {
-                name: column.name.clone(),
+                name: if is_folded {
+                    column.name.to_ascii_lowercase()
+                } else {
+                    column.name.clone()
+                },
+                also: None,
                 column,
                 ty: SqlType::of_field(field),
             })
@@ -298,7 +298,7 @@ impl Analyzer<'_> {
             rows.columns = places.iter().map(|at| rows.columns[*at].clone()).collect();
         }
         for (column, name) in rows.columns.iter_mut().zip(columns) {
-            column.name = name;
+            column.rename(name);
             column.ty.reach = match dialect {
                 typing::Dialect::Postgresql if column.ty.form.is_string() => Reach::Stored,
                 _ if column.ty.reach == Reach::Written => Reach::Nowhere,

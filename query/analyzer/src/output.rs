@@ -10,6 +10,7 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Analyze, Explain, LogicalPlan};
 use datafusion::sql::parser::{ExplainStatement, Statement};
 use datafusion::sql::sqlparser::ast;
+use model::sqlstate::UNDEFINED_COLUMN;
 use typing::{Dialect, Reach, SqlType};
 use values::error::{Error, Result};
 use values::pg_type::INT4;
@@ -45,13 +46,16 @@ pub fn analyze(
     dialect: Dialect,
     parameters: Parameters<'_>,
 ) -> Result<Analyzed> {
-    let mut analyzer = Analyzer::new(state, catalog, dialect, parameters.into());
-    let (plan, columns) = match statement {
-        Statement::Explain(ExplainStatement { options, statement }) => {
-            let plan = explain(analyzer.answer(statement)?.0, options, state)?;
-            (plan, LogicalPlan::explain_schema())
+    let begin = || Analyzer::new(state, catalog, dialect, parameters.into());
+    let mut analyzer = begin();
+    let (plan, columns) = match analyzer.statement(statement) {
+        // `time` may mean the column `Time` of a file. No query that is valid as written changes its meaning.
+        Err(error) if error.sqlstate == UNDEFINED_COLUMN && analyzer.reads_files => {
+            analyzer = begin();
+            analyzer.folds_files = true;
+            analyzer.statement(statement)?
         }
-        query => analyzer.answer(query)?,
+        other => other?,
     };
     Ok(Analyzed {
         plan,
@@ -75,6 +79,16 @@ pub fn answer_form(column: &Field) -> Option<DataType> {
 }
 
 impl Analyzer<'_> {
+    fn statement(&mut self, statement: &Statement) -> Result<(LogicalPlan, SchemaRef)> {
+        let Statement::Explain(ExplainStatement { options, statement }) = statement else {
+            return self.answer(statement);
+        };
+        Ok((
+            explain(self.answer(statement)?.0, options, self.state)?,
+            LogicalPlan::explain_schema(),
+        ))
+    }
+
     fn answer(&mut self, statement: &Statement) -> Result<(LogicalPlan, SchemaRef)> {
         let query = match statement {
             Statement::Statement(statement) => statement.as_ref(),

@@ -4,13 +4,14 @@ mod groups;
 mod list;
 mod literal_rows;
 pub(crate) mod order;
+mod released_names;
 mod select;
 mod set_operations;
 pub(crate) mod set_returning;
 mod windows;
 pub(crate) mod with;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::FieldRef;
@@ -22,7 +23,8 @@ use typing::{Reach, SqlType};
 use values::error::{Error, Result};
 use values::pg_type::{INT4, TEXT};
 
-use crate::analyzer::{Analyzer, UniqueNames};
+use self::released_names::Numbered;
+use crate::analyzer::{Analyzer, Repeats, UniqueNames};
 use crate::errors::refuse;
 use crate::scope::Named;
 use crate::typed::Typed;
@@ -37,6 +39,10 @@ pub(crate) struct Rows {
 #[derive(Clone)]
 pub(crate) struct Output {
     pub(crate) name: String,
+    /// What takes the place of its name for the queries around.
+    pub(crate) numbered: Option<Numbered>,
+    /// The name whose place has been taken.
+    pub(crate) also: Option<String>,
     pub(crate) ty: SqlType,
     /// The quoted literal or the parameter that it is, to which a set operation may still give a type.
     pub(crate) untyped: Option<Typed>,
@@ -44,7 +50,11 @@ pub(crate) struct Output {
 
 impl Output {
     pub(crate) fn new(name: String, ty: SqlType) -> Self {
-        Self { name, ty, untyped: None }
+        Self { name, numbered: None, also: None, ty, untyped: None }
+    }
+
+    pub(crate) fn rename(&mut self, name: String) {
+        (self.name, self.numbered, self.also) = (name, None, None);
     }
 }
 
@@ -98,6 +108,7 @@ impl Rows {
         let both = self.columns.iter().zip(self.plan.schema().columns());
         both.map(|(output, column)| Named {
             name: output.name.clone(),
+            also: output.also.clone(),
             column,
             ty: output.ty.clone(),
         })
@@ -111,7 +122,7 @@ impl Rows {
     /// Returns the rows as another query reads them.
     #[must_use]
     pub(crate) fn into_relation(mut self) -> Self {
-        for Output { name: _, ty, untyped } in &mut self.columns {
+        for Output { name: _, numbered: _, also: _, ty, untyped } in &mut self.columns {
             *untyped = None;
             if ty.base == INT4 {
                 (ty.base, ty.reach) = (SqlType::of_form(ty.form.clone()).base, Reach::Nowhere);
@@ -187,20 +198,19 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Names the columns of a subquery as released versions do: one without a name has its place, and under an alias a
+    /// Names the columns of a subquery as released versions do: some have their places, and under an alias a
     /// name that repeats has a number, so that a client that reads rows into maps gets both values.
     pub(crate) fn named_apart(&self, mut rows: Rows, has_alias: bool) -> Rows {
         if self.is_postgresql() {
             return rows;
         }
-        let mut seen: HashMap<String, usize> = HashMap::new();
-        for (at, column) in rows.columns.iter_mut().enumerate() {
-            let repeats =
-                seen.entry(column.name.clone()).and_modify(|count| *count += 1).or_default();
-            if column.name == sql::column_names::UNKNOWN {
-                column.name = format!("?column {}?", at + 1);
-            } else if has_alias && *repeats > 0 {
-                column.name = format!("{}:{repeats}", column.name);
+        let mut repeats = Repeats::default();
+        for column in &mut rows.columns {
+            if let Some(Numbered { name, is_sortable: _ }) = column.numbered.take() {
+                column.also = Some(std::mem::replace(&mut column.name, name));
+            }
+            if has_alias {
+                column.name = repeats.numbered(&column.name);
             }
         }
         rows
@@ -210,9 +220,8 @@ impl Analyzer<'_> {
     pub(crate) fn output(&self, name: String, value: &Typed) -> Output {
         match value.ty.is_unknown() && !value.ty.form.is_null() {
             true => Output {
-                name,
-                ty: self.usual(TEXT),
                 untyped: Some(value.clone()).filter(Typed::is_constant),
+                ..Output::new(name, self.usual(TEXT))
             },
             false => Output::new(name, value.ty.clone()),
         }

@@ -14,12 +14,15 @@ use typing::SqlType;
 use values::error::{Error, Result};
 
 use crate::analyzer::Analyzer;
+use crate::query::Rows;
 use crate::typed::Typed;
 
 /// A column under the name that a query calls it by.
 #[derive(Clone, Debug)]
 pub(crate) struct Named {
     pub(crate) name: String,
+    /// PostgreSQL's name, if the dialect has given it another. It counts where no column has that name.
+    pub(crate) also: Option<String>,
     pub(crate) column: Column,
     pub(crate) ty: SqlType,
 }
@@ -41,7 +44,6 @@ pub(crate) struct Entry {
     pub(crate) is_view: bool,
     /// Whether it is the rows of the last step of a recursive query.
     pub(crate) is_last_step: bool,
-    pub(crate) ignores_case: bool,
 }
 
 /// What a FROM clause, or a part of it, makes visible.
@@ -81,6 +83,8 @@ pub(crate) struct Level {
     pub(crate) prefers_aliases: bool,
     /// Its aggregates that stand within subqueries, each under the name by which they read it.
     pub(crate) outer_aggregates: Vec<(String, Expr)>,
+    /// The subqueries of the clauses that may repeat a key of GROUP BY or DISTINCT ON.
+    pub(crate) subqueries: Vec<(ast::Query, Rows)>,
 }
 
 /// Returns whether an identifier means a name. PostgreSQL folds only ASCII letters; our DDL folds all.
@@ -194,6 +198,7 @@ impl Level {
             aliases: Vec::new(),
             prefers_aliases: false,
             outer_aggregates: Vec::new(),
+            subqueries: Vec::new(),
         }
     }
 

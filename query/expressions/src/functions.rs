@@ -5,6 +5,7 @@
 //! | `size_limits`     | DataFusion's functions that could make texts without end                 |
 //! | `of_texts`        | DataFusion's functions of texts that take numbers as well                |
 //! | `domains`         | functions of numbers outside of where they are defined                   |
+//! | `date_part`       | `date_part` that is compared with any year                               |
 //! | `date_trunc`      | `date_trunc` of many instants at once                                    |
 //! | `by_row`          | the skeleton of functions that make one value of each row                |
 //! | `guarded`         | the skeleton of functions whose arguments are looked at first            |
@@ -58,6 +59,7 @@ pub mod asof_match;
 mod by_row;
 mod candlestick;
 mod counters;
+mod date_part;
 mod date_trunc;
 mod datetime_format;
 mod datetime_parse;
@@ -117,6 +119,7 @@ pub use domains::checked as checked_domain;
 pub use epoch::EPOCH_OF;
 pub use intervals::OVERLAPS;
 pub use postgres::{DATE_BY_PATTERN, NS_OF_MINUTE, WALL_BY_PATTERN};
+pub use replaced::without_shortcuts;
 pub use size_limits::check;
 pub use time_ordered::interval;
 
@@ -146,6 +149,7 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(percentiles::scalar());
     all.push(Arc::new(arrays::without()));
     all.extend(array_search::scalar());
+    all.push(Arc::new(date_part::function()));
     all.push(Arc::new(date_trunc::function()));
     all.push(Arc::new(epoch::function()));
     all.push(Arc::new(time_bucket::function()));

@@ -8,6 +8,7 @@ pub mod float_join_keys;
 pub mod float_matches;
 pub mod newer_zones;
 pub mod null_lists;
+pub mod null_safe_joins;
 pub mod nullable_subqueries;
 pub mod opaque_casts;
 pub mod ordered_inputs;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::expr::AggregateFunction;
-use datafusion::logical_expr::{Expr, lit};
+use datafusion::logical_expr::{Case, Expr, Operator, lit};
 use expressions::functions::array_search::order_key;
 use expressions::functions::percentiles::{CONTINUOUS, DISCRETE};
+use expressions::rules::checked_arithmetic::length_of;
 use model::sqlstate::{
     FEATURE_NOT_SUPPORTED, GROUPING_ERROR, INVALID_COLUMN_REFERENCE, WRONG_OBJECT_TYPE,
 };
@@ -17,6 +18,7 @@ use values::pg_type as pg;
 
 use super::definitions::renamed;
 use super::implementations::{fit, refusal, unfit};
+use super::windows::LENGTH;
 use super::{Clauses, documents};
 use crate::analyzer::Analyzer;
 use crate::errors::refuse;
@@ -45,6 +47,10 @@ const ORDERED_SETS: [&str; 4] = [
     "percentile_cont",
     "quantile_cont",
 ];
+
+fn is_exact(number: &Typed) -> bool {
+    number.ty.form.is_integer() || number.ty.base == pg::NUMERIC
+}
 
 /// Returns clauses that keep only the rows in which a value is not NULL.
 fn without_nulls(clauses: &Clauses, value: &Typed) -> Clauses {
@@ -119,17 +125,7 @@ impl Analyzer<'_> {
                 return self.label_at(best, &value.ty);
             }
             ("min" | "max", [value]) if value.ty.is_array() && !is_window => {
-                let key = Typed::of_form(order_key(value.expr.clone()), DataType::Binary);
-                let order = vec![SortKey {
-                    value: key,
-                    is_ascending: name == "min",
-                    has_nulls_first: false,
-                }];
-                return self.aggregate(
-                    "first_value",
-                    arguments,
-                    &Clauses { order, is_distinct: false, ..clauses.clone() },
-                );
+                return self.outermost_array(name, value, clauses);
             }
             ("array_agg", [_]) | ("string_agg", [_, _]) if clauses.is_distinct && !is_window => {
                 return self.distinct_values(arguments, clauses);
@@ -148,17 +144,13 @@ impl Analyzer<'_> {
                 )?;
                 return self.implementation("array_to_string", vec![texts, delimiter.clone()]);
             }
-            ("avg", [value])
-                if self.is_postgresql()
-                    && !is_window
-                    && (value.ty.form.is_integer() || value.ty.base == pg::NUMERIC) =>
+            ("avg", [value]) if self.is_postgresql() && !is_window && is_exact(value) => {
+                return self.exact_mean(value, clauses);
+            }
+            ("min" | "max", [value])
+                if is_window && matches!(value.ty.form, DataType::Interval(_)) =>
             {
-                let exact = self.as_declared(value.clone(), pg::NUMERIC, &[])?;
-                let (sum, count) = (
-                    self.aggregate("sum", vec![exact], clauses)?,
-                    self.aggregate("count", arguments, clauses)?,
-                );
-                return self.operator(sum, "/", count);
+                return self.outermost_span(name, value, clauses);
             }
             ("sum", [value]) if self.is_postgresql() && value.ty.form == DataType::Int64 => {
                 arguments[0] = self.as_declared(value.clone(), pg::NUMERIC, &[])?;
@@ -171,14 +163,69 @@ impl Analyzer<'_> {
         self.library_aggregate(name, arguments, clauses)
     }
 
+    fn exact_mean(&mut self, value: &Typed, clauses: &Clauses) -> Result<Typed> {
+        let exact = self.as_declared(value.clone(), pg::NUMERIC, &[])?;
+        let sum = self.aggregate("sum", vec![exact], clauses)?;
+        let count = self.aggregate("count", vec![value.clone()], clauses)?;
+        self.operator(sum, "/", count)
+    }
+
+    /// `min` or `max` of arrays.
+    fn outermost_array(&mut self, name: &str, array: &Typed, clauses: &Clauses) -> Result<Typed> {
+        let value = Typed::of_form(order_key(array.expr.clone()), DataType::Binary);
+        let order = vec![SortKey { value, is_ascending: name == "min", has_nulls_first: false }];
+        self.aggregate(
+            "first_value",
+            vec![array.clone()],
+            &Clauses { order, is_distinct: false, ..clauses.clone() },
+        )
+    }
+
+    /// `min` or `max` of intervals over a window: that of pairs which begin with the length.
+    fn outermost_span(&mut self, name: &str, span: &Typed, clauses: &Clauses) -> Result<Typed> {
+        let length = Typed::of_form(length_of(span.expr.clone()), LENGTH);
+        let pair = self.expand(
+            "CASE WHEN $2 IS NOT NULL THEN struct($1, $2) END",
+            vec![length, span.clone()],
+        )?;
+        let best = self.library_aggregate(name, vec![pair], clauses)?;
+        self.field(best, "c1")
+    }
+
+    /// Keeps an argument that may fail from being computed of the rows that FILTER leaves out.
+    fn guarded(&mut self, argument: Typed, filter: Option<&Expr>) -> Result<Typed> {
+        let scope = &self.level()?.scope;
+        let is_text = |expr: &Expr| match expr {
+            Expr::Column(column) => {
+                scope.find(column).is_some_and(|(_, named)| named.ty.form.is_string())
+            }
+            other => matches!(other, Expr::ScalarFunction(_)),
+        };
+        let may_fail = argument.expr.exists(|part| match part {
+            Expr::BinaryExpr(both) => Ok(matches!(both.op, Operator::Divide | Operator::Modulo)),
+            Expr::Cast(cast) => Ok(is_text(&cast.expr)),
+            _ => Ok(false),
+        })?;
+        let Some(filter) = filter.filter(|filter| may_fail && !filter.is_volatile()) else {
+            return Ok(argument);
+        };
+        let branch = vec![(Box::new(filter.clone()), Box::new(argument.expr))];
+        Ok(Typed::new(Expr::Case(Case::new(Some(Box::new(lit(true))), branch, None)), argument.ty))
+    }
+
     /// Calls the aggregate of that name, and says of its result what its form does not.
     fn library_aggregate(
         &mut self,
         name: &str,
-        arguments: Vec<Typed>,
+        mut arguments: Vec<Typed>,
         clauses: &Clauses,
     ) -> Result<Typed> {
         let first = arguments.first().map(|first| first.ty.clone());
+        if clauses.filter.is_some()
+            && arguments.first().is_some_and(|first| first.expr.any_column_refs())
+        {
+            arguments[0] = self.guarded(arguments[0].clone(), clauses.filter.as_ref())?;
+        }
         let mut value = match &clauses.window {
             Some(window) => self.window_function(name, arguments, clauses, window)?,
             None => self.over_groups(name, arguments, clauses)?,

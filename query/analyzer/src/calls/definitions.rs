@@ -210,18 +210,7 @@ impl Analyzer<'_> {
             ("round", [number, digits])
                 if number.ty.base == pg::NUMERIC && number.ty.form == DataType::Float64 =>
             {
-                // The double nearest to 1.005 is below it, and would be rounded down.
-                let (Origin::Number(number), Origin::Number(digits)) =
-                    (&number.origin, &digits.origin)
-                else {
-                    return Ok(None);
-                };
-                let digits = digits.to_i64().filter(|whole| {
-                    digits.is_integer() && whole.unsigned_abs() <= ROUNDED_DIGITS_MAX
-                });
-                return Ok(digits.map(|digits| {
-                    Self::exact_double(number.with_scale_round(digits, RoundingMode::HalfUp))
-                }));
+                return Ok(Self::rounded_exactly(number, digits));
             }
             _ => {
                 return self
@@ -230,6 +219,18 @@ impl Analyzer<'_> {
             }
         };
         Ok(Some(value))
+    }
+
+    /// Rounds a literal. The double nearest to 1.005 is below it, and would be rounded down.
+    fn rounded_exactly(number: &Typed, digits: &Typed) -> Option<Typed> {
+        let (Origin::Number(number), Origin::Number(digits)) = (&number.origin, &digits.origin)
+        else {
+            return None;
+        };
+        let digits = digits
+            .to_i64()
+            .filter(|whole| digits.is_integer() && whole.unsigned_abs() <= ROUNDED_DIGITS_MAX)?;
+        Some(Self::exact_double(number.with_scale_round(digits, RoundingMode::HalfUp)))
     }
 
     /// Gives an untyped value the type of another, unless that is a text or cannot read it.
@@ -253,6 +254,11 @@ impl Analyzer<'_> {
             let best = self.implementation(name, ranks)?;
             return self.label_at(best, &ty);
         }
+        if let Some(value) = self.chosen_span(name, &arguments)? {
+            return Ok(value);
+        }
+        let arguments =
+            if name == "coalesce" { self.tested_once(arguments, &ty)? } else { arguments };
         let value = self.implementation(name, arguments)?;
         if name == "nullif" && self.is_postgresql() {
             // It has the type that `=` gives its left operand.
@@ -262,6 +268,37 @@ impl Analyzer<'_> {
             }
         }
         Ok(if value.ty.form == ty.form { value.with_type(ty) } else { value })
+    }
+
+    /// Computes `greatest`, `least` and `nullif` of intervals, which are compared by their lengths.
+    fn chosen_span(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
+        let text = match (name, arguments[0].ty.oid()) {
+            ("greatest", pg::INTERVAL) => "CASE WHEN $1 IS NULL OR $2 > $1 THEN $2 ELSE $1 END",
+            ("least", pg::INTERVAL) => "CASE WHEN $1 IS NULL OR $2 < $1 THEN $2 ELSE $1 END",
+            ("nullif", pg::INTERVAL) if arguments.len() == 2 => {
+                "CASE WHEN $1 = $2 THEN NULL ELSE $1 END"
+            }
+            _ => return Ok(None),
+        };
+        let choose = |best, next: &Typed| self.expand(text, vec![best, next.clone()]);
+        arguments[1..].iter().try_fold(arguments[0].clone(), choose).map(Some)
+    }
+
+    /// Joins a volatile argument of `coalesce` with the columns and constants behind it. As a CASE, `coalesce` would
+    /// compute it once to test it, and again for the result.
+    fn tested_once(&mut self, mut arguments: Vec<Typed>, ty: &SqlType) -> Result<Vec<Typed>> {
+        let is_plain =
+            |argument: &Typed| argument.is_constant() || argument.expr.try_as_col().is_some();
+        let last = arguments.iter().rposition(|argument| !is_plain(argument));
+        if let Some(at) = last.filter(|at| {
+            at + 1 < arguments.len() && arguments[*at].expr.is_volatile() && !ty.form.is_nested()
+        }) {
+            let rest = self.array(arguments.split_off(at))?;
+            arguments.push(
+                self.expand("(array_remove($1, NULL))[1]", vec![rest])?.with_type(ty.clone()),
+            );
+        }
+        Ok(arguments)
     }
 
     /// Returns the value of an enum that has a place among its labels.

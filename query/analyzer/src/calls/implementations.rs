@@ -6,7 +6,8 @@ use datafusion::arrow::datatypes::FieldRef;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::type_coercion::functions::{UDFCoercionExt, fields_with_udf};
-use datafusion::logical_expr::{Expr, ReturnFieldArgs, ScalarUDF};
+use datafusion::logical_expr::{Cast, Expr, ReturnFieldArgs, ScalarUDF};
+use expressions::rules::opaque_casts::hidden;
 use model::sqlstate::UNDEFINED_FUNCTION;
 use typing::{Dialect, Reach, SqlType};
 use values::error::{Error, Result};
@@ -14,6 +15,9 @@ use values::error::{Error, Result};
 use crate::analyzer::Analyzer;
 use crate::expr::plain_cast;
 use crate::typed::Typed;
+
+/// The optimizer makes `x >= 3 AND x < 4` of `floor(x) = 3`, and so would compute a volatile `x` twice.
+const WITH_BOUNDS: [&str; 2] = ["date_part", "floor"];
 
 /// Returns the error of arguments that a function does not take. `overloads` words it for the call as it was written.
 pub(super) fn unfit(name: &str) -> Error {
@@ -80,10 +84,11 @@ impl Analyzer<'_> {
         });
         let ty =
             SqlType::of_field(result.map_err(|error| refusal(function.name(), error))?.as_ref());
-        Ok(Typed::new(
-            Expr::ScalarFunction(ScalarFunction::new_udf(Arc::clone(function), exprs)),
-            ty,
-        ))
+        let mut call = Expr::ScalarFunction(ScalarFunction::new_udf(Arc::clone(function), exprs));
+        if WITH_BOUNDS.contains(&function.name()) && call.is_volatile() {
+            call = hidden(Cast::new(Box::new(call), ty.form.clone()));
+        }
+        Ok(Typed::new(call, ty))
     }
 
     /// Returns the names that the signature of a function gives its arguments.

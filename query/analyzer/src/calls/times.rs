@@ -22,15 +22,15 @@ const PARTS: [(&[&str], &str); 11] = [
     (&["timezone_minute"], "__zone_seconds($1) / 60 % 60"),
     (
         &["decade", "decades"],
-        "(own.date_part('year', $1) - CASE WHEN own.date_part('year', $1) < 0 THEN 9 ELSE 0 END) / 10",
+        "(own.date_part('year', $1) - CASE WHEN own.date_part('year', $1) < 0 THEN 9 ELSE 0 END::integer) / 10",
     ),
     (
         &["century", "centuries"],
-        "(own.date_part('year', $1) + CASE WHEN own.date_part('year', $1) > 0 THEN 99 ELSE -100 END) / 100",
+        "(own.date_part('year', $1) + CASE WHEN own.date_part('year', $1) > 0 THEN 99 ELSE -100 END::integer) / 100",
     ),
     (
         &["millennium", "millennia"],
-        "(own.date_part('year', $1) + CASE WHEN own.date_part('year', $1) > 0 THEN 999 ELSE -1000 END) / 1000",
+        "(own.date_part('year', $1) + CASE WHEN own.date_part('year', $1) > 0 THEN 999 ELSE -1000 END::integer) / 1000",
     ),
     // The Julian day that begins at midnight.
     (&["julian"], "__epoch_of($1) / 86400 + 2440588"),

@@ -8,10 +8,11 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::expr::{WindowFunction, WindowFunctionParams};
 use datafusion::logical_expr::function::WindowUDFFieldArgs;
 use datafusion::logical_expr::{
-    Case, Expr, SortExpr, WindowFrame, WindowFrameBound, WindowFrameUnits,
-    WindowFunctionDefinition, cast, lit,
+    AggregateUDF, Case, Expr, ReversedUDAF, SetMonotonicity, SortExpr, WindowFrame,
+    WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition, cast, lit,
 };
 use datafusion::sql::sqlparser::ast;
+use expressions::functions::without_shortcuts;
 use expressions::rules::checked_arithmetic::length_of;
 use model::sqlstate::{
     INVALID_COLUMN_REFERENCE, INVALID_PRECEDING_OR_FOLLOWING_SIZE, NULL_VALUE_NOT_ALLOWED,
@@ -31,7 +32,7 @@ use crate::expr::{Choice, plain_cast};
 use crate::typed::{Origin, Typed};
 
 /// The form of the length of an interval, by which intervals are ordered.
-const LENGTH: DataType = DataType::Decimal128(38, 0);
+pub(super) const LENGTH: DataType = DataType::Decimal128(38, 0);
 
 #[derive(Clone)]
 pub(crate) struct Window {
@@ -92,6 +93,12 @@ pub(crate) fn named_windows(
         definitions.push((fold(name), window));
     }
     Ok(definitions)
+}
+
+fn for_window(function: &Arc<AggregateUDF>) -> Arc<AggregateUDF> {
+    let is_plain = !matches!(function.reverse_udf(), ReversedUDAF::Reversed(_))
+        && function.inner().set_monotonicity(&DataType::UInt64) == SetMonotonicity::NotMonotonic;
+    if is_plain { Arc::clone(function) } else { without_shortcuts(Arc::clone(function)) }
 }
 
 fn has_window(expr: &Expr) -> bool {
@@ -330,7 +337,7 @@ impl Analyzer<'_> {
             (None, Some(function)) => {
                 let (args, fields) = fit(function.as_ref(), arguments)?;
                 (
-                    WindowFunctionDefinition::AggregateUDF(Arc::clone(function)),
+                    WindowFunctionDefinition::AggregateUDF(for_window(function)),
                     args,
                     function.return_field(&fields),
                 )

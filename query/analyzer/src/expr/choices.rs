@@ -1,10 +1,11 @@
 //! Several values that become one column: the results of CASE, `coalesce` and its like, arrays, VALUES and UNION.
 
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::binary::{
     binary_numeric_coercion, comparison_coercion, type_union_coercion, type_union_resolution,
 };
-use datafusion::logical_expr::{Case, Expr};
+use datafusion::logical_expr::{Case, Expr, lit};
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate::DATATYPE_MISMATCH;
 use typing::{Reach, SqlType, common_type};
@@ -88,6 +89,8 @@ impl Choice<'_> {
                 .map_or(Reach::Nowhere, |first| first.ty.reach),
             Self::SetOperation(_) | Self::List("VALUES") => Reach::Nowhere,
             _ if is_reg(common.base) => Reach::Stored,
+            // asyncpg reads the catalog's arrays of OIDs only where they are declared so.
+            Self::Case if common.oid() == pg::OID_ARRAY => Reach::Stored,
             _ if common.base == pg::INT4 && values.iter().all(is_sent_narrow) => Reach::Outermost,
             _ if common.is_json() && known().any(|value| value.ty.reach == Reach::Written) => {
                 Reach::Written
@@ -101,6 +104,20 @@ impl Choice<'_> {
 fn widest_decimal<'a>(forms: impl Iterator<Item = &'a DataType>) -> Option<DataType> {
     let mut exact = forms.filter(|form| !form.is_floating());
     exact.try_fold(DataType::Decimal128(1, 0), |all, form| binary_numeric_coercion(&all, form))
+}
+
+/// Returns whether a part of a CASE is volatile, or may fail for the rows that do not reach it.
+fn must_be_lazy(case: &Case) -> bool {
+    let may_fail = |part: &Expr| match part {
+        Expr::BinaryExpr(both) => Ok(both.op.is_numerical_operators()),
+        other => {
+            Ok(matches!(other, Expr::Cast(_) | Expr::ScalarFunction(_) | Expr::ScalarSubquery(_)))
+        }
+    };
+    let branches = case.when_then_expr.iter().flat_map(|(condition, result)| [condition, result]);
+    let mut parts = branches.chain(&case.else_expr);
+    parts.next().is_some_and(|first| first.is_volatile())
+        || parts.any(|part| part.exists(may_fail).unwrap_or(true))
 }
 
 impl Analyzer<'_> {
@@ -259,7 +276,7 @@ impl Analyzer<'_> {
                 let mut compared = self.exprs(std::iter::once(operand).chain(whens))?;
                 self.leave_texts(&mut compared);
                 self.leave_unreadable(&mut compared);
-                self.comparable(compared, "=").at(operand)?
+                self.by_length(compared, "=").at(operand)?
             }
             None => whens.map(|when| self.condition(when, "CASE/WHEN")).collect::<Result<_>>()?,
         }
@@ -272,9 +289,11 @@ impl Analyzer<'_> {
         let (results, ty) = self.unify(results, Choice::Case)?;
         let mut results = results.into_iter().map(|result| Box::new(result.expr));
         let otherwise = otherwise.and_then(|_| results.next());
-        Ok(Typed::new(
-            Expr::Case(Case::new(operand, conditions.zip(results).collect(), otherwise)),
-            ty,
-        ))
+        let mut case = Case::new(operand, conditions.zip(results).collect(), otherwise);
+        if ty.form == DataType::Boolean && case.expr.is_none() && must_be_lazy(&case) {
+            // Without an operand the optimizer writes it as AND and OR, which compute all parts, and some twice.
+            case.expr = Some(Box::new(lit(true)));
+        }
+        Ok(Typed::new(Expr::Case(case), ty))
     }
 }

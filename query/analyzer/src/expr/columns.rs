@@ -33,15 +33,14 @@ fn only<'n>(
     }
 }
 
-/// Finds a column of a file, whose name has capital letters, by the name in lower case.
-fn in_any_case<'n>(
-    entries: impl IntoIterator<Item = &'n Entry>,
+/// Finds a column by its name, or else by the one that the dialect has taken from it.
+fn called<'n>(
+    columns: impl Iterator<Item = &'n Named> + Clone,
     name: &ast::Ident,
 ) -> Result<Option<&'n Named>> {
-    let columns =
-        entries.into_iter().filter(|entry| entry.ignores_case).flat_map(|entry| &entry.columns);
     let is_meant = means(name);
-    only(columns, |own| is_meant(&own.to_ascii_lowercase()))
+    let by_other = || columns.clone().find(|column| column.also.as_deref().is_some_and(&is_meant));
+    Ok(only(columns.clone(), &is_meant)?.or_else(by_other))
 }
 
 fn alias(level: &Level, name: &ast::Ident) -> Option<Typed> {
@@ -141,16 +140,11 @@ impl Analyzer<'_> {
             if let Some(alias) = level.prefers_aliases.then(own_alias).flatten() {
                 return Ok(Some(alias));
             }
-            if let Some(named) = only(&level.scope.columns, means(name))? {
+            if let Some(named) = called(level.scope.columns.iter(), name)? {
                 return Ok(Some(self.reference(named, up)));
             }
             if let Some(alias) = own_alias().filter(|_| !self.is_postgresql()) {
                 return Ok(Some(alias));
-            }
-        }
-        for (up, level) in self.levels() {
-            if let Some(named) = in_any_case(&level.scope.entries, name)? {
-                return Ok(Some(self.reference(named, up)));
             }
         }
         Ok(innermost.and_then(|level| alias(level, name)))
@@ -160,10 +154,7 @@ impl Analyzer<'_> {
     fn qualified(&self, qualifier: &[ast::Ident], name: &ast::Ident) -> Result<Option<Typed>> {
         for (up, level) in self.levels() {
             let entries = || level.scope.entries.iter().filter(|entry| entry.is_called(qualifier));
-            let exact = only(entries().flat_map(|entry| &entry.columns), means(name))?;
-            if let Some(named) =
-                exact.map_or_else(|| in_any_case(entries(), name), |named| Ok(Some(named)))?
-            {
+            if let Some(named) = called(entries().flat_map(|entry| &entry.columns), name)? {
                 return Ok(Some(self.reference(named, up)));
             }
         }

@@ -9,6 +9,7 @@ use datafusion::logical_expr::{Between, Expr, Operator, binary_expr, lit};
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::array_search::order_key;
 use expressions::functions::enums;
+use expressions::rules::checked_arithmetic::length_of;
 use typing::{Reach, SqlType};
 use values::error::{Error, Result};
 use values::pg_type as pg;
@@ -184,6 +185,13 @@ impl Analyzer<'_> {
         Ok(if has_keys { compared.map(order_key).collect() } else { compared.collect() })
     }
 
+    /// Does [`Self::comparable`] where no later rule compares intervals by their lengths.
+    pub(super) fn by_length(&mut self, values: Vec<Typed>, symbol: &str) -> Result<Vec<Expr>> {
+        let are_spans = matches!(self.type_beside(&values).form, DataType::Interval(_));
+        let compared = self.comparable(values, symbol)?;
+        Ok(if are_spans { compared.into_iter().map(length_of).collect() } else { compared })
+    }
+
     /// Returns what a value is sorted by. That of an enum is the place of its label.
     pub(crate) fn sort_key(&mut self, value: Typed) -> Result<Expr> {
         match value.ty.labels.clone().filter(|_| !value.ty.is_array()) {
@@ -200,7 +208,12 @@ impl Analyzer<'_> {
             Operator::IsDistinctFrom | Operator::IsNotDistinctFrom => "=".to_owned(),
             other => other.to_string(),
         };
-        let both = <[Expr; 2]>::try_from(self.comparable(vec![left, right], &symbol)?);
+        let both = <[Expr; 2]>::try_from(match op {
+            Operator::IsDistinctFrom | Operator::IsNotDistinctFrom => {
+                self.by_length(vec![left, right], &symbol)?
+            }
+            _ => self.comparable(vec![left, right], &symbol)?,
+        });
         let [left, right] = both.map_err(|_| Error::internal("a comparison has two operands"))?;
         Ok(binary_expr(left, op, right))
     }

@@ -110,6 +110,11 @@ impl Analyzer<'_> {
         let types = [value.ty.clone(), pattern.ty.clone()];
         let (value, pattern) = (text(value)?, text(pattern)?);
         let is_like = matches!(kind, Pattern::Like | Pattern::ILike);
+        let pattern = match pattern.text().filter(|text| !is_like && text.contains(r"\\")) {
+            // The optimizer would write it as LIKE, where a backslash is an escape. It leaves a repetition alone.
+            Some(text) => Typed::literal(format!("(?:{text})x?").as_str()),
+            None => pattern,
+        };
         let coercion = if is_like { like_coercion } else { regex_coercion };
         let form = coercion(&value.ty.form, &pattern.ty.form)
             .ok_or_else(|| no_operator(Some(&types[0]), symbol, &types[1]))?;

@@ -18,8 +18,9 @@ use super::operators::symbol_of;
 use super::rows::is_row;
 use crate::analyzer::{Analyzer, Nested};
 use crate::errors::Located;
+use crate::query::with::is_volatile;
 use crate::query::{Rows, project};
-use crate::scope::{outer_columns, subquery_of};
+use crate::scope::{Clause, outer_columns, subquery_of};
 use crate::typed::Typed;
 
 pub(crate) fn subquery(plan: LogicalPlan) -> Subquery {
@@ -37,8 +38,19 @@ fn exists_where(rows: &LogicalPlan, condition: Expr) -> Result<Expr> {
 
 impl Analyzer<'_> {
     fn inner_query(&mut self, query: &ast::Query) -> Result<Rows> {
-        let rows = self.nested(Nested::Subqueries, |own| own.query(query))?;
-        Ok(rows.into_relation())
+        let level = self.level()?;
+        let may_repeat = level.clause.allows_aggregates() || level.clause == Clause::GroupBy;
+        // Analyzed again it would have other qualifiers, and be another expression.
+        if let Some((_, rows)) =
+            level.subqueries.iter().find(|(known, _)| may_repeat && known == query)
+        {
+            return Ok(rows.clone());
+        }
+        let rows = self.nested(Nested::Subqueries, |own| own.query(query))?.into_relation();
+        if may_repeat && !is_volatile(&rows.plan)? {
+            self.level()?.subqueries.push((query.clone(), rows.clone()));
+        }
+        Ok(rows)
     }
 
     fn one_column(&mut self, query: &ast::Query) -> Result<(LogicalPlan, Typed)> {
@@ -127,7 +139,7 @@ impl Analyzer<'_> {
                 if columns.is_empty() { "few" } else { "many" }
             ))
         })?;
-        let mut compared = self.comparable(vec![value, column], &symbol).after(tree)?;
+        let mut compared = self.by_length(vec![value, column], &symbol).after(tree)?;
         let (value, column) = (Box::new(compared.remove(0)), compared.remove(0));
         if column.try_as_col().is_none() {
             plan = project(plan, [("compared", column)])?;

@@ -12,7 +12,7 @@ use typing::Reach;
 use values::error::{Error, Result};
 
 use super::Source;
-use crate::analyzer::Analyzer;
+use crate::analyzer::{Analyzer, Repeats};
 use crate::errors::{DUPLICATE_ALIAS, Located};
 use crate::expr::subqueries::subquery;
 use crate::expr::{Choice, balanced};
@@ -67,8 +67,9 @@ fn take(columns: &mut Vec<Named>, name: &str, side: &str) -> Result<Named> {
             format!("column \"{name}\" specified in USING clause does not exist in {side} table"),
         )
     };
-    let taken =
-        columns.remove(columns.iter().position(|named| named.name == name).ok_or_else(missing)?);
+    let at = columns.iter().position(|named| named.name == name);
+    let at = at.or_else(|| columns.iter().position(|named| named.also.as_deref() == Some(name)));
+    let taken = Named { name: name.to_owned(), ..columns.remove(at.ok_or_else(missing)?) };
     if columns.iter().any(|named| named.name == name) {
         return Err(Error::new(
             AMBIGUOUS_COLUMN,
@@ -177,6 +178,22 @@ impl Analyzer<'_> {
             in_early_order(&mut all.scope);
         }
         Ok(all)
+    }
+
+    /// Returns the columns of a join that has an alias. Released versions give those of both sides, and number the names
+    /// that repeat.
+    pub(super) fn under_one_alias(&self, scope: Scope) -> Vec<Named> {
+        if self.is_postgresql() {
+            return scope.columns;
+        }
+        let mut repeats = Repeats::default();
+        let column = |named: &Named| {
+            let name = repeats.numbered(&named.name);
+            let merged =
+                scope.columns.iter().find(|merged| merged.name == name && name == named.name);
+            Named { name, ..merged.unwrap_or(named).clone() }
+        };
+        scope.entries.iter().flat_map(|entry| &entry.columns).map(column).collect()
     }
 
     /// Released versions take two items of one name if their columns have different names.
@@ -298,6 +315,7 @@ impl Analyzer<'_> {
             computed.push(value.expr.alias_qualified(Some(qualifier.clone()), &name));
             columns.push(Named {
                 name: left.name,
+                also: None,
                 column: Column::new(Some(qualifier), name),
                 ty: value.ty,
             });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::functions_aggregate::expr_fn::count;
-use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, lit};
+use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, Projection, lit};
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Location;
 use model::sqlstate::{GROUPING_ERROR, STATEMENT_TOO_COMPLEX, WINDOWING_ERROR};
@@ -207,6 +207,16 @@ fn under_its_name((expr, column): &(Expr, Column)) -> Expr {
     if is_own { expr.clone() } else { expr.clone().alias(&column.name) }
 }
 
+/// Leaves out the column that tells the grouping set. The rule that computes `grouping` removes it.
+fn without_set_number(groups: LogicalPlan) -> Result<LogicalPlan> {
+    let columns = groups.schema().columns().into_iter();
+    let kept = columns
+        .filter(|column| column.name != Aggregate::INTERNAL_GROUPING_ID)
+        .map(Expr::Column)
+        .collect();
+    Ok(LogicalPlan::Projection(Projection::try_new(kept, Arc::new(groups))?))
+}
+
 impl Analyzer<'_> {
     /// Analyzes GROUP BY; `None` if there is none.
     #[deny(clippy::wildcard_enum_match_arm)]
@@ -366,6 +376,18 @@ impl Analyzer<'_> {
         }))
     }
 
+    /// Refuses an aggregate of the last step of a recursive query, which has a row for ever.
+    fn check_recursion(&mut self) -> Result<()> {
+        if self.is_postgresql()
+            && self.level()?.scope.entries.iter().any(|entry| entry.is_last_step)
+        {
+            let message =
+                "aggregate functions are not allowed in a recursive query's recursive term";
+            return Err(Error::new(INVALID_RECURSION, message));
+        }
+        Ok(())
+    }
+
     /// Puts an aggregation above a plan if the query has groups, HAVING or an aggregate.
     pub(super) fn grouped(
         &mut self,
@@ -379,13 +401,8 @@ impl Analyzer<'_> {
         if groups.is_none() && block.having.is_none() && !has_aggregates {
             return Ok(plan);
         }
-        if has_aggregates
-            && self.is_postgresql()
-            && self.level()?.scope.entries.iter().any(|entry| entry.is_last_step)
-        {
-            let message =
-                "aggregate functions are not allowed in a recursive query's recursive term";
-            return Err(Error::new(INVALID_RECURSION, message));
+        if has_aggregates {
+            self.check_recursion()?;
         }
         let Groups { mut keys, sets } = groups.unwrap_or_default();
         let count_of_keys = keys.len();
@@ -434,6 +451,7 @@ impl Analyzer<'_> {
         if aggregates.is_empty() && groups.is_empty() {
             aggregates.push(count(lit(1_i64)));
         }
-        Ok(LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), groups, aggregates)?))
+        let plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), groups, aggregates)?);
+        if has_sets { without_set_number(plan) } else { Ok(plan) }
     }
 }

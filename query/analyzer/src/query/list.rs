@@ -9,6 +9,7 @@ use sql::parser::fold;
 use values::error::{Error, Result};
 
 use super::order::{SortKey, Sorting};
+use super::released_names::Numbered;
 use super::select::Block;
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, refuse};
@@ -24,6 +25,16 @@ pub(super) struct Item<'t> {
     /// As it is written, unless it comes of a wildcard.
     pub(super) tree: Option<&'t ast::Expr>,
     pub(super) has_alias: bool,
+    /// As in [`super::Output`].
+    pub(super) numbered: Option<Numbered>,
+    pub(super) also: Option<String>,
+}
+
+impl Item<'_> {
+    /// Returns an item that is not written as an expression.
+    pub(super) fn of(name: String, value: Typed) -> Self {
+        Self { name, value, tree: None, has_alias: false, numbered: None, also: None }
+    }
 }
 
 fn refuse_options(options: &ast::WildcardAdditionalOptions) -> Result<()> {
@@ -86,10 +97,13 @@ impl Analyzer<'_> {
     pub(super) fn list<'t>(
         &mut self,
         list: &'t [ast::SelectItem],
+        numbered: Vec<Option<Numbered>>,
         is_ordered: bool,
     ) -> Result<Block<'t>> {
         let mut block = Block::default();
+        let mut numbered = numbered.into_iter();
         for item in list {
+            let at = block.items.len();
             let of_wildcard = match item {
                 ast::SelectItem::UnnamedExpr(tree) => {
                     self.item(&mut block, None, tree, (list.len() == 1, is_ordered)).at(tree)?
@@ -116,12 +130,19 @@ impl Analyzer<'_> {
                     }
                 }
             };
-            block.items.extend(of_wildcard.into_iter().map(|(name, value)| Item {
-                name,
-                value,
-                tree: None,
-                has_alias: false,
-            }));
+            if let (Some(numbered), Some(written)) = (numbered.next(), block.items.get_mut(at)) {
+                written.numbered = numbered;
+            }
+            for (name, value) in of_wildcard {
+                let scope = &self.level()?.scope;
+                let named = value
+                    .expr
+                    .try_as_col()
+                    .filter(|_| name.starts_with("?column "))
+                    .and_then(|column| scope.find(column));
+                let also = named.and_then(|(_, named)| named.also.clone());
+                block.items.push(Item { also, ..Item::of(name, value) });
+            }
         }
         Ok(block)
     }
@@ -188,7 +209,11 @@ impl Analyzer<'_> {
         let name = alias
             .or_else(|| postgresql_name(tree).filter(|_| self.is_postgresql()))
             .unwrap_or_else(|| column_name(tree));
-        block.items.push(Item { name, value: Self::narrowed(value), tree: Some(tree), has_alias });
+        block.items.push(Item {
+            tree: Some(tree),
+            has_alias,
+            ..Item::of(name, Self::narrowed(value))
+        });
         Ok(Vec::new())
     }
 

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::FieldRef;
+use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNode;
-use datafusion::common::{Column, ScalarValue};
-use datafusion::logical_expr::expr_rewriter::replace_col;
 use datafusion::logical_expr::{
     Distinct, DistinctOn, Expr, Limit, LogicalPlan, LogicalPlanBuilder, Projection, Sort, SortExpr,
     ident,
@@ -19,8 +17,9 @@ use values::error::{Error, Result};
 use values::pg_type::INT8;
 
 use super::list::Item;
+use super::literal_rows::needs_query;
 use super::select::Block;
-use super::{Rows, extended, project};
+use super::{Output, Rows, extended, project};
 use crate::analyzer::Analyzer;
 use crate::calls::sets::has_set;
 use crate::errors::{Located, refuse, wrong_argument};
@@ -125,12 +124,15 @@ impl Analyzer<'_> {
         tree: &ast::Expr,
         clause: &str,
     ) -> Result<(Typed, Option<usize>)> {
-        let named = match named_item(items, tree, clause) {
-            // Released versions take the first item of that name.
-            Err(_) if !self.is_postgresql() => Ok(items.iter().position(
-                |item| matches!(tree, ast::Expr::Identifier(name) if means(name)(&item.name)),
-            )),
-            other => other,
+        let named = match tree {
+            // Released versions take the first item that has kept its name.
+            ast::Expr::Identifier(name) if !self.is_postgresql() => {
+                Ok(items.iter().position(|item| {
+                    means(name)(&item.name)
+                        && item.numbered.as_ref().is_none_or(|own| own.is_sortable)
+                }))
+            }
+            _ => named_item(items, tree, clause),
         };
         match named
             .and_then(|named| {
@@ -184,11 +186,10 @@ impl Analyzer<'_> {
             return Ok(rows);
         }
         let columns = rows.named();
-        let items = columns.iter().map(|named| Item {
-            name: named.name.clone(),
-            value: named.value(),
-            tree: None,
-            has_alias: false,
+        let items = columns.iter().zip(&rows.columns).map(|(named, output)| Item {
+            numbered: output.numbered.clone(),
+            also: output.also.clone(),
+            ..Item::of(named.name.clone(), named.value())
         });
         let mut block = Block { items: items.collect(), ..Block::default() };
         let level = Level::of(Scope::of(Entry { columns, ..Entry::default() }), Clause::OrderBy);
@@ -215,8 +216,12 @@ impl Analyzer<'_> {
         block: Block<'_>,
         is_distinct: bool,
     ) -> Result<Rows> {
-        let columns =
-            block.items.iter().map(|item| self.output(item.name.clone(), &item.value)).collect();
+        let output = |item: &Item<'_>| Output {
+            numbered: item.numbered.clone(),
+            also: item.also.clone(),
+            ..self.output(item.name.clone(), &item.value)
+        };
+        let columns = block.items.iter().map(output).collect();
         let top = block.top;
         let plan = if block.distinct_on.is_empty() {
             self.listed(plan, block, is_distinct)?
@@ -294,46 +299,33 @@ impl Analyzer<'_> {
         )?))
     }
 
-    /// Computes DISTINCT ON before the set-returning functions of the select list, as PostgreSQL does unless they are keys.
-    pub(super) fn distinct_before_sets(
+    /// Computes DISTINCT ON before the select list, if that has a subquery, which DataFusion's node does not take. So does
+    /// PostgreSQL for set-returning functions that are no keys.
+    pub(super) fn distinct_before_list(
         &mut self,
         plan: LogicalPlan,
         block: &mut Block<'_>,
     ) -> Result<LogicalPlan> {
+        let items = || block.items.iter().map(|item| &item.value.expr);
         let mut keys = block.order.iter().chain(&block.distinct_on);
-        if !self.is_postgresql()
-            || block.distinct_on.is_empty()
-            || !block.items.iter().any(|item| has_set(&item.value.expr))
+        if block.distinct_on.is_empty()
+            || !(items().any(needs_query) || (self.is_postgresql() && items().any(has_set)))
             || keys.any(|sorting| has_set(&sorting.key.value.expr))
         {
             return Ok(plan);
         }
-        let before = plan.schema().columns();
-        let item = |(column, field): (&Column, &FieldRef)| Item {
-            name: column.name.clone(),
-            value: Typed::of_form(Expr::Column(column.clone()), field.data_type().clone()),
-            tree: None,
-            has_alias: false,
-        };
         let unlisted = |sortings: &[Sorting]| {
             sortings.iter().map(|sorting| Sorting { item: None, ..sorting.clone() }).collect()
         };
-        let all = Block {
-            items: before.iter().zip(plan.schema().fields()).map(item).collect(),
+        let keys = Block {
             order: unlisted(&block.order),
             distinct_on: unlisted(&std::mem::take(&mut block.distinct_on)),
             ..Block::default()
         };
-        let plan = self.first_of_each(plan, all)?;
-        let after = plan.schema().columns();
-        let renamed = before.iter().zip(&after).collect();
-        for expr in block.exprs() {
-            *expr = replace_col(std::mem::take(expr), &renamed)?;
-        }
-        Ok(plan)
+        self.first_of_each(plan, keys)
     }
 
-    /// DISTINCT ON.
+    /// DISTINCT ON. Without items it keeps the columns of its input.
     fn first_of_each(
         &mut self,
         mut plan: LogicalPlan,
@@ -379,7 +371,9 @@ impl Analyzer<'_> {
         let order = self.sorts(order)?;
         let on = order[..keys].iter().map(|sort| sort.expr.clone()).collect();
         let list = block.items.iter().map(|item| (item.name.as_str(), item.value.expr.clone()));
-        let LogicalPlan::Projection(Projection { expr, input, .. }) = project(plan, list)? else {
+        let listed =
+            if block.items.is_empty() { extended(plan, [])? } else { project(plan, list)? };
+        let LogicalPlan::Projection(Projection { expr, input, .. }) = listed else {
             return Err(Error::internal("a projection was made"));
         };
         let order = (!block.order.is_empty()).then_some(order);

@@ -8,7 +8,7 @@ use values::error::{Error, Result};
 
 use super::list::Item;
 use super::order::{SortKey, Sorting};
-use super::{Rows, set_returning};
+use super::{Rows, released_names, set_returning};
 use crate::analyzer::Analyzer;
 use crate::calls::named_windows;
 use crate::errors::refuse;
@@ -112,6 +112,11 @@ impl<'t> Written<'t> {
             qualify,
         })
     }
+
+    fn has_groups(&self) -> bool {
+        self.having.is_some()
+            || !matches!(self.group_by, ast::GroupByExpr::Expressions(keys, _) if keys.is_empty())
+    }
 }
 
 impl Analyzer<'_> {
@@ -142,7 +147,11 @@ impl Analyzer<'_> {
         order: &[ast::OrderByExpr],
         has_limit: bool,
     ) -> Result<Rows> {
-        let mut block = self.list(written.list, !order.is_empty() || has_limit)?;
+        let numbered = match self.is_postgresql() {
+            true => Vec::new(),
+            false => released_names::numbered(written.list, written.has_groups(), order),
+        };
+        let mut block = self.list(written.list, numbered, !order.is_empty() || has_limit)?;
         let plan = filtered(plan, self.clause(Clause::Where, written.selection)?)?;
 
         let aliases = block.items.iter().filter(|item| {
@@ -171,7 +180,7 @@ impl Analyzer<'_> {
             );
         }
         let plan = filtered(plan, block.qualify.take())?;
-        let plan = self.distinct_before_sets(plan, &mut block)?;
+        let plan = self.distinct_before_list(plan, &mut block)?;
         let plan = set_returning::expand(self, plan, block.exprs())?;
         self.finished(plan, block, written.distinct == Some(&ast::Distinct::Distinct))
     }

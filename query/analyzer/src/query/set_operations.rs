@@ -65,6 +65,16 @@ fn by_name(left: &Rows, right: &Rows) -> (Vec<String>, [Vec<Typed>; 2]) {
     (names, sides)
 }
 
+/// Returns whether duplicates stay, and whether columns are matched by their names.
+fn meaning(quantifier: SetQuantifier) -> (bool, bool) {
+    match quantifier {
+        SetQuantifier::None | SetQuantifier::Distinct => (false, false),
+        SetQuantifier::All => (true, false),
+        SetQuantifier::ByName | SetQuantifier::DistinctByName => (false, true),
+        SetQuantifier::AllByName => (true, true),
+    }
+}
+
 impl Analyzer<'_> {
     pub(super) fn set_operation(
         &mut self,
@@ -73,12 +83,7 @@ impl Analyzer<'_> {
         quantifier: SetQuantifier,
         right: Rows,
     ) -> Result<Rows> {
-        let (is_all, is_by_name) = match quantifier {
-            SetQuantifier::None | SetQuantifier::Distinct => (false, false),
-            SetQuantifier::All => (true, false),
-            SetQuantifier::ByName | SetQuantifier::DistinctByName => (false, true),
-            SetQuantifier::AllByName => (true, true),
-        };
+        let (is_all, is_by_name) = meaning(quantifier);
         let word = op.to_string();
         refuse(&[
             (is_by_name && op != SetOperator::Union, &format!("{word} BY NAME")),
@@ -111,7 +116,10 @@ impl Analyzer<'_> {
             if keeps_left && !first.ty.is_unknown() && first.ty.form != ty.form {
                 kept.push((columns.len(), first));
             }
-            columns.push(Output::new(name, ty));
+            let known = left.columns.get(columns.len()).filter(|_| !is_by_name);
+            let (numbered, also) =
+                known.map(|own| (own.numbered.clone(), own.also.clone())).unwrap_or_default();
+            columns.push(Output { numbered, also, ..Output::new(name, ty) });
         }
         // A chain of unions keeps the names of its first, and so needs no projection for each link.
         let own: Vec<String> = match &left.plan {

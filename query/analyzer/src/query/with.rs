@@ -41,7 +41,7 @@ pub(crate) struct NamedQuery {
     readers: usize,
 }
 
-fn is_volatile(plan: &LogicalPlan) -> Result<bool> {
+pub(crate) fn is_volatile(plan: &LogicalPlan) -> Result<bool> {
     let mut found = false;
     for_each_expression(plan, |expr| {
         found |= expr.is_volatile_node()
@@ -67,7 +67,7 @@ fn with_names(mut rows: Rows, alias: &ast::TableAlias) -> Result<Rows> {
     rows.columns
         .iter_mut()
         .zip(columns)
-        .for_each(|(column, written)| column.name = fold(&written.name));
+        .for_each(|(column, written)| column.rename(fold(&written.name)));
     Ok(rows)
 }
 

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use datafusion::common::JoinType;
-use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison};
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, LogicalPlan, Operator};
@@ -45,7 +45,19 @@ pub(super) fn is_left(expr: &Expr, place: Place, input: &LogicalPlan) -> bool {
     outer.iter().all(is_of_input)
         && is_planned(expr, place)
         && !lacks_join_key(expr, input)
+        && !has_stray_operand(expr)
         && (outer.is_empty() || !is_volatile(&subquery.subquery))
+}
+
+/// Returns whether a subquery is compared with a value that a join would compute among the subquery's own rows.
+fn has_stray_operand(expr: &Expr) -> bool {
+    match expr {
+        Expr::InSubquery(InSubquery { expr, .. })
+        | Expr::SetComparison(SetComparison { expr, .. }) => {
+            expr.is_volatile() || expr.contains_outer()
+        }
+        _ => false,
+    }
 }
 
 /// Returns whether an expression is NOT IN of a value that reads no column, once it is simplified. The join of NOT IN

@@ -10,7 +10,7 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, Coercion, Documentation, GroupsAccumulator,
-    SetMonotonicity, Signature, StatisticsArgs, TypeSignature, TypeSignatureClass,
+    Signature, StatisticsArgs, TypeSignature, TypeSignatureClass,
 };
 
 use crate::functions::interval_sums::{self, Total};
@@ -68,6 +68,17 @@ pub(super) fn replaced<P: Parts>(inner: Arc<AggregateUDF>, parts: P) -> Arc<Aggr
             TypeSignature::OneOf(vec![signature.type_signature, of_interval]);
     }
     Arc::new(AggregateUDF::from(Replaced { inner, parts, signature }))
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct NoParts;
+
+impl Parts for NoParts {}
+
+/// Returns an aggregate for a window, of which DataFusion assumes nothing to save a sort. It would reverse the values of
+/// `array_agg`, and take those of `count` and `max` for sorted.
+pub fn without_shortcuts(inner: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
+    replaced(inner, NoParts)
 }
 
 impl<P: Parts> Replaced<P> {
@@ -175,10 +186,6 @@ impl<P: Parts> AggregateUDFImpl for Replaced<P> {
 
     fn value_from_stats(&self, args: &StatisticsArgs<'_>) -> Option<ScalarValue> {
         self.inner.value_from_stats(args)
-    }
-
-    fn set_monotonicity(&self, data_type: &DataType) -> SetMonotonicity {
-        self.inner.inner().set_monotonicity(data_type)
     }
 
     fn documentation(&self) -> Option<&Documentation> {

@@ -1,14 +1,14 @@
 //! An analyzer rule: IN and NOT IN stay NULL where they are.
 //!
 //! DataFusion makes one list of two that the same value is looked up in. It forgets a NULL among the others, and where
-//! nothing is left of the lists that a NULL is in none of them either (its issue 24246). What stands in a list and is
-//! computed of columns is compared by itself: DataFusion looks whether it is constant by computing it of no rows, and takes
-//! a CASE for NULL.
+//! nothing is left of the lists that a NULL is in none of them either (its issue 24246). What stands in a list and reads
+//! columns is compared by itself: DataFusion takes it for a constant that differs from all others, and a CASE for NULL.
 
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::expr::InList;
+use datafusion::logical_expr::utils::split_binary;
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, lit, when};
 use datafusion::optimizer::AnalyzerRule;
 
@@ -21,7 +21,7 @@ pub struct NullLists;
 impl AnalyzerRule for NullLists {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let mut any = false;
-        for_each_expression(&plan, |expr| any |= matches!(expr, Expr::InList(_)))?;
+        for_each_expression(&plan, |expr| any |= may_be_list(expr))?;
         if !any {
             return Ok(plan);
         }
@@ -57,9 +57,14 @@ fn unknown() -> Expr {
     Expr::Literal(ScalarValue::Boolean(None), None)
 }
 
-/// Returns whether an element of a list is more than a column or a constant.
+/// Returns whether an element of a list depends on the row.
 fn is_computed(expr: &Expr) -> bool {
-    !matches!(expr, Expr::Column(_)) && expr.any_column_refs()
+    expr.any_column_refs() || expr.contains_outer()
+}
+
+/// Returns whether an expression is a list, or an OR that may become one.
+fn may_be_list(expr: &Expr) -> bool {
+    matches!(expr, Expr::InList(_) | Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }))
 }
 
 /// Compares a value with what is computed in a list, and looks it up among the others.
@@ -118,6 +123,9 @@ fn tested_twice(BinaryExpr { left, op, right }: &BinaryExpr) -> Option<&Expr> {
     fn tested(side: &Expr) -> Option<(&Expr, bool)> {
         match side {
             Expr::InList(list) => Some((&list.expr, list.negated)),
+            Expr::BinaryExpr(BinaryExpr { op: Operator::Or, right, .. }) => {
+                tested(right).filter(|(_, negated)| !negated && is_chain(side))
+            }
             Expr::BinaryExpr(BinaryExpr { left, op, right })
                 if matches!(**right, Expr::Literal(..)) =>
             {
@@ -130,7 +138,17 @@ fn tested_twice(BinaryExpr { left, op, right }: &BinaryExpr) -> Option<&Expr> {
             _ => None,
         }
     }
-    let any_list = [left, right].iter().any(|side| matches!(***side, Expr::InList(_)));
+    /// Returns whether all terms of an OR test the same value.
+    fn is_chain(side: &Expr) -> bool {
+        let terms = split_binary(side, Operator::Or);
+        terms.iter().all(|term| tested(term) == tested(terms[0]))
+    }
+    let is_list = |side: &Expr| {
+        matches!(side, Expr::InList(_)) || (*op == Operator::And && may_be_list(side))
+    };
+    if !is_list(left) && !is_list(right) {
+        return None;
+    }
     let ((first, negated), (second, other_negated)) = (tested(left)?, tested(right)?);
     let may_be_empty = match op {
         Operator::And => !negated || !other_negated,
@@ -138,7 +156,7 @@ fn tested_twice(BinaryExpr { left, op, right }: &BinaryExpr) -> Option<&Expr> {
         _ => false,
     };
     let is_same = first == second && !matches!(first, Expr::Literal(..));
-    (any_list && may_be_empty && is_same).then_some(first)
+    (may_be_empty && is_same).then_some(first)
 }
 
 /// Returns whether an expression of a node tells NULL from false.
@@ -146,17 +164,29 @@ fn asks_for_null(plan: &LogicalPlan) -> Result<bool> {
     let mut asks = false;
     plan.apply_expressions(|expr| {
         asks |= expr.exists(|part| {
-            Ok(!matches!(
+            let is_compared = !matches!(
                 part,
-                Expr::Column(_)
-                    | Expr::Literal(..)
-                    | Expr::BinaryExpr(_)
-                    | Expr::InList(_)
-                    | Expr::Between(_)
-                    | Expr::Like(_)
-                    | Expr::Cast(_)
-                    | Expr::Alias(_)
-            ))
+                Expr::Alias(_)
+                    | Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. })
+            ) && part.apply_children(|child| {
+                Ok(if may_be_list(child) {
+                    TreeNodeRecursion::Stop
+                } else {
+                    TreeNodeRecursion::Continue
+                })
+            })? == TreeNodeRecursion::Stop;
+            Ok(is_compared
+                || !matches!(
+                    part,
+                    Expr::Column(_)
+                        | Expr::Literal(..)
+                        | Expr::BinaryExpr(_)
+                        | Expr::InList(_)
+                        | Expr::Between(_)
+                        | Expr::Like(_)
+                        | Expr::Cast(_)
+                        | Expr::Alias(_)
+                ))
         })?;
         Ok(TreeNodeRecursion::Continue)
     })?;

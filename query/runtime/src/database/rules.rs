@@ -18,6 +18,9 @@ type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 /// DataFusion's rule that chooses the build side of a join. The rules after it rely on orderings.
 const JOIN_SELECTION: &str = "join_selection";
 
+/// DataFusion's rule that makes keys of the conditions of a join.
+const EXTRACTS_KEYS: &str = "extract_equijoin_predicate";
+
 /// Returns the rules that choose kernels and operators for the plan of the analyzer. Each runs once, and changes no type.
 pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
     vec![
@@ -49,7 +52,9 @@ pub(super) fn optimizer_rules() -> Vec<LogicalRule> {
     let replace = |rule: LogicalRule| {
         if rule.name() == sort_keys.name() { Arc::clone(&sort_keys) } else { rule }
     };
-    let own: [LogicalRule; 4] = [
+    let own: [LogicalRule; 5] = [
+        // Before the next one, which looks at keys.
+        Arc::new(rules::null_safe_joins::NullSafeKeys),
         Arc::new(rules::float_join_keys::FloatJoinKeys),
         // After simplification, which makes IN lists of comparisons joined by OR.
         Arc::new(rules::float_matches::FloatMatches),
@@ -58,7 +63,13 @@ pub(super) fn optimizer_rules() -> Vec<LogicalRule> {
         // After filters and limits have been pushed down.
         Arc::new(ordinary_tables::read::FirstRowsByIndex),
     ];
-    Optimizer::new().rules.into_iter().map(replace).chain(own).collect()
+    let mut all: Vec<_> = Optimizer::new().rules.into_iter().map(replace).chain(own).collect();
+    let extraction = all.iter().position(|rule| rule.name() == EXTRACTS_KEYS);
+    all.insert(
+        extraction.map_or(0, |place| place + 1),
+        Arc::new(rules::null_safe_joins::NullSafeConditions),
+    );
+    all
 }
 
 /// Returns the rules for physical plans. Each runs once.

@@ -86,9 +86,16 @@ fn rewrite_one(tokens: Vec<TokenWithSpan>, at: usize) -> Result<Vec<TokenWithSpa
     made.extend_from_slice(&tokens[select + 1..at]);
     made.extend([word("ORDER"), word("BY")]);
     made.extend_from_slice(keys);
-    made.push(make(Token::Comma));
+    // In parentheses it is the column, also where the select list has a cast of it.
+    made.extend([make(Token::Comma), make(Token::LParen)]);
     made.extend_from_slice(time);
-    made.extend([word("DESC"), make(Token::RParen), word("AS"), word("latest")]);
+    made.extend([
+        make(Token::RParen),
+        word("DESC"),
+        make(Token::RParen),
+        word("AS"),
+        word("latest"),
+    ]);
     made.extend_from_slice(&tokens[end..]);
     debug_assert!(!made.iter().any(|t| t.token == Token::Whitespace(Whitespace::Space)));
     Ok(made)
