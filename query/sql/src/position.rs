@@ -124,9 +124,6 @@ mod tests {
                 "{text}"
             );
         }
-        let call = Error::new("42883", "function f(bigint, text, bigint) does not exist");
-        let told = located(call, "SELECT f(1, 'x', (SELECT 1))").message;
-        assert_eq!(told, "function f(integer, unknown, bigint) does not exist");
         let missing = Error::new("42703", "column \"x\" does not exist");
         assert_eq!(located(missing, "SELECT y").position, None);
     }

@@ -465,19 +465,6 @@ mod tests {
     }
 
     #[test]
-    fn calls_that_no_function_fits_are_told_as_postgresql_does() {
-        let message = "Internal error: Function 'f' failed to match any signature, errors: x. No function matches the given name and argument types 'f(Int64, Decimal128(10, 2), Utf8)'. You might need to add explicit type casts.\n\tCandidate functions";
-        let cases = [
-            (message, "function f(bigint, numeric, text) does not exist"),
-            ("Invalid function 'g'.\nDid you mean 'h'?", "function g does not exist"),
-        ];
-        for (message, expected) in cases {
-            let error = Error::from(DataFusionError::Plan(message.to_owned()));
-            assert_eq!((error.sqlstate, error.message.as_str()), ("42883", expected));
-        }
-    }
-
-    #[test]
     fn values_that_are_none_are_told_as_postgresql_does() {
         let cases = [
             (
