@@ -1,5 +1,6 @@
 //! FROM: tables, views, subqueries and functions become a plan and a scope. Each has a qualifier of its own in the plan.
 
+mod computed_rows;
 mod functions;
 mod joins;
 

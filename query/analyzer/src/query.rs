@@ -2,10 +2,10 @@
 
 mod groups;
 mod list;
-mod literal_rows;
+pub(crate) mod literal_rows;
 pub(crate) mod order;
 mod released_names;
-mod select;
+pub(crate) mod select;
 mod set_operations;
 pub(crate) mod set_returning;
 mod windows;

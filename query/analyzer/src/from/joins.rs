@@ -16,6 +16,7 @@ use crate::analyzer::{Analyzer, Repeats};
 use crate::errors::{DUPLICATE_ALIAS, Located};
 use crate::expr::subqueries::subquery;
 use crate::expr::{Choice, balanced};
+use crate::query::select::filtered;
 use crate::query::{Rows, extended};
 use crate::scope::{Clause, Level, Named, Scope, outer_columns};
 use crate::typed::Typed;
@@ -251,19 +252,9 @@ impl Analyzer<'_> {
             conditions.push(self.compare(pair[0].value(), Operator::Eq, pair[1].value())?);
             pairs.push(pair);
         }
-        let other = lateral(right.plan, &left.plan, kind)?;
-        let plan = match balanced(conditions, Expr::and) {
-            None if kind == JoinType::Inner => {
-                LogicalPlanBuilder::from(left.plan).cross_join(other)?
-            }
-            condition => LogicalPlanBuilder::from(left.plan).join_on(
-                other,
-                kind,
-                [condition.unwrap_or_else(|| Typed::literal(true).expr)],
-            )?,
-        };
+        let plan = self.join_plan(left.plan, right.plan, kind, balanced(conditions, Expr::and))?;
         if let Some(scope) = kept {
-            return Ok(Source { plan: plan.build()?, scope });
+            return Ok(Source { plan, scope });
         }
         left.scope.entries.iter_mut().for_each(|entry| {
             entry.is_optional |= matches!(kind, JoinType::Right | JoinType::Full)
@@ -273,7 +264,7 @@ impl Analyzer<'_> {
             .entries
             .iter_mut()
             .for_each(|entry| entry.is_optional |= matches!(kind, JoinType::Left | JoinType::Full));
-        let (plan, mut columns) = self.merged(plan.build()?, pairs, kind)?;
+        let (plan, mut columns) = self.merged(plan, pairs, kind)?;
         columns.extend(left.scope.columns.into_iter().chain(right.scope.columns));
         let mut scope =
             Scope { entries: [left.scope.entries, right.scope.entries].concat(), columns };
@@ -283,6 +274,30 @@ impl Analyzer<'_> {
             named.ty = typing::SqlType::of_form(named.ty.form.clone());
         }
         Ok(Source { plan, scope })
+    }
+
+    fn join_plan(
+        &mut self,
+        left: LogicalPlan,
+        right: LogicalPlan,
+        kind: JoinType,
+        condition: Option<Expr>,
+    ) -> Result<LogicalPlan> {
+        let always = Typed::literal(true).expr;
+        // Computed rows are never missing, so without a condition a left join adds none.
+        let has_all = kind == JoinType::Left && condition.as_ref() == Some(&always);
+        if (kind == JoinType::Inner || has_all)
+            && let Some(plan) = self.with_computed_rows(&left, &right)?
+        {
+            return filtered(plan, condition);
+        }
+        let right = lateral(right, &left, kind)?;
+        let left = LogicalPlanBuilder::from(left);
+        let joined = match condition {
+            None if kind == JoinType::Inner => left.cross_join(right)?,
+            condition => left.join_on(right, kind, [condition.unwrap_or(always)])?,
+        };
+        Ok(joined.build()?)
     }
 
     /// Returns one column for each pair that USING merges: that of the side which has all rows, or else a new one.

@@ -20,7 +20,7 @@ use crate::typed::Typed;
 const NARROWED_ROWS_MAX: usize = 1_000;
 
 /// Returns whether only a query can compute an expression.
-pub(super) fn needs_query(expr: &Expr) -> bool {
+pub(crate) fn needs_query(expr: &Expr) -> bool {
     let is_it = |part: &Expr| match part {
         Expr::ScalarFunction(call) => call.func.as_async().is_some(),
         other => matches!(

@@ -76,7 +76,7 @@ pub(super) fn expand_some(
 }
 
 /// Returns whether DataFusion knows of a key of a plan, or may find one later.
-fn may_have_key(plan: &LogicalPlan) -> Result<bool> {
+pub(crate) fn may_have_key(plan: &LogicalPlan) -> Result<bool> {
     Ok(plan.exists(|node| {
         Ok(matches!(node, LogicalPlan::Distinct(_))
             || !node.schema().functional_dependencies().is_empty())
