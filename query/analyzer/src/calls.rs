@@ -4,6 +4,7 @@ mod aggregates;
 mod definitions;
 mod documents;
 mod implementations;
+mod named_arguments;
 mod overloads;
 mod postgresql;
 pub(crate) mod sets;
@@ -13,7 +14,6 @@ mod windows;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::NullTreatment;
 use datafusion::sql::sqlparser::ast;
-use expressions::functions::time_window::TIME_BUCKET_GAPFILL;
 use model::sqlstate::UNDEFINED_FUNCTION;
 use sql::ast::parts;
 use sql::parser::{PG_CATALOG, fold};
@@ -27,13 +27,6 @@ use crate::templates::OWN;
 use crate::typed::Typed;
 
 pub(crate) use windows::named_windows;
-
-/// The names of arguments, and the literal for one that is left out.
-const NAMED: [(&str, &[&str], Option<i64>); 3] = [
-    ("make_interval", &["years", "months", "weeks", "days", "hours", "mins", "secs"], Some(0)),
-    ("time_bucket", &["bucket_width", "ts", "timezone", "origin", "offset"], None),
-    (TIME_BUCKET_GAPFILL, &["bucket_width", "ts", "timezone"], None),
-];
 
 /// Functions that the optimizer writes as a CASE which names their arguments twice.
 const COALESCES: [&str; 4] = ["coalesce", "nvl", "nvl2", "ifnull"];
@@ -237,46 +230,6 @@ impl Analyzer<'_> {
             }
             _ => Ok(value),
         }
-    }
-
-    fn in_their_places(
-        &mut self,
-        called: &str,
-        values: Vec<Typed>,
-        named: Vec<(String, Typed)>,
-    ) -> Result<Vec<Typed>> {
-        let known = NAMED.iter().find(|(name, ..)| *name == called);
-        let names: Vec<String> = match known {
-            Some((_, names, _)) => names.iter().map(|name| (*name).to_owned()).collect(),
-            None => self.argument_names(called),
-        };
-        let mut places: Vec<Option<Typed>> = values.into_iter().map(Some).collect();
-        for (name, value) in named {
-            let no_such = || {
-                Error::new(
-                    UNDEFINED_FUNCTION,
-                    format!("function {called} has no argument \"{name}\""),
-                )
-            };
-            let at = names.iter().position(|known| *known == name).ok_or_else(no_such)?;
-            places.resize(places.len().max(at + 1), None);
-            if places[at].replace(value).is_some() {
-                return Err(Error::syntax(format!("argument \"{name}\" is given more than once")));
-            }
-        }
-        if known.is_some() {
-            places.resize(places.len().max(names.len()), None);
-        }
-        let or_default = |(at, place): (usize, Option<Typed>)| match (place, known) {
-            (Some(value), _) => Ok(value),
-            (None, Some((_, _, Some(number)))) => self.number(&number.to_string()),
-            (None, Some((_, _, None))) => Ok(Typed::null()),
-            (None, None) => Err(Error::new(
-                UNDEFINED_FUNCTION,
-                format!("function {called} needs its argument \"{}\"", names[at]),
-            )),
-        };
-        places.into_iter().enumerate().map(or_default).collect()
     }
 
     /// Analyzes `current_user` and the like. A column may have such a name where no function has it.

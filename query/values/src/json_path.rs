@@ -7,6 +7,7 @@ mod evaluate;
 mod numbers;
 
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 
 use model::sqlstate;
 
@@ -15,6 +16,9 @@ use crate::json::{Json, sorted};
 
 /// The most operands, steps and conditions of a path: it is read and followed by recursion.
 const PARTS_MAX: usize = 256;
+
+/// `last` as a depth.
+const DEEPEST: usize = usize::MAX;
 
 /// A part of a document, or what a path computed.
 pub type Value<'a> = Cow<'a, Json<'a>>;
@@ -59,8 +63,8 @@ enum Step {
     /// Places, or ranges of them.
     Elements(Vec<(Node, Option<Node>)>),
     Filter(Node),
-    /// `.**`: the value and all below it.
-    Descendants,
+    /// `.**{1 to 2}`: the value and all below it, at these depths. [`DEEPEST`] alone means the values without parts.
+    Descendants(RangeInclusive<usize>),
     Method(Method),
 }
 
@@ -224,7 +228,7 @@ impl<'a> Reader<'a> {
         if self.word("like_regex") {
             let pattern = self.quoted()?;
             let flags = if self.word("flag") { self.quoted()? } else { String::new() };
-            return Ok(Node::LikeRegex(Box::new(left), pattern, flags));
+            return Ok(Node::LikeRegex(Box::new(left), pattern, regex_flags(&flags)));
         }
         const SIGNS: [(&str, &str); 7] = [
             ("==", "=="),
@@ -314,7 +318,7 @@ impl<'a> Reader<'a> {
         let mut steps = Vec::new();
         loop {
             steps.push(if self.sign(".**") {
-                Step::Descendants
+                Step::Descendants(self.depths()?)
             } else if self.sign(".*") {
                 Step::AnyField
             } else if self.sign(".") {
@@ -343,6 +347,23 @@ impl<'a> Reader<'a> {
                 return Ok(steps);
             });
             self.count_part()?;
+        }
+    }
+
+    fn depths(&mut self) -> Result<RangeInclusive<usize>> {
+        if !self.sign("{") {
+            return Ok(0..=DEEPEST);
+        }
+        let first = self.depth()?;
+        let last = if self.word("to") { self.depth()? } else { first };
+        self.expect("}").map(|()| first..=last)
+    }
+
+    fn depth(&mut self) -> Result<usize> {
+        if self.word("last") {
+            Ok(DEEPEST)
+        } else {
+            self.number()?.parse().map_err(|_| self.invalid())
         }
     }
 
@@ -420,6 +441,17 @@ impl<'a> Reader<'a> {
         self.at += end;
         Ok(rest[..end].to_owned())
     }
+}
+
+/// Returns the flags of PostgreSQL's regular expressions for those of XQuery, where `.` matches a newline only with `s`.
+fn regex_flags(flags: &str) -> String {
+    let lines = match (flags.contains('s'), flags.contains('m')) {
+        (false, false) => 'p',
+        (false, true) => 'n',
+        (true, false) => 's',
+        (true, true) => 'w',
+    };
+    std::iter::once(lines).chain(flags.chars().filter(|flag| !"sm".contains(*flag))).collect()
 }
 
 fn is_letter(c: char) -> bool {

@@ -278,8 +278,8 @@ fn written_otherwise(text: &str, order: DateOrder) -> Option<(NaiveDateTime, &st
 /// # Errors
 /// Why the text is none.
 pub fn parse_date(text: &str, zone: &Zone, now_ns: i64) -> Result<i32, Fault> {
-    let days = match special(text.trim(), zone, now_ns).and_then(|ns| zone.wall(ns)) {
-        Some(wall) => wall.and_utc().timestamp().div_euclid(86_400),
+    let days = match special_wall(text.trim(), zone, now_ns) {
+        Some(wall) => wall.div_euclid(DAY_NS),
         None => read_without_zone(text, Wanted::Date, zone.order)?.days.ok_or(Fault::Syntax)?,
     };
     i32::try_from(days).map_err(|_| Fault::Range)
@@ -342,8 +342,8 @@ fn in_title_case(name: &str) -> String {
 /// Reads a wall time: an offset that stands there is passed over, as PostgreSQL does.
 pub fn parse_wall(text: &str, zone: &Zone, now_ns: i64) -> Option<i64> {
     let text = text.trim();
-    if let Some(found) = special(text, zone, now_ns) {
-        return found.checked_add(i64::from(zone.offset_at(found)) * 1_000_000_000);
+    if let Some(found) = special_wall(text, zone, now_ns) {
+        return Some(found);
     }
     let known = |(_, place): &(NaiveDateTime, &str)| is_place(place);
     let usual = wall_time(text).filter(known);
@@ -366,6 +366,15 @@ fn special(text: &str, zone: &Zone, now_ns: i64) -> Option<i64> {
         "yesterday" => day(-1),
         _ => None,
     }
+}
+
+/// Reads the same as what clocks show. `epoch` is midnight in every zone.
+fn special_wall(text: &str, zone: &Zone, now_ns: i64) -> Option<i64> {
+    if text.eq_ignore_ascii_case("epoch") {
+        return Some(0);
+    }
+    let found = special(text, zone, now_ns)?;
+    found.checked_add(i64::from(zone.offset_at(found)) * 1_000_000_000)
 }
 
 /// Reads `+02`, `-0330`, `+05:30`, `Z`.

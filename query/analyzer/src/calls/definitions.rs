@@ -13,6 +13,7 @@ use values::pg_type as pg;
 
 use super::Clauses;
 use super::implementations::unfit;
+use super::postgresql::check_constants;
 use crate::analyzer::Analyzer;
 use crate::expr::Choice;
 use crate::typed::{Origin, Typed};
@@ -99,6 +100,9 @@ impl Analyzer<'_> {
         clauses: &Clauses,
     ) -> Result<Typed> {
         let name = renamed(written, arguments.len());
+        if self.is_postgresql() {
+            check_constants(name, &arguments)?;
+        }
         if clauses.window.is_some() || self.is_aggregate(written, arguments.len()) {
             return self.aggregate(name, arguments, clauses);
         }
@@ -198,15 +202,7 @@ impl Analyzer<'_> {
                 ),
                 _ => return Err(unfit(name)),
             },
-            ("encode", [bytes, form]) if form.text() == Some("escape") => {
-                self.implementation(ESCAPED, vec![bytes.clone()])?
-            }
-            ("encode", [bytes, form]) if form.text() == Some("base64") => {
-                self.implementation(name, vec![bytes.clone(), Typed::literal("base64pad")])?
-            }
-            ("decode", [text, form]) if form.text() == Some("escape") => {
-                self.convert(text.clone(), &self.usual(pg::BYTEA))?
-            }
+            ("encode" | "decode", [value, format]) => return self.coded(name, value, format),
             ("round", [number, digits])
                 if number.ty.base == pg::NUMERIC && number.ty.form == DataType::Float64 =>
             {
@@ -219,6 +215,26 @@ impl Analyzer<'_> {
             }
         };
         Ok(Some(value))
+    }
+
+    /// Computes `encode` and `decode` for the formats that their implementations lack or write otherwise.
+    fn coded(&mut self, name: &str, value: &Typed, format: &Typed) -> Result<Option<Typed>> {
+        let value = value.clone();
+        let coded = match (name, format.text()) {
+            ("encode", Some("escape")) => self.implementation(ESCAPED, vec![value])?,
+            ("encode", Some("base64")) => {
+                let line = self.implementation(name, vec![value, Typed::literal("base64pad")])?;
+                let wrapped = r"regexp_replace($1, '[^=]{76}', '\&' || chr(10), 'g')";
+                if self.is_postgresql() { self.expand(wrapped, vec![line])? } else { line }
+            }
+            ("decode", Some("escape")) => self.convert(value, &self.usual(pg::BYTEA))?,
+            ("decode", Some("base64")) if value.ty.form.is_string() => {
+                let line = self.expand("translate($1, chr(10) || chr(13), '')", vec![value])?;
+                self.implementation(name, vec![line, format.clone()])?
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(coded))
     }
 
     /// Rounds a literal. The double nearest to 1.005 is below it, and would be rounded down.

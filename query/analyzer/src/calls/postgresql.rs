@@ -3,8 +3,9 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::cast;
+use model::sqlstate::INVALID_PARAMETER_VALUE;
 use typing::SqlType;
-use values::error::Result;
+use values::error::{Error, Result};
 use values::pg_type as pg;
 
 use crate::analyzer::Analyzer;
@@ -12,6 +13,39 @@ use crate::typed::Typed;
 
 /// The form of a `numeric` without a fraction.
 const WHOLE: DataType = DataType::Decimal128(38, 0);
+
+/// Functions of one match of a regular expression, and the place of their flags.
+const OF_ONE_MATCH: [(&str, usize); 7] = [
+    ("regexp_count", 3),
+    ("regexp_instr", 5),
+    ("regexp_like", 2),
+    ("regexp_match", 2),
+    ("regexp_split_to_array", 2),
+    ("regexp_split_to_table", 2),
+    ("regexp_substr", 4),
+];
+
+/// Refuses the constant arguments that PostgreSQL refuses, and released versions take.
+pub(super) fn check_constants(name: &str, arguments: &[Typed]) -> Result<()> {
+    let constant = |at: usize| arguments.get(at).and_then(|value| value.expr.as_literal());
+    let flags = OF_ONE_MATCH.iter().find(|(known, _)| *known == name);
+    let flags = flags.and_then(|(_, at)| constant(*at)?.try_as_str()?);
+    if flags.is_some_and(|flags| flags.contains('g')) {
+        let message = format!("{name}() does not support the \"global\" option");
+        return Err(Error::new(INVALID_PARAMETER_VALUE, message));
+    }
+    match (name, constant(0), constant(1)) {
+        ("nth_value", _, Some(ScalarValue::Int32(Some(..1)))) => {
+            Err(Error::new("22016", "argument of nth_value must be greater than zero"))
+        }
+        ("date_bin", Some(ScalarValue::IntervalMonthDayNano(Some(stride))), _)
+            if stride.months <= 0 && stride.days <= 0 && stride.nanoseconds <= 0 =>
+        {
+            Err(Error::new("22008", "stride must be greater than zero"))
+        }
+        _ => Ok(()),
+    }
+}
 
 impl Analyzer<'_> {
     /// Computes such a function; `None` for any other.

@@ -1,10 +1,12 @@
 //! Functions of times whose meaning depends on a unit or a zone among their arguments.
 
 use datafusion::arrow::datatypes::DataType;
+use datafusion::logical_expr::Expr;
 use expressions::functions::time_window::DATE_BIN_GAPFILL;
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use typing::SqlType;
 use values::error::{Error, Result};
+use values::infinity::infinity;
 use values::pg_type as pg;
 use values::time_zone::{Zone, parse_zoned_timestamp};
 
@@ -22,15 +24,15 @@ const PARTS: [(&[&str], &str); 11] = [
     (&["timezone_minute"], "__zone_seconds($1) / 60 % 60"),
     (
         &["decade", "decades"],
-        "(own.date_part('year', $1) - CASE WHEN own.date_part('year', $1) < 0 THEN 9 ELSE 0 END::integer) / 10",
+        "(own.date_part('year', $1) - CASE WHEN own.date_part('year', $1) < 0 THEN 8 ELSE 0 END::integer) / 10",
     ),
     (
         &["century", "centuries"],
-        "(own.date_part('year', $1) + CASE WHEN own.date_part('year', $1) > 0 THEN 99 ELSE -100 END::integer) / 100",
+        "(own.date_part('year', $1) + CASE WHEN own.date_part('year', $1) > 0 THEN 99 ELSE -99 END::integer) / 100",
     ),
     (
         &["millennium", "millennia"],
-        "(own.date_part('year', $1) + CASE WHEN own.date_part('year', $1) > 0 THEN 999 ELSE -1000 END::integer) / 1000",
+        "(own.date_part('year', $1) + CASE WHEN own.date_part('year', $1) > 0 THEN 999 ELSE -999 END::integer) / 1000",
     ),
     // The Julian day that begins at midnight.
     (&["julian"], "__epoch_of($1) / 86400 + 2440588"),
@@ -51,6 +53,16 @@ fn is_zone(text: &str) -> bool {
     let is_name = text.starts_with(char::is_alphabetic) && !text.contains(' ');
     parse_zoned_timestamp(text, &Zone::default(), 0).is_none()
         && (is_name || Zone::named(text).is_some())
+}
+
+/// Returns whether an expression is `'infinity'` or `'-infinity'` of some type.
+fn is_infinite(expr: &Expr) -> bool {
+    match expr {
+        Expr::Cast(cast) => is_infinite(&cast.expr),
+        other => {
+            other.as_literal().and_then(|text| text.try_as_str()?).and_then(infinity).is_some()
+        }
+    }
 }
 
 impl Analyzer<'_> {
@@ -74,6 +86,7 @@ impl Analyzer<'_> {
                     vec![time.clone(), Typed::literal(*first), Typed::literal(*length)],
                 )?
             }
+            ("isfinite", [time]) if is_infinite(&time.expr) => Typed::literal(false),
             ("age", [id]) if id.ty.base == pg::XID => {
                 self.implementation("xid_age", vec![id.clone()])?
             }

@@ -300,7 +300,7 @@ impl Analyzer<'_> {
     }
 
     /// Computes DISTINCT ON before the select list, if that has a subquery, which DataFusion's node does not take. So does
-    /// PostgreSQL for set-returning functions that are no keys.
+    /// PostgreSQL in a query with ORDER BY for set-returning functions that are no keys.
     pub(super) fn distinct_before_list(
         &mut self,
         plan: LogicalPlan,
@@ -308,8 +308,9 @@ impl Analyzer<'_> {
     ) -> Result<LogicalPlan> {
         let items = || block.items.iter().map(|item| &item.value.expr);
         let mut keys = block.order.iter().chain(&block.distinct_on);
+        let postpones_sets = self.is_postgresql() && !block.order.is_empty();
         if block.distinct_on.is_empty()
-            || !(items().any(needs_query) || (self.is_postgresql() && items().any(has_set)))
+            || !(items().any(needs_query) || (postpones_sets && items().any(has_set)))
             || keys.any(|sorting| has_set(&sorting.key.value.expr))
         {
             return Ok(plan);

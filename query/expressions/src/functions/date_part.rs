@@ -1,9 +1,10 @@
-//! DataFusion's `date_part`, without its wrong answer for a year that timestamps do not reach.
+//! DataFusion's `date_part`, without its wrong answers for years BC and for years that timestamps do not reach.
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::Result;
+use datafusion::arrow::array::AsArray;
+use datafusion::arrow::datatypes::{DataType, FieldRef, Int32Type};
+use datafusion::common::{Result, ScalarValue};
 use datafusion::functions::datetime::date_part;
 use datafusion::logical_expr::preimage::PreimageResult;
 use datafusion::logical_expr::simplify::SimplifyContext;
@@ -11,8 +12,17 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
 };
 
+use crate::functions::scalar_if;
+
 pub(super) fn function() -> ScalarUDF {
     ScalarUDF::from(DatePart(date_part()))
+}
+
+fn is_year_of_date(args: &[ColumnarValue]) -> bool {
+    let [ColumnarValue::Scalar(unit), date] = args else { return false };
+    let unit = unit.try_as_str().flatten().unwrap_or_default();
+    date.data_type() == DataType::Date32
+        && (unit.starts_with(['y', 'Y']) || unit.eq_ignore_ascii_case("isoyear"))
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -40,7 +50,15 @@ impl ScalarUDFImpl for DatePart {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        self.0.invoke_with_args(args)
+        let (is_year, given) = (is_year_of_date(&args.args), args.args.clone());
+        let parts = self.0.invoke_with_args(args)?;
+        if !is_year || parts.data_type() != DataType::Int32 {
+            return Ok(parts);
+        }
+        // The year before 1 is -1.
+        let years = parts.to_array(1)?;
+        let years = years.as_primitive::<Int32Type>();
+        scalar_if(&given, Arc::new(years.unary::<_, Int32Type>(|year| year - i32::from(year < 1))))
     }
 
     /// The optimizer compares the time itself with the bounds of a year. Those beyond its range would be NULL.
@@ -50,6 +68,9 @@ impl ScalarUDFImpl for DatePart {
         year: &Expr,
         context: &SimplifyContext,
     ) -> Result<PreimageResult> {
+        if matches!(year.as_literal(), Some(ScalarValue::Int32(Some(..1)))) {
+            return Ok(PreimageResult::None);
+        }
         Ok(match self.0.preimage(args, year, context)? {
             PreimageResult::Range { interval, .. } if interval.is_unbounded() => {
                 PreimageResult::None

@@ -61,14 +61,32 @@ fn known(rest: &str) -> Option<&'static str> {
     .or_else(|| ["Q", "W", "D", "J", "Y", "I"].into_iter().find(begins))
 }
 
+/// Reads up to the closing quote, before which a backslash makes any letter stand for itself. Returns the pieces between
+/// the backslashes, and what follows the quote.
+pub(super) fn unquoted(quoted: &str) -> (Vec<&str>, &str) {
+    let (mut pieces, mut from, mut letters) = (Vec::new(), 0, quoted.char_indices());
+    while let Some((at, letter)) = letters.next() {
+        if letter == '"' {
+            pieces.push(&quoted[from..at]);
+            return (pieces, &quoted[at + 1..]);
+        }
+        if letter == '\\' && letters.next().is_some() {
+            pieces.push(&quoted[from..at]);
+            from = at + 1;
+        }
+    }
+    pieces.push(&quoted[from..]);
+    (pieces, "")
+}
+
 /// Takes a pattern apart.
 pub(super) fn tokens(pattern: &str) -> Vec<Token<'_>> {
     let (mut tokens, mut rest, mut fills) = (Vec::new(), pattern, true);
     while let Some(first) = rest.chars().next() {
         if let Some(quoted) = rest.strip_prefix('"') {
-            let end = quoted.find('"').unwrap_or(quoted.len());
-            tokens.push(Token::Text(&quoted[..end]));
-            rest = quoted.get(end + 1..).unwrap_or_default();
+            let (pieces, after) = unquoted(quoted);
+            tokens.extend(pieces.into_iter().map(Token::Text));
+            rest = after;
             continue;
         }
         // Names are in English in all languages, and not filled up behind TM either.

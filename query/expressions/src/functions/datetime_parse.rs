@@ -2,7 +2,7 @@
 //! `to_date(text, pattern)`, `to_number(text, pattern)`, as PostgreSQL 15 documents them
 //! (functions-formatting), without FX, TM and RN.
 
-use chrono::{Datelike, Days, NaiveDate, NaiveDateTime, NaiveTime, Weekday};
+use chrono::{Datelike, Days, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, Weekday};
 
 use crate::functions::datetime_format::{MONTHS, ROMAN, Token, tokens};
 use values::error::{Error, Result};
@@ -20,6 +20,7 @@ struct Parts {
     month: Option<u32>,
     day: Option<u32>,
     day_of_year: Option<u32>,
+    iso_day_of_year: Option<u32>,
     julian: Option<i32>,
     hour: u32,
     /// 1 to 12, and whether it is after noon.
@@ -105,17 +106,17 @@ impl Parts {
         if is_word(name) {
             return self.take_word(name, rest);
         }
-        // Years may have more digits than their pattern, where no number follows.
-        let year_width = |width: usize| if next_is_number { width } else { 9 };
+        // Years and fractions may have more digits than their pattern, where no number follows.
+        let open_width = |width: usize| if next_is_number { width } else { 9 };
         let width = match name {
-            "YYYY" | "IYYY" => year_width(4),
-            "YYY" | "MS" | "DDD" | "IDDD" => 3,
-            "Y" | "Q" | "W" | "D" | "ID" => 1,
+            "YYYY" | "IYYY" => open_width(4),
+            "YYY" | "IYY" | "MS" | "DDD" | "IDDD" => 3,
+            "Y" | "I" | "Q" | "W" | "D" | "ID" => 1,
             "US" => 6,
             "SSSSS" | "SSSS" => 5,
             "J" => 7,
             _ => match name.strip_prefix("FF") {
-                Some(digits) => digits.parse().unwrap_or(6),
+                Some(digits) => open_width(digits.parse().unwrap_or(6)),
                 None => 2,
             },
         };
@@ -125,12 +126,13 @@ impl Parts {
             "YYYY" => self.year = Some(value as i32),
             "YYY" | "YY" | "Y" => self.year = Some(nearest_year(value, digits)),
             "IYYY" => self.iso_year = Some(value as i32),
-            "IY" => self.iso_year = Some(nearest_year(value, digits)),
+            "IYY" | "IY" | "I" => self.iso_year = Some(nearest_year(value, digits)),
             "IW" => self.iso_week = Some(value),
             "ID" => self.iso_day = Some(value),
             "MM" => self.month = Some(value),
             "DD" => self.day = Some(value),
             "DDD" => self.day_of_year = Some(value),
+            "IDDD" => self.iso_day_of_year = Some(value),
             "J" => self.julian = Some(value as i32),
             "HH24" => self.hour = value,
             "HH12" | "HH" => self.hour12 = Some(value),
@@ -139,7 +141,10 @@ impl Parts {
             "SSSSS" | "SSSS" => self.of_day = Some(value),
             // Digits after a point: 5 is 500 ms, 012 is 12 ms.
             "MS" | "US" => self.nanosecond = of_second(digits),
-            _ if name.starts_with("FF") => self.nanosecond = of_second(digits),
+            _ if name.starts_with("FF") => {
+                let unit = 10_u32.pow(9 - name[2..].parse().unwrap_or(6));
+                self.nanosecond = (of_second(digits) + unit / 2) / unit * unit;
+            }
             // Quarters and days of the week say nothing that a date needs.
             _ => {}
         }
@@ -203,17 +208,21 @@ impl Parts {
             (None, _) => self.hour,
         };
         let time = match self.of_day {
-            Some(seconds) => {
-                NaiveTime::from_num_seconds_from_midnight_opt(seconds, self.nanosecond)
-            }
-            None => NaiveTime::from_hms_nano_opt(hour, self.minute, self.second, self.nanosecond),
+            Some(seconds) => NaiveTime::from_num_seconds_from_midnight_opt(seconds, 0),
+            None => NaiveTime::from_hms_opt(hour, self.minute, self.second),
         };
-        Ok(date.and_time(time.ok_or_else(out)?))
+        // A fraction may have been rounded up to a second.
+        let fraction = TimeDelta::nanoseconds(self.nanosecond.into());
+        date.and_time(time.ok_or_else(out)?).checked_add_signed(fraction).ok_or_else(out)
     }
 
     fn date(&self) -> Option<NaiveDate> {
         if let Some(julian) = self.julian {
             return NaiveDate::from_num_days_from_ce_opt(julian - 1_721_425);
+        }
+        if let Some(day) = self.iso_day_of_year {
+            let first = NaiveDate::from_isoywd_opt(self.iso_year.or(self.year)?, 1, Weekday::Mon)?;
+            return first.checked_add_days(Days::new(u64::from(day.checked_sub(1)?)));
         }
         if let Some(week) = self.iso_week {
             let monday = NaiveDate::from_isoywd_opt(self.iso_year?, week, Weekday::Mon)?;

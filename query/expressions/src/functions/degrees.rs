@@ -36,7 +36,8 @@ fn of_angle(row: &Row<'_>, compute: fn(f64) -> f64) -> Result<Option<f64>> {
     if angle.is_infinite() {
         return Err(Error::new("22003", "input is out of range"));
     }
-    Ok(Some(compute(angle % 360.0)))
+    // Adding zero takes the sign off -0.
+    Ok(Some(compute(angle % 360.0) + 0.0))
 }
 
 fn of_ratio(row: &Row<'_>, compute: fn(f64) -> f64) -> Result<Option<f64>> {

@@ -99,9 +99,9 @@ impl ScalarUDFImpl for Intervals {
         let arrays = ColumnarValue::values_to_arrays(&args.args)?;
         let spans = arrays[0].as_primitive::<IntervalMonthDayNanoType>();
         let made: IntervalMonthDayNanoArray = match self.kind {
-            Kind::JustifyHours => spans.iter().map(|span| span.map(justify_hours)).collect(),
-            Kind::JustifyDays => spans.iter().map(|span| span.map(justify_days)).collect(),
-            Kind::JustifyInterval => spans.iter().map(|span| span.map(justify_interval)).collect(),
+            Kind::JustifyHours => spans.try_unary(|span| Span::from(span).hours().checked())?,
+            Kind::JustifyDays => spans.try_unary(|span| Span::from(span).days().checked())?,
+            Kind::JustifyInterval => spans.try_unary(|span| Span::from(span).both().checked())?,
             Kind::Multiply | Kind::Divide => {
                 let numbers = arrays[1].as_primitive::<Float64Type>();
                 let pairs = spans.iter().zip(numbers).map(|(span, number)| {
@@ -125,7 +125,6 @@ fn scaled(kind: Kind, span: IntervalMonthDayNano, number: f64) -> Result<Interva
     if kind == Kind::Divide && number == 0.0 {
         return Err(Error::new("22012", "division by zero").into());
     }
-    let out_of_range = || Error::new("22008", "interval out of range");
     let (months, days) = (by(f64::from(span.months)), by(f64::from(span.days)));
     // What is left of a month becomes days, what is left of a day hours, as `interval_mul` does.
     let rounded = |part: f64| (part * 1e6).round() / 1e6;
@@ -142,42 +141,55 @@ fn scaled(kind: Kind, span: IntervalMonthDayNano, number: f64) -> Result<Interva
     Ok(IntervalMonthDayNano::new(months, days, ns))
 }
 
-fn justify_hours(span: IntervalMonthDayNano) -> IntervalMonthDayNano {
-    let mut days = span.days.saturating_add((span.nanoseconds / DAY_NS) as i32);
-    let mut ns = span.nanoseconds % DAY_NS;
-    if days > 0 && ns < 0 {
-        (days, ns) = (days - 1, ns + DAY_NS);
-    } else if days < 0 && ns > 0 {
-        (days, ns) = (days + 1, ns - DAY_NS);
-    }
-    IntervalMonthDayNano::new(span.months, days, ns)
+/// An interval that is being justified. Its parts may pass their range on the way.
+#[derive(Clone, Copy)]
+struct Span {
+    months: i64,
+    days: i64,
+    ns: i64,
 }
 
-fn justify_days(span: IntervalMonthDayNano) -> IntervalMonthDayNano {
-    let mut months = span.months.saturating_add(span.days / DAYS_OF_MONTH);
-    let mut days = span.days % DAYS_OF_MONTH;
-    if months > 0 && days < 0 {
-        (months, days) = (months - 1, days + DAYS_OF_MONTH);
-    } else if months < 0 && days > 0 {
-        (months, days) = (months + 1, days - DAYS_OF_MONTH);
+impl From<IntervalMonthDayNano> for Span {
+    fn from(span: IntervalMonthDayNano) -> Self {
+        Self { months: span.months.into(), days: span.days.into(), ns: span.nanoseconds }
     }
-    IntervalMonthDayNano::new(months, days, span.nanoseconds)
 }
 
-fn justify_interval(span: IntervalMonthDayNano) -> IntervalMonthDayNano {
-    let span = justify_days(justify_hours(span));
-    let (mut months, mut days, mut ns) = (span.months, span.days, span.nanoseconds);
-    if months > 0 && (days < 0 || (days == 0 && ns < 0)) {
-        (months, days) = (months - 1, days + DAYS_OF_MONTH);
-    } else if months < 0 && (days > 0 || (days == 0 && ns > 0)) {
-        (months, days) = (months + 1, days - DAYS_OF_MONTH);
+/// Moves whole units from a small part to a large one, and gives both one sign.
+fn carried(large: i64, small: i64, unit: i64) -> (i64, i64) {
+    let (large, small) = (large + small / unit, small % unit);
+    let borrowed = if large.signum() * small.signum() < 0 { large.signum() } else { 0 };
+    (large - borrowed, small + borrowed * unit)
+}
+
+impl Span {
+    fn hours(self) -> Self {
+        let (days, ns) = carried(self.days, self.ns, DAY_NS);
+        Self { days, ns, ..self }
     }
-    if days > 0 && ns < 0 {
-        (days, ns) = (days - 1, ns + DAY_NS);
-    } else if days < 0 && ns > 0 {
-        (days, ns) = (days + 1, ns - DAY_NS);
+
+    fn days(self) -> Self {
+        let (months, days) = carried(self.months, self.days, DAYS_OF_MONTH.into());
+        Self { months, days, ..self }
     }
-    IntervalMonthDayNano::new(months, days, ns)
+
+    fn both(self) -> Self {
+        let mut span = self.hours().days();
+        let sign = span.months.signum();
+        if span.days == 0 && sign * span.ns.signum() < 0 {
+            (span.months, span.days) = (span.months - sign, sign * i64::from(DAYS_OF_MONTH));
+        }
+        span.hours()
+    }
+
+    fn checked(self) -> Result<IntervalMonthDayNano> {
+        let part = |part| i32::try_from(part).map_err(|_| out_of_range());
+        Ok(IntervalMonthDayNano::new(part(self.months)?, part(self.days)?, self.ns))
+    }
+}
+
+fn out_of_range() -> Error {
+    Error::new("22008", "interval out of range")
 }
 
 /// What OVERLAPS is.
@@ -271,8 +283,14 @@ mod tests {
         assert_eq!(times(of(1, 0, 0), 2.9), of(2, 27, 0));
         assert_eq!(times(of(0, 1, 0), 1.5), of(0, 1, 12 * HOUR_NS));
         assert_eq!(times(of(1, 1, 0), -0.5), of(0, -15, -12 * HOUR_NS));
-        assert_eq!(justify_hours(of(0, 1, 27 * HOUR_NS)), of(0, 2, 3 * HOUR_NS));
-        assert_eq!(justify_days(of(0, 35, 0)), of(1, 5, 0));
-        assert_eq!(justify_interval(of(1, 0, -HOUR_NS)), of(0, 29, 23 * HOUR_NS));
+        assert_eq!(
+            Span::from(of(0, 1, 27 * HOUR_NS)).hours().checked().unwrap(),
+            of(0, 2, 3 * HOUR_NS)
+        );
+        assert_eq!(Span::from(of(0, 35, 0)).days().checked().unwrap(), of(1, 5, 0));
+        assert_eq!(
+            Span::from(of(1, 0, -HOUR_NS)).both().checked().unwrap(),
+            of(0, 29, 23 * HOUR_NS)
+        );
     }
 }

@@ -1,5 +1,6 @@
 //! Numbers written by the patterns of `to_char`, as PostgreSQL 15 documents them (functions-formatting).
 
+use crate::functions::datetime_format::unquoted;
 use values::error::{Error, Result};
 
 /// The digits that `RN` has room for.
@@ -141,9 +142,9 @@ impl Pattern {
         let (mut parsed, mut rest, mut has_shift) = (Self::default(), pattern, false);
         while let Some(first) = rest.chars().next() {
             if let Some(quoted) = rest.strip_prefix('"') {
-                let end = quoted.find('"').unwrap_or(quoted.len());
-                parsed.tokens.push(Token::Text(quoted[..end].replace("\\\"", "\"")));
-                rest = quoted.get(end + 1..).unwrap_or_default();
+                let (pieces, after) = unquoted(quoted);
+                parsed.tokens.push(Token::Text(pieces.concat()));
+                rest = after;
                 continue;
             }
             let begins = |word: &str| {
@@ -151,7 +152,7 @@ impl Pattern {
             };
             const WORDS: [&str; 18] = [
                 "EEEE", "FM", "MI", "PL", "PR", "RN", "SG", "TH", "9", "0", ".", "D", ",", "G",
-                "L", "S", "V", "\\",
+                "L", "S", "V", "\\\"",
             ];
             let Some(word) = WORDS.into_iter().find(|word| begins(word)) else {
                 parsed.tokens.push(Token::Text(first.to_string()));
@@ -161,11 +162,7 @@ impl Pattern {
             let written = &rest[..word.len()];
             rest = &rest[word.len()..];
             match word {
-                "\\" => {
-                    let next = rest.chars().next().unwrap_or('\\');
-                    parsed.tokens.push(Token::Text(next.to_string()));
-                    rest = rest.get(next.len_utf8()..).unwrap_or_default();
-                }
+                "\\\"" => parsed.tokens.push(Token::Text("\"".to_owned())),
                 "V" => has_shift = true,
                 _ => parsed.add(word, written, has_shift)?,
             }

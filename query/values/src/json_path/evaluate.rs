@@ -4,12 +4,13 @@
 
 use std::borrow::Cow;
 use std::cell::Cell;
+use std::ops::RangeInclusive;
 
 use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive};
 
 use crate::error::{Error, Result};
 use crate::json::{Json, Part};
-use crate::json_path::{Method, Node, Path, Step, Value, Walk, is_mismatch, numbers};
+use crate::json_path::{DEEPEST, Method, Node, Path, Step, Value, Walk, is_mismatch, numbers};
 
 /// The most values that a path leads to.
 const VALUES_MAX: usize = 1_000_000;
@@ -158,7 +159,7 @@ impl<'a> Scope<'_, 'a> {
             step,
             Step::AnyElement
                 | Step::Elements(_)
-                | Step::Descendants
+                | Step::Descendants(_)
                 | Step::Method(Method::Size | Method::Type)
         );
         let Some(parts) = elements(&value).filter(|_| !takes_array && !self.is_strict) else {
@@ -232,8 +233,8 @@ impl<'a> Scope<'_, 'a> {
                 if holds == Some(true) { next(value) } else { Ok(()) }
             }
             (Step::Method(method), _) => next(Cow::Owned(self.called(*method, &value)?)),
-            (Step::Descendants, _) => {
-                Self { skips_missing: true, ..*self }.descend(value, rest, found)
+            (Step::Descendants(depths), _) => {
+                Self { skips_missing: true, ..*self }.descend(value, depths, rest, found)
             }
         }
     }
@@ -241,16 +242,24 @@ impl<'a> Scope<'_, 'a> {
     fn descend(
         &self,
         value: Value<'a>,
+        depths: &RangeInclusive<usize>,
         rest: &'a [Step],
         found: &mut Vec<Value<'a>>,
     ) -> Result<()> {
-        let mut pending = vec![value];
-        while let Some(value) = pending.pop() {
-            pending.extend(elements(&value).unwrap_or_default().iter().rev().map(borrowed));
-            if let Cow::Borrowed(Json::Object(fields)) = value {
-                pending.extend(fields.iter().rev().map(|(_, part)| borrowed(part)));
+        let mut pending = vec![(value, 0)];
+        while let Some((value, depth)) = pending.pop() {
+            self.charge(1)?;
+            let below = |part| (borrowed(part), depth + 1);
+            if depth < *depths.end() {
+                pending.extend(elements(&value).unwrap_or_default().iter().rev().map(below));
+                if let Cow::Borrowed(Json::Object(fields)) = value {
+                    pending.extend(fields.iter().rev().map(|(_, part)| below(part)));
+                }
             }
-            self.steps(value, rest, found)?;
+            let is_leaf = depth > 0 && !matches!(*value, Json::Array(_) | Json::Object(_));
+            if depths.contains(&depth) || (is_leaf && *depths == (DEEPEST..=DEEPEST)) {
+                self.steps(value, rest, found)?;
+            }
         }
         Ok(())
     }

@@ -74,6 +74,10 @@ fn key_of(array: &ArrayRef, row: usize, if_null: &str) -> Result<String> {
     if *array.data_type() == DataType::Null || array.is_null(row) {
         return Err(Error::new("22023", if_null).hint("object keys should be text"));
     }
+    if matches!(array.data_type(), DataType::Struct(_)) {
+        let message = "key value must be scalar, not array, composite, or json";
+        return Err(Error::new("22023", message).hint("cast it to text, or use ->> instead of ->"));
+    }
     let mut key = String::new();
     put_text(&text_of(array, row)?, &mut key);
     Ok(key)
@@ -108,7 +112,6 @@ fn of_pairs(row: &Row<'_>) -> Result<Option<String>> {
     Ok(Some(format!("{{ {} }}", fields.join(", "))))
 }
 
-/// `json_object`: of keys and values in turn, or of an array of each.
 /// Returns the first argument of `json_object`. If it is the only one, it may be an array of pairs.
 fn keys_and_values(row: &Row<'_>) -> Result<Vec<Option<String>>> {
     let lists = row.arrays[0].as_list_opt::<i32>().filter(|_| row.arrays.len() == 1);
@@ -124,6 +127,7 @@ fn keys_and_values(row: &Row<'_>) -> Result<Vec<Option<String>>> {
     Ok((0..arrays[0].len()).map(pair).collect::<Result<Vec<_>>>()?.concat())
 }
 
+/// `json_object`: of keys and values in turn, or of an array of each.
 fn object_of_texts(row: &Row<'_>) -> Result<String> {
     let first = keys_and_values(row)?;
     let pairs: Vec<(Option<String>, Option<String>)> = if row.arrays.len() == 2 {
