@@ -52,6 +52,7 @@ mod pack;
 mod ping;
 mod profile;
 mod prometheus;
+mod read_only;
 mod request_id;
 mod route;
 mod script;

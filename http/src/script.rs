@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::json_lines::JsonLines;
+use crate::read_only;
 
 #[derive(Debug, Deserialize)]
 struct ScriptParameters {
@@ -60,15 +61,14 @@ async fn run_all(
                 Error::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY needs a PostgreSQL client");
             return Err(error.hint("send a file to /api/v1/import"));
         }
-        if parameters.read_only && !only_reads(statement) {
-            let message = "a read-only script may only hold queries, SHOW, SET and USE";
-            return Err(Error::new(sqlstate::READ_ONLY_SQL_TRANSACTION, message));
+        if parameters.read_only {
+            read_only::check(statement)?;
         }
     }
     for statement in &statements {
         if parameters.read_only {
-            // A query can call a function that writes. Set each time, because the script can change it.
-            session.set("default_transaction_read_only", Some("on"))?;
+            // Each time, because the script can change it.
+            read_only::enforce(session)?;
         }
         let begun = Instant::now();
         let output = query::execute(session, statement, &[]).await?;
@@ -79,13 +79,4 @@ async fn run_all(
         lines.send_end(outcome, begun).await;
     }
     Ok(())
-}
-
-fn only_reads(statement: &Statement) -> bool {
-    match statement {
-        Statement::Query(_) | Statement::Show(_) | Statement::Use(_) => true,
-        Statement::Set(name, _) => !name.to_ascii_lowercase().ends_with("read_only"),
-        Statement::Backup(backup) => backup.action.only_reads(),
-        _ => false,
-    }
 }

@@ -5,23 +5,34 @@ use std::sync::Arc;
 use arrow::array::AsArray;
 use arrow::record_batch::RecordBatch;
 use axum::body::Body;
-use axum::http::StatusCode;
+use axum::extract::Query;
 use axum::http::header::CONTENT_TYPE;
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use query::{Error, Fragment, Output, RowWriter, Session, Statement};
+use serde::Deserialize;
 
 use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::form::{accepted, content_type, json_response};
+use crate::read_only;
 
 /// Rows as they are computed.
 type Rows = BoxStream<'static, Result<RecordBatch, Error>>;
 
+#[derive(Debug, Deserialize)]
+struct SqlParameters {
+    #[serde(default)]
+    read_only: bool,
+}
+
 /// Runs the statement of a body.
-pub(crate) async fn run(call: AuthenticatedRequest) -> Result<Response, Failure> {
+pub(crate) async fn run(uri: Uri, call: AuthenticatedRequest) -> Result<Response, Failure> {
+    let Query(parameters) = Query::<SqlParameters>::try_from_uri(&uri)
+        .map_err(|error| Failure::bad_request(error.body_text()))?;
     let Some(format) = accepted(&call.headers) else {
         let message = "rows are given as text/csv, text/tab-separated-values, text/plain, \
                        application/json, application/x-ndjson, application/vnd.apache.arrow.stream \
@@ -39,6 +50,10 @@ pub(crate) async fn run(call: AuthenticatedRequest) -> Result<Response, Failure>
             "0A000",
             "COPY needs a PostgreSQL client",
         ));
+    }
+    if parameters.read_only {
+        read_only::check(&statement)?;
+        read_only::enforce(&call.session)?;
     }
     let output = query::execute(&call.session, &statement, &[]).await?;
     match output {

@@ -80,6 +80,15 @@ test("a read-only script cannot change anything, nor lift its own limit", async 
   }
 });
 
+test("a read-only statement cannot change anything, and the next request can", async () => {
+  await server.sql("CREATE SEQUENCE tickets");
+  for (const statement of ["DELETE FROM air", "SELECT nextval('tickets')"]) {
+    const { lines } = await server.post("/api/v1/sql?read_only=true", statement);
+    assert.match(JSON.stringify(lines), /25006/, statement);
+  }
+  assert.deepEqual(await server.sql("SELECT nextval('tickets')"), [["1"]]);
+});
+
 test("closing the connection cancels a script", async () => {
   const stopper = new AbortController();
   const running = fetch(`${server.url}/api/v1/script`, { method: "POST", body: ENDLESS, signal: stopper.signal }).then(

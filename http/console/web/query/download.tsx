@@ -88,7 +88,7 @@ async function* jsonPieces(batches: Batches): AsyncGenerator<string> {
 
 async function* parquetPieces(statement: string, database: string): AsyncGenerator<Uint8Array<ArrayBuffer>> {
   const init = { method: "POST", body: statement, headers: { Accept: PARQUET } };
-  const reader = (await request("api/v1/sql", { db: database }, init)).body?.getReader();
+  const reader = (await request("api/v1/sql", { db: database, read_only: "true" }, init)).body?.getReader();
   try {
     for (let piece = await reader?.read(); piece?.value; piece = await reader?.read()) yield piece.value;
   } finally {
