@@ -1,12 +1,14 @@
 //! `ALTER NODE … RETIRE`: drains a node, removes it, and waits until its vote has moved.
 //!
+//! The node is removed only when it has delivered the writes of `consistency = 'any'` that it keeps.
+//!
 //! The statement keeps no state. If it is cancelled the node goes on draining, and it can be repeated.
 
 use std::time::Duration;
 
 use execution::storage_error::storage_error;
-use meta::{Catalog, Command, Formats, MetaClient, Node, NodeChange, NodeReport, NodeState};
-use model::{NodeId, sqlstate};
+use meta::{Catalog, Command, Formats, Node, NodeChange, NodeReport, NodeState};
+use model::{NodeId, ReplicaSetId, sqlstate};
 use session::Session;
 use sql::statement::NodeRef;
 use tokio::time::{Instant, sleep, timeout};
@@ -36,12 +38,12 @@ pub(super) async fn retire(session: &Session, named: &NodeRef, if_exists: bool) 
         return Ok(skip(session, "node", name.trim_matches('\''), "does not exist", TAG));
     }
     let node = catalog.node(node_id(&catalog, named)?).ok_or_else(|| no_object("node", named))?;
-    check_rest(meta, &catalog, node).await?;
+    check_rest(session, &catalog, node).await?;
     require_formats(session, Formats::SUCCESSION, "RETIRE").await?;
     let drain =
         Command::AlterNode { node: node.id, change: NodeChange::State(NodeState::Draining) };
     meta.submit(&drain).await.map_err(storage_error)?;
-    remove_once_drained(meta, node.id).await?;
+    remove_once_drained(session, node.id).await?;
     // Whoever runs the statement may stop the node as soon as it returns.
     let has_no_vote = async {
         while meta.voters().await.is_none_or(|voters| voters.contains(&node.id)) {
@@ -56,8 +58,8 @@ pub(super) async fn retire(session: &Session, named: &NodeRef, if_exists: bool) 
     Ok(Output::Done(TAG))
 }
 
-async fn remove_once_drained(meta: &MetaClient, id: NodeId) -> Result<()> {
-    let mut checked_at = Instant::now();
+async fn remove_once_drained(session: &Session, id: NodeId) -> Result<()> {
+    let (meta, mut checked_at) = (session.database().meta(), Instant::now());
     loop {
         let catalog = meta.catalog();
         let Some(node) = catalog.node(id) else { return Ok(()) };
@@ -67,10 +69,10 @@ async fn remove_once_drained(meta: &MetaClient, id: NodeId) -> Result<()> {
         }
         let is_drained = !catalog.vnodes_by_node().contains_key(&id);
         if is_drained || checked_at.elapsed() >= CHECK_PAUSE {
-            check_rest(meta, &catalog, node).await?;
+            check_rest(session, &catalog, node).await?;
             checked_at = Instant::now();
         }
-        if is_drained {
+        if is_drained && owed_writes(session, id).await.is_empty() {
             match meta.submit(&Command::RemoveNode { node: id }).await {
                 Ok(_) => return Ok(()),
                 // The next round shows whether it was removed, or got a replica meanwhile.
@@ -81,8 +83,15 @@ async fn remove_once_drained(meta: &MetaClient, id: NodeId) -> Result<()> {
     }
 }
 
+/// Returns the replica sets for which a node keeps writes; none if it does not answer.
+async fn owed_writes(session: &Session, node: NodeId) -> Vec<ReplicaSetId> {
+    let queues = session.database().cluster().handed_off().await;
+    queues.iter().filter(|queue| queue.node == node).map(|queue| queue.replica_set).collect()
+}
+
 /// Refuses if the other nodes could not do without this one.
-async fn check_rest(meta: &MetaClient, catalog: &Catalog, node: &Node) -> Result<()> {
+async fn check_rest(session: &Session, catalog: &Catalog, node: &Node) -> Result<()> {
+    let meta = session.database().meta();
     // The catalog may elect a leader just now.
     meta.wait_for_majority().await.map_err(storage_error)?;
     let Ok((_, reports)) = meta.nodes().await else { return Ok(()) };
@@ -94,7 +103,7 @@ async fn check_rest(meta: &MetaClient, catalog: &Catalog, node: &Node) -> Result
     {
         return refuse(reason, DRAIN_REMEDY);
     }
-    match lost_majority(catalog, node, &reports) {
+    match lost_majority(catalog, node, &reports, &owed_writes(session, node.id).await) {
         Some(reason) => refuse(reason, "start the silent nodes, or add a node"),
         None => Ok(()),
     }
@@ -112,8 +121,13 @@ fn too_few_nodes(catalog: &Catalog, node: &Node) -> Option<String> {
     })
 }
 
-/// Returns why the catalog would have no majority, or a replica cannot be copied.
-fn lost_majority(catalog: &Catalog, node: &Node, reports: &[NodeReport]) -> Option<String> {
+/// Returns why the catalog would have no majority, a replica cannot be copied, or writes cannot be delivered.
+fn lost_majority(
+    catalog: &Catalog,
+    node: &Node,
+    reports: &[NodeReport],
+    owed: &[ReplicaSetId],
+) -> Option<String> {
     let silence = Duration::from_millis(SILENT_MS);
     let is_alive = |id| reports.iter().any(|one| one.node == id && one.was_heard_within(silence));
     let keepers = || catalog.nodes().filter(|one| one.id != node.id && one.keeps_catalog());
@@ -121,6 +135,10 @@ fn lost_majority(catalog: &Catalog, node: &Node, reports: &[NodeReport]) -> Opti
     // Three of five voters suffice, however many more nodes are lost.
     if node.roles.meta && alive < 3 && alive * 2 <= keepers().count() {
         return Some("the catalog would be left without a majority".to_owned());
+    }
+    let mut owed = owed.iter().filter_map(|id| catalog.replica_set(*id));
+    if let Some((_, set)) = owed.find(|(_, set)| cluster::lacks_majority(set, is_alive)) {
+        return Some(format!("it keeps writes for replica set {}, which has no majority", set.id));
     }
     let sets = catalog.replica_sets().map(|(_, set)| set);
     let mut held = sets.filter(|set| set.vnodes.iter().any(|place| place.node == node.id));
