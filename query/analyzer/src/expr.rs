@@ -2,7 +2,7 @@
 
 mod arithmetic;
 mod arrays;
-mod casts;
+pub(crate) mod casts;
 mod choices;
 mod columns;
 mod comparisons;

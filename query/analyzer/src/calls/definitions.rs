@@ -2,6 +2,7 @@
 
 use bigdecimal::{RoundingMode, ToPrimitive};
 use datafusion::arrow::datatypes::DataType;
+use datafusion::logical_expr::cast;
 use expressions::functions::arrays::WITHOUT;
 use expressions::functions::postgres::DATE_BY_PATTERN;
 use expressions::functions::texts::ESCAPED;
@@ -16,6 +17,7 @@ use super::implementations::unfit;
 use super::postgresql::check_constants;
 use crate::analyzer::Analyzer;
 use crate::expr::Choice;
+use crate::expr::casts::is_half;
 use crate::typed::{Origin, Typed};
 
 /// A function with so many arguments, and the name of its implementation.
@@ -203,6 +205,10 @@ impl Analyzer<'_> {
                 _ => return Err(unfit(name)),
             },
             ("encode" | "decode", [value, format]) => return self.coded(name, value, format),
+            ("round", [number]) if number.ty.base != pg::NUMERIC && is_half(&number.expr) => {
+                let double = cast(number.expr.clone(), number.ty.form.clone());
+                self.implementation(name, vec![Typed::new(double, number.ty.clone())])?
+            }
             ("round", [number, digits])
                 if number.ty.base == pg::NUMERIC && number.ty.form == DataType::Float64 =>
             {

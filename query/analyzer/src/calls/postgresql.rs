@@ -2,7 +2,6 @@
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::cast;
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use typing::SqlType;
 use values::error::{Error, Result};
@@ -64,11 +63,6 @@ impl Analyzer<'_> {
             ("div", [left, right]) if is_exact(left) && is_exact(right) => {
                 let whole = self.expand("($1 - $1 % $2) / $2", all)?;
                 self.convert(whole, &SqlType::of_form(WHOLE))?
-            }
-            // A literal would be rounded as a `numeric` is.
-            ("round", [number]) if number.is_constant() && number.ty.form.is_floating() => {
-                all[0].expr = cast(number.expr.clone(), number.ty.form.clone());
-                self.implementation(name, all)?
             }
             // Their implementations for decimals keep too few digits.
             ("log" | "pow" | "power", _) => {

@@ -32,6 +32,16 @@ fn reach(ty: &SqlType) -> Reach {
     }
 }
 
+/// Returns whether an expression is a literal that rounds otherwise as a double than as a `numeric`, for which the rules
+/// take it.
+pub(crate) fn is_half(expr: &Expr) -> bool {
+    match expr.as_literal() {
+        Some(ScalarValue::Float64(Some(number))) => number.fract().abs() == 0.5,
+        Some(ScalarValue::Float32(Some(number))) => number.fract().abs() == 0.5,
+        _ => false,
+    }
+}
+
 impl Analyzer<'_> {
     pub(super) fn written_cast(
         &mut self,
@@ -199,7 +209,8 @@ impl Analyzer<'_> {
             return self.interval_with_fields(text, fields, digits);
         }
         let mut value = self.convert(value, &ty)?;
-        let is_double = ty.form.is_floating() && matches!(value.origin, Origin::Number(_));
+        let is_double = ty.form.is_floating()
+            && (matches!(value.origin, Origin::Number(_)) || is_half(&value.expr));
         if is_double || (is_column && matches!(value.expr, Expr::Column(_))) {
             // It is no longer an exact literal, or that column of its table.
             value = Typed::new(cast(value.expr, ty.form.clone()), value.ty);
