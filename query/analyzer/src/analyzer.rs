@@ -65,6 +65,8 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) context: Context,
     /// How many relations the statement reads so far.
     pub(crate) relations: usize,
+    /// How many recursive terms have been analyzed a second time.
+    pub(crate) repeated_terms: usize,
     /// Whether the plan would be another for other values of the parameters, or after a change of an enum type.
     pub(crate) is_specific: bool,
     /// The aliases of volatile WITH queries that a write has copied, by their names.
@@ -135,6 +137,7 @@ impl<'a> Analyzer<'a> {
             parameters,
             context: Context { dialect, ..Context::default() },
             relations: 0,
+            repeated_terms: 0,
             is_specific: false,
             copies: HashMap::new(),
             reads_files: false,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{Field, Schema};
+use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::TableReference;
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::provider_as_source;
@@ -10,10 +10,11 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, RecursiveQ
 use datafusion::sql::sqlparser::ast;
 use expressions::rules::random_once::ONCE_PREFIX;
 use expressions::rules::walk::for_each_expression;
-use model::sqlstate::{DATATYPE_MISMATCH, INVALID_COLUMN_REFERENCE};
+use model::sqlstate::{DATATYPE_MISMATCH, INVALID_COLUMN_REFERENCE, STATEMENT_TOO_COMPLEX};
 use sql::parser::{fold, is_copied};
+use typing::SqlType;
 use values::error::{Error, Result};
-use values::pg_type::TEXT;
+use values::pg_type::{NUMERIC, TEXT};
 
 use super::set_operations::{renamed, values_of};
 use super::{Rows, opaque, order};
@@ -21,6 +22,9 @@ use crate::analyzer::Analyzer;
 use crate::errors::{DUPLICATE_ALIAS, INVALID_RECURSION, Located, refuse};
 use crate::scope::means;
 use crate::typed::Typed;
+
+/// How many recursive terms a statement analyzes again. Within each other, they would double the work at each level.
+const REPEATED_TERMS_MAX: usize = 64;
 
 /// Why a WITH query has no rows yet.
 #[derive(Clone, Copy)]
@@ -69,6 +73,19 @@ fn with_names(mut rows: Rows, alias: &ast::TableAlias) -> Result<Rows> {
         .zip(columns)
         .for_each(|(column, written)| column.rename(fold(&written.name)));
     Ok(rows)
+}
+
+fn recursion(
+    table: String,
+    start: LogicalPlan,
+    step: LogicalPlan,
+    quantifier: ast::SetQuantifier,
+) -> Result<LogicalPlan> {
+    let is_distinct =
+        !matches!(quantifier, ast::SetQuantifier::All | ast::SetQuantifier::AllByName);
+    // DataFusion wants the same metadata of both.
+    let (start, step) = (Arc::new(opaque(start)?), Arc::new(opaque(step)?));
+    Ok(LogicalPlan::RecursiveQuery(RecursiveQuery::try_new(table, start, step, is_distinct)?))
 }
 
 impl Analyzer<'_> {
@@ -196,37 +213,30 @@ impl Analyzer<'_> {
         query.with.iter().try_for_each(|with| self.with(with))?;
         let (first, _) = self.reading(&name, Err(Unreadable::Itself), |own| own.body(left))?;
         let first = with_names(first, alias)?;
-        let (table, start, working) = self.working_table(&name, first.clone())?;
         let outer_readers = self.readers_of_steps();
-        let (next, readers) = self.reading(&name, Ok(working.clone()), |own| own.body(right))?;
+        let terms = |own: &mut Self, first: Rows| -> Result<_> {
+            let (table, start, working) = own.working_table(&name, first)?;
+            let (next, readers) = own.reading(&name, Ok(working.clone()), |own| own.body(right))?;
+            Ok((table, start, working, next, readers))
+        };
+        let (mut table, mut start, mut working, mut next, readers) = terms(self, first.clone())?;
+        if readers == 1
+            && let Some(wider) = self.with_digits_for(&first, &next)?
+        {
+            (table, start, working, next, _) = terms(self, wider)?;
+        }
         let order = order::keys_of(query.order_by.as_ref())?;
         let rows = match readers {
             0 => {
                 let rows = self.set_operation(first, *op, *set_quantifier, next)?;
-                let rows = self.sorted(rows, order)?;
-                Rows {
-                    plan: self.limited(
-                        rows.plan,
-                        query.limit_clause.as_ref(),
-                        query.fetch.as_ref(),
-                    )?,
-                    columns: rows.columns,
-                }
+                let Rows { plan, columns } = self.sorted(rows, order)?;
+                let (limit, fetch) = (query.limit_clause.as_ref(), query.fetch.as_ref());
+                Rows { plan: self.limited(plan, limit, fetch)?, columns }
             }
             1 => {
                 self.check_step(query, outer_readers)?;
                 let next = self.next_step(&name, next, &working)?;
-                let is_distinct = !matches!(
-                    set_quantifier,
-                    ast::SetQuantifier::All | ast::SetQuantifier::AllByName
-                );
-                let plan = LogicalPlan::RecursiveQuery(RecursiveQuery::try_new(
-                    table,
-                    // DataFusion wants the same metadata of both.
-                    Arc::new(opaque(start)?),
-                    Arc::new(opaque(next)?),
-                    is_distinct,
-                )?);
+                let plan = recursion(table, start, next, *set_quantifier)?;
                 Rows { plan, columns: working.columns }
             }
             _ => {
@@ -238,6 +248,34 @@ impl Analyzer<'_> {
         };
         self.context.with.truncate(known);
         Ok(rows)
+    }
+
+    /// Returns the first rows with all digits of a `numeric`, if a step computes more than they have: 100.0 times 1.05.
+    fn with_digits_for(&mut self, first: &Rows, step: &Rows) -> Result<Option<Rows>> {
+        let DataType::Decimal128(most, usual) = self.usual(NUMERIC).form else { return Ok(None) };
+        let (mut values, mut columns, mut is_wider) =
+            (first.values(), first.columns.clone(), false);
+        for ((value, column), next) in values.iter_mut().zip(&mut columns).zip(&step.columns) {
+            if let (&DataType::Decimal128(digits, scale), &DataType::Decimal128(more, finer)) =
+                (&value.ty.form, &next.ty.form)
+                && ((more > digits && digits < most) || (finer > scale && scale < usual))
+            {
+                let scale = if finer > scale { scale.max(usual) } else { scale };
+                column.ty = SqlType::of_form(DataType::Decimal128(most, scale));
+                *value = self.convert(value.clone(), &column.ty)?;
+                is_wider = true;
+            }
+        }
+        if !is_wider {
+            return Ok(None);
+        }
+        self.repeated_terms += 1;
+        if self.repeated_terms > REPEATED_TERMS_MAX {
+            let error = Error::new(STATEMENT_TOO_COMPLEX, "too many recursive queries of numerics");
+            return Err(error.hint("cast their first rows to numeric(38, 10)"));
+        }
+        let plan = renamed(first.plan.clone(), values, &self.plan_names(&columns))?;
+        Ok(Some(Rows { plan, columns }))
     }
 
     /// Returns how often the last steps of the recursive queries around have been read.
