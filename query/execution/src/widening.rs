@@ -43,7 +43,7 @@ const GROWTH: u64 = 8;
 /// The highest limit: the rows of an attempt are held until it is known to be complete.
 const FETCH_MAX: usize = 10_000;
 
-/// Puts [`WideningExec`] above the first rows of an order by time.
+/// Puts `WideningExec` above the first rows of an order by time.
 #[derive(Debug)]
 pub struct Widening;
 

@@ -1,7 +1,7 @@
 //! The rules of time zones: those of the system, or those that are built in where these are newer.
 //!
 //! Arrow has rules of its own, of an older release. Where they differ, nothing may be left to it that goes by
-//! a zone's clocks: [`Rules::differ`].
+//! a zone's clocks: `Rules::differ`.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! The changes of rows that a transaction holds until COMMIT: in the memory of queries, and large loads on disk.
 //!
-//! Invariant: changes of one table keep their order, and those before a [`Position`] never move.
+//! Invariant: changes of one table keep their order, and those before a `Position` never move.
 
 use std::collections::HashMap;
 use std::ops::Range;
