@@ -140,7 +140,14 @@ impl Analyzer<'_> {
         }
     }
 
-    fn plain(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
+    fn plain(&mut self, name: &str, mut arguments: Vec<Typed>) -> Result<Typed> {
+        // The result has the form of the argument, and the ceiling of 9.5 needs one more digit.
+        if let ("ceil" | "floor", [number]) = (name, arguments.as_mut_slice())
+            && let DataType::Decimal128(digits @ ..38, scale) = number.ty.form
+        {
+            let wider = SqlType::of_form(DataType::Decimal128(digits + 1, scale));
+            *number = self.convert(number.clone(), &wider)?;
+        }
         if self.is_postgresql()
             && let Some(value) = self.as_postgresql(name, &arguments)?
         {

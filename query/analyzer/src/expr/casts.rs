@@ -122,6 +122,13 @@ impl Analyzer<'_> {
     }
 
     fn cast_to(&mut self, value: Typed, target: &Target) -> Result<Typed> {
+        // The dialect `cnosdb` sends a stored `varchar` as one, and any other as a text.
+        if (value.ty.oid(), value.ty.reach) == (pg::VARCHAR, Reach::Stored)
+            && (target.ty.oid(), target.modifier) == (pg::VARCHAR, Modifier::None)
+            && !self.is_postgresql()
+        {
+            return Ok(Typed::new(cast(value.expr, value.ty.form.clone()), value.ty));
+        }
         let mut cast = match target.ty.is_array() {
             true => self.cast_to_array(value, target)?,
             false => self.cast_to_scalar(value, target)?,
