@@ -33,7 +33,11 @@ def start_prometheus(nodes):
     job = {"job_name": "cnosdb", "scrape_interval": "500ms", "static_configs": [{"targets": [node.address("status") for node in nodes]}]}
     config = nodes[0].folder / "prometheus.json"
     config.write_text(json.dumps({"scrape_configs": [job]}))
-    return servers.http_server(lambda _, address: ["prometheus", f"--config.file={config}", f"--web.listen-address={address}"], "/-/ready")
+
+    def command(folder, address):
+        return ["prometheus", f"--config.file={config}", f"--storage.tsdb.path={folder}", f"--web.listen-address={address}"]
+
+    return servers.http_server(command, "/-/ready")
 
 
 def main(stack):
