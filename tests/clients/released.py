@@ -11,7 +11,9 @@ from psycopg import errors
 
 def unpack(archive, folder):
     with tarfile.open(archive) as data:
-        data.extractall(folder, filter="data")
+        # The Python of Debian 12 has no filters.
+        data.extraction_filter = getattr(tarfile, "data_filter", None)
+        data.extractall(folder)
 
 
 def restore(url, _folder):
