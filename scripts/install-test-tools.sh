@@ -13,10 +13,10 @@ clients=$HOME/.cache/cnosdb/clients
 python_packages=(
   'psycopg[binary]>=3.1,<4' 'asyncpg>=0.29,<1' 'influxdb>=5.3,<6' 'influxdb-client>=1.50,<2' 'opentsdb-py>=0.6,<1'
   'sqlalchemy>=2,<3' 'alembic<2' 'django>=5.2,<6' 'pyarrow<30' brotli lz4 python-snappy zstandard
-  'moto[server,s3]>=5,<6'
+  'moto[server,s3]>=5,<6' cryptography 'joserfc>=1,<2'
 )
 python_modules='asyncpg, psycopg, sqlalchemy, alembic, django, influxdb, influxdb_client, opentsdb, pyarrow, brotli,'
-python_modules+=' lz4, snappy, zstandard, moto.server, boto3'
+python_modules+=' lz4, snappy, zstandard, moto.server, boto3, cryptography, joserfc'
 
 has() {
   local program

@@ -1,7 +1,7 @@
 //! `\h`: statements and how they are written.
 
 /// Statements by their first words, sorted, and their syntax.
-pub(crate) const STATEMENTS: [(&str, &str); 57] = [
+pub(crate) const STATEMENTS: [(&str, &str); 58] = [
     (
         "ALTER DATABASE",
         "ALTER DATABASE name SET TTL | SHARD | VNODE_DURATION | REPLICA | STRICT_WRITE | MAX_MEMCACHE_SIZE | WAL_MAX_FILE_SIZE | PLACEMENT_POLICY value",
@@ -67,6 +67,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 57] = [
         "CREATE TENANT",
         "CREATE TENANT [IF NOT EXISTS] t [WITH comment = '…', drop_after = '7d', object_config …, coord_queries …]",
     ),
+    ("CREATE TOKEN", "CREATE TOKEN [IF NOT EXISTS] name [FOR u] [VALID UNTIL '2030-01-31']"),
     (
         "CREATE USER",
         "CREATE USER [IF NOT EXISTS] u [WITH password = '…', granted_admin = false, must_change_password = false, comment = '…']",
@@ -78,7 +79,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 57] = [
     ("DISCARD", "DISCARD ALL | PLANS | SEQUENCES | TEMP"),
     (
         "DROP",
-        "DROP TABLE | VIEW | INDEX | SEQUENCE | DATABASE | TENANT | USER | ROLE | RULE | SCHEDULE [IF EXISTS] name [AFTER '7d']",
+        "DROP TABLE | VIEW | INDEX | SEQUENCE | DATABASE | TENANT | USER | TOKEN | ROLE | RULE | SCHEDULE [IF EXISTS] name [AFTER '7d']",
     ),
     ("DROP BACKUP", "DROP BACKUP [IF EXISTS] 'name' FROM 'store'"),
     ("DROP PLACEMENT POLICY", "DROP PLACEMENT POLICY [IF EXISTS] name"),

@@ -1,17 +1,21 @@
-//! Who asks: HTTP basic, `Token user:password`, or the parameters `u` and `p`, checked against the SCRAM
-//! verifier; or a token signed by the user's key (`Bearer`), or that key itself; or the token of a login.
-//! A check that succeeded is remembered for a while, for it costs thousands of hashes.
+//! Finds the credentials of a request and checks them: a password, a token of any kind, a private
+//! key, or a client certificate. A correct password is remembered for a while, because checking it
+//! costs thousands of hashes.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header::AUTHORIZATION};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use protocols::lines::Precision;
-use query::{PublicKey, QueryRuntime, Remembered, Session, quoting, user_of};
+use query::{
+    CertifiedName, LoginMethod, LoginScope, PublicKey, QueryRuntime, Remembered, Session, quoting,
+    user_of,
+};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -107,11 +111,11 @@ impl Authenticator {
     /// Opens a session for who asks.
     pub(crate) async fn enter(
         &self,
-        headers: &HeaderMap,
+        head: &Parts,
         parameters: &Parameters,
         peer: SocketAddr,
     ) -> Result<Arc<Session>, Failure> {
-        let user = self.user(headers, parameters, peer).await?;
+        let user = self.user(head, parameters, peer).await?;
         let tenant = parameters.tenant.as_deref().unwrap_or("cnosdb");
         let session = Session::connect(&self.database, &user, tenant, None)?;
         if let Some(database) = parameters.database() {
@@ -127,21 +131,29 @@ impl Authenticator {
     /// Returns who asks, proved.
     pub(crate) async fn user(
         &self,
-        headers: &HeaderMap,
+        head: &Parts,
         parameters: &Parameters,
         peer: SocketAddr,
     ) -> Result<String, Failure> {
-        if let Some(token) = bearer(headers).and_then(|token| token.strip_prefix(TOKEN_PREFIX)) {
-            return self.login_tokens.user_of(&self.database, token);
-        }
-        if let Some(token) = bearer(headers) {
-            let user = user_of(token).ok_or_else(unreadable)?;
-            let (audience, now_ns) = (self.audience.as_deref(), self.database.now_ns());
-            let signed = |key: &PublicKey| key.signed(token, &user, audience, now_ns);
-            self.check_key(&user, peer, signed)?;
-            return Ok(user);
+        let (headers, scope) = (&head.headers, LoginScope::Request(peer.ip()));
+        if let Some(token) = bare_token(headers) {
+            return self.user_of_token(token, peer).await;
         }
         let (user, password) = credentials(headers, parameters)?;
+        // Clients of InfluxDB 1 send a token as the password, with any user name.
+        if let Some(token) = password.as_deref().filter(|secret| self.database.is_token(secret)) {
+            if is_basic(headers) {
+                self.own_names.refuse_other_pages(headers)?;
+            }
+            return Ok(self.database.log_in_by_token(token, None, scope).await?);
+        }
+        let user = user.unwrap_or_else(|| self.certified_user(head).unwrap_or("root").to_owned());
+        if self.database.login_method(&user) == LoginMethod::Certificate {
+            // A browser sends its certificate by itself, whichever page asks.
+            self.own_names.refuse_other_pages(headers)?;
+            self.database.log_in_by_certificate(&user, head.extensions.get(), scope)?;
+            return Ok(user);
+        }
         match headers.get(PRIVATE_KEY) {
             Some(key) => {
                 let key = key.to_str().map_err(|_| unreadable())?;
@@ -158,6 +170,29 @@ impl Authenticator {
                 self.check(&user, password.as_deref(), peer).await?;
             }
         }
+        Ok(user)
+    }
+
+    /// Returns the user whom the client's certificate names, if that user logs in by certificate.
+    pub(crate) fn certified_user<'a>(&self, head: &'a Parts) -> Option<&'a str> {
+        let name = head.extensions.get::<CertifiedName>()?.as_str();
+        (self.database.login_method(name) == LoginMethod::Certificate).then_some(name)
+    }
+
+    async fn user_of_token(&self, token: &str, peer: SocketAddr) -> Result<String, Failure> {
+        let database = &self.database;
+        if let Some(token) = token.strip_prefix(TOKEN_PREFIX) {
+            return self.login_tokens.user_of(database, token);
+        }
+        let signs_itself =
+            |user: &String| !database.is_token(token) && database.login_method(user).is_password();
+        let Some(user) = user_of(token).filter(signs_itself) else {
+            return Ok(database
+                .log_in_by_token(token, None, LoginScope::Request(peer.ip()))
+                .await?);
+        };
+        let (audience, now_ns) = (self.audience.as_deref(), database.now_ns());
+        self.check_key(&user, peer, |key| key.signed(token, &user, audience, now_ns))?;
         Ok(user)
     }
 
@@ -258,25 +293,23 @@ fn unreadable() -> Failure {
     Failure::new(StatusCode::UNAUTHORIZED, "28000", "the Authorization header is not readable")
 }
 
-/// Returns the signed token of `Authorization: Bearer`; `user:password` is none.
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+/// Returns the token after `Bearer` or `Token`; `user:password` is none.
+fn bare_token(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    (scheme.eq_ignore_ascii_case("bearer") && !token.contains(':')).then(|| token.trim())
+    let is_known = scheme.eq_ignore_ascii_case("bearer") || scheme.eq_ignore_ascii_case("token");
+    Some(token.trim()).filter(|token| is_known && !token.is_empty() && !token.contains(':'))
 }
 
+/// Returns the user and the password, as far as they are given.
 fn credentials(
     headers: &HeaderMap,
     parameters: &Parameters,
-) -> Result<(String, Option<String>), Failure> {
+) -> Result<(Option<String>, Option<String>), Failure> {
     // Vector sends an empty token beside `u` and `p`.
     let has_token =
         |header: &&HeaderValue| !header.as_bytes().trim_ascii().eq_ignore_ascii_case(b"token");
     let Some(header) = headers.get(AUTHORIZATION).filter(has_token) else {
-        let user = parameters
-            .u
-            .clone()
-            .filter(|user| !user.is_empty())
-            .unwrap_or_else(|| "root".to_owned());
+        let user = parameters.u.clone().filter(|user| !user.is_empty());
         return Ok((user, parameters.p.clone()));
     };
     let (scheme, rest) =
@@ -290,5 +323,5 @@ fn credentials(
         _ => return Err(unreadable()),
     };
     let (user, password) = pair.split_once(':').ok_or_else(unreadable)?;
-    Ok((user.to_owned(), (!password.is_empty()).then(|| password.to_owned())))
+    Ok((Some(user.to_owned()), (!password.is_empty()).then(|| password.to_owned())))
 }

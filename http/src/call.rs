@@ -85,7 +85,7 @@ pub(crate) async fn enter(
     let is_watch =
         head.extensions.get::<Route>().is_none_or(|route| route.purpose == Purpose::Watch);
     let is_confirmed = is_watch || shared.database.meta().confirm().await;
-    let session = shared.doorkeeper.enter(&head.headers, &parameters, peer.0).await?;
+    let session = shared.doorkeeper.enter(head, &parameters, peer.0).await?;
     if !is_confirmed {
         session.confirm_catalog().await?;
     }

@@ -67,6 +67,7 @@ pub use console::{ConsoleConfig, ConsoleFiles};
 pub use login::LoginSecrets;
 pub use metrics::HttpMetrics;
 pub use server::{HttpConfig, HttpServer};
+pub use sockets::NewestTls;
 pub use status::{refuse_while_starting, serve_status};
 pub use telnet::{TelnetConfig, TelnetServer};
 

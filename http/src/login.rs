@@ -7,14 +7,15 @@ use std::sync::Arc;
 
 use axum::extract::{Extension, Request, State};
 use axum::http::header::{AUTHORIZATION, CACHE_CONTROL, WWW_AUTHENTICATE};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use model::sqlstate;
 use model::time::{HOUR_NS, SECOND_NS};
-use query::{Profile, QueryRuntime};
+use query::{LoginScope, Profile, QueryRuntime};
 use ring::hmac;
 use serde::Deserialize;
 use serde_json::json;
@@ -86,7 +87,7 @@ impl LoginTokens {
 
 fn signed_message(database: &QueryRuntime, user: &str, end_s: i64) -> Option<String> {
     let catalog = database.catalog();
-    let user = catalog.user(user)?;
+    let user = catalog.user(user).filter(|user| user.login.is_password())?;
     Some(format!("{} {end_s} {}", user.id, user.verifier.as_deref()?))
 }
 
@@ -111,6 +112,12 @@ pub(crate) async fn sign_in(
         return Err(Failure::bad_request(r#"the body must be {"user": "…", "password": "…"}"#));
     };
     shared.database.meta().confirm().await;
+    // The page keeps the given token, so the login ends when that is dropped or expires.
+    if shared.database.is_token(&password) {
+        let scope = LoginScope::Session(peer.0.ip());
+        let user = shared.database.log_in_by_token(&password, None, scope).await?;
+        return Ok(describe(&shared, Some(&user), Some(&password)));
+    }
     // Signed first: if the password changes during the check, the token is that of the old one.
     let token = shared.doorkeeper.login_tokens.issue(&shared.database, &user);
     shared.doorkeeper.check_form(&head.headers, &user, &password, peer.0).await?;
@@ -121,14 +128,16 @@ pub(crate) async fn sign_in(
 pub(crate) async fn identify(
     State(shared): State<Arc<Shared>>,
     Extension(peer): Extension<PeerAddr>,
-    headers: HeaderMap,
+    head: Parts,
 ) -> Result<Response, Failure> {
     shared.database.meta().confirm().await;
     let doorkeeper = &shared.doorkeeper;
-    if !headers.contains_key(AUTHORIZATION) && !doorkeeper.needs_no_password("root", peer.0) {
+    let has_credentials =
+        head.headers.contains_key(AUTHORIZATION) || doorkeeper.certified_user(&head).is_some();
+    if !has_credentials && !doorkeeper.needs_no_password("root", peer.0) {
         return Ok(describe(&shared, None, None));
     }
-    let user = doorkeeper.user(&headers, &Parameters::default(), peer.0).await?;
+    let user = doorkeeper.user(&head, &Parameters::default(), peer.0).await?;
     Ok(describe(&shared, Some(&user), None))
 }
 

@@ -14,10 +14,9 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use protocols::lines::Backslashes;
-use query::QueryRuntime;
+use query::{CertifiedName, QueryRuntime};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
@@ -32,7 +31,7 @@ use crate::origin::OwnNames;
 use crate::prometheus::api;
 use crate::prometheus::metadata::Described;
 use crate::route::{Purpose, Routes};
-use crate::sockets::{Port, accept};
+use crate::sockets::{NewestTls, Port, accept};
 use crate::{
     console, cors, import, influxql, login, metrics, opentsdb, pack, ping, profile, prometheus,
     request_id, route, script, sql, write,
@@ -53,7 +52,7 @@ pub struct HttpConfig {
     /// Bytes of bodies that are held at once.
     pub bodies_bytes_max: usize,
     /// Encrypts all connections.
-    pub tls: Option<TlsAcceptor>,
+    pub tls: Option<NewestTls>,
     /// The names by which this machine is reached, beside `localhost` and addresses.
     pub own_names: Vec<String>,
     /// The origins of web pages that may read answers; `*` stands for all.
@@ -178,10 +177,11 @@ async fn serve(listener: TcpListener, routes: Router, config: HttpConfig, stop: 
     accept(listener, config.connections_max, &stop, |tcp, peer| {
         let (routes, tls, watcher) = (routes.clone(), config.tls.clone(), graceful.watcher());
         async move {
-            let Some(tls) = tls else { return connection(tcp, peer, routes, watcher).await };
-            let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(tcp)).await;
+            let Some(tls) = tls else { return connection(tcp, peer, None, routes, watcher).await };
+            let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls().accept(tcp)).await;
             if let Ok(Ok(stream)) = shaken {
-                connection(stream, peer, routes, watcher).await;
+                let certified = stream.get_ref().1.peer_certificates().and_then(CertifiedName::of);
+                connection(stream, peer, certified, routes, watcher).await;
             }
         }
     })
@@ -190,12 +190,20 @@ async fn serve(listener: TcpListener, routes: Router, config: HttpConfig, stop: 
 }
 
 /// Serves the requests of one connection.
-async fn connection<S>(stream: S, peer: SocketAddr, routes: Router, watcher: Watcher)
-where
+async fn connection<S>(
+    stream: S,
+    peer: SocketAddr,
+    certified: Option<CertifiedName>,
+    routes: Router,
+    watcher: Watcher,
+) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(PeerAddr(peer));
+        if let Some(name) = &certified {
+            request.extensions_mut().insert(name.clone());
+        }
         route::move_database_to_query(request.uri_mut());
         routes.clone().oneshot(request.map(Body::new))
     });

@@ -6,11 +6,15 @@ use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
+use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 /// How long to wait when the system gives no socket.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Returns what encrypts the next connection, with the newest certificates.
+pub type NewestTls = Arc<dyn Fn() -> TlsAcceptor + Send + Sync>;
 
 /// A port that is served.
 pub(crate) struct Port {

@@ -21,13 +21,12 @@ use model::sqlstate::CANNOT_CONNECT_NOW;
 use query::Metric;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use crate::failure::Failure;
 use crate::metrics::HttpMetrics;
-use crate::sockets::accept;
+use crate::sockets::{NewestTls, accept};
 
 /// Connections at once.
 const CONNECTIONS_MAX: usize = 256;
@@ -68,7 +67,7 @@ pub async fn serve_status<F>(
 }
 
 /// Answers every request with 503, until the future is dropped.
-pub async fn refuse_while_starting(listener: TcpListener, tls: Option<TlsAcceptor>) {
+pub async fn refuse_while_starting(listener: TcpListener, tls: Option<NewestTls>) {
     let refuse = |request: Request| async {
         let body = request.into_body().into_data_stream();
         let read = body.take_while(|piece| std::future::ready(piece.is_ok())).count();
@@ -81,12 +80,12 @@ pub async fn refuse_while_starting(listener: TcpListener, tls: Option<TlsAccepto
     serve(listener, Router::new().fallback(refuse), tls).await;
 }
 
-async fn serve(listener: TcpListener, routes: Router, tls: Option<TlsAcceptor>) {
+async fn serve(listener: TcpListener, routes: Router, tls: Option<NewestTls>) {
     accept(listener, CONNECTIONS_MAX, &CancellationToken::new(), |tcp, peer| {
         let (routes, tls) = (routes.clone(), tls.clone());
         let served = async move {
             let Some(tls) = tls else { return answer_once(tcp, peer, routes).await };
-            if let Ok(stream) = tls.accept(tcp).await {
+            if let Ok(stream) = tls().accept(tcp).await {
                 answer_once(stream, peer, routes).await;
             }
         };

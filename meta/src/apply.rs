@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use model::ErrorKind;
 use model::schema::NAME_BYTES_MAX;
 
-use crate::catalog::{Catalog, Change, Counters, Entity, Key};
+use crate::catalog::{Catalog, Change, Counters, Entity, Key, LoginMethod};
 use crate::command::{COMMANDS_MAX, Command, NewUser, Reply};
 use crate::error::{Error, Result};
 use crate::limits::{ObjectLimits, Rates};
@@ -317,6 +317,7 @@ fn bootstrap(catalog: &Catalog, verifier: Option<String>, changes: &mut Changes)
             comment,
             must_change_password: false,
             rsa_public_key: None,
+            login: LoginMethod::Password,
         },
         changes,
     )
@@ -426,6 +427,7 @@ mod tests {
             comment: name(),
             must_change_password: false,
             rsa_public_key: None,
+            login: LoginMethod::Password,
         };
         let rename = UserChange::Rename("other".to_owned());
         let drop_role = TenantChange::DropRole("no role".to_owned());

@@ -1,6 +1,8 @@
 //! The whole catalog, in memory. A reader holds an immutable snapshot of it.
 
+mod bucket_index;
 mod counters;
+mod credentials;
 mod dialect;
 mod downsampling;
 mod nodes;
@@ -13,6 +15,7 @@ mod views;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use model::time::Span;
 use model::windows::KeptStates;
 use model::{
@@ -23,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{ObjectLimits, Rates};
 pub(crate) use counters::Counters;
+pub use credentials::{ApiToken, LoginMethod};
 pub use dialect::Dialect;
 pub use downsampling::{Downsample, Expiry, Retained, States, Tier};
 pub use nodes::{Node, NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms};
@@ -175,6 +179,12 @@ pub struct User {
     /// The dialect that its sessions start with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dialect: Option<Dialect>,
+    /// What it must show to log in.
+    #[serde(default, skip_serializing_if = "LoginMethod::is_password")]
+    pub login: LoginMethod,
+    /// Its API tokens, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tokens: Vec<ApiToken>,
 }
 
 /// The unit that integer times of INSERT are in.
@@ -374,29 +384,33 @@ impl VnodeState {
     }
 }
 
-/// Everything there is, at one version.
+/// Everything there is, at one version. Maps that can grow large are persistent: a clone shares
+/// them, and a change copies one path of each tree.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Catalog {
     pub(crate) counters: Counters,
-    tenants: BTreeMap<TenantId, Arc<Tenant>>,
-    users: BTreeMap<UserId, Arc<User>>,
-    databases: BTreeMap<DatabaseId, Arc<Database>>,
-    tables: BTreeMap<TableId, Arc<Table>>,
-    buckets: BTreeMap<BucketId, Arc<Bucket>>,
+    tenants: OrdMap<TenantId, Arc<Tenant>>,
+    users: OrdMap<UserId, Arc<User>>,
+    databases: OrdMap<DatabaseId, Arc<Database>>,
+    tables: OrdMap<TableId, Arc<Table>>,
+    buckets: OrdMap<BucketId, Arc<Bucket>>,
     nodes: BTreeMap<NodeId, Arc<Node>>,
-    views: BTreeMap<TableId, Arc<View>>,
+    views: OrdMap<TableId, Arc<View>>,
     policies: BTreeMap<PolicyId, Arc<PlacementPolicy>>,
-    schedules: BTreeMap<ScheduleId, Arc<Schedule>>,
-    database_names: BTreeMap<(TenantId, String), DatabaseId>,
-    table_names: BTreeMap<(DatabaseId, String), TableId>,
+    schedules: OrdMap<ScheduleId, Arc<Schedule>>,
+    database_names: OrdMap<(TenantId, String), DatabaseId>,
+    table_names: OrdMap<(DatabaseId, String), TableId>,
     /// The table of each index.
-    index_names: BTreeMap<(DatabaseId, String), TableId>,
+    index_names: OrdMap<(DatabaseId, String), TableId>,
     /// Buckets of a database by their last instant, so that the one of a time is found by a search.
-    bucket_ends: BTreeMap<(DatabaseId, i64), BucketId>,
+    bucket_ends: OrdMap<(DatabaseId, i64), BucketId>,
     /// The buckets of table sets, which no search by time finds.
-    table_buckets: BTreeMap<DatabaseId, BucketId>,
-    vnode_buckets: BTreeMap<VnodeId, BucketId>,
-    set_buckets: BTreeMap<ReplicaSetId, BucketId>,
+    table_buckets: OrdMap<DatabaseId, BucketId>,
+    vnode_buckets: OrdMap<VnodeId, BucketId>,
+    set_buckets: OrdMap<ReplicaSetId, BucketId>,
+    vnode_counts: BTreeMap<NodeId, usize>,
+    /// The user of each API token, by its hash.
+    token_users: OrdMap<String, UserId>,
 }
 
 impl Catalog {
@@ -546,7 +560,7 @@ impl Catalog {
 
     /// Returns the bucket that holds a time, if it was made.
     pub fn bucket_of(&self, database: DatabaseId, time: i64) -> Option<&Arc<Bucket>> {
-        let ((of, _), id) = self.bucket_ends.range((database, time)..).next()?;
+        let ((of, _), id) = self.bucket_ends.get_next(&(database, time))?;
         let bucket = self.buckets.get(id)?;
         (*of == database && bucket.times.contains(time)).then_some(bucket)
     }
@@ -587,15 +601,6 @@ impl Catalog {
         self.buckets
             .values()
             .flat_map(|bucket| bucket.replica_sets.iter().map(move |set| (bucket, set)))
-    }
-
-    /// Returns how many vnodes each node holds; nodes that hold none are left out.
-    pub fn vnodes_by_node(&self) -> BTreeMap<NodeId, usize> {
-        let mut counts = BTreeMap::new();
-        for place in self.replica_sets().flat_map(|(_, set)| &set.vnodes) {
-            *counts.entry(place.node).or_default() += 1;
-        }
-        counts
     }
 
     /// Returns the replica set a vnode is in, and its bucket.
@@ -653,6 +658,9 @@ impl Catalog {
                 self.tenants.insert(tenant.id, Arc::new(tenant));
             }
             Entity::User(user) => {
+                for token in &user.tokens {
+                    self.token_users.insert(token.hash.clone(), user.id);
+                }
                 self.users.insert(user.id, Arc::new(user));
             }
             Entity::Database(database) => {
@@ -666,18 +674,7 @@ impl Catalog {
                 }
                 self.tables.insert(table.id, Arc::new(table));
             }
-            Entity::Bucket(bucket) => {
-                if bucket.holds_tables() {
-                    self.table_buckets.insert(bucket.database, bucket.id);
-                } else {
-                    self.bucket_ends.insert((bucket.database, bucket.times.max), bucket.id);
-                }
-                let vnodes = bucket.replica_sets.iter().flat_map(|set| &set.vnodes);
-                self.vnode_buckets.extend(vnodes.map(|place| (place.id, bucket.id)));
-                let sets = bucket.replica_sets.iter().map(|set| (set.id, bucket.id));
-                self.set_buckets.extend(sets);
-                self.buckets.insert(bucket.id, Arc::new(bucket));
-            }
+            Entity::Bucket(bucket) => self.put_bucket(bucket),
             Entity::Node(node) => {
                 self.nodes.insert(node.id, Arc::new(node));
             }
@@ -695,7 +692,11 @@ impl Catalog {
         match key {
             Key::Counters | Key::Commits(_) => {}
             Key::Tenant(id) => drop(self.tenants.remove(&id)),
-            Key::User(id) => drop(self.users.remove(&id)),
+            Key::User(id) => {
+                if let Some(old) = self.users.remove(&id) {
+                    self.unindex_tokens(&old);
+                }
+            }
             Key::Database(id) => {
                 if let Some(old) = self.databases.remove(&id) {
                     let name = (old.tenant, old.name.clone());
@@ -711,26 +712,15 @@ impl Catalog {
                     if self.table_names.get(&name) == Some(&id) {
                         self.table_names.remove(&name);
                     }
-                    if old.index_names().next().is_some() {
-                        self.index_names.retain(|_, table| *table != id);
-                    }
-                }
-            }
-            Key::Bucket(id) => {
-                if let Some(old) = self.buckets.remove(&id) {
-                    if old.holds_tables() {
-                        self.table_buckets.remove(&old.database);
-                    } else {
-                        self.bucket_ends.remove(&(old.database, old.times.max));
-                    }
-                    for set in &old.replica_sets {
-                        self.set_buckets.remove(&set.id);
-                        for place in &set.vnodes {
-                            self.vnode_buckets.remove(&place.id);
+                    for index in old.index_names() {
+                        let name = (old.database, index.to_owned());
+                        if self.index_names.get(&name) == Some(&id) {
+                            self.index_names.remove(&name);
                         }
                     }
                 }
             }
+            Key::Bucket(id) => self.delete_bucket(id),
             Key::Node(id) => drop(self.nodes.remove(&id)),
             Key::View(id) => drop(self.views.remove(&id)),
             Key::Policy(id) => drop(self.policies.remove(&id)),

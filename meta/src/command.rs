@@ -1,6 +1,7 @@
 //! What may be asked to change, as versioned bytes, and what is answered.
 
 mod nodes;
+mod users;
 
 use bytes::Bytes;
 use model::ordinary::{OrdinaryTable, Relation};
@@ -18,6 +19,7 @@ use crate::commits::Commit;
 use crate::error::{Error, Result};
 use crate::limits::{ObjectLimits, Rates};
 pub use nodes::{NewNode, NodeChange};
+pub use users::{NewUser, UserChange};
 
 const VERSION: u8 = 1;
 /// The most commands that are done together.
@@ -526,25 +528,10 @@ impl Formats {
     pub const SUCCESSION: u32 = 5;
     /// The first version in which a placement policy names the data center of the leaders.
     pub const LEADER_REGION: u32 = 5;
-}
-
-/// A user to be made.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewUser {
-    /// Its name.
-    pub name: String,
-    /// Its SCRAM verifier.
-    pub verifier: Option<String>,
-    /// Whether it may do everything.
-    pub admin: bool,
-    /// What people say of it.
-    pub comment: String,
-    /// Whether it may do nothing before it has another password.
-    #[serde(default)]
-    pub must_change_password: bool,
-    /// Its public key, in PEM.
-    #[serde(default)]
-    pub rsa_public_key: Option<String>,
+    /// The first version in which users have API tokens and a login method.
+    pub const TOKENS: u32 = 5;
+    /// The first version whose nodes take part in shuffles.
+    pub const SHUFFLES: u32 = 5;
 }
 
 /// A change of a tenant.
@@ -589,25 +576,6 @@ pub struct GrantChange {
     pub level: Level,
     /// Whether it is taken.
     pub revoke: bool,
-}
-
-/// A change of a user.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum UserChange {
-    /// Another name.
-    Rename(String),
-    /// Another verifier.
-    Verifier(Option<String>),
-    /// Admin or not.
-    Admin(bool),
-    /// Another comment.
-    Comment(String),
-    /// Whether it may do nothing before it has another password.
-    MustChangePassword(bool),
-    /// Another public key, in PEM, or none.
-    RsaPublicKey(Option<String>),
-    /// Another default dialect, or none. Needs [`Formats::DIALECTS`].
-    Dialect(Option<Dialect>),
 }
 
 /// A change of a database's options.

@@ -52,6 +52,7 @@ mod votes;
 
 pub use apply::{FIRST_DATABASE, FIRST_TENANT, cluster_number, is_removal, pause_before_bucket};
 pub use backup::{dump, restore};
+pub use catalog::{ApiToken, LoginMethod};
 pub use catalog::{
     Bucket, Catalog, CustomRole, Database, DatabaseOptions, Grant, GrantObject, Level, Node,
     NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms, Precision, Progress,

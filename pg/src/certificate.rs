@@ -1,4 +1,5 @@
-//! The server's certificate with its key, which can be replaced while clients are connected.
+//! The server's certificate with its key, and the authorities of clients' certificates. They can be
+//! replaced while clients are connected.
 //!
 //! Invariant: a connection takes one `Certificate` for both its handshake and its channel binding.
 
@@ -7,8 +8,9 @@ use std::sync::Arc;
 use pgwire::tokio::TlsAcceptor;
 use query::Zone;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio::sync::watch;
 
@@ -24,27 +26,33 @@ pub type Certificates = watch::Receiver<Arc<Certificate>>;
 
 /// A certificate chain and the key that belongs to it.
 pub struct Certificate {
-    key: Arc<CertifiedKey>,
     acceptor: TlsAcceptor,
+    https_acceptor: TlsAcceptor,
     end_point: Option<Vec<u8>>,
     expires_ns: Option<i64>,
 }
 
-/// Which of the two files is wrong, and how.
+/// Which of the files is wrong, and how.
 #[derive(Debug)]
 pub enum CertificateError {
     /// The chain is unreadable, or does not fit the key.
     Chain(String),
     /// The key is unreadable.
     Key(String),
+    /// The authorities of clients are unreadable.
+    ClientAuthorities(String),
 }
 
 impl Certificate {
-    /// Reads a chain and its key, both in PEM.
+    /// Reads a chain and its key, and the authorities of clients if any, all in PEM.
     ///
     /// # Errors
     /// Text that is no PEM, or a key of another certificate.
-    pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, CertificateError> {
+    pub fn from_pem(
+        chain: &[u8],
+        key: &[u8],
+        client_authorities: Option<&[u8]>,
+    ) -> Result<Self, CertificateError> {
         let bad_chain = |error: &dyn std::fmt::Display| CertificateError::Chain(error.to_string());
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain).collect();
         let chain = chain.map_err(|error| bad_chain(&error))?;
@@ -54,13 +62,23 @@ impl Certificate {
         let key = key.map_err(|error| CertificateError::Key(error.to_string()))?;
         let key = CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider());
         let key = Arc::new(key.map_err(|error| bad_chain(&error))?);
-        let acceptor = acceptor(Arc::new(SingleCertAndKey::from(Arc::clone(&key))), "postgresql");
-        Ok(Self { key, acceptor, end_point, expires_ns })
+        let clients = client_authorities.map(client_verifier).transpose();
+        let clients =
+            clients.map_err(|error| CertificateError::ClientAuthorities(error.to_string()))?;
+        let clients = clients.unwrap_or_else(WebPkiClientVerifier::no_client_auth);
+        let [acceptor, https_acceptor] =
+            ["postgresql", "http/1.1"].map(|protocol| acceptor(&key, &clients, protocol));
+        Ok(Self { acceptor, https_acceptor, end_point, expires_ns })
     }
 
     /// Returns when the certificate expires; `None` if that is after the year 2262.
     pub fn expires_ns(&self) -> Option<i64> {
         self.expires_ns
+    }
+
+    /// Returns what encrypts a connection to the HTTP port.
+    pub fn https_acceptor(&self) -> TlsAcceptor {
+        self.https_acceptor.clone()
     }
 
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
@@ -73,33 +91,38 @@ impl Certificate {
     }
 }
 
-/// Returns an acceptor that shows each client the newest certificate. `protocol` is the name in ALPN
-/// (RFC 7301) of a protocol without channel binding.
-pub fn renewing_acceptor(certificates: Certificates, protocol: &str) -> TlsAcceptor {
-    acceptor(Arc::new(NewestCertificate(certificates)), protocol)
-}
-
-struct NewestCertificate(Certificates);
-
-impl std::fmt::Debug for NewestCertificate {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("NewestCertificate")
+/// Reads authorities and their revocation lists. A client may still come without a certificate.
+fn client_verifier(pem: &[u8]) -> Result<Arc<dyn ClientCertVerifier>, Box<dyn std::error::Error>> {
+    let mut authorities = rustls::RootCertStore::empty();
+    for authority in CertificateDer::pem_slice_iter(pem) {
+        authorities.add(authority?)?;
     }
+    let revoked: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(pem).collect();
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), provider);
+    Ok(verifier
+        .with_crls(revoked?)
+        .allow_unknown_revocation_status()
+        .allow_unauthenticated()
+        .build()?)
 }
 
-impl ResolvesServerCert for NewestCertificate {
-    fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.0.borrow().key))
-    }
-}
-
-fn acceptor(certificates: Arc<dyn ResolvesServerCert>, protocol: &str) -> TlsAcceptor {
+/// `protocol` is the name in ALPN (RFC 7301).
+fn acceptor(
+    key: &Arc<CertifiedKey>,
+    clients: &Arc<dyn ClientCertVerifier>,
+    protocol: &str,
+) -> TlsAcceptor {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions of TLS")
-        .with_no_client_auth()
-        .with_cert_resolver(certificates);
+        .with_client_cert_verifier(Arc::clone(clients))
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(key))));
+    if clients.offer_client_auth() {
+        // A resumed session would outlive the client's certificate.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+    }
     config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
     TlsAcceptor::from(Arc::new(config))
 }

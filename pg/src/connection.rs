@@ -31,7 +31,10 @@ use pgwire::tokio::TlsAcceptor;
 use pgwire::tokio::server::{
     MaybeTls, PgWireMessageServerCodec, negotiate_tls, process_error, process_message,
 };
-use query::{CopyIn, Encoding, Error, Notice, Notification, Session, Verifier};
+use query::{
+    CertifiedName, CopyIn, Encoding, Error, LoginMethod, LoginScope, Notice, Notification, Session,
+    TOKEN_BYTES_MAX, Verifier,
+};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, timeout_at};
@@ -66,6 +69,8 @@ pub(crate) struct Connection {
     peer: SocketAddr,
     /// The server's certificate when the client connected.
     certificate: Option<Arc<Certificate>>,
+    /// The name in the client's certificate.
+    certified: OnceLock<CertifiedName>,
     login: Mutex<Login>,
     session: OnceLock<Arc<Session>>,
     /// Rows on their way in.
@@ -79,6 +84,7 @@ pub(crate) struct Connection {
 
 enum Login {
     Start,
+    Token(Params),
     First(Params),
     Final(Params, Box<Challenge>),
     Done,
@@ -115,6 +121,7 @@ impl Connection {
             certificate: shared.certificates.as_ref().map(|newest| Arc::clone(&newest.borrow())),
             shared,
             peer,
+            certified: OnceLock::new(),
             login: Mutex::new(Login::Start),
             session: OnceLock::new(),
             copy: AsyncMutex::new(None),
@@ -221,6 +228,64 @@ impl Connection {
         finish_authentication(client, &Reported(session.reported_settings())).await
     }
 
+    /// Asks for the proof that the user's login method needs, or lets the client in.
+    async fn begin_login<C>(&self, client: &mut C, params: Params) -> PgWireResult<()>
+    where
+        C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
+        C::Error: Debug,
+        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
+    {
+        let (database, from) = (&self.shared.database, self.peer.ip());
+        let user = params.get("user").cloned().unwrap_or_default();
+        let refused = |error| user_error(error, "FATAL");
+        // If it cannot be confirmed, each statement says so.
+        database.meta().confirm().await;
+        let (next, request) = match database.login_method(&user) {
+            LoginMethod::Password if self.is_trusted(&user) => {
+                database.note_login(&user, from, true);
+                return self.enter(client, &params).await;
+            }
+            LoginMethod::Password => {
+                database.check_login(&user, from).map_err(refused)?;
+                let bound = self.end_point(client).map(|_| BINDING_MECHANISM.to_owned());
+                let offered = bound.into_iter().chain([MECHANISM.to_owned()]);
+                (Login::First(params), Authentication::SASL(offered.collect()))
+            }
+            LoginMethod::Token if client.is_secure() => {
+                (Login::Token(params), Authentication::CleartextPassword)
+            }
+            LoginMethod::Token => {
+                let message = format!("user \"{user}\" logs in with a token, which needs TLS");
+                let error = Error::new(INVALID_AUTHORIZATION_SPECIFICATION, message);
+                return Err(refused(error.hint("connect with sslmode=verify-full")));
+            }
+            LoginMethod::Certificate => {
+                let (name, scope) = (self.certified.get(), LoginScope::Session(from));
+                database.log_in_by_certificate(&user, name, scope).map_err(refused)?;
+                return self.enter(client, &params).await;
+            }
+        };
+        client.set_state(State::AuthenticationInProgress);
+        *self.login.lock() = next;
+        Ok(client.send(PgWireBackendMessage::Authentication(request)).await?)
+    }
+
+    /// Returns the limit for the next message of the login.
+    fn login_bytes_max(&self) -> usize {
+        let awaits_token = matches!(*self.login.lock(), Login::Token(_));
+        STARTUP_BYTES_MAX + if awaits_token { TOKEN_BYTES_MAX } else { 0 }
+    }
+
+    /// Starts TLS if the client asks for it, and notes its certificate.
+    async fn open(&self, tcp: TcpStream) -> std::io::Result<Option<Socket>> {
+        let tls = self.certificate.as_ref().map(|certificate| certificate.acceptor());
+        let socket = open_socket(tcp, tls).await?;
+        if let Some(name) = socket.as_ref().and_then(|socket| socket.get_ref().certified_name()) {
+            self.certified.get_or_init(|| name);
+        }
+        Ok(socket)
+    }
+
     async fn login<C>(&self, client: &mut C, message: PgWireFrontendMessage) -> PgWireResult<()>
     where
         C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
@@ -233,22 +298,18 @@ impl Connection {
             (Login::Start, PgWireFrontendMessage::Startup(startup)) => {
                 self.check_admission(client)?;
                 let params = startup_params(client, &startup).await?;
-                let user = params.get("user").cloned().unwrap_or_default();
-                // If it cannot be confirmed, each statement says so.
-                self.shared.database.meta().confirm().await;
-                if self.is_trusted(&user) {
-                    self.shared.database.note_login(&user, self.peer.ip(), true);
-                    return self.enter(client, &params).await;
-                }
-                let may_try = self.shared.database.check_login(&user, self.peer.ip());
-                may_try.map_err(|error| user_error(error, "FATAL"))?;
-                client.set_state(State::AuthenticationInProgress);
-                *self.login.lock() = Login::First(params);
-                let bound = self.end_point(client).map(|_| BINDING_MECHANISM.to_owned());
-                let offered = bound.into_iter().chain([MECHANISM.to_owned()]);
-                let offer = Authentication::SASL(offered.collect());
-                client.send(PgWireBackendMessage::Authentication(offer)).await?;
-                Ok(())
+                self.begin_login(client, params).await
+            }
+            (
+                Login::Token(params),
+                PgWireFrontendMessage::PasswordMessageFamily(PasswordMessageFamily::Raw(bytes)),
+            ) => {
+                let token = String::from_utf8_lossy(bytes.strip_suffix(&[0]).unwrap_or(&bytes));
+                let (user, scope) =
+                    (params.get("user").map(String::as_str), LoginScope::Session(self.peer.ip()));
+                let checked = self.shared.database.log_in_by_token(token.trim(), user, scope).await;
+                checked.map_err(|error| user_error(error, "FATAL"))?;
+                self.enter(client, &params).await
             }
             (
                 Login::First(params),
@@ -617,8 +678,7 @@ pub(crate) async fn open_socket(
 pub(crate) async fn serve(tcp: TcpStream, connection: Arc<Connection>) -> std::io::Result<()> {
     let watch = std::net::TcpStream::from(tcp.as_fd().try_clone_to_owned()?);
     let deadline = Instant::now() + STARTUP_TIMEOUT;
-    let tls = connection.certificate.as_ref().map(|certificate| certificate.acceptor());
-    let Ok(opened) = timeout_at(deadline, open_socket(tcp, tls)).await else { return Ok(()) };
+    let Ok(opened) = timeout_at(deadline, connection.open(tcp)).await else { return Ok(()) };
     let Some(mut socket) = opened? else { return Ok(()) };
     let mut inbox = Inbox::new(&mut socket);
     // Whether the client was told that it may ask, and has not begun to.
@@ -627,7 +687,7 @@ pub(crate) async fn serve(tcp: TcpStream, connection: Arc<Connection>) -> std::i
         let in_startup =
             matches!(socket.state(), State::AwaitingStartup | State::AuthenticationInProgress);
         let incoming = if in_startup {
-            let next = inbox.next(&mut socket, STARTUP_BYTES_MAX, Encoding::Utf8);
+            let next = inbox.next(&mut socket, connection.login_bytes_max(), Encoding::Utf8);
             let Ok(incoming) = timeout_at(deadline, next).await else { return Ok(()) };
             incoming
         } else {

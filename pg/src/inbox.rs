@@ -9,6 +9,7 @@ use bytes::{Buf, BytesMut};
 use pgwire::api::{ClientInfo, PgWireConnectionState as State};
 use pgwire::error::{PgWireError, PgWireResult};
 use pgwire::messages::PgWireFrontendMessage;
+use pgwire::messages::startup::PasswordMessageFamily;
 use query::{Encoding, Error};
 use tokio::io::AsyncReadExt;
 use tokio_util::codec::Decoder;
@@ -19,6 +20,8 @@ use crate::connection::Socket;
 const READ_BYTES: usize = 8 << 10;
 /// How long a Sync may take that was sent with its Execute but did not arrive with it.
 const SYNC_TIMEOUT: Duration = Duration::from_millis(5);
+/// The longest token, with its length and its zero byte. pgwire would read only 10,000 bytes.
+const PROOF_BYTES_MAX: usize = query::TOKEN_BYTES_MAX + 5;
 
 /// What came.
 pub(crate) enum Incoming {
@@ -87,6 +90,17 @@ impl Inbox {
         socket: &mut Socket,
         encoding: Encoding,
     ) -> PgWireResult<Option<Incoming>> {
+        if matches!(socket.state(), State::AuthenticationInProgress)
+            && let [b'p', a, b, c, d, ..] = self.buffer[..]
+            && let length @ 4..=PROOF_BYTES_MAX = u32::from_be_bytes([a, b, c, d]) as usize
+        {
+            let body =
+                (self.buffer.len() > length).then(|| self.buffer.split_to(1 + length).split_off(5));
+            let proof = body.map(PasswordMessageFamily::Raw);
+            return Ok(proof
+                .map(PgWireFrontendMessage::PasswordMessageFamily)
+                .map(Incoming::Message));
+        }
         let has_statements =
             matches!(socket.state(), State::ReadyForQuery | State::QueryInProgress);
         if has_statements && let Some(Statement { text, end }) = statement_at(&self.buffer) {

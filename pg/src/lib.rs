@@ -36,7 +36,7 @@ mod simple;
 mod starting;
 mod types;
 
-pub use certificate::{Certificate, CertificateError, Certificates, renewing_acceptor};
+pub use certificate::{Certificate, CertificateError, Certificates};
 pub use pgwire::tokio::TlsAcceptor;
 pub use server::{PgConfig, PgServer};
 pub use starting::refuse_while_starting;

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
 use pgwire::tokio::server::MaybeTls;
-use query::Encoding;
+use query::{CertifiedName, Encoding};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The socket of a client.
@@ -24,6 +24,12 @@ impl Outlet {
     pub(crate) fn new(io: MaybeTls) -> Self {
         let (partial, ready) = (BytesMut::new(), BytesMut::new());
         Self { io, encoding: Encoding::Utf8, partial, ready }
+    }
+
+    /// Returns the name in the client's certificate, if it has sent one.
+    pub(crate) fn certified_name(&self) -> Option<CertifiedName> {
+        let MaybeTls::Tls(tls) = &self.io else { return None };
+        CertifiedName::of(tls.get_ref().1.peer_certificates()?)
     }
 
     /// Sets what the client reads from the next message on.

@@ -1,6 +1,7 @@
 //! Accepts connections, limits how many there are, and stops them.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use parking_lot::Mutex;
 use pgwire::api::RandomPidSecretKeyGenerator;
 use query::{CancelHandle, QueryRuntime};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -22,7 +23,7 @@ const SOCKETS_OVER_SESSIONS: usize = 64;
 /// How long connections may take to end when the server stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait when the system gives no socket.
-pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A client that has vanished loses its session and locks after two minutes.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(60))
@@ -80,8 +81,11 @@ impl PgServer {
             sessions: Arc::new(Semaphore::new(config.sessions_max)),
             stop: CancellationToken::new(),
         });
-        let sockets = Arc::new(Semaphore::new(config.sessions_max + SOCKETS_OVER_SESSIONS));
-        let accepting = tokio::spawn(accept(listener, Arc::clone(&shared), sockets));
+        let (own, sockets_max) = (Arc::clone(&shared), config.sessions_max + SOCKETS_OVER_SESSIONS);
+        let accepting = tokio::spawn(async move {
+            let serve = |tcp, peer| serve_client(tcp, peer, Arc::clone(&own));
+            accept(listener, sockets_max, &own.stop, serve).await;
+        });
         Self { shared, accepting }
     }
 
@@ -102,11 +106,30 @@ impl PgServer {
     }
 }
 
-async fn accept(listener: TcpListener, shared: Arc<Shared>, sockets: Arc<Semaphore>) {
+async fn serve_client(tcp: TcpStream, peer: SocketAddr, shared: Arc<Shared>) {
+    if let Err(error) = SockRef::from(&tcp).set_tcp_keepalive(&KEEPALIVE) {
+        tracing::warn!(%peer, %error, "a connection has no TCP keepalive");
+    }
+    let connection = Arc::new(Connection::new(shared, peer));
+    if let Err(error) = serve(tcp, Arc::clone(&connection)).await {
+        tracing::debug!(%peer, %error, "connection ended");
+    }
+    connection.close().await;
+}
+
+/// Serves each client in a task of its own, until `stop` is cancelled or the future is dropped.
+pub(crate) async fn accept<F: Future<Output = ()> + Send + 'static>(
+    listener: TcpListener,
+    sockets_max: usize,
+    stop: &CancellationToken,
+    serve: impl Fn(TcpStream, SocketAddr) -> F,
+) {
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
-            () = shared.stop.cancelled() => break,
+            // Connections that have ended do not count against the limit.
+            biased;
+            () = stop.cancelled() => break,
             Some(ended) = connections.join_next() => {
                 if let Err(error) = ended {
                     tracing::error!(%error, "a connection panicked");
@@ -116,23 +139,10 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, sockets: Arc<Semapho
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((tcp, peer)) => {
-                let Ok(permit) = Arc::clone(&sockets).try_acquire_owned() else {
-                    tracing::warn!(%peer, "too many connections");
-                    continue;
-                };
-                if let Err(error) = SockRef::from(&tcp).set_tcp_keepalive(&KEEPALIVE) {
-                    tracing::warn!(%peer, %error, "a connection has no TCP keepalive");
-                }
-                let connection = Arc::new(Connection::new(Arc::clone(&shared), peer));
-                connections.spawn(async move {
-                    if let Err(error) = serve(tcp, Arc::clone(&connection)).await {
-                        tracing::debug!(%peer, %error, "connection ended");
-                    }
-                    connection.close().await;
-                    drop(permit);
-                });
+            Ok((tcp, peer)) if connections.len() < sockets_max => {
+                connections.spawn(serve(tcp, peer));
             }
+            Ok((_, peer)) => tracing::warn!(%peer, "too many connections"),
             Err(error) => {
                 tracing::warn!(%error, "accept failed");
                 tokio::time::sleep(ACCEPT_PAUSE).await;

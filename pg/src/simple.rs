@@ -177,6 +177,7 @@ pub(crate) fn tag_of_rows(session: &Session, statement: &Statement, sent: usize)
     match executed.as_ref().and_then(|kept| kept.statement.as_deref()).unwrap_or(statement) {
         Statement::Show(_) => Tag::new("SHOW"),
         Statement::Backup(backup) => Tag::new(backup.action.tag()),
+        statement if statement.generates_token() => Tag::new("CREATE TOKEN"),
         statement if statement.is_explain() => Tag::new("EXPLAIN"),
         Statement::Fetch(..) => Tag::new("FETCH").with_rows(sent),
         Statement::Insert(_) => Tag::new("INSERT").with_oid(0).with_rows(sent),

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use model::sqlstate::CANNOT_CONNECT_NOW;
 use query::Encoding;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use crate::certificate::Certificates;
 use crate::connection::{STARTUP_BYTES_MAX, close_fatally, fatal, open_socket};
 use crate::inbox::Inbox;
-use crate::server::ACCEPT_PAUSE;
+use crate::server::accept;
 
 /// Clients that are answered at once. Further ones are closed.
 const CLIENTS_MAX: usize = 256;
@@ -19,22 +20,9 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Refuses every client of `listener`, until the future is dropped.
 pub async fn refuse_while_starting(listener: TcpListener, certificates: Option<Certificates>) {
-    let mut clients = JoinSet::new();
-    loop {
-        let accepted = listener.accept().await;
-        while clients.try_join_next().is_some() {}
-        match accepted {
-            Ok((tcp, _)) if clients.len() < CLIENTS_MAX => {
-                let refused = refuse(tcp, certificates.clone());
-                clients.spawn(tokio::time::timeout(CLIENT_TIMEOUT, refused));
-            }
-            Ok((_, peer)) => tracing::warn!(%peer, "too many connections"),
-            Err(error) => {
-                tracing::warn!(%error, "accept failed");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
+    let serve =
+        |tcp, _| tokio::time::timeout(CLIENT_TIMEOUT, refuse(tcp, certificates.clone())).map(drop);
+    accept(listener, CLIENTS_MAX, &CancellationToken::new(), serve).await;
 }
 
 async fn refuse(tcp: TcpStream, certificates: Option<Certificates>) {

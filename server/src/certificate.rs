@@ -37,6 +37,7 @@ pub(crate) fn watch_files(
 struct Contents {
     chain: Vec<u8>,
     key: Vec<u8>,
+    client_authorities: Option<Vec<u8>>,
 }
 
 impl Contents {
@@ -47,14 +48,23 @@ impl Contents {
         Ok(Self {
             chain: read("certificate", &security.certificate)?,
             key: read("private_key", &security.private_key)?,
+            client_authorities: match security.client_ca_file.as_str() {
+                "" => None,
+                path => Some(read("client_ca_file", path)?),
+            },
         })
     }
 
     fn parse(&self, security: &Security) -> Result<Certificate, String> {
-        Certificate::from_pem(&self.chain, &self.key).map_err(|error| match error {
+        let clients = self.client_authorities.as_deref();
+        Certificate::from_pem(&self.chain, &self.key, clients).map_err(|error| match error {
             CertificateError::Chain(why) => format!(
                 "security.certificate: {}: {why}; it must be the PEM chain of the key {}",
                 security.certificate, security.private_key
+            ),
+            CertificateError::ClientAuthorities(why) => format!(
+                "security.client_ca_file: {}: {why}; it must hold PEM certificates of authorities",
+                security.client_ca_file
             ),
             CertificateError::Key(why) => format!(
                 "security.private_key: {}: {why}; it must be a PEM key without a passphrase",

@@ -84,6 +84,7 @@ pub(crate) struct Config {
     pub(crate) status: Status,
     pub(crate) shutdown: Shutdown,
     pub(crate) security: Security,
+    pub(crate) oidc: query::OidcConfig,
     pub(crate) memory: Memory,
     pub(crate) storage: Storage,
     pub(crate) cluster: Cluster,
@@ -145,6 +146,7 @@ pub(crate) struct Shutdown {
 pub(crate) struct Security {
     pub(crate) certificate: String,
     pub(crate) private_key: String,
+    pub(crate) client_ca_file: String,
     pub(crate) allow_plaintext: bool,
     pub(crate) require_tls: bool,
 }
@@ -515,6 +517,9 @@ impl Config {
             ("files.folder", &mut self.files.folder),
             ("security.certificate", &mut self.security.certificate),
             ("security.private_key", &mut self.security.private_key),
+            ("security.client_ca_file", &mut self.security.client_ca_file),
+            ("oidc.jwks_file", &mut self.oidc.jwks_file),
+            ("oidc.ca_file", &mut self.oidc.ca_file),
             ("cluster.secret_file", &mut self.cluster.secret_file),
             ("cluster.ca_file", &mut self.cluster.ca_file),
             ("cluster.certificate", &mut self.cluster.certificate),
@@ -544,6 +549,10 @@ impl Config {
         if self.security.certificate.is_empty() != self.security.private_key.is_empty() {
             return Err("security.certificate and security.private_key go together".to_owned());
         }
+        if self.security.certificate.is_empty() && !self.security.client_ca_file.is_empty() {
+            return Err("security.client_ca_file needs TLS: set security.certificate".to_owned());
+        }
+        query::OidcIssuer::new(&self.oidc)?;
         self.check_required_tls()?;
         self.status_addr()?;
         self.stores.read()?;

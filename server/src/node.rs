@@ -418,6 +418,7 @@ fn database_config(config: &Config, shares: &Shares) -> Result<DatabaseConfig, S
         files: files_config(config)?,
         audit: config.data_dir.join("audit.log"),
         stale_catalog: config.cluster.stale_catalog,
+        oidc: query::OidcIssuer::new(&config.oidc)?.map(Arc::new),
     })
 }
 

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
+use std::sync::Arc;
 use std::time::Duration;
 
 use pg::Certificates;
@@ -62,8 +63,8 @@ impl StartingPorts {
 }
 
 /// Returns what encrypts the HTTP port.
-pub(crate) fn https_acceptor(certificates: Certificates) -> pg::TlsAcceptor {
-    pg::renewing_acceptor(certificates, "http/1.1")
+pub(crate) fn https_acceptor(certificates: Certificates) -> http::NewestTls {
+    Arc::new(move || certificates.borrow().https_acceptor())
 }
 
 async fn after_grace(refuse: impl Future<Output = ()>) {

@@ -109,9 +109,10 @@ fn main() -> ExitCode {
                 && test("equal_nodes_found", &[("CNOSDB_WHOLE_REPLACEMENT", "1")])
                 && script("tests/clients/healing.py", &["Shrinking"])
                 && script("tests/clients/regions.py", &["Distance"])
-                // These two skip themselves without CNOSDB_OLD_BINARY.
+                // These three skip themselves without CNOSDB_OLD_BINARY.
                 && script("tests/clients/guarantees.py", &["RollingUpgrade"])
                 && script("tests/clients/encryption.py", &["Upgrade"])
+                && script("tests/clients/logins.py", &["Upgrade"])
                 && script("tests/kubernetes/chart.py", &[])
         }
         "package" => package(std::env::args().nth(2)),

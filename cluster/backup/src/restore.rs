@@ -64,6 +64,9 @@ impl Restore {
         if has_dialects(&excerpt) && !job.cluster.enable_formats(Formats::DIALECTS).await {
             return Err(Error::NotUpgraded);
         }
+        if has_credentials(&excerpt) && !job.cluster.enable_formats(Formats::TOKENS).await {
+            return Err(Error::NotUpgraded);
+        }
         let nodes = job.cluster.ready_nodes().await?;
         job.meta.refresh().await;
         let catalog = job.meta.catalog();
@@ -127,6 +130,11 @@ impl Restore {
 fn has_dialects(excerpt: &Excerpt) -> bool {
     excerpt.users.iter().any(|user| user.dialect.is_some())
         || excerpt.tenants.iter().any(|tenant| tenant.dialect.is_some())
+}
+
+/// Older nodes would forget these, and take a user who needs a token for one who needs nothing.
+fn has_credentials(excerpt: &Excerpt) -> bool {
+    excerpt.users.iter().any(|user| !user.tokens.is_empty() || !user.login.is_password())
 }
 
 /// A database comes without its schedules: their owners may be missing, and their texts name the original.

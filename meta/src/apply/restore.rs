@@ -163,6 +163,24 @@ fn check_cluster_is_empty(catalog: &Catalog) -> Result<()> {
     Err(Error::refused(ErrorKind::Conflict, message))
 }
 
+/// The administrator who restores is not locked out: no password or token is removed.
+fn merge_first_user(own: &User, restored: User, excerpt: &Excerpt) -> User {
+    let mut tokens = own.tokens.clone();
+    // A hash has one user.
+    for other in excerpt.users.iter().filter(|other| other.id != own.id) {
+        tokens.retain(|token| other.tokens.iter().all(|one| one.hash != token.hash));
+    }
+    for token in &restored.tokens {
+        if tokens.iter().all(|one| one.name != token.name && one.hash != token.hash) {
+            tokens.push(token.clone());
+        }
+    }
+    if own.verifier.is_none() && own.rsa_public_key.is_none() {
+        return User { tokens, ..restored };
+    }
+    User { tokens, dialect: restored.dialect.or(own.dialect), ..own.clone() }
+}
+
 fn restore_cluster(
     catalog: &Catalog,
     excerpt: &Excerpt,
@@ -178,15 +196,11 @@ fn restore_cluster(
     for user in &excerpt.users {
         let id = user_id(user.id);
         changes.counters.user = changes.counters.user.max(id.0);
-        // The administrator who restores is not locked out, and no password is removed.
-        let is_protected = |own: &User| own.verifier.is_some() || own.rsa_public_key.is_some();
-        match catalog.user_by_id(id).filter(|own| is_protected(own)) {
-            None => changes.put(Entity::User(User { id, ..user.clone() })),
-            Some(own) if user.dialect.is_some() => {
-                changes.put(Entity::User(User { dialect: user.dialect, ..User::clone(own) }));
-            }
-            Some(_) => {}
-        }
+        let restored = User { id, ..user.clone() };
+        changes.put(Entity::User(match catalog.user_by_id(id) {
+            Some(own) => merge_first_user(own, restored, excerpt),
+            None => restored,
+        }));
     }
     for policy in &excerpt.policies {
         let mut policy = policy.clone();

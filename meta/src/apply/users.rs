@@ -2,12 +2,15 @@
 
 use model::{ErrorKind, UserId};
 
-use crate::catalog::{Catalog, Entity, Key, Tenant, User};
+use crate::catalog::{ApiToken, Catalog, Entity, Key, Tenant, User};
 use crate::command::{NewUser, UserChange};
 use crate::error::{Error, Result};
 
 use super::schedules::check_owns_no_schedule;
 use super::{Changes, FIRST_USER, check_name};
+
+/// Bounds the size of a user's row, which each change of a token rewrites.
+const TOKENS_MAX: usize = 1_000;
 
 pub(super) fn create_user(catalog: &Catalog, user: NewUser, changes: &mut Changes) -> Result<()> {
     check_name("user", &user.name)?;
@@ -16,7 +19,8 @@ pub(super) fn create_user(catalog: &Catalog, user: NewUser, changes: &mut Change
     }
     changes.counters.user += 1;
     let id = UserId(changes.counters.user);
-    let NewUser { name, verifier, admin, comment, must_change_password, rsa_public_key } = user;
+    let NewUser { name, verifier, admin, comment, must_change_password, rsa_public_key, login } =
+        user;
     let user = User {
         id,
         name,
@@ -26,6 +30,8 @@ pub(super) fn create_user(catalog: &Catalog, user: NewUser, changes: &mut Change
         must_change_password,
         rsa_public_key,
         dialect: None,
+        login,
+        tokens: Vec::new(),
     };
     changes.put(Entity::User(user));
     Ok(())
@@ -62,8 +68,32 @@ pub(super) fn alter_user(
         UserChange::MustChangePassword(must) => user.must_change_password = must,
         UserChange::RsaPublicKey(key) => user.rsa_public_key = key,
         UserChange::Dialect(dialect) => user.dialect = dialect,
+        // The first user stays the way in when an issuer or an authority fails.
+        UserChange::Login(login) if is_first && !login.is_password() => return Err(protected()),
+        UserChange::Login(login) => user.login = login,
+        UserChange::AddToken(token) => {
+            check_new_token(catalog, &user, &token)?;
+            user.tokens.push(token);
+        }
+        UserChange::DropToken(name) => user.tokens.retain(|token| token.name != name),
     }
     changes.put(Entity::User(user));
+    Ok(())
+}
+
+fn check_new_token(catalog: &Catalog, user: &User, token: &ApiToken) -> Result<()> {
+    check_name("token", &token.name)?;
+    if user.token(&token.name).is_some() {
+        return Err(Error::exists("token", &token.name));
+    }
+    if let Some((owner, same)) = catalog.token_by_hash(&token.hash) {
+        let message = format!("token \"{}\" of user \"{}\" has this hash", same.name, owner.name);
+        return Err(Error::refused(ErrorKind::AlreadyExists, message));
+    }
+    if user.tokens.len() >= TOKENS_MAX {
+        let message = format!("user \"{}\" has {TOKENS_MAX} tokens: drop one first", user.name);
+        return Err(Error::refused(ErrorKind::LimitReached, message));
+    }
     Ok(())
 }
 

@@ -296,6 +296,7 @@ fn bad_schedules_older_nodes_and_dropping_an_owner_are_refused() {
         comment: String::new(),
         must_change_password: false,
         rsa_public_key: None,
+        login: meta::LoginMethod::Password,
     }));
     leader.apply(&create(ScheduleDefinition { owner: UserId(2), ..rule("hers", 10) }));
     leader.apply(&node(Formats::OWN));

@@ -216,13 +216,16 @@ impl ClusterSchema {
     fn users(&self) -> Result<RecordBatch> {
         let catalog = self.0.system.catalog();
         let rows = catalog.users().map(|user| {
-            let options = serde_json::json!({
+            let mut options = serde_json::json!({
                 "comment": user.comment,
                 "hash_password": user.verifier.as_ref().map(|_| "*****"),
                 "rsa_public_key": user.rsa_public_key,
                 "must_change_password": user.must_change_password,
                 "granted_admin": user.admin,
             });
+            if !user.login.is_password() {
+                options["login"] = user.login.name().into();
+            }
             vec![user.name.clone(), user.admin.to_string(), options.to_string()]
         });
         texts(&["user_name", "is_admin", "user_options"], &rows.collect::<Vec<_>>())

@@ -3,7 +3,11 @@
 //! An administrator may do everything. In a tenant an owner may do everything, a member may enter and see
 //! what there is; a role of the tenant may do what it inherits and what was granted to it.
 
+pub mod api_token;
+pub mod client_certificate;
+pub mod jwt;
 pub(crate) mod login_delay;
+pub mod oidc;
 pub mod profile;
 pub mod public_key;
 pub mod scram;
@@ -213,6 +217,8 @@ mod tests {
             Definition::CreateUser { .. } => "create user",
             Definition::AlterUser { .. } => "alter user",
             Definition::DropUser { .. } => "drop user",
+            Definition::CreateToken(_) => "create token",
+            Definition::DropToken { .. } => "drop token",
             Definition::CreateRole { .. } => "create role",
             Definition::DropRole { .. } => "drop role",
             Definition::Grant(_) => "grant",
@@ -235,7 +241,7 @@ mod tests {
     }
 
     /// As many as the two functions above name.
-    const KINDS: usize = 79;
+    const KINDS: usize = 81;
 
     #[test]
     fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {

@@ -3,6 +3,7 @@
 pub mod advisory_locks;
 pub mod audit;
 pub mod backends;
+pub mod logins;
 pub mod messages;
 pub mod metrics;
 pub mod notifications;
@@ -38,10 +39,12 @@ use tokio::runtime::Handle;
 use values::error::{Error, Result};
 
 use crate::access::login_delay::Logins;
+use crate::access::oidc::OidcIssuer;
 use crate::access::public_key::PublicKey;
 use crate::access::scram::Verifier;
 use crate::database::audit::Audit;
 use crate::database::backends::Backends;
+use crate::database::logins::AuditedRequests;
 use crate::database::notifications::Listeners;
 use crate::database::plans::PlanCache;
 use crate::database::quotas::Quotas;
@@ -67,6 +70,8 @@ pub struct DatabaseConfig {
     pub audit: PathBuf,
     /// What becomes of statements while the cached catalog cannot be confirmed.
     pub stale_catalog: StaleCatalog,
+    /// The OIDC issuer whose tokens are accepted.
+    pub oidc: Option<Arc<OidcIssuer>>,
 }
 
 /// What a node does with statements while no leader of the catalog answers.
@@ -106,6 +111,8 @@ pub struct QueryRuntime {
     files: FilesConfig,
     stale_catalog: StaleCatalog,
     logins: Logins,
+    oidc: Option<Arc<OidcIssuer>>,
+    audited_requests: AuditedRequests,
     audit: Audit,
     quotas: Arc<Quotas>,
     /// What part of queries other nodes do; `None` where there are none.
@@ -158,6 +165,8 @@ impl QueryRuntime {
             files: config.files.clone(),
             stale_catalog: config.stale_catalog,
             logins: Logins::default(),
+            oidc: config.oidc.clone(),
+            audited_requests: AuditedRequests::default(),
             audit: Audit::open(&config.audit)?,
             quotas,
             stages,
@@ -277,9 +286,10 @@ impl QueryRuntime {
     pub fn verifier(&self, user: &str) -> Option<Option<Verifier>> {
         let catalog = self.catalog();
         let user = catalog.user(user)?;
-        // Who has a key proves to be the user by that.
-        let verifier = user.verifier.as_deref();
-        let verifier = verifier.or(user.rsa_public_key.as_ref().map(|_| ""));
+        // A user with a key or another login method is not trusted for lack of a password.
+        let has_other_proof = user.rsa_public_key.is_some() || !user.login.is_password();
+        let verifier = user.verifier.as_deref().filter(|_| user.login.is_password());
+        let verifier = verifier.or(has_other_proof.then_some(""));
         Some(verifier.map(|text| {
             // One that cannot be read lets nobody in.
             let unusable = || Verifier {
@@ -295,7 +305,8 @@ impl QueryRuntime {
     /// Returns the public key of a user who has one.
     pub fn public_key(&self, user: &str) -> Option<PublicKey> {
         let catalog = self.catalog();
-        PublicKey::parse(catalog.user(user)?.rsa_public_key.as_deref()?).ok()
+        let user = catalog.user(user).filter(|user| user.login.is_password())?;
+        PublicKey::parse(user.rsa_public_key.as_deref()?).ok()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Reads statements: what is ours by its first words, the rest by DataFusion's parser.
 //! Invariant: statements are measured before they are parsed, as a deep tree cannot even be dropped.
 
+mod api_tokens;
 mod backups;
 mod channels;
 mod copy;
@@ -372,6 +373,7 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
     match (first.as_str(), second.as_str()) {
         _ if materialized::is_next(p, &first, &second) => materialized::statement(p),
         ("CREATE" | "ALTER" | "DROP", "PLACEMENT" | "PLACEMENT_POLICY") => nodes::policy(p),
+        ("CREATE" | "DROP", "TOKEN") => api_tokens::statement(p),
         ("CREATE", "RULE") => schedules::create_rule(p),
         ("DROP", "RULE") => schedules::drop_rule(p),
         ("DROP", "SCHEDULE") => schedules::drop_schedule(p),
@@ -670,6 +672,7 @@ fn show(p: &mut Parser<'_>) -> Parsed<Statement> {
         "SERIES" => series::series(p)?,
         "TAG" | "FIELD" => series::keys(p, &what)?,
         "SCHEDULES" => Show::Schedules,
+        "TOKENS" if p.peek_token_ref().token != Token::Period => Show::Tokens(api_tokens::user(p)?),
         "QUERIES" => Show::Queries,
         "TENANTS" => Show::Tenants,
         "COMPACTIONS" => Show::Compactions,

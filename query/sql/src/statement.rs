@@ -162,6 +162,12 @@ impl std::fmt::Display for Copy {
 }
 
 impl Statement {
+    /// Returns whether it is a CREATE TOKEN that returns a secret.
+    pub fn generates_token(&self) -> bool {
+        let Self::Definition(definition) = self else { return false };
+        matches!(&**definition, Definition::CreateToken(new) if new.hash.is_none())
+    }
+
     /// Returns whether it shows the plan of a query.
     pub fn is_explain(&self) -> bool {
         matches!(self, Self::Query(query) if matches!(**query, DfStatement::Explain(_)))
@@ -392,6 +398,8 @@ pub enum Show {
     Tenants,
     /// Users.
     Users,
+    /// API tokens, of the user that is named.
+    Tokens(Option<String>),
     /// A database's options.
     Database(String),
     /// A table's columns.

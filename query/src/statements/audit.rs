@@ -79,6 +79,14 @@ fn defined(definition: &Definition) -> String {
             UserAction::Set(options) => format!("ALTER USER {}{}", name(user), of_user(options)),
         },
         Definition::DropUser { name: user, .. } => format!("DROP USER {}", name(user)),
+        Definition::CreateToken(new) => {
+            let end = new.valid_until.as_deref().map(quoting::text);
+            let end = end.map(|end| format!(" VALID UNTIL {end}")).unwrap_or_default();
+            format!("CREATE TOKEN {}{end}", of_token(&new.name, new.user.as_deref()))
+        }
+        Definition::DropToken { name: token, user, .. } => {
+            format!("DROP TOKEN {}", of_token(token, user.as_deref()))
+        }
         Definition::CreateRole { name: role, .. } => format!("CREATE ROLE {}", name(role)),
         Definition::DropRole { name: role, .. } => format!("DROP ROLE {}", name(role)),
         Definition::Grant(grant) => granted(grant),
@@ -208,6 +216,10 @@ fn option_name(option: &AlterDatabaseOption) -> &'static str {
     }
 }
 
+fn of_token(name: &str, user: Option<&str>) -> String {
+    format!("{} FOR {}", quoting::name(name), user.map_or("CURRENT_USER".into(), quoting::name))
+}
+
 /// Names the options of a user that are set.
 fn of_user(options: &UserOptions) -> String {
     let set = [
@@ -216,6 +228,7 @@ fn of_user(options: &UserOptions) -> String {
         ("granted_admin", options.admin.is_some()),
         ("must_change_password", options.must_change_password.is_some()),
         ("rsa_public_key", options.rsa_public_key.is_some()),
+        ("login", options.login.is_some()),
         (meta::Dialect::SETTING, options.dialect.is_some()),
     ];
     let set: Vec<&str> =

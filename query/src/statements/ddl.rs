@@ -1,5 +1,6 @@
 //! Definitions: checks who asks, names what is meant, and lets the catalog decide.
 
+pub(crate) mod api_tokens;
 pub(crate) mod comments;
 pub(crate) mod databases;
 pub(crate) mod enums;
@@ -46,6 +47,10 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
         | Def::RecoverTenant { .. } => tenants::define_tenant(session, definition).await,
         Def::CreateUser { .. } | Def::AlterUser { .. } | Def::DropUser { .. } => {
             define_user(session, definition).await
+        }
+        Def::CreateToken(new) => api_tokens::create_token(session, new).await,
+        Def::DropToken { name, user, if_exists } => {
+            api_tokens::drop_token(session, name, user.as_deref(), *if_exists).await
         }
         Def::CreateRole { name, if_not_exists, inherits } => {
             roles::create_role(session, name, *if_not_exists, *inherits).await
@@ -173,6 +178,10 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
             }
             let verifier = verifier_of(options)?;
             let rsa_public_key = public_key_of(options)?.flatten();
+            let login = options.login.unwrap_or_default();
+            if !login.is_password() {
+                require_formats(session, Formats::TOKENS, "the option login").await?;
+            }
             let user = NewUser {
                 name: name.clone(),
                 verifier,
@@ -180,6 +189,7 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
                 comment: options.comment.clone().unwrap_or_default(),
                 must_change_password: options.must_change_password.unwrap_or(false),
                 rsa_public_key,
+                login,
             };
             submit(session, Command::CreateUser(user), "CREATE ROLE").await
         }
@@ -189,6 +199,7 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
             // Everyone may change their own password, key and dialect, and nothing else.
             let is_personal = matches!(action, UserAction::Set(options)
                 if options.admin.is_none()
+                    && options.login.is_none()
                     && options.comment.is_none()
                     && options.must_change_password.is_none());
             if !(own && is_personal) {
@@ -232,6 +243,10 @@ async fn alter_user(session: &Session, user: &Arc<User>, action: &UserAction) ->
             changes.extend(options.comment.clone().map(UserChange::Comment));
             changes.extend(options.admin.map(UserChange::Admin));
             changes.extend(options.must_change_password.map(UserChange::MustChangePassword));
+            if let Some(login) = options.login {
+                require_formats(session, Formats::TOKENS, "the option login").await?;
+                changes.push(UserChange::Login(login));
+            }
             if let Some(dialect) = options.dialect {
                 require_formats(session, Formats::DIALECTS, "a user's dialect").await?;
                 changes.push(UserChange::Dialect(dialect));

@@ -14,7 +14,7 @@ use ordinary_tables::written::dump::{Numbers, statements, statements_of_table};
 use values::error::{Error, Result};
 use values::quoting;
 
-use crate::statements::ddl::{comments, enums};
+use crate::statements::ddl::{api_tokens, comments, enums};
 use crate::statements::temporary::define::sql_type_of;
 use catalog::external::{ExternalParts, external_parts};
 use runtime::access::{Need, Object};
@@ -29,6 +29,7 @@ pub(crate) async fn ddl_lines(session: &Session, tenants: &[String]) -> Result<V
         return Err(Error::new("3D000", format!("tenant \"{unknown}\" does not exist")));
     }
     let mut lines: Vec<String> = catalog.users().map(|user| user_line(user)).collect();
+    lines.extend(catalog.users().flat_map(|user| api_tokens::dump_lines(user)));
     lines.extend(catalog.policies().map(|policy| policy_line(policy)));
     let wanted = |tenant: &&Tenant| tenants.is_empty() || tenants.contains(&tenant.name);
     let all: Vec<&Tenant> = catalog.tenants().map(AsRef::as_ref).collect();
@@ -77,6 +78,9 @@ fn user_line(user: &User) -> String {
     }
     if let Some(key) = &user.rsa_public_key {
         put(&mut line, format_args!(" rsa_public_key = {},", quoting::text(key)));
+    }
+    if !user.login.is_password() {
+        put(&mut line, format_args!(" login = {},", quoting::text(user.login.name())));
     }
     put(&mut line, format_args!(" granted_admin = {},", user.admin));
     put(&mut line, format_args!(" must_change_password = {},", user.must_change_password));

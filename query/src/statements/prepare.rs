@@ -14,7 +14,7 @@ use values::error::Result;
 use values::types::NUMERIC;
 
 use crate::statements::backups;
-use crate::statements::ddl::undecided;
+use crate::statements::ddl::{api_tokens, undecided};
 use crate::statements::describe_rows;
 use crate::statements::returning;
 use crate::statements::transaction;
@@ -144,6 +144,7 @@ pub(crate) async fn prepare_statement(
                 Statement::Backup(statement) => backups::columns(statement),
                 Statement::Show(shown) => Some(show::schema(shown)),
                 Statement::ExplainExecute(asked) => Some(explain::schema(asked)),
+                other if other.generates_token() => Some(show::text_schema(&api_tokens::CREATED)),
                 other => session.kept.columns(other)?,
             };
             Ok(Prepared { statement: Some(Arc::new(other)), columns, ..Prepared::default() })

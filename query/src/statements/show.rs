@@ -9,6 +9,7 @@ use ordinary_tables::written::dump::described;
 use sql::statement::{Compacted, Show};
 use values::error::{Error, Result};
 
+use crate::statements::ddl::api_tokens;
 use crate::statements::dump;
 use crate::statements::dump::constraints;
 use crate::statements::materialized;
@@ -49,6 +50,7 @@ pub(crate) fn schema(shown: &Show) -> SchemaRef {
             "compactions",
             "write_amplification",
         ],
+        Show::Tokens(_) => &api_tokens::SHOWN,
         Show::Schedules => &schedules::COLUMNS,
         Show::Queries => &running::COLUMNS,
         Show::AllQueries => &all_query_columns(),
@@ -64,6 +66,11 @@ pub(crate) fn schema(shown: &Show) -> SchemaRef {
         Show::Setting(name) => &[Definition::find(name).map_or(name.as_str(), |known| known.name)],
         Show::Settings => &["name", "setting", "description"],
     };
+    text_schema(names)
+}
+
+/// Returns a schema of text columns.
+pub(crate) fn text_schema(names: &[&str]) -> SchemaRef {
     let fields: Vec<Field> =
         names.iter().map(|name| Field::new(*name, DataType::Utf8, true)).collect();
     Arc::new(Schema::new(fields))
@@ -111,6 +118,7 @@ pub(crate) async fn show(session: &Arc<Session>, shown: &Show) -> Result<Output>
         }
         Show::TagKeys(..) | Show::FieldKeys(..) => series::key_lines(session, shown)?,
         Show::Ddl(tenants) => dump::ddl_lines(session, tenants).await?,
+        Show::Tokens(user) => api_tokens::token_lines(session, user.as_deref())?,
         Show::Schedules => schedules::schedule_lines(session)?,
         Show::CreateTable(name) => dump::create_table_lines(session, name)?,
         Show::Queries => query_lines(session)?,
@@ -142,6 +150,7 @@ fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
         | Show::AllQueries
         | Show::CreateTable(_)
         | Show::Schedules
+        | Show::Tokens(_)
         | Show::Series(_)
         | Show::TagValues(..)
         | Show::TagKeys(..)

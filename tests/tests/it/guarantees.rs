@@ -1,5 +1,6 @@
 //! What a cluster promises about definitions, snapshots, slow links and stalls (`guarantees.py`),
-//! about healing itself (`healing.py`), encryption (`encryption.py`) and regions (`regions.py`).
+//! about healing itself (`healing.py`), encryption (`encryption.py`), regions (`regions.py`) and
+//! logins (`logins.py`).
 
 use tests::binary;
 
@@ -65,4 +66,9 @@ fn traffic_between_nodes_is_encrypted_and_its_secrets_rotate() {
 #[test]
 fn leads_and_reads_stay_in_the_preferred_region() {
     run_script("regions.py", &["Preferences"]);
+}
+
+#[test]
+fn tokens_and_certificates_let_in_only_their_users() {
+    run_script("logins.py", &[]);
 }

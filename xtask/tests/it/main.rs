@@ -152,7 +152,7 @@ const LAYERS: &[&[&str]] = &[
 const TOP_FOLDERS_MAX: usize = 18;
 const CLUSTER_MODULES_MAX: usize = 12;
 
-const LICENSES: [&str; 15] = [
+const LICENSES: [&str; 16] = [
     "Apache-2.0",
     "Apache-2.0 WITH LLVM-exception",
     "MIT",
@@ -165,6 +165,7 @@ const LICENSES: [&str; 15] = [
     "CC0-1.0",
     "CDLA-Permissive-2.0",
     "MPL-2.0",
+    "MPL-2.0+",
     "BSL-1.0",
     "bzip2-1.0.6",
     "Unlicense",

@@ -5,20 +5,19 @@
 //! when they end and `nbf` when they begin. `aud` is checked if the server has an audience.
 
 use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::STANDARD;
 use ring::rsa::KeyPair as RsaKeyPair;
 use ring::signature::{KeyPair, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{PrivateKeyDer, SubjectPublicKeyInfoDer};
-use serde::Deserialize;
 use values::error::{Error, Result};
+
+use crate::access::jwt::Jwt;
 
 /// The longest time a token may still have, seconds.
 const TOKEN_SECONDS_MAX: f64 = 86_400.0;
-/// How far the clock of a token's issuer may be ahead, seconds (RFC 7519, 4.1.5).
-const LEEWAY_SECONDS: f64 = 30.0;
-/// The longest token and key that are looked at, in bytes.
-const PROOF_BYTES_MAX: usize = 16 << 10;
+/// The longest private key that is looked at.
+const KEY_BYTES_MAX: usize = 16 << 10;
 /// The algorithm of a key that is RSA's, in DER: rsaEncryption and no parameters (RFC 8017, A.1).
 const RSA: [u8; 15] =
     [0x30, 0x0d, 0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01, 0x05, 0x00];
@@ -27,30 +26,9 @@ const RSA: [u8; 15] =
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublicKey(Vec<u8>);
 
-#[derive(Deserialize)]
-struct Header {
-    alg: String,
-    /// Extensions that must be understood: none is.
-    #[serde(default)]
-    crit: Option<serde_json::Value>,
-}
-
-#[derive(Deserialize)]
-struct Claims {
-    sub: String,
-    /// Seconds since 1970, fractions allowed.
-    exp: f64,
-    nbf: Option<f64>,
-    /// A string or a list of strings.
-    #[serde(default)]
-    aud: serde_json::Value,
-}
-
 /// Returns the user a token says it is of, whoever signed it.
 pub fn user_of(token: &str) -> Option<String> {
-    let claims = token.split('.').nth(1).filter(|_| token.len() <= PROOF_BYTES_MAX)?;
-    let claims: Claims = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(claims).ok()?).ok()?;
-    Some(claims.sub)
+    Jwt::parse(token)?.claim("sub").as_str().map(str::to_owned)
 }
 
 impl PublicKey {
@@ -76,37 +54,18 @@ impl PublicKey {
     /// Returns whether a token names the user and the audience, is valid now, and was signed by
     /// the private key.
     pub fn signed(&self, token: &str, user: &str, audience: Option<&str>, now_ns: i64) -> bool {
-        let Some(Claims { sub, exp, nbf, aud }) = self.verified_claims(token) else { return false };
-        let now = now_ns as f64 / 1e9;
-        let audiences = aud.as_array().map_or(std::slice::from_ref(&aud), Vec::as_slice);
-        sub == user
-            && now < exp
-            && exp - now <= TOKEN_SECONDS_MAX
-            && nbf.is_none_or(|nbf| nbf - now <= LEEWAY_SECONDS)
-            && audience.is_none_or(|own| audiences.iter().any(|one| one.as_str() == Some(own)))
-    }
-
-    fn verified_claims(&self, token: &str) -> Option<Claims> {
-        if token.len() > PROOF_BYTES_MAX {
-            return None;
-        }
-        let (signed, signature) = token.rsplit_once('.')?;
-        let (header, claims) = signed.split_once('.')?;
-        let part = |text: &str| URL_SAFE_NO_PAD.decode(text).ok();
-        let header: Header = serde_json::from_slice(&part(header)?).ok()?;
-        if header.alg != "RS256" || header.crit.is_some() {
-            return None;
-        }
-        UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, &self.0)
-            .verify(signed.as_bytes(), &part(signature)?)
-            .ok()?;
-        serde_json::from_slice(&part(claims)?).ok()
+        let Some(token) = Jwt::parse(token) else { return false };
+        let key = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, &self.0);
+        token.algorithm() == Some("RS256")
+            && key.verify(token.message, &token.signature).is_ok()
+            && token.claim("sub") == user
+            && token.seconds_left(now_ns).is_ok_and(|left| left <= TOKEN_SECONDS_MAX)
+            && audience.is_none_or(|own| token.names_audience(own))
     }
 
     /// Returns whether a private key, its PEM in base64, belongs to this one.
     pub fn belongs_to(&self, private: &str) -> bool {
-        private.len() <= PROOF_BYTES_MAX
-            && public_of(private).is_some_and(|public| public == self.0)
+        private.len() <= KEY_BYTES_MAX && public_of(private).is_some_and(|public| public == self.0)
     }
 }
 

@@ -124,7 +124,8 @@ fn user_options(p: &mut Parser<'_>) -> Parsed<UserOptions> {
         }
         let option = word(p, 0);
         p.advance_token();
-        skip(p, &Token::Eq);
+        let has_value = p.consume_token(&Token::Eq)
+            || matches!(p.peek_token_ref().token, Token::SingleQuotedString(_));
         match option.as_str() {
             "PASSWORD" if take(p, "NULL") => {
                 return Err(Error::unsupported("PASSWORD NULL").into());
@@ -133,6 +134,7 @@ fn user_options(p: &mut Parser<'_>) -> Parsed<UserOptions> {
             "HASH_PASSWORD" => options.verifier = Some(p.parse_literal_string()?),
             "RSA_PUBLIC_KEY" => options.rsa_public_key = Some(p.parse_literal_string()?),
             "MUST_CHANGE_PASSWORD" => options.must_change_password = Some(boolean(p)?),
+            "LOGIN" if has_value => options.login = Some(super::api_tokens::login_method(p)?),
             "ENCRYPTED" | "LOGIN" => {}
             "COMMENT" => options.comment = Some(p.parse_literal_string()?),
             "SUPERUSER" => options.admin = Some(true),

@@ -48,6 +48,12 @@ pub enum Definition {
         name: String,
         action: UserAction,
     },
+    CreateToken(NewToken),
+    DropToken {
+        name: String,
+        user: Option<String>,
+        if_exists: bool,
+    },
     DropUser {
         name: String,
         if_exists: bool,
@@ -262,6 +268,18 @@ pub struct TenantOptions {
     pub dialect: Option<Option<meta::Dialect>>,
 }
 
+/// An API token to be created.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewToken {
+    pub name: String,
+    /// `None` is the session's user.
+    pub user: Option<String>,
+    pub if_not_exists: bool,
+    pub valid_until: Option<String>,
+    /// The hash of a secret that exists already, as a dump has it.
+    pub hash: Option<String>,
+}
+
 /// A change of a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UserAction {
@@ -280,6 +298,7 @@ pub struct UserOptions {
     pub must_change_password: Option<bool>,
     /// A public key in PEM; an empty text takes it away.
     pub rsa_public_key: Option<String>,
+    pub login: Option<meta::LoginMethod>,
     /// The default of `cnosdb.dialect`; `Some(None)` removes it.
     pub dialect: Option<Option<meta::Dialect>>,
 }
@@ -294,6 +313,7 @@ impl std::fmt::Debug for UserOptions {
             .field("admin", &self.admin)
             .field("must_change_password", &self.must_change_password)
             .field("rsa_public_key", &self.rsa_public_key)
+            .field("login", &self.login)
             .field("dialect", &self.dialect)
             .finish()
     }

@@ -1,0 +1,52 @@
+//! The arguments of the commands about users.
+
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::{ApiToken, Dialect, LoginMethod};
+
+/// A user to be made.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewUser {
+    /// Its name.
+    pub name: String,
+    /// Its SCRAM verifier.
+    pub verifier: Option<String>,
+    /// Whether it may do everything.
+    pub admin: bool,
+    /// What people say of it.
+    pub comment: String,
+    /// Whether it may do nothing before it has another password.
+    #[serde(default)]
+    pub must_change_password: bool,
+    /// Its public key, in PEM.
+    #[serde(default)]
+    pub rsa_public_key: Option<String>,
+    /// How it logs in. All but the default need [`crate::Formats::TOKENS`].
+    #[serde(default, skip_serializing_if = "LoginMethod::is_password")]
+    pub login: LoginMethod,
+}
+
+/// A change of a user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UserChange {
+    /// Another name.
+    Rename(String),
+    /// Another verifier.
+    Verifier(Option<String>),
+    /// Admin or not.
+    Admin(bool),
+    /// Another comment.
+    Comment(String),
+    /// Whether it may do nothing before it has another password.
+    MustChangePassword(bool),
+    /// Another public key, in PEM, or none.
+    RsaPublicKey(Option<String>),
+    /// Another default dialect, or none. Needs [`crate::Formats::DIALECTS`].
+    Dialect(Option<Dialect>),
+    /// Another login method. Needs [`crate::Formats::TOKENS`], as do the changes of tokens.
+    Login(LoginMethod),
+    /// One API token more.
+    AddToken(ApiToken),
+    /// One API token less, by its name.
+    DropToken(String),
+}
