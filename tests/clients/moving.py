@@ -157,6 +157,35 @@ class Folders(Case):
         self.assertNotIn(("nothing",), db.execute("SHOW DATABASES").fetchall())
 
 
+class Version2(Case):
+    """The shards of the stored fixture, laid out as InfluxDB 2 does it."""
+
+    @classmethod
+    def setUpClass(cls):
+        fixtures = pathlib.Path(__file__).resolve().parents[2] / "common/intake/tests/data"
+        shutil.copytree(fixtures / "influxdb", folder / "one")
+        shutil.copytree(fixtures / "influxdb2", folder / "two")
+        for part, name, bucket in [("data", "telegraf", "a1"), ("wal", "telegraf", "a1"), ("wal", "other", "b2")]:
+            shutil.copytree(folder / "one" / part / name, folder / "two/engine" / part / bucket.zfill(16))
+        cls.expected = stored(load("one/data/telegraf"))
+
+    def test_buckets_are_found_by_name_or_id_and_keep_their_retention(self):
+        for bucket in "Home Assistant", "00000000000000a1":
+            self.same(stored(load("two", f", database = '{bucket}'")), self.expected)
+        self.assertEqual(policies(http_url, load("two", name="garden"))[0][1], "720h0m0s")
+        self.refused("22023", "name one of 'Home Assistant', 'garden'", load, "two")
+
+    def test_without_the_bolt_file_buckets_have_only_ids(self):
+        self.same(stored(load("two/engine/data/00000000000000a1")), self.expected)
+        self.told("known by their IDs.*influxd.bolt")
+
+    def test_a_damaged_bolt_file_is_named(self):
+        shutil.copytree(folder / "two", folder / "torn")
+        for length in 0, 3000:
+            (folder / "torn/influxd.bolt").write_bytes((folder / "two/influxd.bolt").read_bytes()[:length])
+            self.refused("22P04", "(?s)influxd.bolt.*export-lp", load, "torn")
+
+
 class Backups(Case):
     ODD = (influx_folder.ODD_LINES, r"a\=c v=1 1", r'a\"c v=1 1', r'a\\c,k\\l=\"\\\m f\\g=1 1')
 

@@ -1,4 +1,4 @@
-//! The files of InfluxDB 1.x as rows, and rows as line protocol.
+//! The files of InfluxDB 1.x and 2 as rows, and rows as line protocol.
 //!
 //! InfluxDB stores and exports one field after another. The readers here join the fields of a series by time.
 //! Their memory does not grow with the size of the files.
@@ -6,6 +6,7 @@
 //! | module              | holds                                                              |
 //! |---------------------|--------------------------------------------------------------------|
 //! | `folder`, `meta_db` | which files belong to which shard; databases and retention policies |
+//! | `buckets`, `bolt`   | the names of InfluxDB 2's buckets; the B+tree that holds them      |
 //! | `backup`            | manifests and archives of portable backups                         |
 //! | `source`, `cursor`  | reading ranges of files; big-endian values and errors with offsets |
 //! | `shard`             | the TSM files of a shard, merged; then its WAL                     |
@@ -18,6 +19,8 @@
 
 mod backup;
 mod blocks;
+mod bolt;
+mod buckets;
 mod cursor;
 mod deletes;
 mod field;
@@ -33,6 +36,7 @@ mod tsm;
 mod wal;
 
 pub use backup::{Manifest, read_backup_meta, unpack_shard};
+pub use buckets::Buckets;
 pub use folder::{Shard, ShardFile, shard_file, shards};
 pub use join::{Joiner, Remarks, TableRows};
 pub use lines::{LeftOut, LineWriter, export_context, export_header};

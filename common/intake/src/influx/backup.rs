@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::cursor::Cursor;
 use super::folder::{Shard, shard_file};
-use super::meta_db::{Database, read_meta};
+use super::meta_db::{Database, read_meta_bytes};
 use super::source::File;
 
 /// The most files of one shard.
@@ -31,7 +31,7 @@ impl Manifest {
         let manifest = serde_json::from_slice(bytes).ok().and_then(|json| Self::of(&json));
         manifest.ok_or_else(|| {
             Error::format("it is not the manifest of a portable backup of InfluxDB 1.x")
-                .hint("from InfluxDB 2, export each bucket with influxd inspect export-lp")
+                .hint("of InfluxDB 2, name the folder that has influxd.bolt, or export each bucket with influxd inspect export-lp")
         })
     }
 
@@ -60,8 +60,7 @@ pub fn read_backup_meta(path: &str, bytes: &[u8]) -> Result<Vec<Database>> {
     let meta = meta.ok_or_else(|| {
         Error::format(format!("file \"{path}\" is not the meta file of a backup of InfluxDB 1.x"))
     })?;
-    let file = File { path: path.to_owned(), size_bytes: meta.len() as u64 };
-    read_meta(&|_, range| Ok(meta[range.start as usize..range.end as usize].to_vec()), &file)
+    read_meta_bytes(path, meta)
 }
 
 /// Copies the values and deletes of a shard from its tar archive to `out`, one file after another.

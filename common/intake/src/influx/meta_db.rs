@@ -68,6 +68,12 @@ pub fn read_meta(source: Source<'_>, file: &File) -> Result<Vec<Database>> {
     Ok(databases)
 }
 
+/// Reads a `meta.db` that is part of another file.
+pub(super) fn read_meta_bytes(path: &str, meta: &[u8]) -> Result<Vec<Database>> {
+    let file = File { path: path.to_owned(), size_bytes: meta.len() as u64 };
+    read_meta(&|_, range| Ok(meta[range.start as usize..range.end as usize].to_vec()), &file)
+}
+
 fn database(bytes: &[u8]) -> Decoded<Database> {
     let mut database = Database::default();
     for part in parts(bytes) {

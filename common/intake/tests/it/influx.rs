@@ -14,8 +14,8 @@ use arrow::util::display::array_value_to_string;
 use intake::Result;
 use intake::encoding::Encoding;
 use intake::influx::{
-    File, Joiner, LeftOut, LineWriter, Remarks, TableRows, TextEvent, TextReader, read_meta,
-    read_shard, shards,
+    Buckets, File, Joiner, LeftOut, LineWriter, Remarks, TableRows, TextEvent, TextReader,
+    read_meta, read_shard, shards,
 };
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -497,4 +497,23 @@ fn what_line_protocol_cannot_express_is_refused_or_counted() {
         ("m b=1.0 1\nm,k=v a=1e300 3\n", LeftOut { values: 1, rows: 1 })
     );
     assert!(writer.write((&[1, 2, 3], &tags("C:\\"), &fields), &mut text, &mut left_out).is_err());
+}
+
+#[test]
+fn a_damaged_bolt_file_gives_an_error_or_buckets_but_no_panic() {
+    let whole = std::fs::read("tests/data/influxdb2/influxd.bolt").unwrap();
+    let names = |bytes: &[u8]| {
+        let databases = Buckets::read("influxd.bolt", bytes).ok()?.databases;
+        Some(databases.into_iter().map(|database| database.name).collect::<Vec<_>>().join(", "))
+    };
+    assert_eq!(names(&whole).unwrap(), "Home Assistant, garden");
+    let mut outcomes = Vec::new();
+    for offset in (0..whole.len()).filter(|offset| offset % 1024 < 80) {
+        let mut damaged = whole.clone();
+        damaged[offset] ^= 3;
+        outcomes.extend([names(&damaged), names(&whole[..offset])]);
+    }
+    assert!(outcomes.contains(&None));
+    // With a torn meta page, the transaction before it counts.
+    assert!(outcomes.contains(&Some("old name, garden".to_owned())));
 }

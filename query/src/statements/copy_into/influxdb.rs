@@ -1,4 +1,4 @@
-//! COPY INTO DATABASE: loads the folder of a stopped InfluxDB 1.x, its portable backup, or files of line protocol.
+//! COPY INTO DATABASE: loads the folder of a stopped InfluxDB, a portable backup of 1.x, or files of line protocol.
 //!
 //! A blocking thread decodes the files while the statement's task stores what it hands over, in that order.
 //! Values replace those with the same series, field and time, so a statement that failed is simply run again.
@@ -32,8 +32,8 @@ use crate::statements::output::Output;
 const GROUPS_AHEAD: usize = 2;
 /// The most databases or files that a message names.
 const NAMED_MAX: usize = 10;
-/// The database in which InfluxDB keeps its own statistics.
-const INTERNAL: &str = "_internal";
+/// The databases and buckets in which InfluxDB keeps its own statistics.
+const INTERNAL: [&str; 3] = ["_internal", "_monitoring", "_tasks"];
 
 /// What a statement asks for.
 #[derive(Clone, Debug)]
@@ -186,7 +186,7 @@ impl Request {
             return Ok(wanted.clone());
         }
         if found.len() > 1 {
-            found.retain(|name| *name != INTERNAL);
+            found.retain(|name| !INTERNAL.contains(&name.split('@').next().unwrap_or(name)));
         }
         if let ([only], None) = (found.as_slice(), &self.database) {
             return Ok((*only).to_owned());

@@ -1,4 +1,4 @@
-//! Finds the shards and the `meta.db` of an InfluxDB at a location, and reads those of one database.
+//! Finds the shards and the `meta.db` or `influxd.bolt` of an InfluxDB, and reads those of one database or bucket.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -9,7 +9,7 @@ use blob_store::Location;
 use futures::TryStreamExt;
 use influxql::PolicyOptions;
 use intake::influx::{
-    self, File, Joiner, Shard, Source, read_meta, read_shard, shard_file, shards,
+    self, Buckets, File, Joiner, Shard, Source, read_meta, read_shard, shard_file, shards,
 };
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
@@ -26,6 +26,8 @@ use super::{Message, NAMED_MAX, Outbox, Reader, Request, policy_named};
 /// The most files of shards.
 const FILES_MAX: usize = 500_000;
 const META_DB: &str = "meta.db";
+const INFLUXD_BOLT: &str = "influxd.bolt";
+const BOLT_BYTES_MAX: u64 = 256 << 20;
 /// The only file of a shard whose rows are all still in the WAL.
 const FIELDS_IDX: &str = "fields.idx";
 
@@ -42,6 +44,8 @@ pub(super) struct Folder {
     store: Arc<dyn ObjectStore>,
     files: Vec<File>,
     meta: Option<File>,
+    /// Set for InfluxDB 2.
+    buckets: Option<Buckets>,
     manifests: Vec<Path>,
     /// The database and the policy, as far as the location is their folder.
     named: Vec<String>,
@@ -54,13 +58,19 @@ impl Folder {
         location: &Location,
     ) -> Result<Found> {
         let store = Arc::clone(&location.store);
-        let mut folder =
-            Self { store, files: Vec::new(), meta: None, manifests: Vec::new(), named: Vec::new() };
+        let mut folder = Self {
+            store,
+            files: Vec::new(),
+            meta: None,
+            buckets: None,
+            manifests: Vec::new(),
+            named: Vec::new(),
+        };
         let Some(first) = folder.list(&location.path).await? else {
-            return Ok(match (&folder.meta, folder.manifests.is_empty()) {
-                (Some(_), _) => Found::Folder(folder),
-                (None, false) => Found::Manifests(folder.manifests),
-                (None, true) => Found::Other,
+            return Ok(match (folder.is_described(), folder.manifests.is_empty()) {
+                (true, _) => Found::Folder(folder),
+                (false, false) => Found::Manifests(folder.manifests),
+                (false, true) => Found::Other,
             });
         };
         // A path ends in `data/database/policy/shard/file`; the location may reach into that.
@@ -69,7 +79,7 @@ impl Folder {
         let Some(database) = parts.len().checked_sub(4) else { return Ok(Found::Folder(folder)) };
         let below = parts.get(database..depth).unwrap_or_default();
         folder.named = below.iter().take(2).map(|name| (*name).to_owned()).collect();
-        if folder.meta.is_some() || depth < database || parts[..database].last() != Some(&"data") {
+        if folder.is_described() || depth < database || parts[..database].last() != Some(&"data") {
             return Ok(Found::Folder(folder));
         }
         let mut root: Vec<&str> = copy.url.trim_end_matches('/').split('/').collect();
@@ -85,6 +95,27 @@ impl Folder {
         Ok(Found::Folder(folder))
     }
 
+    fn is_described(&self) -> bool {
+        self.meta.is_some() || self.buckets.is_some()
+    }
+
+    async fn read_buckets(&mut self, file: &File) -> Result<()> {
+        if self.buckets.is_some() {
+            let error = Error::new("22023", "the location has several files influxd.bolt");
+            return Err(error.hint("name the folder of one installation"));
+        }
+        if file.size_bytes > BOLT_BYTES_MAX {
+            let message = format!("file \"{}\" has more than {BOLT_BYTES_MAX} bytes", file.path);
+            return Err(Error::new("54000", message).hint("name the folder engine/data/BUCKET_ID"));
+        }
+        let bytes = match file.size_bytes {
+            0 => Vec::new(),
+            size_bytes => read_range(&*self.store, file, 0..size_bytes).await?,
+        };
+        self.buckets = Some(Buckets::read(&file.path, &bytes)?);
+        Ok(())
+    }
+
     /// Adds the files below a place. Returns the path of any file of a shard.
     async fn list(&mut self, place: &Path) -> Result<Option<String>> {
         let (mut listed, mut of_shard) = (self.store.list(Some(place)), None);
@@ -97,6 +128,8 @@ impl Folder {
                     let error = Error::new("22023", "the location has several files meta.db");
                     return Err(error.hint("name the folder of one installation"));
                 }
+            } else if location.filename() == Some(INFLUXD_BOLT) {
+                self.read_buckets(&file).await?;
             } else if shard_file(&file.path).is_some() {
                 of_shard.get_or_insert_with(|| file.path.clone());
                 self.files.push(file);
@@ -118,11 +151,21 @@ impl Folder {
         session: &Session,
         request: &Request,
     ) -> Result<(Reader, Arc<CopyProgress>)> {
-        let Self { store, files, meta, named, .. } = self;
+        let Self { store, files, meta, buckets, named, .. } = self;
         let mut request = request.clone();
         request.database = request.database.or(named.first().cloned());
         request.policy = request.policy.or(named.get(1).cloned());
-        let shards = shards(files)?;
+        let mut shards = shards(files)?;
+        // After an upgrade, one folder may hold both versions. Only IDs tell their databases apart.
+        let buckets = buckets.filter(|_| meta.is_none());
+        if let Some(buckets) = &buckets {
+            let ids = shards.iter_mut().map(|shard| &mut shard.database);
+            ids.chain(&mut request.database).for_each(|id| buckets.rename(id));
+        } else if shards.iter().any(|shard| Buckets::is_id(&shard.database)) {
+            let message = "buckets of InfluxDB 2 are known by their IDs here: for their names, load \
+                the folder that has engine and influxd.bolt, and no meta.db";
+            session.notice(Notice::plain(message.to_owned()));
+        }
         let wanted = request.choose(shards.iter().map(|shard| shard.database.as_str())).ok();
         let wanted = shards.iter().filter(|shard| Some(&shard.database) == wanted.as_ref());
         let progress =
@@ -135,6 +178,7 @@ impl Folder {
                 runtime.block_on(read_range(&*store, file, range))
             };
             let databases = meta.map(|meta| read_meta(&source, &meta)).transpose()?;
+            let databases = databases.or(buckets.map(|buckets| buckets.databases));
             let shards = plan(&request, shards, databases.as_deref(), outbox)?;
             let mut remarks = influx::Remarks::default();
             for shard in &shards {
