@@ -64,6 +64,7 @@ pub use read::states::StateShare;
 pub use read::table_snapshot::TableSnapshot;
 pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
 pub use replicas::balance::stranded_replicas;
+pub use replicas::copies::CopyLimits;
 use replicas::lost_entries;
 pub use replicas::members::{ReplicaChecksum, lacks_majority};
 pub use replicas::replica_set::{VnodeLogStore, VnodeMachine};
@@ -122,6 +123,8 @@ pub struct ClusterConfig {
     pub rebuild_after: Duration,
     /// What nodes hold is evened out once it was uneven for so long.
     pub balance_after: Duration,
+    /// Limits on moves and rebuilds.
+    pub copies: CopyLimits,
     /// Replicas are compared so often; `None`: never by themselves.
     pub compare_after: Option<Duration>,
     /// A vnode nobody used for so long is flushed and closed.
@@ -238,7 +241,7 @@ impl ClusterNode {
                 spill_files: AtomicU64::new(0),
                 coordinator: transaction::commit::Coordinator::default(),
                 gate: transaction::commit_gate::CommitGate::default(),
-                vnodes: Vnodes::new(session, groups),
+                vnodes: Vnodes::new(session, groups, config.copies),
                 peers: network.as_ref().map(|network| Peers(Arc::clone(&network.transport))),
                 held: PinnedResources::new(session),
                 known_series: KnownSeries::default(),

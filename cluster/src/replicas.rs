@@ -5,11 +5,13 @@
 //! - `leader`: finding and calling the leader of a replica set
 //! - `members`: replica sets as the catalog wants them
 //! - `balance`: vnodes and leaders spread evenly over nodes
+//! - `copies`: limits on the number and the speed of moves and rebuilds
 //! - `repair`: replicas that differ, rebuilt
 //! - `lost_entries`: vnodes that lost a part of their log so
 //! - `quiesce`: Raft groups that are idle
 
 pub(crate) mod balance;
+pub(crate) mod copies;
 pub(crate) mod leader;
 pub(crate) mod lost_entries;
 pub(crate) mod members;

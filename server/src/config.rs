@@ -201,6 +201,8 @@ pub(crate) struct Cluster {
     pub(crate) silence_seconds: u64,
     pub(crate) rebuild_seconds: u64,
     pub(crate) balance_seconds: u64,
+    pub(crate) moves_per_node: usize,
+    pub(crate) move_bytes_per_second: u64,
     pub(crate) compare_hours: u64,
     pub(crate) stale_catalog: query::StaleCatalog,
 }
@@ -253,6 +255,10 @@ impl Cluster {
             "cluster.default_replicas must be at least 1"
         } else if self.default_replicas > 1 && !self.is_joined() {
             "cluster.default_replicas above 1 needs cluster.rpc_addr: a single node has one replica"
+        } else if self.moves_per_node == 0 {
+            "cluster.moves_per_node must be at least 1"
+        } else if (1..1 << 20).contains(&self.move_bytes_per_second) {
+            "cluster.move_bytes_per_second must be at least 1048576, or 0 for no limit"
         } else if !(1..=300).contains(&self.round_trip_ms) {
             "cluster.round_trip_ms must be between 1 and 300"
         } else {

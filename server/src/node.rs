@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Cluster, ClusterConfig, ClusterNode};
+use cluster::{Cluster, ClusterConfig, ClusterNode, CopyLimits};
 use http::{HttpConfig, HttpServer, TelnetConfig, TelnetServer};
 use model::{ErrorKind, NodeId, SystemClock};
 use pg::{PgConfig, PgServer};
@@ -36,6 +36,9 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(8);
 const HAND_OVER_PAUSE: Duration = Duration::from_millis(500);
 /// How long a stop waits for the queries of other nodes. An open cursor there may last for hours.
 const REMOTE_SCANS_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a stop waits for the delivery of queued writes, and how often it looks.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
+const DELIVERY_PAUSE: Duration = Duration::from_millis(100);
 
 /// A running node.
 pub(crate) struct Node {
@@ -190,6 +193,7 @@ impl Node {
                     hand_over(&cluster).await;
                 }
             }
+            wait_for_delivery(&cluster).await;
             // Statements may have woken replica sets that this node leads.
             hand_over(&cluster).await;
             if timeout(REMOTE_SCANS_TIMEOUT, cluster.wait_for_remote_scans()).await.is_err() {
@@ -285,6 +289,18 @@ async fn hand_over(cluster: &Cluster) {
     match timeout(HAND_OVER_TIMEOUT, cluster.hand_over_leads()).await {
         Ok(kept) => tracing::debug!(kept, "leads were handed over"),
         Err(_) => tracing::warn!("some leads were not handed over in time"),
+    }
+}
+
+/// Gives queued writes a last chance, because the directory of a node that stops may never return.
+async fn wait_for_delivery(cluster: &Cluster) {
+    let delivered = async {
+        while !cluster.handed_off_here().is_empty() {
+            tokio::time::sleep(DELIVERY_PAUSE).await;
+        }
+    };
+    if timeout(DELIVERY_TIMEOUT, delivered).await.is_err() {
+        tracing::error!("writes of consistency 'any' are still queued: start this node again");
     }
 }
 
@@ -442,6 +458,10 @@ fn cluster_config(config: &Config, shares: &Shares, node: NodeId) -> ClusterConf
         node_silence: Duration::from_secs(config.cluster.silence_seconds),
         rebuild_after: Duration::from_secs(config.cluster.rebuild_seconds),
         balance_after: Duration::from_secs(config.cluster.balance_seconds),
+        copies: CopyLimits {
+            per_node: config.cluster.moves_per_node,
+            bytes_per_second: config.cluster.move_bytes_per_second,
+        },
         compare_after: Some(config.cluster.compare_hours)
             .filter(|hours| *hours > 0)
             .map(|hours| Duration::from_secs(hours.saturating_mul(3_600))),

@@ -88,24 +88,32 @@ class Leaving(PodTest):
         self.assertGreater(fourth.id, old_id)
         self.assertTrue((fourth.folder / "data/removed/1/wal").is_dir())
 
-    def test_a_node_retires_only_when_it_has_delivered_the_writes_that_it_keeps(self):
+    def test_a_node_leaves_only_when_it_has_delivered_the_writes_that_it_keeps(self):
         self.pods(0)
-        first, data, query = (Pod(self.cluster, roles) for roles in ("meta,query", "data,query", "query"))
-        first.seeds, data.seeds, query.seeds = [], [first], [first]
-        start(first, data, query)
-        db, writer = first.connect(), query.connect()
-        db.execute("CREATE TABLE t (v BIGINT); INSERT INTO t (time, v) VALUES (1, 1)")
+        first, data, *keepers = (Pod(self.cluster, roles) for roles in ("meta,query", "data,query", "query", "query", "query"))
+        for pod in data, *keepers:
+            pod.seeds = [first]
+        start(first, data, *keepers)
+        db = first.connect()
+        db.execute("CREATE TABLE t (v BIGINT); INSERT INTO t (time, v) VALUES (0, 0)")
         data.stop()
-        writer.execute("SET consistency = 'any'")
-        writer.execute("INSERT INTO t (time, v) VALUES (2, 2)")
-        eventually(lambda: any(node["state"] == "silent" for node in first.nodes()))
-        with self.assertRaisesRegex(psycopg.errors.ObjectInUse, "keeps writes"):
-            db.execute(f"ALTER NODE {query.id} RETIRE")
-        data.start()
-        eventually(lambda: all(node["state"] == "ready" for node in first.nodes()))
-        db.execute(f"ALTER NODE {query.id} RETIRE")
-        query.stop()
-        self.assertEqual(db.execute("SELECT sum(v) FROM t").fetchone(), (3,))
+        for number, pod in enumerate(keepers):
+            writer = pod.connect(options="-c consistency=any")
+            writer.execute(f"INSERT INTO t (time, v) VALUES ({number + 1}, {10**number})")
+        stopped, removed, retired = keepers
+        statements = {removed: f"REMOVE NODE {removed.id}", retired: f"ALTER NODE {retired.id} RETIRE"}
+        for statement in statements.values():
+            with self.assertRaisesRegex(psycopg.errors.ObjectInUse, "keeps writes"):
+                db.execute(statement)
+        with stopped.paused():
+            data.start()
+            eventually(lambda: any(node["node_id"] == data.id and node["state"] == "ready" for node in first.nodes()))
+            for pod, statement in statements.items():
+                db.execute(statement)
+                pod.stop()
+            stopped.process.send_signal(signal.SIGTERM)
+        stopped.process.wait()
+        self.assertEqual(db.execute("SELECT sum(v) FROM t").fetchone(), (111,))
 
     def test_a_query_node_is_listed_while_it_runs(self):
         (first,) = self.pods(1, SOON_LOST)

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meta::{Catalog, Command};
+use meta::{Bucket, Catalog, Command};
 use model::VnodeId;
 use model::time::MINUTE_NS;
 use replication::Purge;
@@ -69,16 +69,11 @@ struct Chores {
 impl Chores {
     /// Begins those that are due.
     fn begin(&mut self, cluster: &Arc<Cluster>, rounds: u32) {
-        let seen = Arc::clone(&self.seen);
         self.begin_one("sleep", cluster, |node| async move { node.close_idle().await });
         if !cluster.signals.is_stopping() {
             self.begin_one("life", cluster, |node| async move { node.give_sign_of_life().await });
         }
         self.begin_one("members", cluster, |node| async move { node.keep_members().await });
-        self.begin_one("replace", cluster, |node| async move {
-            node.replace_vnodes(&mut *seen.lock().await).await;
-        });
-        self.begin_one("compare", cluster, |node| async move { node.compare_due().await });
         self.begin_one("deliver", cluster, |node| async move { node.deliver().await });
         self.begin_one("resolve", cluster, |node| async move { node.resolve_overdue().await });
         self.begin_one("finish", cluster, |node| async move { node.finish_abandoned().await });
@@ -97,6 +92,15 @@ impl Chores {
             });
             self.begin_one("thin", cluster, |node| async move { node.thin_vnodes().await });
         }
+    }
+
+    /// Begins those that walk all replica sets, which is too much for each change of the catalog.
+    fn begin_surveys(&mut self, cluster: &Arc<Cluster>) {
+        let seen = Arc::clone(&self.seen);
+        self.begin_one("replace", cluster, |node| async move {
+            node.replace_vnodes(&mut *seen.lock().await).await;
+        });
+        self.begin_one("compare", cluster, |node| async move { node.compare_due().await });
     }
 
     /// Begins one, unless it is still being done.
@@ -154,14 +158,22 @@ pub(crate) async fn run(cluster: Arc<Cluster>, mut stop: oneshot::Receiver<()>) 
     loop {
         tokio::select! {
             _ = &mut stop => break,
-            _ = round.tick() => rounds += 1,
+            _ = round.tick() => {
+                rounds += 1;
+                chores.begin_surveys(&cluster);
+            }
             () = cluster.signals.wanted.notified() => {}
             changed = catalogs.changed() => {
                 if changed.is_err() {
                     break;
                 }
                 let fresh = Arc::clone(&catalogs.borrow_and_update());
-                cluster.remove_dropped(&known, &fresh).await;
+                let changed = known.buckets_changed_in(&fresh);
+                cluster.remove_dropped(&changed, &known, &fresh).await;
+                // A copy that has ended makes room for the next.
+                if !changed.is_empty() || known.nodes().ne(fresh.nodes()) {
+                    chores.begin_surveys(&cluster);
+                }
                 known = fresh;
             }
         }
@@ -294,16 +306,16 @@ impl Cluster {
         }
     }
 
-    /// Removes vnodes that the older catalog has and the newer does not.
-    async fn remove_dropped(&self, older: &Catalog, newer: &Catalog) {
+    /// Removes the vnodes of changed buckets that the older catalog has and the newer does not.
+    async fn remove_dropped(&self, changed: &[Arc<Bucket>], older: &Catalog, newer: &Catalog) {
         // Only what is known to be dropped: a set may be made, and written to, after this catalog.
-        for (_, set) in older.replica_sets() {
+        for set in changed.iter().flat_map(|bucket| &bucket.replica_sets) {
             if newer.replica_set(set.id).is_none() {
                 self.vnodes.forget(set.id);
             }
         }
-        let kept = places(newer, self);
-        for (vnode, folder) in places(older, self) {
+        let kept = places(newer, changed.iter().filter_map(|old| newer.bucket(old.id)), self);
+        for (vnode, folder) in places(older, changed.iter(), self) {
             if !kept.contains_key(&vnode)
                 && newer.has_given(vnode)
                 && let Err(error) = self.remove_vnode(vnode, folder).await
@@ -329,7 +341,7 @@ impl Cluster {
     /// was interrupted. Those that the catalog should know and does not are put aside.
     pub(crate) async fn remove_strangers(&self) -> Result<()> {
         let catalog = self.meta.catalog();
-        let known = places(&catalog, self);
+        let known = places(&catalog, catalog.all_buckets(), self);
         let strangers = self.wal.vnodes_with_entries().into_iter();
         let strangers = strangers.filter(|vnode| !known.contains_key(vnode));
         let (dropped, lost): (Vec<_>, Vec<_>) =
@@ -390,10 +402,14 @@ impl Cluster {
     }
 }
 
-/// Returns the vnodes of this node and their folders.
-fn places(catalog: &Catalog, cluster: &Cluster) -> BTreeMap<VnodeId, PathBuf> {
+/// Returns the vnodes that this node has in some buckets, and their folders.
+fn places<'a>(
+    catalog: &Catalog,
+    buckets: impl Iterator<Item = &'a Arc<Bucket>>,
+    cluster: &Cluster,
+) -> BTreeMap<VnodeId, PathBuf> {
     let mut places = BTreeMap::new();
-    for bucket in catalog.all_buckets() {
+    for bucket in buckets {
         let Some(database) = catalog.database_by_id(bucket.database) else { continue };
         for set in &bucket.replica_sets {
             for place in set.vnodes.iter().filter(|place| place.node == cluster.config.node) {

@@ -1,7 +1,7 @@
 //! Evening out what nodes hold and lead.
 //!
-//! One move at a time, and only once things were uneven for a while: a node that is down for a moment is no
-//! reason to carry its rows about.
+//! Moves start only once things were uneven for a while, because a node may be down for just a
+//! moment. They then run side by side, within the limits of `copies`, until all is even.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::Cluster;
 use crate::error::Result;
-use crate::replicas::members::{BALANCE_TIMEOUT, LAG_MAX, Seen};
+use crate::replicas::members::{BALANCE_TIMEOUT, LAG_MAX, Seen, lacks_majority};
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::balance";
@@ -21,6 +21,8 @@ const LOG_TARGET: &str = "cluster::balance";
 const HEARTBEAT_AGE_MAX: Duration = Duration::from_millis(1_500);
 /// So many leads may return to their preferred data center in one round.
 const RETURNS_MAX: usize = 32;
+/// So many moves of vnodes or leads may start in one round.
+const STEPS_MAX: usize = 32;
 /// What differs by less than this is even.
 const UNEVEN: usize = 2;
 
@@ -81,16 +83,25 @@ impl Cluster {
         }
     }
 
-    /// Moves one vnode, or one lead, from the node that has most to one that has least.
-    pub(crate) async fn even_out(&self, catalog: &Catalog, seen: &mut Seen) -> Result<()> {
-        let Some(step) = next_step(catalog, seen) else {
-            seen.uneven = None;
-            return Ok(());
-        };
-        let since = *seen.uneven.get_or_insert_with(Instant::now);
-        if since.elapsed() < self.config.balance_after {
-            return Ok(());
+    /// Moves vnodes, then leads, from the nodes that have most to those that have least.
+    pub(crate) async fn even_out(&self, seen: &mut Seen) -> Result<()> {
+        for _ in 0..STEPS_MAX {
+            let catalog = self.meta.catalog();
+            let is_quiet = catalog.replica_sets().all(|(_, set)| is_settled(set));
+            let Some(step) = next_step(&catalog, seen, is_quiet) else {
+                seen.uneven.take_if(|_| is_quiet);
+                break;
+            };
+            if seen.uneven.get_or_insert_with(Instant::now).elapsed() < self.config.balance_after {
+                break;
+            }
+            self.take_step(&catalog, step).await?;
+            seen.recount_copies(&self.meta.catalog(), self.config.copies);
         }
+        Ok(())
+    }
+
+    async fn take_step(&self, catalog: &Catalog, step: Step) -> Result<()> {
         let (Step::Move { vnode, .. } | Step::Lead { vnode }) = step;
         let Some((bucket, set)) = catalog.replica_set_of(vnode) else { return Ok(()) };
         tracing::info!(target: LOG_TARGET, replica_set = %set.id, ?step, "what nodes hold is evened out");
@@ -220,28 +231,38 @@ fn uneven(counts: &BTreeMap<NodeId, usize>) -> Vec<(NodeId, NodeId)> {
     pairs.into_iter().map(|(_, from, to)| (from, to)).collect()
 }
 
-/// Returns what evens out what nodes hold, then what they lead; `None` where it is even, or where vnodes
-/// come or go already.
-fn next_step(catalog: &Catalog, seen: &Seen) -> Option<Step> {
-    let mut places = catalog.replica_sets().flat_map(|(_, set)| &set.vnodes);
-    if !places.all(|place| place.state.stays()) {
-        return None;
-    }
-    if let Some(vnode) = preferred_leader(catalog, seen) {
+/// Returns whether no vnode of a set comes or goes.
+fn is_settled(set: &ReplicaSet) -> bool {
+    set.vnodes.iter().all(|place| place.state.stays())
+}
+
+/// Returns what evens out what nodes hold, then what they lead. Moves under way count as done, and
+/// leads change only once all sets are settled (`is_quiet`).
+fn next_step(catalog: &Catalog, seen: &Seen, is_quiet: bool) -> Option<Step> {
+    if is_quiet && let Some(vnode) = preferred_leader(catalog, seen) {
         return Some(Step::Lead { vnode });
     }
-    let counts = catalog.vnodes_by_node();
     let nodes = catalog.nodes().filter(|node| takes(node, seen));
-    let held: BTreeMap<NodeId, usize> =
-        nodes.map(|node| (node.id, counts.get(&node.id).copied().unwrap_or(0))).collect();
-    let mut led: BTreeMap<NodeId, usize> = held.keys().map(|node| (*node, 0)).collect();
-    for first in catalog.replica_sets().filter_map(|(_, set)| set.vnodes.first()) {
-        led.entry(first.node).and_modify(|count| *count += 1);
+    let mut held: BTreeMap<NodeId, usize> = nodes.map(|node| (node.id, 0)).collect();
+    let mut led = held.clone();
+    for (_, set) in catalog.replica_sets() {
+        for (at, place) in set.vnodes.iter().filter(|place| !place.state.leaves()).enumerate() {
+            held.entry(place.node).and_modify(|count| *count += 1);
+            if at == 0 {
+                led.entry(place.node).and_modify(|count| *count += 1);
+            }
+        }
     }
+    let total: usize = held.values().sum();
     let place_on = |set: &ReplicaSet, node: NodeId| {
         set.vnodes.iter().position(|place| place.node == node).map(|at| (at, set.vnodes[at].id))
     };
     for (from, to) in uneven(&held) {
+        // While the emptiest node is busy, a move to a fuller one would have to be made twice.
+        let is_final = held[&to] * held.len() < total && held[&from] * held.len() > total;
+        if !(seen.copies.has_room(to) && (is_quiet || is_final)) {
+            continue;
+        }
         let leads_too = led.get(&from) > led.get(&to);
         let moved = catalog.replica_sets().filter_map(|(bucket, set)| {
             let (at, vnode) = place_on(set, from)?;
@@ -249,6 +270,9 @@ fn next_step(catalog: &Catalog, seen: &Seen) -> Option<Step> {
             let mut then = zones(catalog, stay);
             then.insert(catalog.node(to)?.zone.as_str());
             let fits = place_on(set, to).is_none()
+                && is_settled(set)
+                && seen.may_copy(catalog, set, to)
+                && !lacks_majority(set, |node| !seen.silent.contains_key(&node))
                 && !leaves_preferred(catalog, set, from, to)
                 && is_allowed(catalog, set, Some(vnode), catalog.node(to)?)
                 && then.len() >= zones(catalog, set.vnodes.iter()).len();
@@ -258,6 +282,9 @@ fn next_step(catalog: &Catalog, seen: &Seen) -> Option<Step> {
         if let Some((_, vnode)) = moved.max_by_key(|(order, _)| *order) {
             return Some(Step::Move { vnode, to });
         }
+    }
+    if !is_quiet {
+        return None;
     }
     for (from, to) in uneven(&led) {
         let shared = catalog.replica_sets().filter_map(|(bucket, set)| {

@@ -20,6 +20,7 @@ use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::maintenance::disk_space::space;
 use crate::replicas::balance::target;
+use crate::replicas::copies::{Copies, CopyLimits, sender};
 use crate::replicas::vnodes::HostedVnode;
 use crate::rpc::client::{GroupReport, Request, Response, done, not_answered};
 use crate::rpc::server::LOCK_TIMEOUT;
@@ -30,7 +31,7 @@ const LOG_TARGET: &str = "cluster::members";
 /// A learner that lacks no more entries than this may vote.
 pub(crate) const LAG_MAX: u64 = 64;
 /// How long one node may take to answer a question of people.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a lead that is to go elsewhere by itself waits for changes of rows to end.
 pub(crate) const BALANCE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -48,6 +49,29 @@ pub(crate) struct Seen {
     pub(crate) full: BTreeSet<NodeId>,
     /// Since when vnodes or leads are uneven.
     pub(crate) uneven: Option<Instant>,
+    pub(crate) copies: Copies,
+    /// Whether a replacement has found no room in this round. Balancing then waits.
+    has_backlog: bool,
+}
+
+impl Seen {
+    fn is_up(&self, catalog: &Catalog, node: NodeId) -> bool {
+        !self.silent.contains_key(&node)
+            && !self.full.contains(&node)
+            && !is_replaced(catalog, node)
+    }
+
+    pub(crate) fn recount_copies(&mut self, catalog: &Catalog, limits: CopyLimits) {
+        let mut copies = std::mem::take(&mut self.copies);
+        copies.recount(catalog, limits, |node| self.is_up(catalog, node));
+        self.copies = copies;
+    }
+
+    /// Returns whether both ends have room for a copy of a set.
+    pub(crate) fn may_copy(&self, catalog: &Catalog, set: &ReplicaSet, to: NodeId) -> bool {
+        let from = sender(set, |node| self.is_up(catalog, node));
+        self.copies.has_room(to) && from.is_none_or(|from| self.copies.has_room(from))
+    }
 }
 
 impl Cluster {
@@ -154,6 +178,8 @@ impl Cluster {
             return;
         }
         let Ok((leader, reports)) = self.meta.nodes().await else { return };
+        let living = reports.iter().filter(|one| one.was_heard_within(self.config.node_silence));
+        self.vnodes.note_living(living.map(|one| one.node).collect());
         if leader != self.config.node {
             *seen = Seen::default();
             return;
@@ -180,6 +206,8 @@ impl Cluster {
             let draining = |one: &meta::Node| one.state == NodeState::Draining;
             dead.contains(&node) || catalog.node(node).is_none_or(|node| draining(node))
         };
+        seen.recount_copies(&catalog, self.config.copies);
+        seen.has_backlog = false;
         for bucket in catalog.all_buckets() {
             for set in &bucket.replica_sets {
                 let replaced = self.replace_in(&catalog, (bucket, set), &leaving, seen).await;
@@ -188,7 +216,9 @@ impl Cluster {
                 }
             }
         }
-        if let Err(error) = self.even_out(&catalog, seen).await {
+        if !seen.has_backlog
+            && let Err(error) = self.even_out(seen).await
+        {
             tracing::debug!(target: LOG_TARGET, %error, "nothing is evened out for now");
         }
     }
@@ -198,7 +228,7 @@ impl Cluster {
         catalog: &Catalog,
         (bucket, set): (&Bucket, &ReplicaSet),
         leaving: &impl Fn(NodeId) -> bool,
-        seen: &Seen,
+        seen: &mut Seen,
     ) -> Result<()> {
         let Some(database) = catalog.database_by_id(bucket.database) else { return Ok(()) };
         let leaves = |place: &VnodePlace| place.state.leaves() || leaving(place.node);
@@ -206,13 +236,8 @@ impl Cluster {
         let Some(going) = going else {
             // New buckets get a raised REPLICA, but a table set is never succeeded by another.
             let is_short = set.vnodes.len() < database.options.replicas as usize;
-            if bucket.holds_tables()
-                && is_short
-                && let Some(node) = target(catalog, set, None, seen)
-            {
-                self.ensure_led(bucket, set).await?;
-                let add = Command::AddVnode { replica_set: set.id, node, replaces: None };
-                self.meta.submit(&add).await?;
+            if bucket.holds_tables() && is_short {
+                self.add_replica(bucket, set, None, seen).await?;
             }
             return Ok(());
         };
@@ -225,26 +250,50 @@ impl Cluster {
         let staying: Vec<_> = set.vnodes.iter().filter(|place| !leaves(place)).collect();
         let replicas = (database.options.replicas as usize).min(set.vnodes.len());
         let joined = staying.iter().filter(|place| place.state.counts()).count();
-        // Whoever leads does the rest, once it is open: it must be, and there must be one.
-        self.ensure_led(bucket, set).await?;
-        if going.state.leaves() {
-            return Ok(());
-        }
-        // One that is not filled yet goes once others come in its stead, before these are filled.
-        let waited_for = if going.state.counts() { joined } else { staying.len() };
-        if waited_for >= replicas {
-            self.meta.submit(&Command::LeaveVnode { vnode: going.id }).await?;
-        } else if staying.len() < replicas {
+        if !going.state.leaves() && staying.len() < replicas {
             if joined == 0 && seen.silent.contains_key(&going.node) {
                 return Err(Error::internal("no other vnode holds its rows"));
             }
-            let target = target(catalog, set, Some(going.id), seen);
-            let target =
-                target.ok_or_else(|| Error::internal("no node can take one more vnode"))?;
-            let add = Command::AddVnode { replica_set: set.id, node: target, replaces: None };
-            self.meta.submit(&add).await?;
+            self.add_replica(bucket, set, Some(going.id), seen).await?;
+            // A set that only waits for its turn may stay closed.
+            if set.vnodes.iter().all(|place| place.state.stays()) {
+                return Ok(());
+            }
+        }
+        // The leader does the rest, so the set must be open and have one.
+        self.ensure_led(bucket, set).await?;
+        // A vnode that is not filled yet leaves before its replacements are filled.
+        let waited_for = if going.state.counts() { joined } else { staying.len() };
+        if !going.state.leaves() && waited_for >= replicas {
+            self.meta.submit(&Command::LeaveVnode { vnode: going.id }).await?;
         }
         Ok(())
+    }
+
+    /// Adds a vnode to a set on the best node, if there is one and the limit of copies allows it.
+    async fn add_replica(
+        &self,
+        bucket: &Bucket,
+        set: &ReplicaSet,
+        going: Option<VnodeId>,
+        seen: &mut Seen,
+    ) -> Result<()> {
+        // The newest catalog counts the vnodes that this round has added.
+        let catalog = self.meta.catalog();
+        let Some(node) = target(&catalog, set, going, seen) else { return Ok(()) };
+        if !seen.may_copy(&catalog, set, node) {
+            seen.has_backlog = true;
+            return Ok(());
+        }
+        self.ensure_led(bucket, set).await?;
+        self.meta.submit(&Command::AddVnode { replica_set: set.id, node, replaces: None }).await?;
+        seen.recount_copies(&self.meta.catalog(), self.config.copies);
+        Ok(())
+    }
+
+    /// Returns whether a node was alive a moment ago. Asks nobody.
+    pub fn is_living(&self, node: NodeId) -> bool {
+        self.vnodes.is_living(node)
     }
 
     /// Has a replica set opened, founded where it was not, and led by somebody whom a quorum follows.

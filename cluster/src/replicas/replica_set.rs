@@ -9,6 +9,8 @@ use tokio::sync::Mutex;
 use tskv::wal::VnodeLog;
 use tskv::{Progress, Vnode};
 
+use crate::replicas::copies::FetchPacer;
+
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::replica_set";
 
@@ -25,6 +27,7 @@ pub struct VnodeMachine {
     gives_images: bool,
     /// Held while an image is fetched: two would write the same files.
     fetching: Mutex<()>,
+    pacer: Arc<FetchPacer>,
 }
 
 fn other(error: impl Into<tskv::Error>) -> io::Error {
@@ -80,7 +83,11 @@ impl LogStore for VnodeLogStore {
 impl VnodeMachine {
     /// Joins a vnode with its log.
     pub fn new(vnode: Arc<Vnode>, log: VnodeLog, gives_images: bool) -> Self {
-        Self { vnode, log, gives_images, fetching: Mutex::default() }
+        Self { vnode, log, gives_images, fetching: Mutex::default(), pacer: Arc::default() }
+    }
+
+    pub(crate) fn paced_by(self, pacer: Arc<FetchPacer>) -> Self {
+        Self { pacer, ..self }
     }
 
     /// Runs what blocks on the disk.
@@ -143,6 +150,7 @@ impl Machine for VnodeMachine {
                 // Before raft hears of it: a failed installation would stop the group.
                 return self.blocking(move |vnode| vnode.check_image(&manifest)).await;
             };
+            self.pacer.admit(piece.len).await;
             let bytes = from.read(&piece.part, piece.offset, piece.len).await?;
             let wanted = manifest.clone();
             self.blocking(move |vnode| vnode.keep_piece(&wanted, &piece, &bytes)).await?;

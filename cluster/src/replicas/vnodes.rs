@@ -19,6 +19,7 @@ use tskv::{Schemas, TableStatus, Vnode, VnodeConfig, WriteId};
 use crate::backup::staging::Staged;
 use crate::error::{Error, Result};
 use crate::maintenance::compaction::all_read_states;
+use crate::replicas::copies::{CopyLimits, FetchPacer};
 use crate::replicas::replica_set::{VnodeLogStore, VnodeMachine};
 use crate::{Cluster, ClusterConfig};
 
@@ -59,10 +60,13 @@ pub(crate) struct Vnodes {
     doubted: Mutex<HashMap<NodeId, Instant>>,
     /// Who led a replica set when it was asked last.
     leaders: Mutex<HashMap<ReplicaSetId, NodeId>>,
+    /// The nodes whose heartbeats the catalog's leader has had lately.
+    living: Mutex<Vec<NodeId>>,
+    pacer: Arc<FetchPacer>,
 }
 
 impl Vnodes {
-    pub(crate) fn new(session: u64, groups: GroupConfig) -> Self {
+    pub(crate) fn new(session: u64, groups: GroupConfig, copies: CopyLimits) -> Self {
         let host = RaftHost::new(groups);
         Self {
             host,
@@ -70,6 +74,8 @@ impl Vnodes {
             sequences: Mutex::default(),
             doubted: Mutex::default(),
             leaders: Mutex::default(),
+            living: Mutex::default(),
+            pacer: Arc::new(FetchPacer::new(copies)),
         }
     }
 
@@ -87,6 +93,14 @@ impl Vnodes {
         let mut doubted = self.doubted.lock();
         doubted.retain(|_, since| since.elapsed() < DOUBT_TIME);
         doubted.contains_key(&node)
+    }
+
+    pub(crate) fn note_living(&self, nodes: Vec<NodeId>) {
+        *self.living.lock() = nodes;
+    }
+
+    pub(crate) fn is_living(&self, node: NodeId) -> bool {
+        !self.is_suspected(node) && self.living.lock().contains(&node)
     }
 
     pub(crate) fn leader_hint(&self, set: ReplicaSetId) -> Option<NodeId> {
@@ -252,6 +266,7 @@ impl Cluster {
         };
         let (log, gives_images) = (self.wal.log(id), self.peers.is_some());
         Ok(Opening {
+            pacer: Arc::clone(&self.vnodes.pacer),
             id,
             vnode,
             log,
@@ -296,11 +311,12 @@ struct Opening {
     origin: Origin,
     gives_images: bool,
     staged: Arc<Staged>,
+    pacer: Arc<FetchPacer>,
 }
 
 impl Opening {
     async fn open(self, config: GroupConfig) -> replication::Result<HostedVnode> {
-        let Self { id, vnode, log, origin, gives_images, staged } = self;
+        let Self { id, vnode, log, origin, gives_images, staged, pacer } = self;
         let purged = log.purged().map_or(0, |(upto, _)| upto);
         let opened = tokio::task::spawn_blocking(move || {
             staged.take_over(id, &vnode.folder)?;
@@ -313,7 +329,8 @@ impl Opening {
             if damaged { replication::Error::Damaged(error.to_string()) } else { stopped(&error) }
         })?;
         let vnode = Arc::new(vnode);
-        let machine = VnodeMachine::new(Arc::clone(&vnode), log.clone(), gives_images);
+        let machine =
+            VnodeMachine::new(Arc::clone(&vnode), log.clone(), gives_images).paced_by(pacer);
         let store = VnodeLogStore(log);
         let group = Group::open(&config, (id.0, &origin), store, Arc::new(machine)).await?;
         let last_use = Mutex::new(LastUse { at: Instant::now(), applied: None });

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use meta::{Bucket, ReplicaSet};
 use model::wire::{Decoded, Write};
-use model::{ErrorKind, ReplicaSetId};
+use model::{ErrorKind, NodeId, ReplicaSetId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tskv::disk::{Disk, read_file, replace_file};
@@ -23,7 +23,8 @@ use tskv::{renumber, rows_written, sealed};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::rpc::client::{HandedOff, Request, Response};
+use crate::replicas::members;
+use crate::rpc::client::{HandedOff, Request, Response, not_answered};
 use crate::write::{Consistency, fits_an_entry};
 
 /// The name of these messages in `log.filter`.
@@ -239,6 +240,11 @@ impl Cluster {
                 Ok(Err(_)) | Err(_) => self.hand_off.note_away(set.id),
             }
         }
+        // A removed node is about to be stopped for good.
+        if self.meta.catalog().has_left(self.config.node) {
+            let message = "this node was removed, and queues no writes: use another".to_owned();
+            return Err(Error::Remote { kind: ErrorKind::Unavailable, message });
+        }
         self.hand_off.keep_for(set.id, self.clock.now_ns(), command).await
     }
 
@@ -312,7 +318,7 @@ impl Cluster {
     }
 
     /// Returns what waits in the queue of this node.
-    pub(crate) fn handed_off_here(&self) -> Vec<HandedOff> {
+    pub fn handed_off_here(&self) -> Vec<HandedOff> {
         let mut sets = BTreeMap::new();
         for (_, waiting) in self.hand_off.waiting() {
             let none = HandedOff {
@@ -328,6 +334,23 @@ impl Cluster {
             one.oldest_ns = one.oldest_ns.min(waiting.since_ns);
         }
         sets.into_values().collect()
+    }
+
+    /// Returns what waits in the queue of one node.
+    ///
+    /// # Errors
+    /// The node does not answer.
+    pub fn handed_off_by(&self, node: NodeId) -> BoxFuture<'_, Result<Vec<HandedOff>>> {
+        Box::pin(async move {
+            let Some(peers) = self.peers.as_ref().filter(|_| node != self.config.node) else {
+                return Ok(self.handed_off_here());
+            };
+            let asked = peers.ask(node, &Request::HandedOff, &[], members::TIMEOUT).await;
+            match asked.map_err(|error| not_answered(&error))?.0 {
+                Response::HandedOff(queues) => Ok(queues),
+                other => Err(other.into_error()),
+            }
+        })
     }
 
     /// Returns what waits in the queues of all nodes. A node that does not answer is left out.

@@ -58,6 +58,7 @@ impl TestNode {
             wal: WalConfig { segment_bytes: 1 << 16, ..WalConfig::default() },
             node_silence: Duration::from_secs(5),
             rebuild_after: Duration::from_secs(60),
+            copies: cluster::CopyLimits::default(),
             balance_after: Duration::from_secs(60),
             compare_after: None,
             reserve_bytes_max: 0,

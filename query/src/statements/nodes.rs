@@ -116,11 +116,8 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
                     .await
                     .map_err(storage_error)?;
             }
-            if let Command::RemoveNode { node } = &command
-                && let Some(reason) = drain_obstacle(&catalog, *node)
-            {
-                let message = format!("node {node} cannot be removed or drained: {reason}");
-                return Err(Error::new(sqlstate::OBJECT_IN_USE, message).hint(DRAIN_REMEDY));
+            if let Command::RemoveNode { node } = command {
+                retire::prepare_removal(session, &catalog, node).await?;
             }
             session.database().meta().submit(&command).await.map_err(storage_error)?;
             if let Command::AlterNode { node, change: NodeChange::State(NodeState::Draining) } =

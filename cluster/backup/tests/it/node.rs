@@ -83,6 +83,7 @@ impl TestNode {
             wal: WalConfig { segment_bytes: 1 << 20, ..WalConfig::default() },
             node_silence: long,
             rebuild_after: long,
+            copies: cluster::CopyLimits::default(),
             balance_after: long,
             compare_after: None,
             reserve_bytes_max: 0,

@@ -1,6 +1,7 @@
 //! `ALTER NODE … RETIRE`: drains a node, removes it, and waits until its vote has moved.
 //!
-//! The node is removed only when it has delivered the writes of `consistency = 'any'` that it keeps.
+//! Here and by `REMOVE NODE`, a living node is removed only when it has delivered the writes of
+//! `consistency = 'any'` that it keeps.
 //!
 //! The statement keeps no state. If it is cancelled the node goes on draining, and it can be repeated.
 
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use execution::storage_error::storage_error;
 use meta::{Catalog, Command, Formats, Node, NodeChange, NodeReport, NodeState};
-use model::{NodeId, ReplicaSetId, sqlstate};
+use model::{NodeId, sqlstate};
 use session::Session;
 use sql::statement::NodeRef;
 use tokio::time::{Instant, sleep, timeout};
@@ -25,6 +26,8 @@ const POLL: Duration = Duration::from_millis(200);
 const CHECK_PAUSE: Duration = Duration::from_secs(5);
 /// How long the vote of a removed node may take to move.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long REMOVE NODE waits for the node's queued writes.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) async fn retire(session: &Session, named: &NodeRef, if_exists: bool) -> Result<Output> {
     let meta = session.database().meta();
@@ -68,11 +71,12 @@ async fn remove_once_drained(session: &Session, id: NodeId) -> Result<()> {
             return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         let is_drained = !catalog.vnodes_by_node().contains_key(&id);
+        let mut is_delivered = false;
         if is_drained || checked_at.elapsed() >= CHECK_PAUSE {
-            check_rest(session, &catalog, node).await?;
+            is_delivered = check_rest(session, &catalog, node).await?;
             checked_at = Instant::now();
         }
-        if is_drained && owed_writes(session, id).await.is_empty() {
+        if is_drained && is_delivered {
             match meta.submit(&Command::RemoveNode { node: id }).await {
                 Ok(_) => return Ok(()),
                 // The next round shows whether it was removed, or got a replica meanwhile.
@@ -83,18 +87,69 @@ async fn remove_once_drained(session: &Session, id: NodeId) -> Result<()> {
     }
 }
 
-/// Returns the replica sets for which a node keeps writes; none if it does not answer.
-async fn owed_writes(session: &Session, node: NodeId) -> Vec<ReplicaSetId> {
-    let queues = session.database().cluster().handed_off().await;
-    queues.iter().filter(|queue| queue.node == node).map(|queue| queue.replica_set).collect()
+/// Refuses REMOVE NODE if the node cannot be drained, and waits for the writes that it keeps.
+pub(super) async fn prepare_removal(
+    session: &Session,
+    catalog: &Catalog,
+    id: NodeId,
+) -> Result<()> {
+    if let Some(reason) = drain_obstacle(catalog, id) {
+        let message = format!("node {id} cannot be removed or drained: {reason}");
+        return Err(Error::new(sqlstate::OBJECT_IN_USE, message).hint(DRAIN_REMEDY));
+    }
+    // The catalog refuses an unknown node, and one with vnodes.
+    let drained = catalog.node(id).filter(|_| !catalog.vnodes_by_node().contains_key(&id));
+    let Some(node) = drained else { return Ok(()) };
+    let (meta, start) = (session.database().meta(), Instant::now());
+    while start.elapsed() < DELIVERY_TIMEOUT {
+        meta.wait_for_majority().await.map_err(storage_error)?;
+        if let Ok((_, reports)) = meta.nodes().await
+            && has_delivered(session, node, &reports).await?
+        {
+            return Ok(());
+        }
+        sleep(POLL).await;
+    }
+    let message = format!("node {id} may still keep writes of consistency 'any'");
+    let hint = "repeat the statement when cluster_schema.hand_off lists none of them";
+    Err(Error::new(sqlstate::OBJECT_IN_USE, message).hint(hint))
 }
 
-/// Refuses if the other nodes could not do without this one.
-async fn check_rest(session: &Session, catalog: &Catalog, node: &Node) -> Result<()> {
+/// Returns whether a node keeps no writes, or is silent. Refuses if it cannot deliver them.
+async fn has_delivered(session: &Session, node: &Node, reports: &[NodeReport]) -> Result<bool> {
+    if is_silent(reports, node.id) || !(node.roles.query || node.roles.data) {
+        return Ok(true);
+    }
+    let Ok(queues) = session.database().cluster().handed_off_by(node.id).await else {
+        return Ok(!is_alive(reports, node.id));
+    };
+    let catalog = session.database().catalog();
+    let mut sets = queues.iter().filter_map(|queue| catalog.replica_set(queue.replica_set));
+    let stuck = sets.find(|(_, set)| cluster::lacks_majority(set, |id| !is_silent(reports, id)));
+    let Some((_, set)) = stuck else { return Ok(queues.is_empty()) };
+    let message =
+        format!("node {} keeps writes for replica set {}, which has no majority", node.id, set.id);
+    let hint = "start the silent nodes; to give the writes up, stop this node first";
+    Err(Error::new(sqlstate::OBJECT_IN_USE, message).hint(hint))
+}
+
+fn is_alive(reports: &[NodeReport], node: NodeId) -> bool {
+    let silence = Duration::from_millis(SILENT_MS);
+    reports.iter().any(|one| one.node == node && one.was_heard_within(silence))
+}
+
+/// A node whose silence the leader cannot tell is neither alive nor silent.
+fn is_silent(reports: &[NodeReport], node: NodeId) -> bool {
+    reports.iter().any(|one| one.node == node && one.silent_ms.is_some_and(|ms| ms > SILENT_MS))
+}
+
+/// Refuses if the other nodes could not do without this one. Returns whether it is known to have
+/// delivered its writes.
+async fn check_rest(session: &Session, catalog: &Catalog, node: &Node) -> Result<bool> {
     let meta = session.database().meta();
     // The catalog may elect a leader just now.
     meta.wait_for_majority().await.map_err(storage_error)?;
-    let Ok((_, reports)) = meta.nodes().await else { return Ok(()) };
+    let Ok((_, reports)) = meta.nodes().await else { return Ok(false) };
     let refuse = |reason: String, remedy: &str| {
         let message = format!("node {} cannot retire: {reason}", node.id);
         Err(Error::new(sqlstate::OBJECT_IN_USE, message).hint(remedy))
@@ -103,9 +158,9 @@ async fn check_rest(session: &Session, catalog: &Catalog, node: &Node) -> Result
     {
         return refuse(reason, DRAIN_REMEDY);
     }
-    match lost_majority(catalog, node, &reports, &owed_writes(session, node.id).await) {
+    match lost_majority(catalog, node, &reports) {
         Some(reason) => refuse(reason, "start the silent nodes, or add a node"),
-        None => Ok(()),
+        None => has_delivered(session, node, &reports).await,
     }
 }
 
@@ -121,24 +176,14 @@ fn too_few_nodes(catalog: &Catalog, node: &Node) -> Option<String> {
     })
 }
 
-/// Returns why the catalog would have no majority, a replica cannot be copied, or writes cannot be delivered.
-fn lost_majority(
-    catalog: &Catalog,
-    node: &Node,
-    reports: &[NodeReport],
-    owed: &[ReplicaSetId],
-) -> Option<String> {
-    let silence = Duration::from_millis(SILENT_MS);
-    let is_alive = |id| reports.iter().any(|one| one.node == id && one.was_heard_within(silence));
+/// Returns why the catalog would have no majority, or a replica cannot be copied.
+fn lost_majority(catalog: &Catalog, node: &Node, reports: &[NodeReport]) -> Option<String> {
+    let is_alive = |id| is_alive(reports, id);
     let keepers = || catalog.nodes().filter(|one| one.id != node.id && one.keeps_catalog());
     let alive = keepers().filter(|one| is_alive(one.id)).count();
     // Three of five voters suffice, however many more nodes are lost.
     if node.roles.meta && alive < 3 && alive * 2 <= keepers().count() {
         return Some("the catalog would be left without a majority".to_owned());
-    }
-    let mut owed = owed.iter().filter_map(|id| catalog.replica_set(*id));
-    if let Some((_, set)) = owed.find(|(_, set)| cluster::lacks_majority(set, is_alive)) {
-        return Some(format!("it keeps writes for replica set {}, which has no majority", set.id));
     }
     let sets = catalog.replica_sets().map(|(_, set)| set);
     let mut held = sets.filter(|set| set.vnodes.iter().any(|place| place.node == node.id));
