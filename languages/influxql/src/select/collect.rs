@@ -29,6 +29,10 @@ pub trait Batch {
     fn times(&self) -> &[i64];
     /// Returns the value of a field or an aggregate.
     fn value(&self, column: usize, row: usize) -> Value;
+    /// Returns a sum as a float. Unlike its value, that does not wrap around.
+    fn sum(&self, column: usize, row: usize) -> Option<f64> {
+        self.value(column, row).as_float()
+    }
 }
 
 /// The data of one read.

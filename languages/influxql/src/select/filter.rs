@@ -55,7 +55,9 @@ impl TagTest {
 }
 
 impl Filter {
-    pub(super) fn constant(holds: bool) -> Self {
+    /// Returns a filter that all rows pass, or none.
+    #[must_use]
+    pub fn constant(holds: bool) -> Self {
         if holds { Self::All(Vec::new()) } else { Self::Any(Vec::new()) }
     }
 
@@ -96,7 +98,8 @@ impl Filter {
     }
 
     /// Returns what is left to test in the rows of a series.
-    pub(super) fn for_series(&self, tags: &[Arc<str>]) -> Self {
+    #[must_use]
+    pub fn for_series(&self, tags: &[Arc<str>]) -> Self {
         let each = |part: &Self| part.for_series(tags);
         match self {
             Self::All(parts) => Self::joined(Operator::And, parts.iter().map(each)),
@@ -108,7 +111,8 @@ impl Filter {
         }
     }
 
-    pub(super) fn holds(&self, tags: &[Arc<str>], field: &impl Fn(usize) -> Value) -> bool {
+    /// Returns whether a row passes.
+    pub fn holds(&self, tags: &[Arc<str>], field: &impl Fn(usize) -> Value) -> bool {
         match self {
             Self::All(parts) => parts.iter().all(|part| part.holds(tags, field)),
             Self::Any(parts) => parts.iter().any(|part| part.holds(tags, field)),
@@ -134,7 +138,9 @@ impl Filter {
         }
     }
 
-    pub(super) fn tests_only_tags(&self) -> bool {
+    /// Returns whether all rows of a series pass or fail together.
+    #[must_use]
+    pub fn tests_only_tags(&self) -> bool {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().all(Self::tests_only_tags),
             other => matches!(other, Self::Tag { .. }),
@@ -142,7 +148,7 @@ impl Filter {
     }
 
     /// Joins parts without nesting and constants; `a = 'x' OR a = 'y'` becomes one test.
-    fn joined(operator: Operator, parts: impl IntoIterator<Item = Self>) -> Self {
+    pub fn joined(operator: Operator, parts: impl IntoIterator<Item = Self>) -> Self {
         let is_all = operator == Operator::And;
         let mut kept: Vec<Self> = Vec::new();
         for part in parts {

@@ -370,20 +370,12 @@ impl<'a> Planner<'a> {
         let table = &self.tables[index];
         let mut read = Read {
             table: index,
-            times: scope.windows.times.intersect(self.bounds),
-            filter: Filter::constant(true),
-            tags: Vec::new(),
-            grouped_tags: 0,
-            fields: Vec::new(),
-            required: Vec::new(),
-            folds: Vec::new(),
             windows: scope.windows.clone(),
             ascending: self.plan.ascending,
             limit: scope.limit,
-            group: Vec::new(),
-            series: Vec::new(),
             series_limit: scope.series_limit,
             series_offset: scope.series_offset,
+            ..Read::within(scope.windows.times.intersect(self.bounds))
         };
         read.group = scope.tags.iter().map(|tag| read.tag(table, tag)).collect();
         read.series = self.plan.tags.iter().map(|tag| read.tag(table, tag)).collect();

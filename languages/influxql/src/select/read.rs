@@ -135,7 +135,37 @@ impl Table {
     }
 }
 
+impl FoldedField {
+    /// Returns an aggregate of a field as it is stored.
+    #[must_use]
+    pub fn new(fold: Fold, field: usize) -> Self {
+        Self { fold, field, cast: DataType::Unknown, auxiliary: Vec::new(), needs_rows: false }
+    }
+}
+
 impl Read {
+    /// Returns a read of some times that has no columns and no condition yet.
+    #[must_use]
+    pub fn within(times: TimeRange) -> Self {
+        Self {
+            table: 0,
+            times,
+            filter: Filter::constant(true),
+            tags: Vec::new(),
+            grouped_tags: 0,
+            fields: Vec::new(),
+            required: Vec::new(),
+            folds: Vec::new(),
+            windows: Windows { times, interval: 0, offset: 0, zone: None },
+            ascending: true,
+            limit: None,
+            group: Vec::new(),
+            series: Vec::new(),
+            series_limit: 0,
+            series_offset: 0,
+        }
+    }
+
     /// Returns a grid if the caller may compute `folds` for its intervals instead of giving rows.
     #[must_use]
     pub fn grid(&self) -> Option<Grid> {

@@ -90,12 +90,19 @@ impl Windows {
         if self.interval == 0 {
             return Some(Grid { step: 0, origin: 0 });
         }
-        let (min, max) =
-            (times.min.saturating_sub(self.interval), times.max.saturating_add(self.interval));
-        let changes = self.zone.as_ref().map(|zone| zone.changes(min, max)).unwrap_or_default();
-        let step = changes.into_iter().fold(self.interval, greatest_common_divisor);
-        (step >= PIECE_MIN.min(self.interval))
-            .then(|| Grid { step, origin: self.offset.rem_euclid(step) })
+        Grid { step: self.interval, origin: self.offset }.in_zone(self.zone.as_ref(), times)
+    }
+}
+
+impl Grid {
+    /// Returns a grid in UTC that divides this one of a zone's clocks, unless it would be too fine.
+    #[must_use]
+    pub fn in_zone(self, zone: Option<&Zone>, times: TimeRange) -> Option<Self> {
+        let (min, max) = (times.min.saturating_sub(self.step), times.max.saturating_add(self.step));
+        let changes = zone.map(|zone| zone.changes(min, max)).unwrap_or_default();
+        let step = changes.into_iter().fold(self.step, greatest_common_divisor);
+        (step >= PIECE_MIN.min(self.step))
+            .then(|| Self { step, origin: self.origin.rem_euclid(step) })
     }
 }
 
