@@ -125,6 +125,8 @@ pub struct ClusterConfig {
     pub balance_after: Duration,
     /// Limits on moves and rebuilds.
     pub copies: CopyLimits,
+    /// With `SHARD 'auto'`, a shard with more series doubles the shards of its database.
+    pub shard_series_max: usize,
     /// Replicas are compared so often; `None`: never by themselves.
     pub compare_after: Option<Duration>,
     /// A vnode nobody used for so long is flushed and closed.

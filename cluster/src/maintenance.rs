@@ -3,6 +3,7 @@
 //! - `upkeep`: flushes, expiry, removal of what was dropped
 //! - `compaction`: compactions, one at a time
 //! - `expiry`: buckets past the TTL, dropped or downsampled
+//! - `auto_shards`: more shards for a database whose series have grown
 //! - `end_bucket`: buckets that end before their time
 //! - `disk_space`: room on the disk, and what is in reserve
 //! - `retention_clock`: the time by which rows grow old; steps of the clock
@@ -13,6 +14,7 @@
 //! - `health`: what the probes of a node measure
 //! - `stopping`: the hand-over of leads before a stop
 
+mod auto_shards;
 pub(crate) mod compaction;
 pub(crate) mod disk_space;
 pub(crate) mod end_bucket;

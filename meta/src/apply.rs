@@ -29,6 +29,7 @@ use crate::error::{Error, Result};
 use crate::limits::{ObjectLimits, Rates};
 pub use buckets::pause_before_bucket;
 use buckets::{begin_end, create_bucket, create_table_set, end_bucket, reset_replica_set};
+pub use databases::SHARDS_MAX;
 use databases::{define_database, new_database, options_within};
 use model::time::MINUTE_NS;
 use nodes::{

@@ -225,6 +225,9 @@ pub struct DatabaseOptions {
     pub ttl: Span,
     /// Hash shards per bucket.
     pub shards: u32,
+    /// Whether `shards` doubles when a shard has too many series.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto_shards: bool,
     /// Length of a bucket, nanoseconds.
     pub vnode_duration_ns: i64,
     /// Replicas of each row.

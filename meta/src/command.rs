@@ -532,6 +532,8 @@ impl Formats {
     pub const TOKENS: u32 = 5;
     /// The first version whose nodes take part in shuffles.
     pub const SHUFFLES: u32 = 5;
+    /// The first version with `SHARD 'auto'`.
+    pub const AUTO_SHARDS: u32 = 5;
 }
 
 /// A change of a tenant.
@@ -585,8 +587,12 @@ pub enum DatabaseChange {
     Ttl(model::time::Span),
     /// A longer TTL that protects buckets for a while.
     TtlGrace(TtlGrace),
-    /// Another number of shards in new buckets.
+    /// Another, fixed number of shards in new buckets.
     Shards(u32),
+    /// Lets the number of shards grow by itself. Needs [`Formats::AUTO_SHARDS`].
+    AutoShards,
+    /// At least so many shards in new buckets, unless the number is fixed.
+    GrowShards(u32),
     /// Another length of new buckets.
     VnodeDuration(i64),
     /// Another number of replicas in new buckets.

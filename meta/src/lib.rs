@@ -50,7 +50,9 @@ mod timetable;
 mod verify;
 mod votes;
 
-pub use apply::{FIRST_DATABASE, FIRST_TENANT, cluster_number, is_removal, pause_before_bucket};
+pub use apply::{
+    FIRST_DATABASE, FIRST_TENANT, SHARDS_MAX, cluster_number, is_removal, pause_before_bucket,
+};
 pub use backup::{dump, restore};
 pub use catalog::{ApiToken, LoginMethod};
 pub use catalog::{

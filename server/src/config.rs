@@ -179,6 +179,7 @@ pub(crate) struct Storage {
     pub(crate) reserve_bytes: u64,
     pub(crate) hand_off_bytes: u64,
     pub(crate) hand_off_seconds: u64,
+    pub(crate) shard_series_max: usize,
 }
 
 /// This node among others.
@@ -543,6 +544,9 @@ impl Config {
         memory::shares(self)?;
         if self.storage.idle_seconds == 0 {
             return Err("storage.idle_seconds must be at least 1".to_owned());
+        }
+        if self.storage.shard_series_max < 100 {
+            return Err("storage.shard_series_max must be at least 100".to_owned());
         }
         if self.storage.wal_segments_max < 2 {
             return Err("storage.wal_segments_max must be at least 2".to_owned());

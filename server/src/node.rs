@@ -465,6 +465,7 @@ fn cluster_config(config: &Config, shares: &Shares, node: NodeId) -> ClusterConf
         compare_after: Some(config.cluster.compare_hours)
             .filter(|hours| *hours > 0)
             .map(|hours| Duration::from_secs(hours.saturating_mul(3_600))),
+        shard_series_max: config.storage.shard_series_max,
         idle_after: Duration::from_secs(config.storage.idle_seconds),
         reserve_bytes_max: config.storage.reserve_bytes,
         hand_off_bytes_max: config.storage.hand_off_bytes,

@@ -61,10 +61,9 @@ impl Restore {
         into: Option<TenantId>,
     ) -> Result<Self> {
         job.check_upgraded().await?;
-        if has_dialects(&excerpt) && !job.cluster.enable_formats(Formats::DIALECTS).await {
-            return Err(Error::NotUpgraded);
-        }
-        if has_credentials(&excerpt) && !job.cluster.enable_formats(Formats::TOKENS).await {
+        if let Some(version) = formats_needed(&excerpt)
+            && !job.cluster.enable_formats(version).await
+        {
             return Err(Error::NotUpgraded);
         }
         let nodes = job.cluster.ready_nodes().await?;
@@ -126,15 +125,17 @@ impl Restore {
     }
 }
 
-/// Returns whether a user or a tenant has a default dialect, which nodes of 0.2.0 would drop.
-fn has_dialects(excerpt: &Excerpt) -> bool {
-    excerpt.users.iter().any(|user| user.dialect.is_some())
-        || excerpt.tenants.iter().any(|tenant| tenant.dialect.is_some())
-}
-
-/// Older nodes would forget these, and take a user who needs a token for one who needs nothing.
-fn has_credentials(excerpt: &Excerpt) -> bool {
-    excerpt.users.iter().any(|user| !user.tokens.is_empty() || !user.login.is_password())
+/// Returns the version of the formats that the rows need, if older nodes would drop a field of them.
+fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
+    let Excerpt { users, tenants, databases, .. } = excerpt;
+    let needs = [
+        (Formats::DIALECTS, users.iter().any(|user| user.dialect.is_some())),
+        (Formats::DIALECTS, tenants.iter().any(|tenant| tenant.dialect.is_some())),
+        (Formats::TOKENS, users.iter().any(|user| !user.tokens.is_empty())),
+        (Formats::TOKENS, users.iter().any(|user| !user.login.is_password())),
+        (Formats::AUTO_SHARDS, databases.iter().any(|database| database.options.auto_shards)),
+    ];
+    needs.into_iter().filter_map(|(version, is_needed)| is_needed.then_some(version)).max()
 }
 
 /// A database comes without its schedules: their owners may be missing, and their texts name the original.

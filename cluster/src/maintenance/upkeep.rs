@@ -18,6 +18,7 @@ use tokio::task::JoinHandle;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::maintenance::auto_shards::FullBuckets;
 use crate::maintenance::quarantine::put_folder_aside;
 use crate::replicas::members::Seen;
 use crate::replicas::vnodes::{HostedVnode, folder};
@@ -64,6 +65,7 @@ pub struct LocalSize {
 struct Chores {
     running: HashMap<&'static str, JoinHandle<()>>,
     seen: Arc<tokio::sync::Mutex<Seen>>,
+    full_buckets: Arc<tokio::sync::Mutex<FullBuckets>>,
 }
 
 impl Chores {
@@ -99,6 +101,10 @@ impl Chores {
         let seen = Arc::clone(&self.seen);
         self.begin_one("replace", cluster, |node| async move {
             node.replace_vnodes(&mut *seen.lock().await).await;
+        });
+        let full = Arc::clone(&self.full_buckets);
+        self.begin_one("shards", cluster, |node| async move {
+            full.lock().await.grow_shards(&node).await;
         });
         self.begin_one("compare", cluster, |node| async move { node.compare_due().await });
     }

@@ -59,6 +59,7 @@ impl TestNode {
             node_silence: Duration::from_secs(5),
             rebuild_after: Duration::from_secs(60),
             copies: cluster::CopyLimits::default(),
+            shard_series_max: usize::MAX,
             balance_after: Duration::from_secs(60),
             compare_after: None,
             reserve_bytes_max: 0,

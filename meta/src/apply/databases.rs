@@ -20,7 +20,7 @@ use super::views::drop_views;
 use super::{Changes, FIRST_DATABASE, MINUTE_NS, check_free, check_limit, check_name};
 
 /// The most shards of a bucket.
-const SHARDS_MAX: u32 = 1_024;
+pub const SHARDS_MAX: u32 = 1_024;
 
 /// Names of schemas that are ours.
 const SYSTEM_DATABASES: [&str; 5] =
@@ -152,6 +152,7 @@ pub(super) fn default_options() -> DatabaseOptions {
     DatabaseOptions {
         ttl: Span::Infinite,
         shards: 1,
+        auto_shards: false,
         vnode_duration_ns: 365 * 86_400 * 1_000_000_000,
         replicas: 1,
         precision: Precision::Ns,
@@ -221,7 +222,12 @@ fn alter_database(
     match change {
         DatabaseChange::Ttl(ttl) => options.ttl = *ttl,
         DatabaseChange::TtlGrace(grace) => database.ttl_grace = Some(*grace),
-        DatabaseChange::Shards(shards) => options.shards = *shards,
+        DatabaseChange::Shards(shards) => (options.shards, options.auto_shards) = (*shards, false),
+        DatabaseChange::AutoShards => options.auto_shards = true,
+        DatabaseChange::GrowShards(shards) if options.auto_shards && *shards > options.shards => {
+            options.shards = *shards;
+        }
+        DatabaseChange::GrowShards(_) => return Ok(()),
         DatabaseChange::VnodeDuration(ns) => options.vnode_duration_ns = *ns,
         DatabaseChange::Replicas(replicas) => {
             options.replicas = *replicas;

@@ -31,7 +31,7 @@ pub const OPTIONS: [&str; 13] = [
 pub fn options_in_words(options: &DatabaseOptions) -> Vec<String> {
     vec![
         span_in_words(options.ttl),
-        options.shards.to_string(),
+        format!("{}{}", options.shards, if options.auto_shards { " (auto)" } else { "" }),
         span_in_words(Span::Ns(options.vnode_duration_ns)),
         options.replicas.to_string(),
         options.precision.sql().to_owned(),

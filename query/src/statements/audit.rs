@@ -198,7 +198,7 @@ fn of_materialized(view: &MaterializedView) -> String {
 fn option_name(option: &AlterDatabaseOption) -> &'static str {
     match option {
         AlterDatabaseOption::Ttl(_) => "TTL",
-        AlterDatabaseOption::Shard(_) => "SHARD",
+        AlterDatabaseOption::Shard(_) | AlterDatabaseOption::AutoShards => "SHARD",
         AlterDatabaseOption::VnodeDuration(_) => "VNODE_DURATION",
         AlterDatabaseOption::Replica(_) => "REPLICA",
         AlterDatabaseOption::Precision(_) => "PRECISION",

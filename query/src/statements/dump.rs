@@ -256,6 +256,7 @@ fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String
         let changes = rollups.into_iter().chain(changes);
         lines.extend(changes.map(|change| format!("ALTER DATABASE {name} SET {change}")));
     }
+    lines.extend(options.auto_shards.then(|| format!("ALTER DATABASE {name} SET SHARD 'auto'")));
     let meta::Retention { name: own, is_dropped, default, .. } = &database.retention;
     let policies = [
         own.as_deref().map(|own| format!("RETENTION_POLICY {}", quoting::name(own))),

@@ -84,6 +84,7 @@ impl TestNode {
             node_silence: long,
             rebuild_after: long,
             copies: cluster::CopyLimits::default(),
+            shard_series_max: usize::MAX,
             balance_after: long,
             compare_after: None,
             reserve_bytes_max: 0,

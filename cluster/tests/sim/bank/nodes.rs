@@ -119,6 +119,7 @@ impl Nodes {
             node_silence: Duration::from_secs(5),
             rebuild_after: never,
             copies: cluster::CopyLimits::default(),
+            shard_series_max: usize::MAX,
             balance_after: never,
             compare_after: None,
             reserve_bytes_max: 0,

@@ -39,6 +39,17 @@ pub(super) fn ordinary(ddl: Ddl) -> Parsed<Statement> {
     definition(Definition::Ordinary(ddl))
 }
 
+/// Takes the value `auto`, with or without quotes.
+fn take_auto(p: &mut Parser<'_>) -> bool {
+    match &p.peek_token_ref().token {
+        Token::SingleQuotedString(text) if text.eq_ignore_ascii_case("auto") => {
+            p.advance_token();
+            true
+        }
+        _ => take(p, "AUTO"),
+    }
+}
+
 /// Takes CASCADE or RESTRICT, if one comes next. Returns whether it was CASCADE.
 pub(super) fn cascade(p: &mut Parser<'_>) -> bool {
     !take(p, "RESTRICT") && take(p, "CASCADE")
@@ -277,6 +288,7 @@ fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
             Span::Ns(ns) => Ok(AlterDatabaseOption::VnodeDuration(ns)),
             Span::Infinite => Err(invalid("VNODE_DURATION must be finite".to_owned())),
         },
+        "SHARD" if take_auto(p) => Ok(AlterDatabaseOption::AutoShards),
         "SHARD" => Ok(AlterDatabaseOption::Shard(count(p, "SHARD")?)),
         "REPLICA" => Ok(AlterDatabaseOption::Replica(count(p, "REPLICA")?)),
         "PRECISION" => {

@@ -374,6 +374,7 @@ impl MaterializedView {
 pub enum AlterDatabaseOption {
     Ttl(Span),
     Shard(u32),
+    AutoShards,
     VnodeDuration(i64),
     Replica(u32),
     Precision(meta::Precision),

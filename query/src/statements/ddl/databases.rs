@@ -2,7 +2,9 @@
 
 pub(crate) mod ttl;
 
-use meta::{Catalog, Command, DatabaseChange, DatabaseOptions, Downsample, Precision, Retention};
+use meta::{
+    Catalog, Command, DatabaseChange, DatabaseOptions, Downsample, Formats, Precision, Retention,
+};
 use model::time::{Span, exact_span};
 use model::{PolicyId, TenantId};
 use sql::statement::definition::{AlterDatabaseOption, Definition, DropSpelling};
@@ -13,6 +15,7 @@ use crate::statements::ddl::restore;
 use crate::statements::ddl::skip;
 use crate::statements::ddl::submit;
 use crate::statements::materialized::check_nodes;
+use crate::statements::nodes::require_formats;
 use crate::statements::output::Output;
 use crate::statements::policies::policy_of;
 use model::time::DAY_NS;
@@ -37,6 +40,9 @@ pub(super) async fn define_database(session: &Session, definition: &Definition) 
             }
             let options = options_of(options, &catalog, tenant)?;
             check_replicas(options.replicas, &catalog)?;
+            if options.auto_shards {
+                require_formats(session, Formats::AUTO_SHARDS, "SHARD 'auto'").await?;
+            }
             if options.windows_off || !options.downsample.is_off() {
                 check_nodes(session, "WINDOWS or DOWNSAMPLE").await?;
                 advise_on_downsampling(session, &options);
@@ -121,6 +127,10 @@ async fn alter_database(
             return Ok(Output::Done("ALTER DATABASE"));
         }
         AlterDatabaseOption::Shard(shards) => DatabaseChange::Shards(shards),
+        AlterDatabaseOption::AutoShards => {
+            require_formats(session, Formats::AUTO_SHARDS, "SHARD 'auto'").await?;
+            DatabaseChange::AutoShards
+        }
         AlterDatabaseOption::VnodeDuration(ns) => DatabaseChange::VnodeDuration(ns),
         AlterDatabaseOption::Replica(replicas) => {
             check_replicas(replicas, &catalog)?;
@@ -233,6 +243,7 @@ pub(crate) fn options_of(
     let mut read = DatabaseOptions {
         ttl: Span::Infinite,
         shards: 1,
+        auto_shards: false,
         vnode_duration_ns: 0,
         replicas: catalog.default_replicas_within(&limits),
         precision: Precision::Ns,
@@ -258,6 +269,7 @@ pub(crate) fn options_of(
             }
             AlterDatabaseOption::Ttl(ttl) => read.ttl = ttl,
             AlterDatabaseOption::Shard(shards) => read.shards = shards,
+            AlterDatabaseOption::AutoShards => read.auto_shards = true,
             AlterDatabaseOption::VnodeDuration(ns) => read.vnode_duration_ns = ns,
             AlterDatabaseOption::Replica(replicas) => read.replicas = replicas,
             AlterDatabaseOption::Precision(precision) => read.precision = precision,
