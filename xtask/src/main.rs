@@ -109,6 +109,8 @@ fn main() -> ExitCode {
                 && test("equal_nodes_found", &[("CNOSDB_WHOLE_REPLACEMENT", "1")])
                 && script("tests/clients/healing.py", &["Shrinking"])
                 && script("tests/clients/regions.py", &["Distance"])
+                && test("replicas_move_side", &[("CNOSDB_MOVED_SETS", "48")])
+                && script("tests/clients/scale.py", &["Throttle", "RandomShuffles"])
                 // These three skip themselves without CNOSDB_OLD_BINARY.
                 && script("tests/clients/guarantees.py", &["RollingUpgrade"])
                 && script("tests/clients/encryption.py", &["Upgrade"])

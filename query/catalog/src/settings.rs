@@ -28,6 +28,8 @@ use crate::settings::texts::{checked, shown, switch};
 
 /// From how many rows on other nodes work on what they read, rather than send it.
 pub const STAGE_ROWS: &str = "min_remote_stage_rows";
+/// From how many such rows query nodes share aggregates and joins.
+pub const SHUFFLE_ROWS: &str = "min_shuffle_rows";
 /// What a write waits for.
 const CONSISTENCY: &str = "consistency";
 /// The order of day and month in dates that are read.

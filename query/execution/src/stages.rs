@@ -1,19 +1,25 @@
 //! Stages of a query that run on the nodes that hold the rows: what passes a filter, partial aggregates and
 //! the first rows of an order travel, not all rows.
 //!
-//! | module   | holds                                                        |
-//! |----------|--------------------------------------------------------------|
-//! | `cut`    | where a plan is cut: what lies below runs where the rows are |
-//! | `codec`  | a scan on its way                                            |
-//! | `worker` | what this node does for the stages of others                 |
+//! | module       | holds                                                        |
+//! |--------------|--------------------------------------------------------------|
+//! | `cut`        | where a plan is cut: what lies below runs where the rows are |
+//! | `chain`      | the operators above a scan, as a stage                       |
+//! | `shuffle`    | aggregates and joins that query nodes share                  |
+//! | `round_trip` | whether a plan would arrive unchanged                        |
+//! | `codec`      | a scan on its way                                            |
+//! | `worker`     | what this node does for the stages of others                 |
 //!
 //! The stages, their tasks and what travels between them are datafusion-distributed's; ours is where the
 //! cuts are, who runs what, and the way to other nodes. Invariant: a plan without stages gives the same
 //! rows, for a scan reads any vnode from anywhere; so a query whose stage fails before its first row is
 //! done once more without them.
 
+mod chain;
 mod codec;
 mod cut;
+mod round_trip;
+mod shuffle;
 pub mod worker;
 
 use std::sync::{Arc, Weak};
@@ -37,6 +43,7 @@ use datafusion_distributed::{
     ChannelResolver, DistributedExt, DistributedLeafExec, NetworkBoundaryExt, RouteTasksEvent,
     RouteTasksEventResponse, SessionStateBuilderExt, Worker, WorkerChannel, WorkerResolver,
 };
+use meta::{Formats, Node, NodeState};
 use model::{NodeId, TenantId};
 use tokio::runtime::Handle;
 use tonic::codegen::http::{HeaderName, HeaderValue};
@@ -46,18 +53,24 @@ use values::error::Error;
 
 use crate::scan::TskvScanExec;
 use crate::stages::cut::CutStages;
-use crate::stages::worker::{RuntimeOf, TENANT_HEADER, ZONE_HEADER};
+use crate::stages::worker::{BUILD_HEADER, RuntimeOf, TENANT_HEADER, ZONE_HEADER, build_name};
 
 pub use worker::StageService;
 
 /// The name of the service that takes stages, as the paths of its requests say.
 pub const STAGE_SERVICE: &str = "worker.WorkerService";
+/// The most nodes that share a stage. Each reads a stream from every task below it.
+const SHUFFLE_NODES_MAX: usize = 16;
+/// What each of those streams buffers. It counts as memory of the tenant.
+const SHUFFLE_BUFFER_BYTES: usize = 4 << 20;
 
 extensions_options! {
     /// What a query says of stages.
     struct StageOptions {
         /// From how many rows on other nodes work on what they read; where nothing is said, from none.
         pub rows_min: usize, default = usize::MAX
+        /// From how many such rows query nodes share aggregates and joins; 0 is never.
+        pub shuffle_rows_min: usize, default = 0
         /// Whether any replica may be read, of what is as old in milliseconds; empty: those that lead.
         pub any_stale_ms: Option<u64>, default = None
     }
@@ -71,6 +84,21 @@ impl ConfigExtension for StageOptions {
 /// than a plan is there.
 pub fn stage_rows_min(options: &ConfigOptions) -> usize {
     options.extensions.get::<StageOptions>().map_or(usize::MAX, |options| options.rows_min)
+}
+
+/// Returns from how many rows on other nodes a query has shuffles, if it may have any.
+fn shuffle_rows_min(options: &ConfigOptions) -> Option<usize> {
+    let stages = options.extensions.get::<StageOptions>()?;
+    (stages.shuffle_rows_min > 0).then(|| stages.shuffle_rows_min.max(stages.rows_min))
+}
+
+/// From how many rows on other nodes a query is distributed.
+#[derive(Clone, Copy, Debug)]
+pub struct StageThresholds {
+    /// For stages on the nodes that read.
+    pub rows_min: usize,
+    /// For shuffles; 0 is never.
+    pub shuffle_rows_min: usize,
 }
 
 /// Keeps a query from having stages.
@@ -95,7 +123,7 @@ pub fn read_from(options: &ConfigOptions) -> ReadFrom {
 pub fn allow(
     state: &mut SessionState,
     tenant: TenantId,
-    rows_min: usize,
+    thresholds: StageThresholds,
     from: ReadFrom,
 ) -> Result<()> {
     let mut config = state.config().clone();
@@ -103,13 +131,25 @@ pub fn allow(
         ReadFrom::Leader => None,
         ReadFrom::Any { stale } => u64::try_from(stale.as_millis()).ok(),
     };
-    config.options_mut().extensions.insert(StageOptions { rows_min, any_stale_ms });
+    let StageThresholds { rows_min, shuffle_rows_min } = thresholds;
+    config.options_mut().extensions.insert(StageOptions {
+        rows_min,
+        shuffle_rows_min,
+        any_stale_ms,
+    });
     let zone = config.options().execution.time_zone.clone().unwrap_or_default();
     let zone = HeaderValue::try_from(zone).map_err(|error| Error::internal(error.to_string()))?;
-    let headers = [
+    let mut headers = vec![
         (HeaderName::from_static(ZONE_HEADER), zone),
         (HeaderName::from_static(TENANT_HEADER), HeaderValue::from(tenant.0)),
     ];
+    if shuffle_rows_min > 0 {
+        let build = HeaderValue::try_from(build_name());
+        let build = build.map_err(|error| Error::internal(error.to_string()))?;
+        headers.push((HeaderName::from_static(BUILD_HEADER), build));
+        config =
+            config.with_distributed_worker_connection_buffer_budget_bytes(SHUFFLE_BUFFER_BYTES)?;
+    }
     let headers = headers.into_iter().collect();
     *state.config_mut() = config.with_distributed_passthrough_headers(headers)?;
     // Functions are made with these: of other options they would be others.
@@ -136,6 +176,7 @@ pub struct Stages {
     network: StageNetwork,
     worker: Worker,
     own: Url,
+    nodes: QueryNodes,
 }
 
 impl std::fmt::Debug for Stages {
@@ -156,23 +197,27 @@ impl Stages {
         runtime_of: RuntimeOf,
     ) -> Result<Self> {
         let own = url(network.node)?;
-        let worker = worker::worker(template.clone(), cluster, runtime_of);
-        Ok(Self { worker, network, own })
+        let nodes = QueryNodes { own: network.node, cluster: Weak::clone(&cluster) };
+        let worker = worker::worker(template.clone(), cluster, network.clone(), runtime_of);
+        Ok(Self { worker, network, own, nodes })
     }
 
     /// Returns what sessions start from, able to make stages.
     pub fn in_template(&self, template: SessionState) -> Result<SessionState> {
-        let cut = CutStages::new(self.network.node, template.clone());
+        let nodes = self.nodes.clone();
+        let cut = CutStages::new(nodes.clone(), template.clone());
         let local = self.worker.to_local_worker_context(self.own.clone());
         let config = template
             .config()
             .clone()
             .with_distributed_worker_resolver(self.clone())
             .with_distributed_metrics_collection(false)?
-            .with_distributed_channel_resolver(self.clone())
+            .with_distributed_channel_resolver(self.network.clone())
             .with_distributed_user_codec(codec::ScanCodec::sending())
             .with_distributed_local_worker_context(local)
-            .with_distributed_route_tasks_handler(route);
+            .with_distributed_route_tasks_handler(move |event: RouteTasksEvent<'_>| {
+                Some(route(&event, &nodes))
+            });
         Ok(SessionStateBuilder::new_from_existing(template)
             .with_config(config)
             .with_physical_optimizer_rule(Arc::new(cut))
@@ -237,10 +282,42 @@ fn node_of(url: &Url) -> Option<NodeId> {
     url.host_str()?.strip_prefix("node-")?.parse().ok().map(NodeId)
 }
 
-/// Sends the tasks of a stage to the nodes that read.
-fn route(event: RouteTasksEvent<'_>) -> Option<Result<RouteTasksEventResponse>> {
-    let mut urls = None;
-    let found = event.plan.apply(|plan| {
+/// Finds the nodes that share the stages above shuffles.
+#[derive(Clone)]
+struct QueryNodes {
+    own: NodeId,
+    cluster: Weak<Cluster>,
+}
+
+impl QueryNodes {
+    /// Returns this node, then the living query nodes of its data center.
+    fn living(&self) -> Vec<NodeId> {
+        let Some(cluster) = self.cluster.upgrade() else { return vec![self.own] };
+        let catalog = cluster.catalog();
+        let own = catalog.node(self.own).filter(|_| catalog.uses_formats(Formats::SHUFFLES));
+        let helps = |node: &&Arc<Node>| {
+            own.is_some_and(|own| own.id != node.id && own.data_center() == node.data_center())
+                && node.roles.query
+                && node.state != NodeState::Draining
+                && cluster.is_living(node.id)
+        };
+        let mut others: Vec<NodeId> = catalog.nodes().filter(helps).map(|node| node.id).collect();
+        // In a large cluster, each node gets help from the ones that follow it.
+        others.sort_by_key(|node| *node < self.own);
+        std::iter::once(self.own).chain(others).take(SHUFFLE_NODES_MAX).collect()
+    }
+}
+
+/// Sends the tasks of a stage to the nodes that read, or to query nodes if it reads shuffles.
+fn route(event: &RouteTasksEvent<'_>, nodes: &QueryNodes) -> Result<RouteTasksEventResponse> {
+    let mut urls = Vec::new();
+    event.plan.apply(|plan| {
+        if plan.is_network_boundary() {
+            // If a node has left since planning, another takes two tasks.
+            let nodes = nodes.living().into_iter().cycle().take(event.task_count);
+            urls = nodes.map(url).collect::<Result<Vec<Url>>>()?;
+            return Ok(TreeNodeRecursion::Stop);
+        }
         let Some(leaf) = plan.downcast_ref::<DistributedLeafExec>() else {
             return Ok(TreeNodeRecursion::Continue);
         };
@@ -248,13 +325,10 @@ fn route(event: RouteTasksEvent<'_>) -> Option<Result<RouteTasksEventResponse>> 
             let node = scan.downcast_ref::<TskvScanExec>().and_then(TskvScanExec::node);
             url(node.ok_or_else(|| Error::internal("a stage reads nothing of a node"))?)
         };
-        urls = Some(leaf.variants().iter().map(node).collect::<Result<Vec<Url>>>()?);
+        urls = leaf.variants().iter().map(node).collect::<Result<Vec<Url>>>()?;
         Ok(TreeNodeRecursion::Stop)
-    });
-    match found {
-        Ok(_) => urls.map(|urls| Ok(RouteTasksEventResponse::new(urls))),
-        Err(error) => Some(Err(error)),
-    }
+    })?;
+    Ok(RouteTasksEventResponse::new(urls))
 }
 
 impl WorkerResolver for Stages {
@@ -264,10 +338,10 @@ impl WorkerResolver for Stages {
 }
 
 #[async_trait]
-impl ChannelResolver for Stages {
+impl ChannelResolver for StageNetwork {
     async fn get_worker_client_for_url(&self, url: &Url) -> Result<Box<dyn WorkerChannel>> {
         let node = node_of(url).ok_or_else(|| Error::internal(format!("{url} is no node")))?;
-        let channel = (self.network.channel)(node).map_err(DataFusionError::Execution)?;
+        let channel = (self.channel)(node).map_err(DataFusionError::Execution)?;
         Ok(create_worker_client(BoxCloneSyncChannel::new(channel)))
     }
 }

@@ -53,7 +53,7 @@ use values::named::NamedColumns;
 use crate::planning::relations::Relations;
 use crate::state::Session;
 use crate::state::notice::Notice;
-use catalog::settings::STAGE_ROWS;
+use catalog::settings::{SHUFFLE_ROWS, STAGE_ROWS};
 use runtime::database::threads::{leave_connection_thread, run_inline_first};
 
 /// Batches a query may be ahead of its client.
@@ -319,7 +319,9 @@ impl Session {
         let mut state = self.state_with(bound)?;
         if let Some(rows_min) = self.stage_rows_min()? {
             let from = self.settings.lock().read_from();
-            stages::allow(&mut state, self.identity().tenant, rows_min, from)?;
+            let shuffle_rows_min = self.settings.lock().get(SHUFFLE_ROWS)?.parse().unwrap_or(0);
+            let thresholds = stages::StageThresholds { rows_min, shuffle_rows_min };
+            stages::allow(&mut state, self.identity().tenant, thresholds, from)?;
         }
         Ok(state)
     }

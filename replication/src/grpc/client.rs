@@ -35,6 +35,9 @@ const NO_ADDRESS: &str = "its address is not known";
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// From this size on a request takes the connection for large messages.
 const BULK_BYTES: usize = 64 << 10;
+/// The window of the connection for stages. Their streams stall while a client does not read, and
+/// must not use up the window of the streams that they wait for.
+const STAGES_WINDOW: u32 = 1 << 30;
 
 /// The way to other nodes by gRPC. Clones share their connections.
 #[derive(Clone)]
@@ -50,6 +53,7 @@ struct Peer {
     generation: u64,
     control: Channel,
     bulk: Channel,
+    stages: Channel,
 }
 
 /// Where the connections to one node go.
@@ -88,8 +92,9 @@ impl GrpcTransport {
         Peer {
             addr: addr.to_owned(),
             generation: self.handshaker.generation(),
-            control: self.channel(Arc::clone(&route)),
-            bulk: self.channel(route),
+            control: self.channel(Arc::clone(&route), CONNECTION_WINDOW),
+            bulk: self.channel(Arc::clone(&route), CONNECTION_WINDOW),
+            stages: self.channel(route, STAGES_WINDOW),
         }
     }
 
@@ -98,7 +103,7 @@ impl GrpcTransport {
         Arc::new(Route { handshaker, node, addr, slow_handshakes: AtomicU32::new(0) })
     }
 
-    fn channel(&self, route: Arc<Route>) -> Channel {
+    fn channel(&self, route: Arc<Route>, window_bytes: u32) -> Channel {
         let connect = service_fn(move |_| {
             let route = Arc::clone(&route);
             async move {
@@ -114,17 +119,17 @@ impl GrpcTransport {
             .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW)
+            .initial_connection_window_size(window_bytes)
             .connect_with_connector_lazy(connect)
     }
 
-    /// Returns the connection to a node, for services with messages of their own. It is made when it is
+    /// Returns the connection to a node, for the stages of queries. It is made when it is
     /// first used, and again when it breaks.
     ///
     /// # Errors
     /// A node whose address is not known.
     pub fn peer(&self, node: NodeId) -> Result<Channel, CallError> {
-        self.channel_of(node, |peer| &peer.bulk)
+        self.channel_of(node, |peer| &peer.stages)
     }
 
     fn channel_of(&self, node: NodeId, which: fn(&Peer) -> &Channel) -> Result<Channel, CallError> {
@@ -259,7 +264,7 @@ impl Transport for GrpcTransport {
         request: Bytes,
         patience: Duration,
     ) -> BoxFuture<'static, Answer> {
-        let channel = self.peer(node);
+        let channel = self.channel_of(node, |peer| &peer.bulk);
         async move { call(channel?, node, service, request, patience).await }.boxed()
     }
 
@@ -286,8 +291,14 @@ impl Transport for GrpcTransport {
         request: Bytes,
         patience: Duration,
     ) -> BoxFuture<'static, Answer> {
-        call(self.channel(self.route(NodeId(0), addr)), NodeId(0), service, request, patience)
-            .boxed()
+        call(
+            self.channel(self.route(NodeId(0), addr), CONNECTION_WINDOW),
+            NodeId(0),
+            service,
+            request,
+            patience,
+        )
+        .boxed()
     }
 
     fn stream(
@@ -296,7 +307,7 @@ impl Transport for GrpcTransport {
         service: &'static str,
         request: Bytes,
     ) -> BoxFuture<'static, Result<Answers, CallError>> {
-        let channel = self.peer(node);
+        let channel = self.channel_of(node, |peer| &peer.bulk);
         async move {
             let path = path(service, "stream")?;
             let mut client = grpc(channel?);

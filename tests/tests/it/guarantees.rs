@@ -1,6 +1,6 @@
 //! What a cluster promises about definitions, snapshots, slow links and stalls (`guarantees.py`),
-//! about healing itself (`healing.py`), encryption (`encryption.py`), regions (`regions.py`) and
-//! logins (`logins.py`).
+//! about healing itself (`healing.py`), encryption (`encryption.py`), regions (`regions.py`),
+//! logins (`logins.py`) and capacity (`scale.py`).
 
 use tests::binary;
 
@@ -71,4 +71,19 @@ fn leads_and_reads_stay_in_the_preferred_region() {
 #[test]
 fn tokens_and_certificates_let_in_only_their_users() {
     run_script("logins.py", &[]);
+}
+
+#[test]
+fn replicas_move_side_by_side() {
+    run_script("scale.py", &["Moves"]);
+}
+
+#[test]
+fn query_nodes_share_aggregates_and_joins() {
+    run_script("scale.py", &["Shuffles"]);
+}
+
+#[test]
+fn shards_grow_with_their_series() {
+    run_script("scale.py", &["AutoShards"]);
 }

@@ -5,7 +5,7 @@
 //! and its category, as the columns of `pg_settings`.
 //! Invariant: rows are in the order of their names in lower case.
 
-pub(super) const ROWS: [&str; 358] = [
+pub(super) const ROWS: [&str; 359] = [
     "allow_in_place_tablespaces|bool||superuser||||off|Developer Options",
     "allow_system_table_mods|bool||superuser||||off|Developer Options",
     "application_name|string||user|||||Reporting and Logging / What to Log",
@@ -224,6 +224,7 @@ pub(super) const ROWS: [&str; 358] = [
     "min_parallel_index_scan_size|integer|8kB|user|0|715827882||64|Query Tuning / Planner Cost Constants",
     "min_parallel_table_scan_size|integer|8kB|user|0|715827882||1024|Query Tuning / Planner Cost Constants",
     "min_remote_stage_rows|integer||user|0|4294967295||10000|CnosDB",
+    "min_shuffle_rows|integer||user|0|4294967295||0|CnosDB",
     "min_wal_size|integer|MB|sighup|2|2147483647||80|Write-Ahead Log / Checkpoints",
     "old_snapshot_threshold|integer|min|postmaster|-1|86400||-1|Resource Usage / Asynchronous Behavior",
     "parallel_leader_participation|bool||user||||on|Resource Usage / Asynchronous Behavior",

@@ -99,13 +99,13 @@ fn misread(plan: &Arc<dyn ExecutionPlan>) -> [Misread; 2] {
 
 /// Gives the rows of its input, and says nothing of their order.
 #[derive(Debug)]
-struct AnyOrderExec {
+pub(crate) struct AnyOrderExec {
     input: Arc<dyn ExecutionPlan>,
     properties: Arc<PlanProperties>,
 }
 
 impl AnyOrderExec {
-    fn new(input: Arc<dyn ExecutionPlan>) -> Self {
+    pub(crate) fn new(input: Arc<dyn ExecutionPlan>) -> Self {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(input.schema()),
             input.output_partitioning().clone(),

@@ -1,6 +1,7 @@
 //! A scan on its way to the node that reads it.
 //!
 //! The length of what is known of it, that in JSON, then its schema as DataFusion's protobuf.
+//! An `AnyOrderExec`, which only shuffles send, is its input and no bytes.
 // FORMAT: docs/formats/rpc.md, v1
 
 use std::sync::{Arc, Weak};
@@ -16,6 +17,7 @@ use datafusion_proto::protobuf;
 use prost::Message;
 use values::error::Error;
 
+use crate::rules::false_orders::AnyOrderExec;
 use crate::scan::{SentScan, TskvScanExec};
 use crate::storage_error::storage_error;
 
@@ -63,10 +65,13 @@ impl PhysicalExtensionCodec for ScanCodec {
     fn try_decode(
         &self,
         bytes: &[u8],
-        _: &[Arc<dyn ExecutionPlan>],
+        inputs: &[Arc<dyn ExecutionPlan>],
         _: &TaskContext,
         _: &dyn PhysicalProtoConverterExtension,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        if let ([], [input]) = (bytes, inputs) {
+            return Ok(Arc::new(AnyOrderExec::new(Arc::clone(input))));
+        }
         let cluster = self.0.as_ref().and_then(Weak::upgrade);
         let cluster = cluster.ok_or_else(|| unreadable("the node is stopping"))?;
         let (sent, schema) = decode(bytes)?;
@@ -81,6 +86,9 @@ impl PhysicalExtensionCodec for ScanCodec {
         out: &mut Vec<u8>,
         _: &dyn PhysicalProtoConverterExtension,
     ) -> Result<()> {
+        if node.is::<AnyOrderExec>() {
+            return Ok(());
+        }
         let scan = node.downcast_ref::<TskvScanExec>();
         let Some(sent) = scan.and_then(TskvScanExec::sent) else {
             return Err(Error::internal(format!("{} cannot be sent", node.name())).into());

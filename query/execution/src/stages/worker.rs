@@ -18,25 +18,34 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use values::error::Error;
 
+use crate::stages::StageNetwork;
 use crate::stages::codec::ScanCodec;
 
 /// What a request says of its session's time zone.
 pub(super) const ZONE_HEADER: &str = "x-cnosdb-time-zone";
 /// What a request says of whose query it is: memory is counted as that tenant's.
 pub(super) const TENANT_HEADER: &str = "x-cnosdb-tenant";
+/// The sender's build, if its query may have shuffles.
+pub(super) const BUILD_HEADER: &str = "x-cnosdb-build";
 /// Gives the memory of a tenant's queries.
 pub(super) type RuntimeOf = Arc<dyn Fn(TenantId) -> Arc<RuntimeEnv> + Send + Sync>;
 /// The most bytes of a plan.
 const PLAN_BYTES_MAX: usize = 64 << 20;
 
+/// Names what the hash of a key may depend on. Nodes that hash differently would split a group.
+pub(super) fn build_name() -> String {
+    [env!("CARGO_PKG_VERSION"), datafusion::DATAFUSION_VERSION, std::env::consts::ARCH].join(" ")
+}
+
 /// Makes what runs stages.
 pub(super) fn worker(
     template: SessionState,
     cluster: Weak<Cluster>,
+    network: StageNetwork,
     runtime_of: RuntimeOf,
 ) -> Worker {
     let runtime = Arc::clone(template.runtime_env());
-    Worker::from_session_builder(StageSessions { template, cluster, runtime_of })
+    Worker::from_session_builder(StageSessions { template, cluster, network, runtime_of })
         .with_runtime_env(runtime)
         .with_version(env!("CARGO_PKG_VERSION"))
 }
@@ -45,6 +54,7 @@ pub(super) fn worker(
 struct StageSessions {
     template: SessionState,
     cluster: Weak<Cluster>,
+    network: StageNetwork,
     runtime_of: RuntimeOf,
 }
 
@@ -78,6 +88,9 @@ impl StageSessions {
         if let Some(zone) = told(ZONE_HEADER) {
             options.execution.time_zone = Some(zone.to_owned());
         }
+        if told(BUILD_HEADER).is_some_and(|build| build != build_name()) {
+            return Err(Error::unsupported("a shuffle between different builds").into());
+        }
         let tenant = told(TENANT_HEADER).and_then(|id| id.parse().ok()).map(TenantId);
         let tenant = tenant.ok_or_else(|| Error::internal("a stage of no tenant"))?;
         let template = &self.template;
@@ -87,6 +100,7 @@ impl StageSessions {
             .with_scalar_functions(template.scalar_functions().values().cloned().collect())
             .with_aggregate_functions(template.aggregate_functions().values().cloned().collect())
             .with_window_functions(template.window_functions().values().cloned().collect())
+            .with_distributed_channel_resolver(self.network.clone())
             .with_distributed_user_codec(ScanCodec::receiving(Weak::clone(&self.cluster)))
             .build())
     }
