@@ -30,6 +30,12 @@ impl Pattern {
         self.0.1.as_str()
     }
 
+    /// Returns the compiled expression.
+    #[must_use]
+    pub fn regex(&self) -> &Regex {
+        &self.0.1
+    }
+
     /// Returns whether the expression matches.
     #[must_use]
     #[inline]

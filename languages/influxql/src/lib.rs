@@ -35,6 +35,8 @@ pub use select::collect::{Batch, Collector};
 pub use select::evaluate::Answer;
 pub use select::filter::{Computed, Filter, TagTest};
 pub use select::fold::Fold;
+pub use select::forecast::{Fitting, Forecast, squared_error};
+pub use select::indicators::{adaptive_average, momentum};
 pub use select::meter::Meter;
 pub use select::plan::Plan;
 pub use select::read::{FoldedField, Read, Shortcut, Table};

@@ -22,13 +22,32 @@ const GUESSES: [f64; 2] = [0.3, 0.3 + 0.4];
 const WEIGHTS: usize = 4;
 const FACTORS_START: usize = 6;
 
+/// What is predicted.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Forecast {
-    pub(super) horizon: usize,
+pub struct Forecast {
+    /// The number of windows after the last point.
+    pub horizon: usize,
     /// The number of windows in a season, or 0.
-    pub(super) season: usize,
-    pub(super) with_fit: bool,
+    pub season: usize,
+    /// Whether the fitted windows are returned too.
+    pub with_fit: bool,
 }
+
+/// How a model is fitted, which differs between InfluxQL and Flux.
+#[derive(Clone, Copy)]
+pub struct Fitting {
+    /// The first seasonal factor of a window without a value.
+    pub missing_factor: f64,
+    /// Takes a first model and the observed values. Returns the least error found, and its model.
+    pub search: Search,
+}
+
+type Search = fn(&[f64], &[f64], &mut Meter) -> Result<(f64, Vec<f64>)>;
+
+const FITTING: Fitting = Fitting {
+    missing_factor: 0.0,
+    search: |start, observed, meter| Simplex::around(start, observed, meter)?.minimize(meter),
+};
 
 impl Forecast {
     pub(super) fn apply(
@@ -37,6 +56,20 @@ impl Forecast {
         interval: i64,
         meter: &mut Meter,
     ) -> Result<Vec<Point>> {
+        let points: Vec<_> = points.iter().map(|point| (point.time, point.number())).collect();
+        let (predicted, _) = self.predict(&points, interval, FITTING, meter)?;
+        let known = predicted.into_iter().filter(|(_, value)| !value.is_nan());
+        Ok(known.map(|(time, value)| Point::new(time, Value::Float(value))).collect())
+    }
+
+    /// Returns the predicted times and values, and the sum of the squared errors of the fit.
+    pub fn predict(
+        self,
+        points: &[(i64, f64)],
+        interval: i64,
+        fitting: Fitting,
+        meter: &mut Meter,
+    ) -> Result<(Vec<(i64, f64)>, f64)> {
         if self.horizon > STEPS_MAX || self.season > SEASON_MAX {
             return Err(Error::Limit(format!(
                 "holt_winters predicts at most {STEPS_MAX} windows, with a season of at most {SEASON_MAX}"
@@ -44,40 +77,39 @@ impl Forecast {
         }
         let observed = regular(points, interval.max(1))?;
         if observed.len() < 2 || points.len().min(observed.len()) < self.season {
-            return Ok(Vec::new());
+            return Ok((Vec::new(), 0.0));
         }
         let size = FACTORS_START + self.season + 1;
         meter.add(
             (observed.len() + self.horizon) * Point::bytes(1) + size * size * size_of::<f64>(),
         )?;
-        let mut model = self.fit(&observed, meter)?;
+        let (error, mut model) = self.fit(&observed, fitting, meter)?;
         let mut values = Vec::new();
         run(&mut model, observed[0], observed.len() + self.horizon, |value| values.push(value));
         let (start, skipped) = match self.with_fit {
-            true => (points[0].time, 0),
-            false => (points[points.len() - 1].time.saturating_add(interval), observed.len()),
+            true => (points[0].0, 0),
+            false => (points[points.len() - 1].0.saturating_add(interval), observed.len()),
         };
         let times = (0..).map(|step: i64| start.saturating_add(step.saturating_mul(interval)));
-        let predicted = times.zip(&values[skipped..]).filter(|(_, value)| !value.is_nan());
-        Ok(predicted.map(|(time, value)| Point::new(time, Value::Float(*value))).collect())
+        Ok((times.zip(values.split_off(skipped)).collect(), error))
     }
 
-    fn fit(self, observed: &[f64], meter: &mut Meter) -> Result<Vec<f64>> {
-        let mut start = self.first_model(observed);
+    fn fit(self, observed: &[f64], fitting: Fitting, meter: &mut Meter) -> Result<(f64, Vec<f64>)> {
+        let mut start = self.first_model(observed, fitting.missing_factor);
         let mut best: Option<(f64, Vec<f64>)> = None;
         for combination in 0..1_usize << WEIGHTS {
             for (place, weight) in start[..WEIGHTS].iter_mut().enumerate() {
                 *weight = GUESSES[combination >> (WEIGHTS - 1 - place) & 1];
             }
-            let found = Simplex::around(&start, observed, meter)?.minimize(meter)?;
+            let found = (fitting.search)(&start, observed, meter)?;
             if best.as_ref().is_none_or(|(error, _)| found.0 < *error) {
                 best = Some(found);
             }
         }
-        Ok(best.map_or(start, |(_, model)| model))
+        Ok(best.unwrap_or((f64::INFINITY, start)))
     }
 
-    fn first_model(self, observed: &[f64]) -> Vec<f64> {
+    fn first_model(self, observed: &[f64], missing_factor: f64) -> Vec<f64> {
         let known = |value: f64| if value.is_nan() { 0.0 } else { value };
         let (first_season, later) = observed.split_at(self.season);
         let length = self.season as f64;
@@ -90,16 +122,17 @@ impl Forecast {
                 rises.fold(0.0, |sum, rise| sum + 1.0 / (length * length) * known(rise)),
             )
         };
-        let factors =
-            first_season.iter().map(|value| if value.is_nan() { 0.0 } else { value / level });
+        let factors = first_season
+            .iter()
+            .map(|value| if value.is_nan() { missing_factor } else { value / level });
         [0.0; WEIGHTS].into_iter().chain([level, trend]).chain(factors).collect()
     }
 }
 
 /// Returns a value for each window from the first point to the last; NaN where there is none.
-fn regular(points: &[Point], interval: i64) -> Result<Vec<f64>> {
+fn regular(points: &[(i64, f64)], interval: i64) -> Result<Vec<f64>> {
     let nearest =
-        |point: &Point| point.time / interval + i64::from(point.time % interval > interval / 2);
+        |(time, _): &(i64, f64)| time / interval + i64::from(time % interval > interval / 2);
     let mut values = Vec::new();
     for point in points {
         match usize::try_from(nearest(point).saturating_sub(nearest(&points[0]))) {
@@ -108,7 +141,7 @@ fn regular(points: &[Point], interval: i64) -> Result<Vec<f64>> {
             }
             Ok(place) if place >= values.len() => {
                 values.resize(place, f64::NAN);
-                values.push(point.number());
+                values.push(point.1);
             }
             _ => {}
         }
@@ -152,7 +185,8 @@ fn power(mut base: f64, mut exponent: usize) -> f64 {
     result
 }
 
-fn squared_error(model: &mut [f64], observed: &[f64]) -> f64 {
+/// Returns how far a Holt-Winters model is from the observed values. The run changes the model.
+pub fn squared_error(model: &mut [f64], observed: &[f64]) -> f64 {
     let (mut sum, mut remaining) = (0.0, observed.iter());
     run(model, observed[0], observed.len(), |predicted| {
         if let Some(value) = remaining.next().filter(|value| !value.is_nan()) {

@@ -121,7 +121,7 @@ fn before(values: &[f64], at: usize, distance: usize) -> f64 {
 }
 
 /// Returns Chande's momentum over the last `lag + 1` changes.
-fn momentum(values: &[f64], lag: usize) -> Vec<f64> {
+pub fn momentum(values: &[f64], lag: usize) -> Vec<f64> {
     let change = |at: usize| if at == 0 { 0.0 } else { values[at] - values[at - 1] };
     let (mut gains, mut losses) = (0.0, 0.0);
     let result = |at: usize| {
@@ -150,7 +150,7 @@ fn efficiency(values: &[f64], period: usize) -> Vec<f64> {
 }
 
 /// Returns Kaufman's average, whose period is between 2 and 30 depending on the efficiency.
-fn adaptive_average(values: &[f64], period: usize) -> Vec<f64> {
+pub fn adaptive_average(values: &[f64], period: usize) -> Vec<f64> {
     const SLOW: f64 = 2.0 / 31.0;
     const FAST_MINUS_SLOW: f64 = 56.0 / 93.0;
     let mut average = 0.0;

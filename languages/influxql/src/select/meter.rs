@@ -31,7 +31,8 @@ impl Meter {
         self.reserved_bytes = self.reserved_bytes.min(bytes.saturating_add(STEP_BYTES));
     }
 
-    pub(crate) fn add(&mut self, bytes: usize) -> Result<()> {
+    /// Counts more memory.
+    pub fn add(&mut self, bytes: usize) -> Result<()> {
         self.bytes = self.bytes.saturating_add(bytes);
         if self.bytes <= self.reserved_bytes {
             return Ok(());
@@ -40,7 +41,8 @@ impl Meter {
         self.check()
     }
 
-    pub(crate) fn check(&mut self) -> Result<()> {
+    /// Asks the caller whether to go on.
+    pub fn check(&mut self) -> Result<()> {
         (self.supervise)(self.reserved_bytes)
     }
 }
