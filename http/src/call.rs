@@ -23,6 +23,7 @@ pub(crate) struct Shared {
     pub(crate) doorkeeper: Authenticator,
     pub(crate) database: Arc<QueryRuntime>,
     pub(crate) metrics: Metrics,
+    pub(crate) flux: query::flux::ScriptThreads,
     pub(crate) bodies: Bodies,
     pub(crate) described: Described,
     pub(crate) backslashes: Backslashes,

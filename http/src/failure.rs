@@ -18,6 +18,8 @@ pub(crate) enum Dialect {
     Own,
     Influx1,
     Influx2,
+    /// InfluxDB 2's routes that take no rows.
+    Flux,
     OpenTsdb,
     /// Remote write.
     Prometheus,
@@ -178,6 +180,7 @@ impl Dialect {
             }
             (Self::Own | Self::Prometheus, _) | (_, None) => response,
             (Self::Influx1 | Self::Influx2, Some(failure)) => self.influx_failure(failure),
+            (Self::Flux, Some(failure)) => flux_failure(failure),
             (Self::PromQl, Some(failure)) => promql_failure(failure),
             (Self::OpenTsdb, Some(failure)) => {
                 let mut body = failure.body();
@@ -186,7 +189,7 @@ impl Dialect {
                 failure.response(&body)
             }
         };
-        if matches!(self, Self::Influx1 | Self::Influx2) {
+        if matches!(self, Self::Influx1 | Self::Influx2 | Self::Flux) {
             response
                 .headers_mut()
                 .insert("x-influxdb-version", HeaderValue::from_static(crate::VERSION));
@@ -223,6 +226,17 @@ pub(crate) fn add_influx_error(response: &mut Response, message: &str) {
     if let Ok(message) = HeaderValue::try_from(message) {
         response.headers_mut().insert("x-influxdb-error", message);
     }
+}
+
+/// A script that was stopped or is over a limit gets no status after which clients send it again.
+fn flux_failure(mut failure: Failure) -> Response {
+    if matches!(failure.sqlstate, sqlstate::OUT_OF_MEMORY | sqlstate::PROGRAM_LIMIT_EXCEEDED) {
+        failure.status = StatusCode::UNPROCESSABLE_ENTITY;
+    }
+    let is_conflict = failure.sqlstate == sqlstate::DUPLICATE_SCHEMA;
+    let mut body = failure.body();
+    body["code"] = if is_conflict { "conflict" } else { influx2_code(failure.status) }.into();
+    failure.response(&body)
 }
 
 fn promql_failure(mut failure: Failure) -> Response {

@@ -14,6 +14,7 @@
 //! | `pack`    | answers, packed as their reader accepts                               |
 //! | `write`   | the write routes of line protocol                                     |
 //! | `influxql` | InfluxDB's `/query`: parameters, JSON, CSV, chunks                   |
+//! | `flux`    | InfluxDB 2's queries, deletes, buckets and organizations              |
 //! | `prometheus` | remote write, remote read, and the API for PromQL                  |
 //! | `opentsdb` | OpenTSDB's lines and JSON                                            |
 //! | `telnet`  | OpenTSDB's lines on a port of their own                               |
@@ -39,6 +40,7 @@ mod call;
 mod console;
 mod cors;
 mod failure;
+mod flux;
 mod form;
 mod import;
 mod influxql;

@@ -40,6 +40,7 @@ GET  /console/       the web console
 POST /api/v1/sql     run SQL
 POST /api/v1/write   write line protocol
 GET  /query          InfluxQL
+POST /api/v2/query   Flux
 GET  /api/v1/query   PromQL
 GET  /health         health check
 GET  /metrics        metrics for Prometheus

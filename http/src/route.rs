@@ -75,15 +75,22 @@ pub(crate) struct Routes {
     pub(crate) metrics: Metrics,
 }
 
-/// Rewrites `/db/<name>/path` to `/path?db=<name>`, for clients that can be given a URL but no parameter.
-pub(crate) fn move_database_to_query(uri: &mut Uri) {
-    let Some((name, path)) = uri.path().strip_prefix("/db/").and_then(|rest| rest.split_once('/'))
+/// Rewrites `/tenant/<name>` and `/db/<name>` before a path, for clients that can be given a URL but no parameter.
+pub(crate) fn move_prefixes_to_query(uri: &mut Uri) {
+    move_to_query(uri, "/tenant/");
+    move_to_query(uri, "/db/");
+}
+
+fn move_to_query(uri: &mut Uri, prefix: &str) {
+    let parameter = prefix.trim_matches('/');
+    let Some((name, path)) = uri.path().strip_prefix(prefix).and_then(|rest| rest.split_once('/'))
     else {
         return;
     };
     // These signs are plain in a path and not in a query.
     let name = name.replace('&', "%26").replace('+', "%2B");
-    if let Ok(rewritten) = format!("/{path}?db={name}&{}", uri.query().unwrap_or_default()).parse()
+    if let Ok(rewritten) =
+        format!("/{path}?{parameter}={name}&{}", uri.query().unwrap_or_default()).parse()
     {
         *uri = rewritten;
     }

@@ -25,6 +25,7 @@ use crate::body::Bodies;
 use crate::call::{PeerAddr, Shared};
 use crate::console::ConsoleConfig;
 use crate::failure::Dialect;
+use crate::flux::buckets;
 use crate::login::LoginTokens;
 use crate::metrics::{HttpMetrics, Metrics};
 use crate::origin::OwnNames;
@@ -33,8 +34,8 @@ use crate::prometheus::metadata::Described;
 use crate::route::{Purpose, Routes};
 use crate::sockets::{NewestTls, Port, accept};
 use crate::{
-    console, cors, import, influxql, login, metrics, opentsdb, pack, ping, profile, prometheus,
-    request_id, route, script, sql, write,
+    console, cors, flux, import, influxql, login, metrics, opentsdb, pack, ping, profile,
+    prometheus, request_id, route, script, sql, write,
 };
 
 /// How long a TLS handshake may take.
@@ -69,7 +70,7 @@ pub struct HttpConfig {
 
 /// Returns all paths that are served: what for, for whose clients, and by what.
 fn routes() -> Vec<(&'static str, Purpose, Dialect, MethodRouter<Arc<Shared>>)> {
-    use Dialect::{Influx1, Influx2, OpenTsdb, Own, PromQl};
+    use Dialect::{Flux, Influx1, Influx2, OpenTsdb, Own, PromQl};
     use Purpose::{Query, Watch, Write};
     vec![
         ("/api/v1/write", Write, Own, post(write::own)),
@@ -77,6 +78,16 @@ fn routes() -> Vec<(&'static str, Purpose, Dialect, MethodRouter<Arc<Shared>>)> 
         ("/api/v2/write", Write, Influx2, post(write::influx)),
         ("/api/v3/write_lp", Write, Influx2, post(write::influx3)),
         (influxql::PATH, Query, Influx1, post(influxql::query).get(influxql::query)),
+        ("/api/v2/query", Query, Flux, post(flux::query)),
+        ("/api/v2/delete", Write, Flux, post(flux::delete)),
+        ("/api/v2/buckets", Query, Flux, get(buckets::list).post(buckets::create)),
+        (
+            "/api/v2/buckets/{name}",
+            Query,
+            Flux,
+            get(buckets::show).patch(buckets::update).delete(buckets::remove),
+        ),
+        ("/api/v2/orgs", Query, Flux, get(buckets::organizations)),
         ("/api/v1/prom/write", Write, Own, post(prometheus::write).get(prometheus::check)),
         ("/api/v1/prom/read", Query, Own, post(prometheus::read)),
         ("/api/v1/read", Query, Own, post(prometheus::read)),
@@ -148,6 +159,7 @@ impl HttpServer {
             doorkeeper,
             database,
             metrics,
+            flux: query::flux::ScriptThreads::default(),
             bodies,
             described,
             backslashes,
@@ -204,7 +216,7 @@ async fn connection<S>(
         if let Some(name) = &certified {
             request.extensions_mut().insert(name.clone());
         }
-        route::move_database_to_query(request.uri_mut());
+        route::move_prefixes_to_query(request.uri_mut());
         routes.clone().oneshot(request.map(Body::new))
     });
     let served = http1::Builder::new()

@@ -17,11 +17,11 @@
 
 mod cardinality;
 pub(crate) mod continuous;
-mod delete;
-mod into;
-mod listings;
-mod measurements;
-mod select;
+pub(crate) mod delete;
+pub(crate) mod into;
+pub(crate) mod listings;
+pub(crate) mod measurements;
+pub(crate) mod select;
 mod show;
 mod users;
 

@@ -8,6 +8,7 @@
 //! | folder        | holds                                                                          |
 //! |---------------|--------------------------------------------------------------------------------|
 //! | `schedules`   | running recording rules, continuous queries and regular backups when they are due |
+//! | `flux`        | scripts of Flux, and InfluxDB 2's buckets and deletes                          |
 //! | `influxql`    | the statements of InfluxQL                                                     |
 //! | `statements`  | running and preparing a statement of SQL, and a file for each that is no query |
 //! | `promql`      | the requests of PromQL                                                         |
@@ -17,6 +18,7 @@
 //!
 //! Change a statement: also touch `runtime::access`, docs/sql/statements.md and sqllogictest/cases.
 
+pub mod flux;
 pub mod influxql;
 pub mod promql;
 mod schedules;

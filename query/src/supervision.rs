@@ -100,6 +100,18 @@ impl Supervision {
         )
     }
 
+    /// Fails once the statement is cancelled or out of time. Work that never waits calls this regularly.
+    pub(crate) fn check(&self) -> Result<()> {
+        if self.running.token.is_cancelled() {
+            return Err(canceled());
+        }
+        if self.deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+            Err(timed_out())
+        } else {
+            Ok(())
+        }
+    }
+
     /// Counts what is sent to the client, and waits where the tenant's rate asks for it.
     pub(crate) async fn count_output(&self, rows: u64, bytes: u64) -> Result<()> {
         self.usage.add(Counted::RowsOut, rows);

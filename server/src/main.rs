@@ -27,6 +27,7 @@ use tokio::runtime::{Handle, Runtime};
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Threads that plan and run queries need room for deep plans.
 const STACK_BYTES: usize = 16 << 20;
+const _: () = assert!(STACK_BYTES >= query::flux::STACK_BYTES);
 /// A lower limit of open files gets a warning: the default numbers of connections take 1,100.
 const OPEN_FILES_MIN: u64 = 4_096;
 

@@ -71,7 +71,7 @@ def pip(*packages):
 
 
 def npm(*packages):
-    if not all((CACHE / "node/node_modules" / package.split("@")[0]).exists() for package in packages):
+    if not all((CACHE / "node/node_modules" / package.rsplit("@", 1)[0]).exists() for package in packages):
         install("npm", "install", "--prefix", CACHE / "node", "--no-audit", "--no-fund", *packages)
     return "node"
 

@@ -56,6 +56,7 @@ fn clients() -> bool {
     run("cargo", &["build", "--locked", "--workspace", "--all-targets"], &[])
         && run("tests/clients/matrix.py", &arguments, &[])
         && (arguments.len() > 1 || run("tests/clients/frameworks.py", &arguments, &[]))
+        && (arguments.len() > 1 || run("tests/clients/flux_clients.py", &arguments, &[]))
 }
 
 /// Runs a test script on the server of a debug build: all of it, or the classes that are named.
@@ -102,6 +103,7 @@ fn main() -> ExitCode {
                 && test("random_statements_are", &[("CNOSDB_COMPARED_STATEMENTS", "100000")])
                 && test("recorded_statements_keep", &[("CNOSDB_RECORD_SAMPLE", "1000000")])
                 && test("random_selects_are", &[("CNOSDB_INFLUXQL_SELECTS", "10000")])
+                && test("random_flux_equals", &[("CNOSDB_FLUX_QUERIES", "2000")])
                 && test("transfers_survive", &[("CNOSDB_SLOW_LINK_SECONDS", "35")])
                 && test("hostile_bodies", &[("CNOSDB_HOSTILE_BODIES", "10000")])
                 && test("backups_under_writers", &[("CNOSDB_BACKUPS", "20")])

@@ -34,12 +34,22 @@ pub(super) async fn rows(
     }
     let condition = condition(session, clause)?;
     for table in &tables {
-        for mut terms in tag_terms(session, table, &condition).await? {
-            terms.extend(time_terms(condition.times));
-            let delete =
-                Fragment::fill("DELETE FROM {0} {1}", &[&table.quoted(), &where_clause(terms)]);
-            Box::pin(run_refreshed(session, &delete.statement()?, &[])).await?;
-        }
+        matching(session, table, &condition).await?;
+    }
+    Ok(())
+}
+
+/// Deletes the rows of one table that meet a condition.
+pub(crate) async fn matching(
+    session: &Arc<Session>,
+    table: &Table,
+    condition: &Condition,
+) -> Result<()> {
+    for mut terms in tag_terms(session, table, condition).await? {
+        terms.extend(time_terms(condition.times));
+        let delete =
+            Fragment::fill("DELETE FROM {0} {1}", &[&table.quoted(), &where_clause(terms)]);
+        Box::pin(run_refreshed(session, &delete.statement()?, &[])).await?;
     }
     Ok(())
 }

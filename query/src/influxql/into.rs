@@ -37,27 +37,37 @@ struct Rows {
 pub(super) async fn write(
     session: &Arc<Session>,
     target: &Measurement,
-    mut result: SeriesStream,
+    result: SeriesStream,
 ) -> Result<Series> {
     let database = policies::resolve(session, &target.database, Some(&target.policy))?;
     if !target.name.is_empty() {
         let table = session.catalog().table(database.id, &target.name).map(|table| table.id);
         session.check(Need::Write(Object { database: database.id, table }))?;
     }
+    let written = write_to(session, &database, &target.name, result).await?;
+    Ok(listing("result", &["time", "written"], [vec![Value::Time(0), Value::Unsigned(written)]]))
+}
+
+/// Writes series into a table, or into those of their names if `table` is empty. Returns the number of rows.
+pub(crate) async fn write_to(
+    session: &Session,
+    database: &Arc<meta::Database>,
+    table: &str,
+    mut result: SeriesStream,
+) -> Result<u64> {
     let (mut waiting, mut waiting_count, mut written) = (BTreeMap::new(), 0, 0);
     while let Some(piece) = result.next().await.transpose()? {
-        let table = if target.name.is_empty() { &piece.name } else { &target.name };
+        let table = if table.is_empty() { &piece.name } else { table };
         for rows in piece.rows.chunks(ROWS_AT_ONCE) {
             gather(&mut waiting, table, &piece, rows);
             waiting_count += rows.len();
             if waiting_count >= ROWS_AT_ONCE {
-                written += store(session, &database, std::mem::take(&mut waiting)).await?;
+                written += store(session, database, std::mem::take(&mut waiting)).await?;
                 waiting_count = 0;
             }
         }
     }
-    written += store(session, &database, waiting).await?;
-    Ok(listing("result", &["time", "written"], [vec![Value::Time(0), Value::Unsigned(written)]]))
+    Ok(written + store(session, database, waiting).await?)
 }
 
 /// Sorts rows of a series by their layouts.

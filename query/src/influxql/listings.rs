@@ -16,7 +16,7 @@ use super::listing;
 use crate::statements::running;
 
 /// Returns the databases of the tenant that InfluxQL can name, the oldest first.
-pub(super) fn all_databases(session: &Session) -> Vec<Arc<Database>> {
+pub(crate) fn all_databases(session: &Session) -> Vec<Arc<Database>> {
     let catalog = session.catalog();
     let mut all: Vec<_> = catalog.databases(session.identity().tenant).cloned().collect();
     all.retain(|database| !database.is_retention_policy());

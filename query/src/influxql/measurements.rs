@@ -35,7 +35,7 @@ const ENTRY_BYTES: usize = 64;
 const TTL_MARGIN_NS: i64 = MINUTE_NS;
 
 /// The part of a measurement that one retention policy holds.
-pub(super) struct Table {
+pub(crate) struct Table {
     pub database: Arc<meta::Database>,
     pub schema: Arc<TableSchema>,
     /// Whether the statement names it, and not only a pattern that matches it.
@@ -89,8 +89,7 @@ pub(super) fn find(
             for schema in schemas {
                 let tables = found.entry(schema.name.clone()).or_default();
                 if tables.iter().all(|table| table.schema.id != schema.id) {
-                    let (database, schema) = (Arc::clone(&database), Arc::clone(schema));
-                    tables.push(Table { database, schema, is_named });
+                    tables.push(Table { is_named, ..Table::new(&database, schema) });
                 }
             }
         }
@@ -182,7 +181,11 @@ pub(super) fn where_clause(terms: Vec<Fragment>) -> Fragment {
 }
 
 impl Table {
-    pub(super) fn object(&self) -> Object {
+    pub(crate) fn new(database: &Arc<meta::Database>, schema: &Arc<TableSchema>) -> Self {
+        Self { database: Arc::clone(database), schema: Arc::clone(schema), is_named: false }
+    }
+
+    pub(crate) fn object(&self) -> Object {
         Object::table(self.database.id, self.schema.id)
     }
 
@@ -202,7 +205,7 @@ impl Table {
         self.schema.fields().map(|(field, value_type)| (key_of(&self.schema, field), value_type))
     }
 
-    pub(super) fn tag(&self, key: &str) -> Option<&Column> {
+    pub(crate) fn tag(&self, key: &str) -> Option<&Column> {
         self.schema.tags().find(|tag| key_of(&self.schema, tag) == key)
     }
 

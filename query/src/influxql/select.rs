@@ -2,11 +2,11 @@
 //!
 //! What was read is held until its last series is returned, and counts against the tenant's memory.
 
-mod batch;
+pub(crate) mod batch;
 mod read;
 mod slices;
-mod sql;
-pub(super) mod tables;
+pub(crate) mod sql;
+pub(crate) mod tables;
 
 use std::sync::Arc;
 

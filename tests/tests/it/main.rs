@@ -27,6 +27,7 @@ mod dialect;
 mod early_views;
 mod files;
 mod flips;
+mod flux;
 mod full_disk;
 mod guarantees;
 mod hostile;

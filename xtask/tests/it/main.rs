@@ -28,6 +28,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("protocols", &["model", "intake"]),
     ("go_regex", &[]),
     ("influxql", &["go_regex"]),
+    ("flux", &["go_regex", "influxql"]),
     ("promql", &["go_regex"]),
     ("values", &["model"]),
     ("expressions", &["model", "window_states", "values"]),
@@ -107,6 +108,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "catalog",
             "session",
             "backup",
+            "flux",
             "influxql",
             "promql",
         ],
@@ -308,7 +310,10 @@ fn folders_of_session_name_lower_folders_only() {
 
 #[test]
 fn folders_of_query_name_lower_folders_only() {
-    check_layers("query/src", &["supervision", "promql", "statements", "influxql", "schedules"]);
+    check_layers(
+        "query/src",
+        &["supervision", "promql", "statements", "influxql", "flux", "schedules"],
+    );
 }
 
 /// Checks that each file names only its own folder and those before it.

@@ -11,7 +11,7 @@ use datafusion::error::DataFusionError;
 use influxql::{Batch, Value};
 use values::error::{Error, Result};
 
-pub(super) struct ArrowBatch {
+pub(crate) struct ArrowBatch {
     times: TimestampNanosecondArray,
     tags: Vec<StringArray>,
     values: Vec<Values>,
@@ -31,7 +31,7 @@ enum Values {
 
 impl ArrowBatch {
     /// The batch has rows, and `tags` columns of tags.
-    pub(super) fn new(batch: &RecordBatch, tags: usize) -> Result<Self> {
+    pub(crate) fn new(batch: &RecordBatch, tags: usize) -> Result<Self> {
         let (tags, values) = batch.columns()[1..].split_at(tags);
         let Values::Time(times) = Values::new(batch.column(0))? else {
             return Err(Error::internal("the first column of a read is not its time"));
@@ -88,6 +88,13 @@ impl Batch for ArrowBatch {
 
     fn times(&self) -> &[i64] {
         self.times.values()
+    }
+
+    fn sum(&self, column: usize, row: usize) -> Option<f64> {
+        match &self.values[column] {
+            Values::Wide(values) => values.is_valid(row).then(|| values.value(row) as f64),
+            _ => self.value(column, row).as_float(),
+        }
     }
 
     #[inline]

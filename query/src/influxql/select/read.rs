@@ -5,7 +5,6 @@ use std::sync::Arc;
 use datafusion::arrow::array::{Array, AsArray};
 use datafusion::arrow::datatypes::TimestampNanosecondType;
 use datafusion::common::ScalarValue;
-use datafusion::execution::SendableRecordBatchStream;
 use futures::TryStreamExt;
 use influxql::{
     Batch, Collector, DataType, Filter, Fold, FoldedField, Grid, Meter, Read, Shortcut, TimeRange,
@@ -149,7 +148,7 @@ impl<'a> Reader<'a> {
             for (part, folds) in self.read.folds.chunks(FOLDS_MAX).enumerate() {
                 let query = self.sql.aggregates(folds, times, grid, end_times);
                 let places = part * FOLDS_MAX..part * FOLDS_MAX + folds.len();
-                let mut batches = self.start(&query).await?;
+                let mut batches = query.start(self.session).await?;
                 while let Some(batch) = batches.try_next().await? {
                     // Without rows, an aggregate without groups gives one of nulls.
                     if batch.num_rows() == 0 || batch.column(0).is_null(0) {
@@ -177,7 +176,8 @@ impl<'a> Reader<'a> {
     }
 
     async fn rows(&self, query: Query, meter: &mut Meter) -> Result<Collector> {
-        let (mut collector, mut batches) = (Collector::new(self.read), self.start(&query).await?);
+        let (mut collector, mut batches) =
+            (Collector::new(self.read), query.start(self.session).await?);
         while let Some(batch) = batches.try_next().await? {
             if batch.num_rows() > 0 {
                 collector.push_rows(&ArrowBatch::new(&batch, query.tags)?, meter).map_err(error)?;
@@ -191,15 +191,10 @@ impl<'a> Reader<'a> {
 
     /// Runs a query for one time.
     async fn time(&self, query: Query) -> Result<Option<i64>> {
-        let batches: Vec<_> = self.start(&query).await?.try_collect().await?;
+        let batches: Vec<_> = query.start(self.session).await?.try_collect().await?;
         let times = batches
             .iter()
             .filter_map(|batch| batch.column(0).as_primitive_opt::<TimestampNanosecondType>());
         Ok(times.flatten().flatten().next())
-    }
-
-    async fn start(&self, query: &Query) -> Result<SendableRecordBatchStream> {
-        let statement = query.sql.statement()?;
-        session::planning::generated_query(self.session, &statement, &query.parameters).await
     }
 }

@@ -3,12 +3,15 @@
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
+use datafusion::execution::SendableRecordBatchStream;
 use influxql::{
     Filter, Fold, FoldedField, Grid, Operator, Pattern, Read, TagTest, TimeRange, Value,
     format_time,
 };
 use model::time::MILLISECOND_NS;
+use session::Session;
 use sql::fragment::Fragment;
+use values::error::Result;
 
 use super::tables::StoredTable;
 
@@ -17,22 +20,22 @@ const TESTS_MAX: usize = 200;
 const PARAMETERS_MAX: usize = 20_000;
 
 /// A query whose columns are the time, `tags` tags, and values.
-pub(super) struct Query {
+pub(crate) struct Query {
     pub(super) sql: Fragment,
     pub(super) parameters: Vec<ScalarValue>,
-    pub(super) tags: usize,
+    pub(crate) tags: usize,
 }
 
 /// How the time of `first` and `last` is found.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum EndTimes {
+pub(crate) enum EndTimes {
     /// As that of the first or last row, which storage knows; null if the field has nulls.
     OfRows,
     /// Among the rows that have the field.
     OfValues,
 }
 
-pub(super) struct Writer<'a> {
+pub(crate) struct Writer<'a> {
     table: &'a StoredTable,
     read: &'a Read,
     /// The zone of the session's timestamps.
@@ -42,11 +45,17 @@ pub(super) struct Writer<'a> {
     parameters: Vec<ScalarValue>,
     tests: usize,
     /// Whether `filter` passes no more rows than the read's.
-    pub(super) is_exact: bool,
+    pub(crate) is_exact: bool,
+}
+
+impl Query {
+    pub(crate) async fn start(&self, session: &Arc<Session>) -> Result<SendableRecordBatchStream> {
+        session::planning::generated_query(session, &self.sql.statement()?, &self.parameters).await
+    }
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(table: &'a StoredTable, read: &'a Read, zone: &str, filter: &Filter) -> Self {
+    pub(crate) fn new(table: &'a StoredTable, read: &'a Read, zone: &str, filter: &Filter) -> Self {
         let (zone, parameters) = (zone.into(), Vec::new());
         let mut writer =
             Self { table, read, zone, filter: None, parameters, tests: 0, is_exact: true };
@@ -55,12 +64,12 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns the query for all rows.
-    pub(super) fn rows(&self, times: TimeRange) -> Query {
+    pub(crate) fn rows(&self, times: TimeRange) -> Query {
         self.query(&self.row_columns(), times, &Fragment::default(), self.read.tags.len())
     }
 
     /// Returns the query for the newest row of each series.
-    pub(super) fn last_rows(&self, times: TimeRange) -> Query {
+    pub(crate) fn last_rows(&self, times: TimeRange) -> Query {
         let (tags, columns) = (self.table.all_tags(), self.row_columns());
         let (head, tail) = if tags.is_empty() {
             (columns, Fragment::sql(" ORDER BY time DESC LIMIT 1"))
@@ -99,7 +108,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns the query for some of the read's folds, by its tags and the intervals of a grid.
-    pub(super) fn aggregates(
+    pub(crate) fn aggregates(
         &self,
         folds: &[FoldedField],
         times: TimeRange,

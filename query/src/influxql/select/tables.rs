@@ -21,9 +21,9 @@ pub(super) struct Tables {
     pub(super) stored: Vec<StoredTable>,
 }
 
-pub(super) struct StoredTable {
-    database: String,
-    schema: Arc<TableSchema>,
+pub(crate) struct StoredTable {
+    pub(crate) database: String,
+    pub(crate) schema: Arc<TableSchema>,
 }
 
 impl Tables {
@@ -76,7 +76,7 @@ impl StoredTable {
     }
 
     /// Returns whether some of these times are downsampled.
-    pub(super) fn has_history(&self, session: &Session, times: influxql::TimeRange) -> bool {
+    pub(crate) fn has_history(&self, session: &Session, times: influxql::TimeRange) -> bool {
         session
             .last_downsampled_time(
                 &self.schema,
@@ -86,7 +86,7 @@ impl StoredTable {
     }
 
     /// Returns whether a series has at most one row for each time.
-    pub(super) fn has_key(&self) -> bool {
+    pub(crate) fn has_key(&self) -> bool {
         !self.schema.keyless
     }
 
@@ -121,7 +121,7 @@ fn readable(
         .collect())
 }
 
-fn planned(source: &Measurement, schema: &TableSchema) -> Table {
+pub(crate) fn planned(source: &Measurement, schema: &TableSchema) -> Table {
     let data_type = |value_type| match value_type {
         ValueType::F64 => DataType::Float,
         ValueType::I64 => DataType::Integer,

@@ -49,8 +49,17 @@ pub(crate) fn resolve(
 /// # Errors
 /// 3F000 for a database, 42704 for a policy that does not exist.
 pub async fn write_target(session: &Session, policy: Option<&str>) -> Result<Arc<Database>> {
+    target(session, &session.database_name(), policy).await
+}
+
+/// Does the same for any database.
+pub(crate) async fn target(
+    session: &Session,
+    name: &str,
+    policy: Option<&str>,
+) -> Result<Arc<Database>> {
     let find = || {
-        let database = session.user_database(&session.database_name())?;
+        let database = session.user_database(name)?;
         let found = session.catalog().retention_policy(&database, policy).cloned();
         Ok::<_, Error>((found, database))
     };
