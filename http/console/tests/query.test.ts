@@ -40,6 +40,10 @@ const RANGE_OF = {
     );
     return { length: Number(to) - Number(from), step: 1000 * Number(step) };
   },
+  Flux: (body: string) => {
+    const [, from, to, step] = /start: (.*?), stop: (.*?)\).*every: (\d+)s/.exec(body);
+    return { length: Date.parse(to) - Date.parse(from), step: 1000 * Number(step) };
+  },
 };
 
 const LANGUAGES = {
@@ -64,6 +68,14 @@ const LANGUAGES = {
       ["SELECT * FROM air WHERE room = 'of", "office"],
     ],
     wrong: ["SELECT * FROM air WHERE $timeFilter\n  GROUP oops room", "oops"],
+  },
+  Flux: {
+    completions: [
+      ['from(bucket: "pub', "public"],
+      ['filter(fn: (r) => r._measurement == "air" and r._field == "temp', "temperature"],
+      ['filter(fn: (r) => r._measurement == "air" and r["room"] == "of', "office"],
+    ],
+    wrong: ['from(bucket: "public")\n  |> range(start: v.timeRangeStart) |> oops()', "oops"],
   },
 };
 
@@ -151,6 +163,10 @@ test("values are shown, copied and downloaded exactly", async () => {
     "1",
     "NULL",
   ]);
+  await user.choose("Language", "Flux");
+  await user.run(String.raw`from(bucket: v.defaultBucket) |> range(start: 0, stop: 2026-01-02)
+    |> filter(fn: (r) => r._field == "big") |> map(fn: (r) => ({t: r._time, v: r._value, w: "a,\"b\""}))`);
+  assert.deepEqual(await user.cells(), ["2026-01-01 09:00:00.000000001+09", "9007199254740993", 'a,"b"']);
   await user.leave();
 });
 
@@ -158,7 +174,7 @@ test("HTML and quotes in names are text in the tree, the chart and the table's p
   const user = await open();
   await user.role("treeitem", "odd").click();
   await user.role("treeitem", HTML).click();
-  for (const language of ["PromQL", "InfluxQL", "SQL"]) {
+  for (const language of ["PromQL", "InfluxQL", "Flux", "SQL"]) {
     await user.choose("Language", language);
     const answered = user.page.waitForResponse((response) =>
       /date_bin|step=|mean/.test(response.request().postData() ?? ""),

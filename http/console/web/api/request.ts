@@ -103,7 +103,7 @@ export function pause(): Promise<void> {
 }
 
 /** Yields the lines of an answer as they come. Leaving the loop closes the connection. */
-export async function* linesOf(response: Response): AsyncGenerator<string> {
+export async function* linesOf(response: Response, { keepsEmpty = false } = {}): AsyncGenerator<string> {
   const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
   if (!reader) return;
   let rest = "";
@@ -117,7 +117,7 @@ export async function* linesOf(response: Response): AsyncGenerator<string> {
       lines[0] = rest + lines[0];
       rest = lines.pop() ?? "";
       for (const line of lines) {
-        if (line) yield line;
+        if (line || keepsEmpty) yield line;
         if (line.length > 10_000) await pause();
       }
     }

@@ -2,12 +2,13 @@
 
 import type { Answer } from "../api/result";
 import { expandMacros } from "../time/macros";
+import { flux } from "./flux";
 import { influxql } from "./influxql";
 import type { Language, RunOptions } from "./language";
 import { promql } from "./promql";
 import { sql } from "./sql";
 
-export const LANGUAGES: Language[] = [sql, promql, influxql];
+export const LANGUAGES: Language[] = [sql, promql, influxql, flux];
 
 export function languageOf(id: string | null): Language {
   return LANGUAGES.find((language) => language.id === id) ?? sql;

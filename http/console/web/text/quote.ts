@@ -15,6 +15,11 @@ export function influxQuoted(text: string, quote: '"' | "'" = '"'): string {
   return quote + text.replaceAll("\\", "\\\\").replaceAll(quote, `\\${quote}`).replaceAll("\n", "\\n") + quote;
 }
 
+/** Quotes a string for Flux, in which a dollar sign before a brace begins an expression. */
+export function fluxQuoted(text: string): string {
+  return influxQuoted(text).replace(/\$\{/g, "\\$&");
+}
+
 /** Quotes a word for a POSIX shell. */
 export function shellQuoted(text: string): string {
   return /^[\w.:/=@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;

@@ -65,6 +65,14 @@ export const influxqlTokens = tokenizer([
   ["name", ESCAPED_NAME],
 ]);
 
+/** A member of `v` is one word, so that it can be a macro. */
+export const fluxTokens = tokenizer([
+  ["comment", /\/\/[^\n]*/y],
+  ["string", ESCAPED_NAME],
+  ["string", /(?<=[~=:,([]\s{0,8})\/(?:[^/\\\n]|\\.)*\//y],
+  ["word", /(?<!\.)v\.\w+/y],
+]);
+
 export const promqlTokens = tokenizer([
   ["comment", /#[^\n]*/y],
   ["string", ESCAPED_STRING],
