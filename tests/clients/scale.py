@@ -149,7 +149,7 @@ class Shuffles(ShuffleTest):
         stores = [self.add(zone="west/a"), self.add("data,query", zone="west/b")]
         asked, *helpers = (self.add("query", zone="east/a") for _ in range(3))
         start(*stores, asked, *helpers)
-        (plain, shared), first = self.load(asked), self.SHARED[0]
+        (plain, shared), first = self.load(asked), self.SHARED[1]
         self.assertNotIn("NetworkShuffleExec", self.plan(plain, first))
         for query in self.SHARED + self.OTHERS:
             with self.subTest(query):
@@ -157,7 +157,10 @@ class Shuffles(ShuffleTest):
                 if query in self.SHARED:
                     self.assertIn("NetworkShuffleExec", self.plan(shared, query))
         self.assertNotIn(FALLBACK, asked.log())
-        helpers[0].stop()
+        with self.assertRaises(psycopg.errors.CannotConnectNow), shared.transaction():
+            shared.execute("DECLARE c CURSOR FOR SELECT * FROM large a JOIN large b ON a.n % 50 = b.n % 50; FETCH 1 c")
+            helpers[0].stop()
+            shared.execute("MOVE ALL c")
         self.assertEqual(self.answer(shared, first), self.answer(plain, first))
         with self.assertRaises(psycopg.errors.DivisionByZero):
             shared.execute("SELECT n, 1 / (count(*) - 1) FROM m GROUP BY n")

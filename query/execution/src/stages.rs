@@ -44,6 +44,7 @@ use datafusion_distributed::{
     RouteTasksEventResponse, SessionStateBuilderExt, Worker, WorkerChannel, WorkerResolver,
 };
 use meta::{Formats, Node, NodeState};
+use model::sqlstate::CANNOT_CONNECT_NOW;
 use model::{NodeId, TenantId};
 use tokio::runtime::Handle;
 use tonic::codegen::http::{HeaderName, HeaderValue};
@@ -233,6 +234,19 @@ impl Stages {
 /// Returns whether a plan has stages.
 pub fn has_stages(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     plan.exists(|plan| Ok(plan.is_network_boundary()))
+}
+
+/// Turns the failure of a connection between stages into 57P03, and leaves other errors as they are.
+pub fn explain_lost_node(error: DataFusionError) -> DataFusionError {
+    // A status of gRPC that has passed through another node is only a string.
+    match error.find_root() {
+        DataFusionError::External(cause) if cause.to_string().starts_with("code: '") => {
+            tracing::warn!(%cause, "a stage has lost its connection");
+            let message = "a node that computed a part of this query does not answer";
+            Error::new(CANNOT_CONNECT_NOW, message).hint("run the query again").into()
+        }
+        _ => error,
+    }
 }
 
 /// Makes a plan that was cut ready to run in a session.

@@ -250,7 +250,8 @@ impl Session {
             Some(Err(error)) if is_out_of_memory(&error) => return Err(error.into()),
             Some(Err(error)) => tracing::info!(%error, "a query is done once more, without stages"),
             Some(Ok(first)) => {
-                let rows = stream::once(async { Ok(first) }).chain(rows);
+                let rest = rows.map(|batch| batch.map_err(stages::explain_lost_node));
+                let rows = stream::once(async { Ok(first) }).chain(rest);
                 return Ok((Box::pin(RecordBatchStreamAdapter::new(schema, rows)), columns));
             }
             None => return Ok((Box::pin(EmptyRecordBatchStream::new(schema)), columns)),
