@@ -11,6 +11,7 @@
 
 mod downsampling;
 mod schedules;
+mod tokens;
 
 use meta::{Command, MetaMachine, MetaNode, MetaStore, Reply};
 use model::NodeId;

@@ -48,9 +48,8 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
         Def::CreateUser { .. } | Def::AlterUser { .. } | Def::DropUser { .. } => {
             define_user(session, definition).await
         }
-        Def::CreateToken(new) => api_tokens::create_token(session, new).await,
-        Def::DropToken { name, user, if_exists } => {
-            api_tokens::drop_token(session, name, user.as_deref(), *if_exists).await
+        Def::CreateToken(_) | Def::DropToken { .. } => {
+            api_tokens::define(session, definition).await
         }
         Def::CreateRole { name, if_not_exists, inherits } => {
             roles::create_role(session, name, *if_not_exists, *inherits).await

@@ -9,7 +9,7 @@ use model::sqlstate;
 use runtime::access::{Need, api_token};
 use session::Session;
 use session::state::notice::Notice;
-use sql::statement::definition::NewToken;
+use sql::statement::definition::{Definition, NewToken};
 use values::error::{Error, Result};
 use values::quoting;
 use values::time_zone::parse_zoned_timestamp;
@@ -26,7 +26,17 @@ pub(crate) const SHOWN: [&str; 5] = ["token_name", "user_name", "created", "vali
 const CREATE_TAG: &str = "CREATE TOKEN";
 const DROP_TAG: &str = "DROP TOKEN";
 
-pub(super) async fn create_token(session: &Session, new: &NewToken) -> Result<Output> {
+pub(super) async fn define(session: &Session, definition: &Definition) -> Result<Output> {
+    match definition {
+        Definition::CreateToken(new) => create_token(session, new).await,
+        Definition::DropToken { name, user, if_exists } => {
+            drop_token(session, name, user.as_deref(), *if_exists).await
+        }
+        _ => Err(Error::internal("a token was expected")),
+    }
+}
+
+async fn create_token(session: &Session, new: &NewToken) -> Result<Output> {
     session.check(Need::Administer)?;
     let catalog = session.catalog();
     let user = owner(session, &catalog, new.user.as_deref())?;
@@ -59,7 +69,7 @@ pub(super) async fn create_token(session: &Session, new: &NewToken) -> Result<Ou
     if new.hash.is_some() { Ok(Output::Done(CREATE_TAG)) } else { text_rows(&CREATED, &secrets) }
 }
 
-pub(super) async fn drop_token(
+async fn drop_token(
     session: &Session,
     name: &str,
     user: Option<&str>,
