@@ -152,6 +152,8 @@ def test_a_missing_tag_is_empty_in_filters_that_influxdb_gives_to_its_storage(ur
         (['r.room != "hall"'], [9, 7.5]),
         (['r.room != "hall" and r._value + 0.0 > 8.0'], [9]),
         (['r.room == ""'], []),
+        (["contains(value: r.room, set: [])"], []),
+        (["r._value =~ /9/"], []),
         (["r._value + 0.0 > 0.0", 'r.room != "hall"'], [7.5]),
     ]:
         text = AIR + "".join(f"|> filter(fn: (r) => {test})" for test in tests)
@@ -256,10 +258,11 @@ def test_a_script_that_grows_without_end_fails_and_gives_its_memory_back(url, _)
 
 def test_rows_beyond_the_memory_of_queries_come_series_by_series(url, _):
     sql(url, "CREATE DATABASE wide")
-    for series in range(12):
-        write(url, "wide", "".join(f'm,a={series // 4},b={series % 4} s="{"x" * 1000}{second}" {second}\n' for second in range(2000 + series)))
-    text = f"{everything('wide')} |> elapsed() |> count()"
-    assert column(url, text) == [1999 + series for series in range(12)]
+    # One series is so large that it is read field by field.
+    tables = ["m s", "m,a=1 s", "m,a=1,b=1 s", *(f"m,a=1,b=2 s{field}" for field in range(5)), "m,a=2,b=1 s", "m,a=2,b=2 s", "m,b=1 s"]
+    for number, table in enumerate(tables):
+        write(url, "wide", "".join(f'{table}="{"x" * 1000}{second}" {second}\n' for second in range(2000 + number)))
+    assert column(url, f"{everything('wide')} |> elapsed() |> count()") == [1999 + number for number in range(len(tables))]
     refused(ask(url, f"{everything('wide')} |> group() |> sort()"), 422, "memory")
 
 

@@ -31,6 +31,7 @@ use self::rows::{Fields, Parts, Scans};
 use crate::context::Context;
 use crate::error::{Result, invalid};
 use crate::execute::{Buffer, apply};
+use crate::meter::Reservation;
 use crate::plan::{Aggregate, Step, Stream};
 use crate::table::{Table, Tables};
 use crate::windows::Bounds;
@@ -42,6 +43,7 @@ struct Selection {
     filters: Filters,
     /// By the names of their measurements.
     scans: Vec<Scans>,
+    _memory: Reservation,
 }
 
 /// `steps` follow `from()`, in order. Returns tables, and how many of the steps they include.
@@ -51,7 +53,7 @@ pub(crate) fn open(ctx: &Rc<Context>, bucket: &str, steps: &[Stream]) -> Result<
         match &step.step {
             Step::Range(range) if bounds.is_none() => bounds = Some(*range),
             Step::Filter { predicate, keeps_empty: false } if predicate::is_plain(predicate) => {
-                filters.add(ctx, predicate)
+                filters.add(ctx, predicate)?
             }
             _ => break,
         }
@@ -126,14 +128,14 @@ impl Selection {
             ctx.source.measurements(bucket, condition.measurements().as_deref())?;
         measurements.sort_by(|one, other| one.schema().name.cmp(&other.schema().name));
         let (mut scans, pushes_down) = (Vec::new(), ctx.source.pushes_down());
+        let memory = ctx.meter.reservation();
         for measurement in measurements.into_iter().filter(|_| times.min <= times.max) {
-            ctx.meter.work(measurement.schema().fields.len())?;
-            let reads = condition.reads(measurement.schema(), times);
+            let reads = condition.reads(measurement.schema(), times, &memory)?;
             if !reads.is_empty() {
                 scans.push(Scans { measurement, reads, pushes_down, meter: ctx.meter.clone() });
             }
         }
-        Ok(Self { ctx: Rc::clone(ctx), bounds, filters, scans })
+        Ok(Self { ctx: Rc::clone(ctx), bounds, filters, scans, _memory: memory })
     }
 
     fn layout(&self, scans: &Scans) -> Rc<Layout> {

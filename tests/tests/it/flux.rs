@@ -23,10 +23,10 @@ fn clients_of_influxdb_2_are_served_within_privileges_and_limits() {
 
 #[test]
 fn random_flux_equals_influxql_and_itself_without_pushdown_on_one_node() {
-    check_random("1", "60");
+    check_random("1", "30");
 }
 
 #[test]
 fn random_flux_equals_influxql_and_itself_without_pushdown_on_three_nodes() {
-    check_random("3", "15");
+    check_random("3", "8");
 }

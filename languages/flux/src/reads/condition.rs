@@ -2,6 +2,9 @@
 
 use influxql::{DataType, Filter, Operator, Read, Table, TagTest, Value};
 
+use crate::error::Result;
+use crate::meter::Reservation;
+
 pub(super) const MEASUREMENT: &str = "_measurement";
 pub(super) const FIELD: &str = "_field";
 pub(super) const START: &str = "_start";
@@ -21,6 +24,8 @@ pub(super) enum Condition {
     },
     /// `_value` compared with a constant. It fails for values of another kind.
     Value(Operator, Value),
+    /// `_value` is a string.
+    IsString,
 }
 
 impl Condition {
@@ -43,9 +48,17 @@ impl Condition {
     }
 
     /// Returns the reads of a table, each of all its tags. Fields with the same tests of tags share one.
-    pub(super) fn reads(&self, table: &Table, times: influxql::TimeRange) -> Vec<Read> {
+    pub(super) fn reads(
+        &self,
+        table: &Table,
+        times: influxql::TimeRange,
+        memory: &Reservation,
+    ) -> Result<Vec<Read>> {
+        let bytes = self.bytes();
         let mut reads: Vec<Read> = Vec::new();
         for (field, data_type) in &table.fields {
+            let (before, count) = (memory.bytes(), reads.len());
+            memory.grow(bytes)?;
             let filter = self.filter(table, field, *data_type);
             if let Some(read) = reads.iter_mut().find(|read| tests_same_tags(&read.filter, &filter))
             {
@@ -56,8 +69,22 @@ impl Condition {
                 (read.tags, read.grouped_tags) = (table.tags.clone(), table.tags.len());
                 reads.push(read);
             }
+            if reads.len() == count {
+                memory.shrink_to(before);
+            }
         }
-        reads
+        Ok(reads)
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<Self>()
+            + match self {
+                Self::All(parts) | Self::Any(parts) => parts.iter().map(Self::bytes).sum(),
+                Self::Tag { test: TagTest::OneOf(values), .. } => {
+                    values.iter().map(|value| size_of::<String>() + value.len()).sum()
+                }
+                _ => 0,
+            }
     }
 
     fn filter(&self, table: &Table, field: &str, data_type: DataType) -> Filter {
@@ -65,6 +92,9 @@ impl Condition {
         match self {
             Self::All(parts) => Filter::joined(Operator::And, parts.iter().map(each)),
             Self::Any(parts) => Filter::joined(Operator::Or, parts.iter().map(each)),
+            Self::Tag { test: TagTest::OneOf(values), negated, .. } if values.is_empty() => {
+                Filter::constant(*negated)
+            }
             Self::Tag { name, test, negated } => {
                 let known = match (name.as_str(), table.tags.binary_search(name)) {
                     (MEASUREMENT, _) => table.name.as_str(),
@@ -79,6 +109,7 @@ impl Condition {
             Self::Value(operator, value) if is_comparable(data_type, value) => {
                 Filter::Field { field: 0, operator: *operator, value: value.clone() }
             }
+            Self::IsString => Filter::constant(data_type == DataType::String),
             Self::Value(..) => Filter::constant(false),
         }
     }

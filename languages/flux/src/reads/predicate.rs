@@ -55,7 +55,7 @@ pub(super) fn terms(expr: &Expr) -> Vec<&Expr> {
 }
 
 impl Filters {
-    pub(super) fn add(&mut self, ctx: &Rc<Context>, function: &Rc<Closure>) {
+    pub(super) fn add(&mut self, ctx: &Rc<Context>, function: &Rc<Closure>) -> Result<()> {
         let (translator, had_left, mut rest) =
             (Translator { ctx, function }, self.has_left_storage, Vec::new());
         for (place, term) in terms(&function.lambda.result).into_iter().enumerate() {
@@ -68,12 +68,19 @@ impl Filters {
                 if is_simple { Missing::Empty } else { Missing::Null },
             ) {
                 Some(condition) => self.conditions.push(condition),
-                None => rest.push(place),
+                None => {
+                    // The translation may have ended because the script has to stop.
+                    ctx.meter.work(usize::MAX)?;
+                    self.conditions
+                        .extend((is_simple && matches_value(term)).then_some(Condition::IsString));
+                    rest.push(place);
+                }
             }
         }
         if !rest.is_empty() {
             self.rest.push((Rc::clone(function), rest));
         }
+        Ok(())
     }
 
     pub(super) fn condition(&self) -> Condition {
@@ -253,9 +260,23 @@ impl Translator<'_> {
 
     /// An expression that fails is left to the rows, where its error is reported if it is reached.
     fn constant(&self, expr: &Expr) -> Option<Value> {
-        is_constant(expr)
-            .then(|| Scope::new(self.ctx, &self.function.captured).evaluate(expr).ok())?
+        let evaluate = || Scope::new(self.ctx, &self.function.captured).evaluate(expr).ok();
+        let value = is_constant(expr).then(evaluate)??;
+        // Conditions copy their strings.
+        let bytes = match &value {
+            Value::Array(array) => array.values.iter().map(Value::bytes).sum(),
+            other => other.bytes(),
+        };
+        self.ctx.values.grow(bytes).ok().map(|()| value)
     }
+}
+
+/// Storage skips the fields that a regular expression cannot test. On rows, they are an error.
+fn matches_value(expr: &Expr) -> bool {
+    let ExprKind::Binary(Operator::Matches | Operator::NotMatches, left, _) = &expr.kind else {
+        return false;
+    };
+    column(left) == Some(VALUE)
 }
 
 fn is_constant(expr: &Expr) -> bool {

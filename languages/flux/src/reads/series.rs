@@ -11,6 +11,8 @@ use crate::meter::{Meter, Reservation};
 
 /// What a series, a tag or a field takes beside its values.
 const ENTRY_BYTES: usize = 96;
+/// Testing the tags of a series counts as this many rows.
+const RUN_WORK: usize = 32;
 
 /// What was read of one series.
 pub(super) struct Series<T> {
@@ -76,6 +78,7 @@ impl<'a, T> SeriesSet<'a, T> {
             grouped.filter_map(|tag| self.schema.tags.binary_search(tag).ok()).collect();
         let (mut runs, mut key, mut start) = (Vec::new(), Vec::new(), 0);
         for end in batch.run_ends() {
+            self.meter.work(RUN_WORK)?;
             let rows = std::mem::replace(&mut start, end)..end;
             let values = || {
                 places.iter().enumerate().map(|(tag, place)| (*place, batch.tag(tag, rows.start)))
