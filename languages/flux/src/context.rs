@@ -33,6 +33,8 @@ pub(crate) struct Context {
     pub(crate) location: RefCell<Location>,
     /// The calls of `yield` and `to`, which run even if nothing uses their tables.
     pub(crate) effects: RefCell<Vec<Stream>>,
+    /// Whether the statements have ended, and the results are being computed.
+    pub(crate) is_planned: Cell<bool>,
     /// The memory of values. That of a call is given back if it returns a scalar.
     pub(crate) values: Reservation,
     patterns: RefCell<HashMap<Text, Pattern>>,
@@ -50,6 +52,7 @@ impl Context {
             now: Cell::new(now),
             location: RefCell::default(),
             effects: RefCell::default(),
+            is_planned: Cell::new(false),
             patterns: RefCell::default(),
             calls: Cell::new(0),
             stack_start: stack_address(),

@@ -14,6 +14,8 @@ pub(crate) struct Execution<'a> {
     ctx: &'a Rc<Context>,
     consumers: HashMap<*const Plan, usize>,
     shared: HashMap<*const Plan, Rc<Buffer>>,
+    /// Whether a step writes, so that the streams must be run to their ends.
+    pub(crate) writes: bool,
 }
 
 /// All tables of a stream, in memory.
@@ -27,16 +29,21 @@ impl<'a> Execution<'a> {
         ctx: &'a Rc<Context>,
         results: impl IntoIterator<Item = &'s Stream>,
     ) -> Self {
-        let mut consumers = HashMap::new();
+        let (mut consumers, mut writes) = (HashMap::new(), false);
         let mut pending: Vec<_> = results.into_iter().collect();
         while let Some(stream) = pending.pop() {
             let count = consumers.entry(Rc::as_ptr(stream)).or_insert(0);
             *count += 1;
+            writes |= stream.writes();
             if *count == 1 {
                 pending.extend(&stream.inputs);
             }
         }
-        Self { ctx, consumers, shared: HashMap::new() }
+        Self { ctx, consumers, shared: HashMap::new(), writes }
+    }
+
+    pub(crate) fn includes(&self, stream: &Stream) -> bool {
+        self.consumers.contains_key(&Rc::as_ptr(stream))
     }
 
     pub(crate) fn is_shared(&self, stream: &Stream) -> bool {
@@ -68,9 +75,12 @@ impl<'a> Execution<'a> {
 
     fn compute(&mut self, stream: &Stream) -> Result<Tables> {
         let (ctx, mut first, mut steps) = (self.ctx, stream, Vec::new());
-        while let [input] = &first.inputs[..]
-            && !self.is_buffered(input)
-        {
+        let mut is_stored_summary = false;
+        while let [input] = &first.inputs[..] {
+            is_stored_summary = is_stored_summary || summarizes_storage(first);
+            if !is_stored_summary && self.is_buffered(input) {
+                break;
+            }
             steps.push(Rc::clone(first));
             first = input;
         }
@@ -104,6 +114,22 @@ impl Buffer {
 /// Runs one step that has one input.
 pub(crate) fn apply(ctx: &Rc<Context>, step: &Plan, input: Tables) -> Result<Tables> {
     supervise(ctx, step, (step.operation)(ctx, vec![input]))
+}
+
+/// Returns whether storage may compute a step. Such a step reads for itself even if it shares its
+/// input, because buffered rows would lack the downsampled times.
+fn summarizes_storage(plan: &Plan) -> bool {
+    use Step::{Aggregate, AggregateWindow, Distinct, Filter, Group, Keep, Keys, Range, Window};
+    if !matches!(plan.step, Aggregate(_) | AggregateWindow { .. } | Distinct(_) | Keys) {
+        return false;
+    }
+    let mut input = &plan.inputs[0];
+    while let Range(_) | Filter { .. } | Group(_) | Keep(_) | Step::Drop(_) | Window { .. } =
+        input.step
+    {
+        input = &input.inputs[0];
+    }
+    matches!(input.step, Step::From(_))
 }
 
 /// Counts each table of a step, and gives the step's position to its errors.

@@ -28,6 +28,12 @@ pub(crate) struct Plan {
     pub(crate) depth: usize,
 }
 
+impl Plan {
+    pub(crate) fn writes(&self) -> bool {
+        matches!(self.function, "to" | "wideTo")
+    }
+}
+
 /// What a node does, as far as others need to know. A call with other arguments than a variant
 /// can tell, such as another time column, is `Other`.
 pub(crate) enum Step {

@@ -62,6 +62,7 @@ impl Script {
     ) -> Result<()> {
         let ctx = Rc::new(Context::new(source, meter, self.now));
         let results = self.results(&ctx)?;
+        ctx.is_planned.set(true);
         let mut execution = Execution::new(&ctx, results.iter().map(|(_, stream)| stream));
         let mut writer = Writer::new(&self.dialect, &ctx.meter, send);
         for (name, stream) in &results {
@@ -70,6 +71,10 @@ impl Script {
                 Some(name) => writer.write_result(name, tables)?,
                 None => tables.try_for_each(|table| table.map(drop))?,
             }
+        }
+        if let Some(late) = ctx.effects.borrow().first() {
+            let error = Error::invalid("it has not run, because a function of rows called it");
+            return Err(error.in_call(late.function, late.position));
         }
         writer.finish()
     }
@@ -92,14 +97,14 @@ impl Script {
         streams.retain(|stream| seen.insert(Rc::as_ptr(stream)));
         let execution = Execution::new(ctx, &streams);
         let (mut results, mut names) = (Vec::new(), HashSet::new());
-        let writes = |stream: &Stream| matches!(stream.function, "to" | "wideTo");
-        let only_writes = streams.iter().all(writes);
+
+        let only_writes = streams.iter().all(|stream| stream.writes());
         for stream in streams {
             let name = match &stream.step {
                 Step::Yield(name) => Some(Text::clone(name)),
                 _ if execution.is_shared(&stream) => continue,
                 _ if !stated.contains(&Rc::as_ptr(&stream)) => None,
-                _ if writes(&stream) && !(only_writes && names.is_empty()) => None,
+                _ if stream.writes() && !(only_writes && names.is_empty()) => None,
                 _ => Some(DEFAULT_RESULT.into()),
             };
             if let Some(name) = &name

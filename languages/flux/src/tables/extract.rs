@@ -36,15 +36,21 @@ fn first(
 ) -> Result<Option<Table>> {
     let (ctx, stream) = (call.ctx, call.get(parameter)?);
     ctx.in_call(|| {
-        for table in Execution::new(ctx, [&stream]).open(&stream)? {
+        let (mut execution, mut found) = (Execution::new(ctx, [&stream]), None);
+        for table in execution.open(&stream)? {
             let table = table?;
-            if predicate.map_or(Ok(true), |predicate| {
-                holds(ctx, predicate, "key", Value::record(table.key()))
-            })? {
-                return Ok(Some(table));
+            let matches = |predicate| holds(ctx, predicate, "key", Value::record(table.key()));
+            if found.is_none() && predicate.map_or(Ok(true), matches)? {
+                found = Some(table);
+            }
+            if found.is_some() && !execution.writes {
+                break;
             }
         }
-        Ok(None)
+        if ctx.is_planned.get() {
+            ctx.effects.borrow_mut().retain(|effect| !execution.includes(effect));
+        }
+        Ok(found)
     })
 }
 

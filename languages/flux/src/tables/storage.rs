@@ -1,5 +1,6 @@
 //! Where streams begin and end: buckets, results and writes.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use crate::arguments::{Arguments, Builtin, FromValue, builtin};
@@ -122,8 +123,13 @@ fn to(call: &Arguments<'_>) -> Result<Value> {
         tags: call.optional("tagColumns")?,
         fields,
     });
+    let has_run = Cell::new(false);
     let bucket = call.ctx.bucket_name(&bucket(call)?)?;
     let plan = call.transform(Step::Other, call.input()?, move |ctx, tables| {
+        // `tableFind` runs a stream early, and it may run again. Only the first run writes.
+        if has_run.replace(true) {
+            return Ok(tables);
+        }
         let mut writer = Writer {
             ctx: Rc::clone(ctx),
             layout: Rc::clone(&layout),

@@ -56,8 +56,26 @@ fn a_long_answer_comes_in_pieces_of_whole_lines() {
 }
 
 #[test]
+fn a_function_of_rows_writes_what_it_runs_and_fails_on_what_it_does_not() {
+    let write = r#"array.from(rows: [{r with _measurement: "m", _field: "f"}]) |> to(bucket: "b")"#;
+    let text = format!("a |> map(fn: (r) => {write} |> findRecord(fn: (key) => true, idx: 0))");
+    assert_eq!(run(script(&text)).unwrap().written.len(), 4);
+    errors(&format!("a |> filter(fn: (r) => exists {write}) → to: it has not run"));
+}
+
+#[test]
+fn a_shared_stream_is_read_once_but_each_aggregate_goes_to_storage() {
+    let stored = r#"d = from(bucket: "farm") |> range(start: 0) |> filter(fn: (r) => r.x == "y")"#;
+    for (step, reads) in [("sort()", 1), ("group() |> aggregateWindow(every: 1y, fn: max)", 2)] {
+        let text = format!("{stored} union(tables: [d |> {step}, d |> {step}])");
+        assert_eq!(run(script(&text)).unwrap().reads, reads, "{step}");
+    }
+}
+
+#[test]
 fn rows_with_a_value_are_written_once_however_often_they_are_used() {
     let text = r#"x = b |> experimental.set(o: {_measurement: "m", _field: "f"}) |> to(bucket: "farm")
+        y = x |> findRecord(fn: (key) => false, idx: 0)
         union(tables: [x, x])"#;
     let [point] = &run(script(text)).unwrap().written[..] else { panic!("not one point") };
     assert_eq!((point.measurement.as_str(), point.time), ("m", 10_000_000_000));

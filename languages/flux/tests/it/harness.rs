@@ -1,6 +1,6 @@
 //! Runs scripts on a source that has one empty bucket, and records what is written to it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use flux::{Bucket, Measurement, Meter, Point, Result, STACK_BYTES, Script, Source, parse_time};
@@ -21,7 +21,10 @@ const PRELUDE: &str = r#"import "array" import "csv" import "date" import "dict"
     b = data |> filter(fn: (r) => r.host == "b") "#;
 
 #[derive(Default)]
-struct Recorder(RefCell<Vec<Point>>);
+struct Recorder {
+    written: RefCell<Vec<Point>>,
+    reads: Cell<usize>,
+}
 
 impl Source for Recorder {
     fn buckets(&self) -> Result<Vec<Bucket>> {
@@ -31,11 +34,12 @@ impl Source for Recorder {
     }
 
     fn measurements(&self, _: &str, _: Option<&[String]>) -> Result<Vec<Rc<dyn Measurement>>> {
+        self.reads.update(|reads| reads + 1);
         Ok(Vec::new())
     }
 
     fn write(&self, _: &str, points: Vec<Point>) -> Result<()> {
-        self.0.borrow_mut().extend(points);
+        self.written.borrow_mut().extend(points);
         Ok(())
     }
 }
@@ -44,6 +48,7 @@ impl Source for Recorder {
 pub(crate) struct Outcome {
     pub(crate) pieces: Vec<String>,
     pub(crate) written: Vec<Point>,
+    pub(crate) reads: usize,
 }
 
 pub(crate) fn script(text: &str) -> Script {
@@ -63,7 +68,7 @@ pub(crate) fn run(script: Script) -> Result<Outcome> {
             pieces.push(String::from_utf8(piece).expect("answers are UTF-8"));
             Ok(())
         })?;
-        Ok(Outcome { pieces, written: source.0.take() })
+        Ok(Outcome { pieces, written: source.written.take(), reads: source.reads.get() })
     };
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(body);
     thread.expect("a thread starts").join().expect("no script panics")
