@@ -28,6 +28,7 @@
 //! | `arrays`          | `array_remove`                                                           |
 //! | `array_search`    | `&&`, `@>` and `= ANY` of arrays; keys of their order                    |
 //! | `moving`          | `avg`, `stddev` and the like over frames that move                       |
+//! | `variance`        | `stddev` and `variance` that keep the digits of large values             |
 //! | `shifts`          | `lead` and `lag` that ignore NULLs                                       |
 //! | `histogram`       | `histogram_quantile`                                                     |
 //! | `text_input`      | texts that are cast to other types                                       |
@@ -102,6 +103,7 @@ pub mod time_bucket;
 pub mod time_ordered;
 pub mod time_window;
 mod uuids;
+mod variance;
 
 use std::sync::Arc;
 

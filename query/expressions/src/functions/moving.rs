@@ -18,10 +18,11 @@ use datafusion::functions_aggregate::regr;
 use datafusion::functions_aggregate::stddev::{stddev_pop_udaf, stddev_udaf};
 use datafusion::functions_aggregate::variance::{var_pop_udaf, var_samp_udaf};
 use datafusion::logical_expr::function::AccumulatorArgs;
-use datafusion::logical_expr::{Accumulator, AggregateUDF};
+use datafusion::logical_expr::{Accumulator, AggregateUDF, GroupsAccumulator};
 
 use crate::functions::interval_sums::Total;
 use crate::functions::replaced::{Parts, replaced};
+use crate::functions::variance::Spread;
 use values::error::Error;
 
 /// So many rows are added anew each time.
@@ -76,14 +77,35 @@ enum Statistic {
     Sxy,
 }
 
+fn takes_all_doubles(args: &AccumulatorArgs<'_>) -> bool {
+    let mut fields = args.expr_fields.iter();
+    !args.is_distinct && fields.all(|field| *field.data_type() == DataType::Float64)
+}
+
+impl Statistic {
+    fn spread(self, args: &AccumulatorArgs<'_>) -> Option<Spread> {
+        let is_of_sample = matches!(self, Self::VarSamp | Self::StddevSamp);
+        let is_deviation = matches!(self, Self::StddevSamp | Self::StddevPop);
+        let is_spread = is_of_sample || is_deviation || self == Self::VarPop;
+        (is_spread && takes_all_doubles(args)).then_some(Spread { is_of_sample, is_deviation })
+    }
+}
+
 impl Parts for Statistic {
+    fn all(&self, args: &AccumulatorArgs<'_>) -> Option<Box<dyn Accumulator>> {
+        self.spread(args).map(Spread::accumulator)
+    }
+
+    fn groups(&self, args: &AccumulatorArgs<'_>) -> Option<Box<dyn GroupsAccumulator>> {
+        self.spread(args).map(Spread::groups_accumulator)
+    }
+
     fn of_intervals(&self) -> Option<Total> {
         (*self == Self::Mean).then_some(Total::Mean)
     }
 
     fn sliding(&self, args: &AccumulatorArgs<'_>) -> Option<Box<dyn Accumulator>> {
-        let mut fields = args.expr_fields.iter();
-        if args.is_distinct || !fields.all(|field| *field.data_type() == DataType::Float64) {
+        if !takes_all_doubles(args) {
             return None;
         }
         Some(match self {
