@@ -2,7 +2,7 @@
 
 use std::any::TypeId;
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, UnaryOperator};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, DateTimeField, Expr, UnaryOperator};
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect as Base, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -28,6 +28,20 @@ macro_rules! as_base {
     };
 }
 
+/// Reads `INTERVAL(2) '…'` as `INTERVAL '…' SECOND(2)`. The parser would drop the precision.
+fn interval_with_precision(parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
+    parser.advance_token();
+    let precision = parser.parse_optional_precision()?;
+    let mut literal = parser.parse_interval()?;
+    if let Expr::Interval(interval) = &mut literal
+        && interval.leading_field.is_none()
+    {
+        interval.leading_field = Some(DateTimeField::Second);
+        interval.leading_precision = precision;
+    }
+    Ok(literal)
+}
+
 impl Dialect for Postgres {
     /// The parser asks some things of the type alone.
     fn dialect(&self) -> TypeId {
@@ -50,6 +64,12 @@ impl Dialect for Postgres {
     /// `(VALUES …)` as a subquery, also after ANY and ALL, where the parenthesis has been read.
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
         let token = |at: usize| &parser.peek_nth_token_ref(at).token;
+        if matches!(token(0), Token::Word(word) if word.keyword == Keyword::INTERVAL)
+            && let [Token::LParen, Token::Number(..), Token::RParen, Token::SingleQuotedString(_)] =
+                [1, 2, 3, 4].map(token)
+        {
+            return Some(interval_with_precision(parser));
+        }
         let opens = *token(0) == Token::LParen;
         let at = usize::from(opens);
         let is_values = matches!(token(at), Token::Word(word) if word.keyword == Keyword::VALUES)
