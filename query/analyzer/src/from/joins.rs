@@ -107,9 +107,13 @@ fn shared_names(constraint: &JoinConstraint, left: &Scope, right: &Scope) -> Res
     Ok(names)
 }
 
+fn reads(plan: &LogicalPlan, other: &LogicalPlan) -> Result<bool> {
+    Ok(outer_columns(plan)?.iter().any(|column| other.schema().has_column(column)))
+}
+
 /// Marks a plan that reads the columns of another as one to run for each row of that.
 fn lateral(plan: LogicalPlan, left: &LogicalPlan, kind: JoinType) -> Result<LogicalPlan> {
-    if !outer_columns(&plan)?.iter().any(|column| left.schema().has_column(column)) {
+    if !reads(&plan, left)? {
         return Ok(plan);
     }
     if !matches!(kind, JoinType::Inner | JoinType::Left) {
@@ -283,6 +287,16 @@ impl Analyzer<'_> {
         kind: JoinType,
         condition: Option<Expr>,
     ) -> Result<LogicalPlan> {
+        // In `a, b JOIN LATERAL (… a.x …) ON …`, the join would run again for each row of `a`.
+        if let (LogicalPlan::Join(inner), JoinType::Inner, None) = (&right, kind, &condition)
+            && inner.join_type == JoinType::Inner
+            && inner.on.is_empty()
+            && reads(&inner.right, &left)?
+            && !reads(&inner.right, &inner.left)?
+        {
+            let left = self.join_plan(left, inner.right.as_ref().clone(), kind, None)?;
+            return self.join_plan(left, inner.left.as_ref().clone(), kind, inner.filter.clone());
+        }
         let always = Typed::literal(true).expr;
         // Computed rows are never missing, so without a condition a left join adds none.
         let has_all = kind == JoinType::Left && condition.as_ref() == Some(&always);
