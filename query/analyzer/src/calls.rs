@@ -24,7 +24,7 @@ use crate::errors::refuse;
 use crate::expr::bare;
 use crate::query::order::SortKey;
 use crate::templates::OWN;
-use crate::typed::Typed;
+use crate::typed::{Origin, Typed};
 
 pub(crate) use windows::named_windows;
 
@@ -149,6 +149,10 @@ impl Analyzer<'_> {
         self.level()?.prefers_aliases = prefers_aliases;
         match called.strip_prefix(OWN).and_then(|rest| rest.strip_prefix('.')) {
             Some(own) if self.context.arguments.is_some() => self.implementation(own, arguments),
+            _ if overloads::COUNTING.contains(&called.as_str()) => Ok(Typed {
+                origin: Origin::Count,
+                ..self.overloaded(&called, arguments, &clauses)?
+            }),
             _ => self.overloaded(&called, arguments, &clauses),
         }
     }

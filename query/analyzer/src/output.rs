@@ -78,6 +78,13 @@ pub fn answer_form(column: &Field) -> Option<DataType> {
     narrowed(column.data_type()).filter(|_| column.metadata().contains_key(NARROW))
 }
 
+fn begins_with_select(mut body: &ast::SetExpr) -> bool {
+    while let ast::SetExpr::SetOperation { left, op: _, set_quantifier: _, right: _ } = body {
+        body = left;
+    }
+    matches!(body, ast::SetExpr::Select(_))
+}
+
 impl Analyzer<'_> {
     fn statement(&mut self, statement: &Statement) -> Result<(LogicalPlan, SchemaRef)> {
         let Statement::Explain(ExplainStatement { options, statement }) = statement else {
@@ -97,7 +104,12 @@ impl Analyzer<'_> {
         let ast::Statement::Query(query) = query else {
             return Err(Error::unsupported("EXPLAIN of a statement that is no query"));
         };
-        let rows = self.query(query)?;
+        let mut rows = self.query(query)?;
+        // Released versions tell only of stored types in VALUES and in a query within parentheses.
+        if !begins_with_select(&query.body) {
+            let written = rows.columns.iter_mut().filter(|column| column.ty.reach < Reach::Stored);
+            written.for_each(|column| column.ty.reach = Reach::Nowhere);
+        }
         let Rows { plan, columns } = self.records_as_text(rows)?;
         let field = |name: &str, ty: &SqlType| {
             let mut field = ty.field(name, self.context.dialect);

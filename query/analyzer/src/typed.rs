@@ -4,8 +4,9 @@ use bigdecimal::BigDecimal;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, lit};
-use typing::{SqlType, UNKNOWN};
+use typing::{Reach, SqlType, UNKNOWN};
 use values::error::Result;
+use values::pg_type::INT4;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Typed {
@@ -22,6 +23,8 @@ pub(crate) enum Origin {
     Quoted,
     /// A number that is written out, or arithmetic of such, with all its digits.
     Number(Box<BigDecimal>),
+    /// A written call of a function that counts, such as `length`.
+    Count,
     /// A parameter. Its value never decides a type: a statement is described before it has one.
     Parameter(usize),
 }
@@ -75,6 +78,15 @@ impl Typed {
     /// Returns whether it is a literal, or stands for one.
     pub(crate) fn is_constant(&self) -> bool {
         matches!(self.expr, Expr::Literal(..) | Expr::Placeholder(_))
+    }
+
+    /// Returns whether the dialect `cnosdb` sends a CASE, an array or a series of such values as
+    /// `integer`. Arithmetic and counts make it a `bigint`.
+    pub(crate) fn is_sent_as_integer(&self) -> bool {
+        self.ty.base == INT4
+            && matches!(self.ty.reach, Reach::Outermost | Reach::Written)
+            && !matches!(self.expr, Expr::BinaryExpr(_))
+            && self.origin != Origin::Count
     }
 
     pub(crate) fn is_parameter(&self) -> bool {

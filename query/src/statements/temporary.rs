@@ -125,7 +125,7 @@ pub(crate) async fn create(session: &Arc<Session>, new: &NewTemporary) -> Result
     match &new.contents {
         TemporaryContents::Columns(columns, constraints) => {
             let schema = defined_columns(session, columns).await?;
-            let constraints = constraints_of(columns, constraints, &schema)?;
+            let constraints = constraints_of(columns, constraints, &schema, session.dialect())?;
             let table = TemporaryTable::new(name.clone(), schema, constraints, &pool);
             session.temporary.add(name, table)?;
             Ok(Output::Done("CREATE TABLE"))

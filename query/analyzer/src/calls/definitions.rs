@@ -125,7 +125,8 @@ impl Analyzer<'_> {
         };
         let written_clauses = [
             (clauses.has_star, format!("{name}(*)")),
-            (clauses.is_distinct, "DISTINCT".to_owned()),
+            // One value is distinct, so released versions are right to ignore the word.
+            (clauses.is_distinct && self.is_postgresql(), "DISTINCT".to_owned()),
             (!clauses.order.is_empty(), "ORDER BY".to_owned()),
             (!clauses.within_group.is_empty(), "WITHIN GROUP".to_owned()),
             (clauses.filter.is_some(), "FILTER".to_owned()),

@@ -28,7 +28,7 @@ const REMEDIES: [(&str, &str); 5] = [
 ];
 
 /// Functions that count or find places: their `integer` stays one beside literals.
-const COUNTING: [&str; 13] = [
+pub(super) const COUNTING: [&str; 13] = [
     "array_length",
     "array_lower",
     "array_ndims",
@@ -89,6 +89,10 @@ impl Analyzer<'_> {
         let attempts: &[Attempt] = match &resolved {
             Err(_) => &[Attempt::None],
             Ok(_) if self.is_postgresql() => &[Attempt::All, Attempt::None],
+            // Released versions bin a quoted time as one without a zone.
+            Ok(_) if name == "date_bin" && types[1..].iter().all(SqlType::is_unknown) => {
+                &[Attempt::None, Attempt::All]
+            }
             Ok(_) if has_literals => &[Attempt::Literals, Attempt::None, Attempt::All],
             Ok(_) => &[Attempt::None, Attempt::All],
         };

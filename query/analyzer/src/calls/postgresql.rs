@@ -87,6 +87,12 @@ impl Analyzer<'_> {
                 let now = self.function(name, Vec::new())?;
                 self.round_seconds(now, digits.unsigned_abs().into())?
             }
+            ("json_build_object" | "jsonb_build_object", _)
+                if arguments.iter().step_by(2).any(|key| key.ty.is_array()) =>
+            {
+                let message = "key value must be scalar, not array, composite, or json";
+                return Err(Error::new(INVALID_PARAMETER_VALUE, message));
+            }
             ("date_bin", [_, time, origin]) if origin.is_null() => Typed::null_of(time.ty.clone())?,
             _ => return Ok(None),
         };

@@ -38,13 +38,6 @@ pub(crate) fn has_set(expr: &Expr) -> bool {
     expr.exists(|part| Ok(matches!(part, Expr::Unnest(_)))).unwrap_or(false)
 }
 
-/// Returns whether a value is an `integer` that the dialect `cnosdb` sends as one.
-pub(crate) fn is_sent_as_integer(value: &Typed) -> bool {
-    value.ty.base == pg::INT4
-        && value.ty.reach != Reach::Nowhere
-        && !matches!(value.expr, Expr::BinaryExpr(_))
-}
-
 impl Analyzer<'_> {
     /// Computes such a function; `None` for any other.
     pub(super) fn set_returning(
@@ -76,7 +69,7 @@ impl Analyzer<'_> {
             }
             ("generate_series", _) => {
                 is_narrow =
-                    arguments.iter().all(|one| is_sent_as_integer(one) || one.ty.form.is_null());
+                    arguments.iter().all(|one| one.is_sent_as_integer() || one.ty.form.is_null());
                 let arguments = self.series_arguments(name, arguments.to_vec())?;
                 self.implementation(name, arguments)?
             }

@@ -81,6 +81,14 @@ fn narrow_beside(literal: &mut Typed, other: &SqlType) {
     }
 }
 
+fn is_nan(expr: &Expr) -> bool {
+    match expr.as_literal() {
+        Some(ScalarValue::Float64(Some(number))) => number.is_nan(),
+        Some(ScalarValue::Float32(Some(number))) => number.is_nan(),
+        _ => false,
+    }
+}
+
 fn is_written_integer(value: &Typed) -> bool {
     value.ty.base == pg::INT4 && value.ty.reach == Reach::Written && !value.ty.is_array()
 }
@@ -308,6 +316,8 @@ impl Analyzer<'_> {
                 let value = self.convert(value, &self.usual(pg::FLOAT8))?;
                 self.negated(value)
             }
+            // Arrow would sort a NaN with a sign below all numbers.
+            _ if is_nan(&value.expr) => Ok(value),
             _ if value.ty.oid() == pg::INTERVAL => self.expand("interval '0' - $1", vec![value]),
             _ if form.is_unsigned_integer() => {
                 let value = self.convert(value, &SqlType::of_form(WHOLE))?;

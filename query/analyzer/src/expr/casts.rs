@@ -102,7 +102,11 @@ impl Analyzer<'_> {
 
     /// `type 'text'`.
     pub(super) fn typed_string(&mut self, text: Typed, written: &ast::DataType) -> Result<Typed> {
-        let target = self.target(written)?;
+        let mut target = self.target(written)?;
+        // Only a cast gives `char` the length 1.
+        if matches!(written, ast::DataType::Char(None) | ast::DataType::Character(None)) {
+            target.modifier = Modifier::None;
+        }
         let value = self.cast_to(text, &target)?;
         let has_fewer_digits = matches!(value.ty.form, DataType::Decimal128(..=28, ..=10));
         match has_fewer_digits && target.modifier == Modifier::None && !self.is_postgresql() {
@@ -134,7 +138,7 @@ impl Analyzer<'_> {
             false => self.cast_to_scalar(value, target)?,
         };
         cast.ty.reach = reach(&cast.ty);
-        if cast.origin == Origin::Quoted {
+        if matches!(cast.origin, Origin::Quoted | Origin::Count) {
             cast.origin = Origin::Computed;
         }
         Ok(cast)
@@ -157,7 +161,8 @@ impl Analyzer<'_> {
         {
             return Err(no_cast(&value.ty, &target.ty));
         }
-        let mut ty = target.ty.clone();
+        // `int[][]` is the type `int[]`: a text has its own dimensions.
+        let mut ty = if value.ty.form.is_string() { element.ty.array() } else { target.ty.clone() };
         if target.modifier == Modifier::None && ty.base == pg::NUMERIC {
             ty.form = with_elements(&ty, &self.free_numeric(&value).form);
         }

@@ -74,15 +74,15 @@ impl Choice<'_> {
         let known =
             || values.iter().filter(|value| !value.is_null() && value.ty.base == common.base);
         let is_sent_narrow = |value: &Typed| {
-            let is_narrow = matches!(value.ty.reach, Reach::Outermost | Reach::Written)
-                && !matches!(value.expr, Expr::BinaryExpr(_));
-            (value.ty.base == pg::INT4 && is_narrow) || (value.is_null() && value.ty.is_unknown())
+            value.is_sent_as_integer() || (value.is_null() && value.ty.is_unknown())
         };
         match self {
             Self::SetOperation(_) if known().any(|value| value.ty.reach == Reach::Stored) => {
                 Reach::Stored
             }
-            Self::List("VALUES") if common.is_json() => Reach::Nowhere,
+            Self::List("VALUES") if common.is_json() && values[0].ty.reach != Reach::Written => {
+                Reach::Nowhere
+            }
             Self::SetOperation(_) | Self::List("VALUES") if common.base != pg::INT4 => values
                 .first()
                 .filter(|first| first.ty.base == common.base)

@@ -8,7 +8,7 @@ use datafusion::logical_expr::{Expr, cast};
 use expressions::functions::objects::{self, TextOfObject};
 use expressions::functions::{enums, json};
 use expressions::rules::checked_arithmetic::round_numeric;
-use typing::{ENUM, Reach, SqlType};
+use typing::{BPCHAR, ENUM, Reach, SqlType};
 use values::error::Result;
 use values::named::reads_otherwise;
 use values::pg_type as pg;
@@ -117,6 +117,20 @@ impl Analyzer<'_> {
             // Arrow writes three, six or nine digits of a second.
             (pg::TIME, true) if self.is_postgresql() => {
                 self.expand(r"regexp_replace($1::text, '(\.\d*[1-9])0+$', '\1')", vec![all()])?
+            }
+            (pg::CHAR, false) if to.oid() == pg::INT4 && self.is_postgresql() => {
+                self.implementation("ascii", vec![all()])?
+            }
+            (pg::INT4, true) if to.oid() == pg::CHAR && self.is_postgresql() => {
+                self.expand("CASE $1 WHEN 0 THEN '' ELSE chr(nullif($1, 0)) END", vec![all()])?
+            }
+            (pg::TEXT | pg::VARCHAR | BPCHAR, true)
+                if to.oid() == pg::CHAR && self.is_postgresql() =>
+            {
+                match value.text() {
+                    Some(text) => self.input(text, to)?,
+                    None => self.expand("left($1, 1)::text", vec![all()])?,
+                }
             }
             (pg::TIME, false) if to.oid() == pg::INTERVAL => self.since_midnight(all()),
             _ => return Ok(None),

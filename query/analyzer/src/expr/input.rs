@@ -35,6 +35,17 @@ fn boolean(text: &str) -> Option<bool> {
     }
 }
 
+/// Reads a `"char"`: one byte, which is written in octal beyond ASCII.
+fn single_byte(text: &str) -> String {
+    let digits = text.strip_prefix('\\').filter(|digits| digits.len() == 3);
+    let escaped = digits.and_then(|digits| u8::from_str_radix(digits, 8).ok());
+    match escaped.or(text.bytes().next()) {
+        None | Some(0) => String::new(),
+        Some(byte) if byte.is_ascii() => char::from(byte).to_string(),
+        Some(byte) => format!("\\{byte:03o}"),
+    }
+}
+
 fn integer(text: &str, ty: &SqlType) -> Result<ScalarValue> {
     let digits = text.trim();
     let unsigned = digits.strip_prefix(['+', '-']).unwrap_or(digits);
@@ -114,6 +125,7 @@ impl Analyzer<'_> {
         let mut expr = lit(text);
         match (ty.base, &ty.labels) {
             (pg::UUID, _) => expr = lit(values::declared::uuid(text)?),
+            (pg::CHAR, _) if self.is_postgresql() => expr = lit(single_byte(text)),
             (pg::JSON, _) => drop(values::json::parse(text)?),
             (pg::JSONB, _) => {
                 values::json::parse(text)?;

@@ -19,7 +19,6 @@ use values::pg_type as pg;
 
 use super::{Source, alias_name};
 use crate::analyzer::Analyzer;
-use crate::calls::sets::is_sent_as_integer;
 use crate::calls::{Clauses, function_name};
 use crate::catalog::TimeSteps;
 use crate::errors::refuse;
@@ -288,7 +287,7 @@ impl Analyzer<'_> {
 
     fn series(&mut self, name: &str, written: Vec<Typed>, is_numbered: bool) -> Result<Rows> {
         let types: Vec<i32> = written.iter().map(|one| one.ty.oid()).collect();
-        let is_narrow = name != "range" && written.iter().all(is_sent_as_integer);
+        let is_narrow = name != "range" && written.iter().all(Typed::is_sent_as_integer);
         let Ok(arguments) = self.series_arguments(name, written.clone()) else {
             // It has the words for what is wrong.
             return self

@@ -6,7 +6,9 @@ use model::sqlstate::INVALID_PARAMETER_VALUE;
 use sql::ast::{REPAIRS, TOPS, call};
 use sql::column_names::{UNKNOWN, column_name};
 use sql::parser::fold;
+use typing::Reach;
 use values::error::{Error, Result};
+use values::pg_type::INT4;
 
 use super::order::{SortKey, Sorting};
 use super::released_names::Numbered;
@@ -102,6 +104,7 @@ impl Analyzer<'_> {
     ) -> Result<Block<'t>> {
         let mut block = Block::default();
         let mut numbered = numbered.into_iter();
+        let mut follows_wildcard = false;
         for item in list {
             let at = block.items.len();
             let of_wildcard = match item {
@@ -143,6 +146,16 @@ impl Analyzer<'_> {
                 let also = named.and_then(|(_, named)| named.also.clone());
                 block.items.push(Item { also, ..Item::of(name, value) });
             }
+            // Released versions send these as `bigint` behind a wildcard.
+            for ty in block.items[at..].iter_mut().map(|item| &mut item.value.ty) {
+                if follows_wildcard && (ty.base, ty.reach) == (INT4, Reach::Outermost) {
+                    ty.reach = Reach::Nowhere;
+                }
+            }
+            follows_wildcard |= matches!(
+                item,
+                ast::SelectItem::Wildcard(_) | ast::SelectItem::QualifiedWildcard(..)
+            );
         }
         Ok(block)
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::sql::sqlparser::ast;
+use meta::Dialect;
 use sql::parser::fold;
 use values::error::{Error, Result};
 
@@ -46,7 +47,7 @@ pub(crate) fn sql_type_of(data_type: &DataType) -> Option<ast::DataType> {
 
 /// Returns how many characters a type of text holds at most; refuses types whose values would be taken for
 /// text.
-fn length_of(data_type: &ast::DataType) -> Result<Option<usize>> {
+fn length_of(data_type: &ast::DataType, dialect: Dialect) -> Result<Option<usize>> {
     use ast::DataType as Sql;
     Ok(match data_type {
         Sql::Varchar(Some(ast::CharacterLength::IntegerLength { length, .. }))
@@ -55,6 +56,7 @@ fn length_of(data_type: &ast::DataType) -> Result<Option<usize>> {
         | Sql::Character(Some(ast::CharacterLength::IntegerLength { length, .. })) => {
             Some(usize::try_from(*length).unwrap_or(usize::MAX))
         }
+        Sql::Char(None) | Sql::Character(None) if dialect == Dialect::Postgresql => Some(1),
         Sql::Uuid | Sql::JSON | Sql::JSONB | Sql::Bytea | Sql::Array(_) => {
             let error = Error::unsupported(format!("a column of type {data_type}"));
             return Err(error.hint("use TEXT"));
@@ -68,10 +70,11 @@ pub(super) fn constraints_of(
     columns: &[ast::ColumnDef],
     of_table: &[ast::TableConstraint],
     schema: &Schema,
+    dialect: Dialect,
 ) -> Result<Constraints> {
     let mut read = Constraints::default();
     for (at, column) in columns.iter().enumerate() {
-        read.lengths.extend(length_of(&column.data_type)?.map(|most| (at, most)));
+        read.lengths.extend(length_of(&column.data_type, dialect)?.map(|most| (at, most)));
         for option in &column.options {
             match &option.option {
                 ast::ColumnOption::Null => {}
