@@ -37,7 +37,9 @@ struct DeleteOptions {
     bucket_id: Option<String>,
 }
 
+/// A misspelt `predicate` must not pass for none, which deletes all.
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Deletion {
     start: String,
     stop: String,
@@ -46,6 +48,9 @@ struct Deletion {
 
 pub(crate) async fn query(uri: Uri, call: AuthenticatedRequest) -> Result<Response, Failure> {
     let QueryOptions { pushdown, timeout, read_only } = url_parameters(&uri)?;
+    if !matches!(pushdown.as_deref(), None | Some("on" | "off")) {
+        return Err(Failure::bad_request("pushdown must be on or off"));
+    }
     for (setting, value) in [(PUSHDOWN, pushdown), ("statement_timeout", timeout)] {
         if value.is_some() {
             call.session.set(setting, value.as_deref())?;
@@ -71,10 +76,10 @@ pub(crate) async fn delete(uri: Uri, call: AuthenticatedRequest) -> Result<Statu
         return Err(Failure::bad_request("start must not be after stop"));
     }
     let bucket = match url_parameters(&uri)? {
-        DeleteOptions { bucket: Some(name), .. } => name,
-        DeleteOptions { bucket_id: Some(id), .. } => {
+        DeleteOptions { bucket_id: Some(id), .. } if !id.is_empty() => {
             query::flux::buckets::with_id(&call.session, &id).await?.name
         }
+        DeleteOptions { bucket: Some(name), .. } => name,
         _ => return Err(Failure::bad_request("the parameter bucket or bucketID is missing")),
     };
     query::flux::delete::delete(&call.session, &bucket, times, &predicate.unwrap_or_default())

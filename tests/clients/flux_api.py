@@ -102,7 +102,15 @@ def test_a_delete_takes_only_the_rows_that_it_names(url, client):
     for predicate in 'k="x" OR k="y"', "k='x'", "k=~/x/", 'k="x', '(k="x"', "k=x AND", "()", '_field="v"':
         with raises(ApiException, "_field" if "_field" in predicate else "invalid predicate"):
             client.delete_api().delete(at(0), at(9), predicate, "gone")
-    for predicate, left in ('_measurement="a" AND (k=x)', [3, 4, 5, 6]), (r'"k" = "y\"z"', [3, 5, 6]), ('_name="b"', [3, 5, 6]), ("", [3]):
+    for predicate in "v!=1", "time!=1":
+        with raises(ApiException, "deleting by"):
+            client.delete_api().delete(at(0), at(9), predicate, "gone")
+    misspelt = {"start": at(0).isoformat(), "stop": at(9).isoformat(), "Predicate": "k=x"}
+    refused(http.post(f"{url}/api/v2/delete?bucket=gone", json=misspelt), 400, "unknown field")
+    write(url, "gone", "b v=0 1")
+    for predicate in 'kk=""', 'kk!="x"', 'k=""', "_measurement!=a AND k!=x":
+        client.delete_api().delete(at(0), at(9), predicate, "gone")
+    for predicate, left in ('_measurement="a" AND (k=x)', [3, 4, 0, 5, 6]), (r'"k" = "y\"z"', [3, 0, 5, 6]), ('_name="b"', [3, 0, 5, 6]), ("", [3]):
         client.delete_api().delete(at(1), at(2), predicate, "gone")
         assert column(url, everything("gone")) == left, predicate
     assert len(rows(url, everything("gone/other"))) == 6

@@ -49,6 +49,7 @@ pub async fn delete(
             session.check(Need::Write(Object::database(database.id)))?;
         }
         tables.iter().try_for_each(|table| session.check(Need::Write(table.object())))?;
+        refuse_fields(&tables, &tags)?;
         for table in &tables {
             if let Some(condition) = condition(table, &tags, times) {
                 crate::influxql::delete::matching(session, table, &condition).await?;
@@ -67,20 +68,38 @@ impl Term {
     }
 
     fn to_expr(&self) -> Expr {
-        let tag = Expr::Variable(Variable { name: self.key.clone(), data_type: DataType::Tag });
+        let compared = |operator, value: &str| {
+            let tag = Expr::Variable(Variable { name: self.key.clone(), data_type: DataType::Tag });
+            Expr::Binary(Box::new(tag), operator, Box::new(Expr::String(value.to_owned())))
+        };
         let operator = if self.is_equal { Operator::Equal } else { Operator::NotEqual };
-        Expr::Binary(Box::new(tag), operator, Box::new(Expr::String(self.value.clone())))
+        both(compared(operator, &self.value), compared(Operator::NotEqual, ""))
     }
 }
 
-/// Returns the condition for a table, unless a tag that it lacks rules out all rows.
+/// Returns the condition for a table that has all the tags. A series that lacks one never matches, so a
+/// misspelt key deletes nothing.
 fn condition(table: &Table, tags: &[Term], times: TimeRange) -> Option<Condition> {
-    let (present, missing): (Vec<_>, Vec<_>) =
-        tags.iter().partition(|term| table.tag(&term.key).is_some());
-    let both = |one, other| Expr::Binary(Box::new(one), Operator::And, Box::new(other));
-    let rest = present.into_iter().map(Term::to_expr).reduce(both);
+    let rest = tags.iter().map(Term::to_expr).reduce(both);
     let times = times.intersect(TimeRange::ALL);
-    missing.iter().all(|term| term.passes("")).then_some(Condition { times, rest })
+    tags.iter().all(|term| table.tag(&term.key).is_some()).then_some(Condition { times, rest })
+}
+
+fn both(one: Expr, other: Expr) -> Expr {
+    Expr::Binary(Box::new(one), Operator::And, Box::new(other))
+}
+
+fn refuse_fields(tables: &[Table], tags: &[Term]) -> Result<()> {
+    for Term { key, .. } in tags {
+        let is_column = tables.iter().any(|table| table.schema.column(key).is_some());
+        let is_tag = tables.iter().any(|table| table.tag(key).is_some());
+        if matches!(key.as_str(), "_field" | "_value" | "_time") || (is_column && !is_tag) {
+            let hint =
+                "a predicate tests _measurement and tags; use SQL's DELETE or UPDATE for fields";
+            return Err(Error::unsupported(format!("deleting by {key}")).hint(hint));
+        }
+    }
+    Ok(())
 }
 
 /// There is only AND, so parentheses need only be balanced.
@@ -108,10 +127,6 @@ fn parse(predicate: &str) -> Result<Vec<Term>> {
             depth += 1;
         }
         let key = word(&mut rest).ok_or_else(|| expected("a key", rest))?;
-        if matches!(key.as_str(), "_field" | "_value" | "_time") {
-            let hint = "delete whole rows, or set a field to NULL with SQL's UPDATE";
-            return Err(Error::unsupported(format!("deleting by {key}")).hint(hint));
-        }
         let is_equal = skip(&mut rest, "=");
         if !is_equal && !skip(&mut rest, "!=") {
             return Err(expected("= or !=", rest));

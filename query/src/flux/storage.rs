@@ -62,7 +62,11 @@ impl Source for Storage {
             }
             let database = buckets::holder(session, bucket).await?;
             let series = stream::iter(series_of(points)).map(Ok).boxed();
-            write_to(session, &database, "", series).await.map(drop)
+            let written = write_to(session, &database, "", series).await;
+            written.map(drop).map_err(|mut error| {
+                error.message.push_str("; the rows that follow were not written");
+                error
+            })
         })
     }
 }
