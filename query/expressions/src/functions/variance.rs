@@ -58,7 +58,7 @@ impl Sums {
         } else if count > 0.0 {
             let distance = mean - self.origin;
             let gap = distance * self.count - self.distances;
-            self.squares += squares + gap * gap * count / (self.count * (self.count + count));
+            self.squares += squares + gap * (gap * (count / (self.count * (self.count + count))));
             self.distances += distance * count;
             self.count += count;
         }
