@@ -115,6 +115,21 @@ class Leaving(PodTest):
         stopped.process.wait()
         self.assertEqual(db.execute("SELECT sum(v) FROM t").fetchone(), (111,))
 
+    def test_removing_a_silent_node_warns_of_the_writes_that_it_may_keep(self):
+        self.pods(0)
+        first, *others = (Pod(self.cluster, roles, "silence_seconds = 1") for roles in ("meta,data,query", "query", "query"))
+        for pod in others:
+            pod.seeds = [first]
+        start(first, *others)
+        db, warnings = first.connect(), []
+        db.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+        living, silent = others
+        db.execute(f"REMOVE NODE {living.id}")
+        self.assertEqual(warnings, [])
+        with silent.paused():
+            db.execute(f"REMOVE NODE {silent.id}")
+        self.assertRegex("".join(warnings), f"node {silent.id} did not answer")
+
     def test_a_query_node_is_listed_while_it_runs(self):
         (first,) = self.pods(1, SOON_LOST)
         first.seeds = []

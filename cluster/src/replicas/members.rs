@@ -247,6 +247,17 @@ impl Cluster {
         }) {
             return Err(Error::internal("most of its vnodes are on silent nodes"));
         }
+        // A move to a node that is lost would never end, and its source would never stay or leave.
+        let is_lost = |place: &&VnodePlace| {
+            place.state == VnodeState::Joining
+                && place.replaces.is_some()
+                && seen.silent.contains_key(&place.node)
+                && leaving(place.node)
+        };
+        if let Some(lost) = set.vnodes.iter().find(is_lost) {
+            self.meta.submit(&Command::GiveUpVnode { vnode: lost.id }).await?;
+            return Ok(());
+        }
         let staying: Vec<_> = set.vnodes.iter().filter(|place| !leaves(place)).collect();
         let replicas = (database.options.replicas as usize).min(set.vnodes.len());
         let joined = staying.iter().filter(|place| place.state.counts()).count();
@@ -289,6 +300,11 @@ impl Cluster {
         self.meta.submit(&Command::AddVnode { replica_set: set.id, node, replaces: None }).await?;
         seen.recount_copies(&self.meta.catalog(), self.config.copies);
         Ok(())
+    }
+
+    /// Returns how long a node may give no sign of life before it counts as silent.
+    pub fn node_silence(&self) -> Duration {
+        self.config.node_silence
     }
 
     /// Returns whether a node was alive a moment ago. Asks nobody.

@@ -94,6 +94,7 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
         {
             Ok(skip_departed(session, *id, "ALTER NODE"))
         }
+        Node::Remove(node) => retire::remove(session, node).await,
         Node::Promote(set, node) => {
             let catalog = session.catalog();
             let vnode = vnode_on(&catalog, *set, node_id(&catalog, node)?)?;
@@ -115,9 +116,6 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
                     .ensure_replica_set_led(set)
                     .await
                     .map_err(storage_error)?;
-            }
-            if let Command::RemoveNode { node } = command {
-                retire::prepare_removal(session, &catalog, node).await?;
             }
             session.database().meta().submit(&command).await.map_err(storage_error)?;
             if let Command::AlterNode { node, change: NodeChange::State(NodeState::Draining) } =
@@ -368,7 +366,6 @@ fn command_of(catalog: &Catalog, statement: &NodeStatement) -> Result<(Command, 
             check_address(catalog, node, addr)?;
             (Command::AlterNode { node, change: NodeChange::Address(addr.clone()) }, "ALTER NODE")
         }
-        Node::Remove(node) => (Command::RemoveNode { node: id(node)? }, "REMOVE NODE"),
         Node::Move(vnode, node) => {
             (add(set_of(catalog, *vnode)?, id(node)?, Some(VnodeId(*vnode))), "ALTER VNODE")
         }
