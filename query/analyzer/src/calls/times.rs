@@ -70,6 +70,9 @@ impl Analyzer<'_> {
     pub(super) fn of_time(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
         Ok(Some(match (name, arguments) {
             ("extract" | "date_part", [unit, time]) => self.part(name, unit, time.clone())?,
+            ("date_trunc", [_, day]) if day.ty.base == pg::DATE => {
+                self.expand("date_trunc($1, $2::timestamptz)", arguments.to_vec())?
+            }
             ("date_trunc", [unit, time]) => {
                 let Some(unit) = unit.text().map(str::to_ascii_lowercase) else { return Ok(None) };
                 let Some((_, first, length)) =
