@@ -91,7 +91,7 @@ async fn connection(
     config: &TelnetConfig,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
-    let session = Session::connect(database, &config.user, &config.tenant, None);
+    let session = Session::connect(database, &config.user, &config.tenant, None).map(Arc::new);
     let session = session.and_then(|session| {
         crate::auth::use_database(&session, &config.database)?;
         Ok(session)
@@ -160,7 +160,7 @@ struct Answer {
 }
 
 /// Stores lines that came together.
-async fn take(session: &Session, lines: &[u8]) -> Answer {
+async fn take(session: &Arc<Session>, lines: &[u8]) -> Answer {
     let (mut samples, mut text, mut ends) = (Samples::default(), String::new(), false);
     for line in lines.split(|byte| *byte == b'\n') {
         let Ok(line) = std::str::from_utf8(line) else {

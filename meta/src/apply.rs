@@ -381,6 +381,7 @@ mod tests {
             codec: Codec::Default,
             shape: None,
             declared: None,
+            exact_type: None,
             default: None,
         }
     }

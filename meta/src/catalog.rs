@@ -65,6 +65,9 @@ pub struct Tenant {
     /// The dialect that its sessions start with, unless their user has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dialect: Option<Dialect>,
+    /// Whether `CREATE EXTENSION timescaledb` was run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_timescale: bool,
 }
 
 /// What a member of a tenant may do.

@@ -534,6 +534,8 @@ impl Formats {
     pub const SHUFFLES: u32 = 5;
     /// The first version with `SHARD 'auto'`.
     pub const AUTO_SHARDS: u32 = 5;
+    /// The first version with hypertables, and with fields of PostgreSQL's other types.
+    pub const HYPERTABLES: u32 = 5;
 }
 
 /// A change of a tenant.
@@ -567,6 +569,8 @@ pub enum TenantChange {
     Grant(String, GrantChange),
     /// Another default dialect, or none. Needs [`Formats::DIALECTS`].
     Dialect(Option<Dialect>),
+    /// Whether it has the extension `timescaledb`.
+    Timescale(bool),
 }
 
 /// A change of what a role may do with an object.
@@ -629,6 +633,9 @@ pub struct NewColumn {
     /// The type that its texts stand for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub declared: Option<model::DeclaredType>,
+    /// PostgreSQL's type, if the field follows its rules.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exact_type: Option<model::ordinary::ColumnType>,
     /// The SQL expression that fills it where a new row leaves it out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,

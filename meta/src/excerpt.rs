@@ -116,7 +116,7 @@ impl Excerpt {
         let mut ids: Vec<TableId> = self.views.iter().map(|view| view.id).collect();
         for table in &self.tables {
             ids.push(table.id);
-            if let Some(defined) = table.ordinary().or(table.undecided()) {
+            if let Some(defined) = table.definition().or(table.declared()) {
                 ids.extend(defined.indexes.iter().map(|index| index.id));
                 ids.extend(defined.checks.iter().map(|check| check.id));
                 ids.extend(defined.foreign_keys.iter().map(|key| key.id));
@@ -250,6 +250,7 @@ impl Excerpt {
 fn ids_named_by(relation: &mut Relation) -> Vec<&mut TableId> {
     let table = match relation {
         Relation::Table(table) | Relation::Undecided(table) => table,
+        Relation::Hypertable(table) => &mut table.definition,
         Relation::Sequence(sequence) => {
             return sequence.owner.iter_mut().map(|(table, _)| table).collect();
         }

@@ -221,7 +221,9 @@ impl Entry {
         let lag_max = match self.schedule.definition.kind {
             // Repeating one is expensive.
             ScheduleKind::Backup => 1,
-            ScheduleKind::Rule | ScheduleKind::ContinuousQuery => LAG_NS_MAX,
+            ScheduleKind::Rule | ScheduleKind::ContinuousQuery | ScheduleKind::Retention => {
+                LAG_NS_MAX
+            }
         };
         own.passed.abs_diff(recorded.passed) >= lag_max.unsigned_abs()
             || own.error.is_some() != recorded.error.is_some()

@@ -119,6 +119,7 @@ fn table(codec: Codec) -> TableSchema {
         codec,
         shape: None,
         declared: None,
+        exact_type: None,
         default: None,
     };
     let columns = vec![

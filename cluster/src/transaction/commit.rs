@@ -259,7 +259,10 @@ fn replaceable_tables(
     ddl: &[Command],
 ) -> Vec<TableId> {
     let is_new = |table| {
-        ddl.iter().any(|command| matches!(command, Command::WithId { id, .. } if *id == table))
+        ddl.iter().any(|command| match command {
+            Command::WithId { id, .. } | Command::CreateRelation { id, .. } => *id == table,
+            _ => false,
+        })
     };
     let replaceable = changes.iter().filter(|held| match &held.change {
         RowChange::Write(points) => cluster.is_replaceable(points.table, points.keyless),

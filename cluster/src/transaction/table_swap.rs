@@ -1,5 +1,5 @@
 //! Keeps rows from being lost while a table without a key is replaced by a copy, as ADD PRIMARY KEY does, or
-//! an undecided table becomes an ordinary one.
+//! an undecided table becomes an ordinary one, or a table becomes a hypertable.
 //!
 //! The transaction that drops the table has checked its rows under the change locks. Two kinds of writers escape that
 //! check: those that make a new bucket before it commits, and those that reach the old table afterwards.
@@ -24,7 +24,10 @@ pub(crate) const CATALOG_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
     let guard = |command: &Command| {
         let replaced = match command {
-            Command::DropTable { table } => locked.table_by_id(*table).filter(|one| one.keyless),
+            Command::DropTable { table } => {
+                let is_copied = |one: &&Arc<TableSchema>| one.is_series() && one.relation.is_some();
+                locked.table_by_id(*table).filter(|one| one.keyless || is_copied(one))
+            }
             Command::AlterTable { table, change: AlterTable::Define(_) } => {
                 locked.table_by_id(*table).filter(|one| one.is_series())
             }

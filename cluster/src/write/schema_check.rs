@@ -25,14 +25,15 @@ pub(crate) fn check_tables(catalog: &Catalog, made_for: &[Arc<TableSchema>]) -> 
     check(catalog, made_for, |_, _| true)
 }
 
-/// Refuses rows that were made for these definitions, if they have NULL where that is refused now.
+/// Refuses rows that were made for these definitions, if they have NULL where that is refused now,
+/// or if their hypertable has a new constraint.
 pub(crate) fn check_rows(
     catalog: &Catalog,
     made_for: &[Arc<TableSchema>],
     rows: &[Points],
 ) -> Result<()> {
     check(catalog, made_for, |table, column| {
-        column.not_null && rows.iter().any(|rows| rows.table == table.id && has_null(rows, column))
+        column.not_null && rows.iter().any(|rows| rows.table == table.id && may_break(rows, column))
     })
 }
 
@@ -51,9 +52,9 @@ fn check(
     Ok(())
 }
 
-fn has_null(rows: &Points, column: &Column) -> bool {
+fn may_break(rows: &Points, column: &Column) -> bool {
     match column.kind {
-        ColumnKind::Time => false,
+        ColumnKind::Time => true,
         ColumnKind::Tag => rows.series.iter().any(|key| series_key::tag(key, column.id).is_none()),
         ColumnKind::Field(_) => {
             let field = rows.fields.iter().find(|field| field.id == column.id);

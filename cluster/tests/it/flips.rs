@@ -39,6 +39,7 @@ async fn fill(folder: &Path) -> (Vec<String>, Rows) {
             codec: Codec::Default,
             shape: None,
             declared: None,
+            exact_type: None,
             default: None,
         };
         let create = Command::CreateTable {

@@ -37,6 +37,7 @@ pub(crate) fn create(node: &TestNode, name: &str) -> Command {
         codec: Codec::Default,
         shape: None,
         declared: None,
+        exact_type: None,
         default: None,
     };
     let columns =

@@ -61,6 +61,7 @@ fn create(name: String) -> Command {
         codec: Codec::Default,
         shape: None,
         declared: None,
+        exact_type: None,
         default: None,
     };
     let columns =

@@ -134,6 +134,8 @@ impl CellBuilder {
         Self::of_type(&match column.kind {
             ColumnKind::Time => DataType::Timestamp(TimeUnit::Nanosecond, Some(TIME_ZONE.into())),
             ColumnKind::Tag => ValueType::Str.arrow(),
+            // The writer reads these by PostgreSQL's rules.
+            ColumnKind::Field(_) if column.exact_type.is_some() => ValueType::Str.arrow(),
             ColumnKind::Field(value_type) => value_type.arrow(),
         })
     }

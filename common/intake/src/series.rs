@@ -190,6 +190,7 @@ mod tests {
             codec: Codec::Default,
             shape: None,
             declared: None,
+            exact_type: None,
             default: None,
         }
     }

@@ -8,6 +8,7 @@
 //! | `wire`       | bounded reading and writing of little-endian bytes                |
 //! | `schema`     | columns and tables                                                |
 //! | `ordinary`   | tables without `time`, their constraints, sequences               |
+//! | `hypertable` | series tables with such a definition, and their layout            |
 //! | `codec`      | the encodings a column's pages may have                           |
 //! | `lossy`      | codecs that change values within a bound                          |
 //! | `series_key` | the canonical bytes of a series                                   |
@@ -37,6 +38,7 @@ pub mod comments;
 pub mod declared;
 pub mod error;
 pub mod generations;
+pub mod hypertable;
 pub mod ids;
 pub mod input_error;
 pub mod labels;

@@ -6,7 +6,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::hypertable::Hypertable;
 use crate::ids::{ColumnId, TableId};
+use crate::schema::ValueType;
+
+/// The most digits of a `numeric` that a series table stores as an integer.
+const SCALED_DIGITS_MAX: u8 = 18;
 
 /// What a relation is, if it is not simply a series table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,8 +20,23 @@ pub enum Relation {
     Table(OrdinaryTable),
     /// A sequence.
     Sequence(Sequence),
-    /// A series table that becomes this ordinary table if its first rows come without `time`.
+    /// A series table with the columns that were declared. Without a key, it may still become this
+    /// ordinary table.
     Undecided(OrdinaryTable),
+    /// A hypertable.
+    Hypertable(Hypertable),
+}
+
+impl Relation {
+    /// Returns the definition of an ordinary table or a hypertable.
+    pub fn definition_mut(&mut self) -> Option<&mut OrdinaryTable> {
+        match self {
+            Self::Table(definition) | Self::Hypertable(Hypertable { definition, .. }) => {
+                Some(definition)
+            }
+            Self::Sequence(_) | Self::Undecided(_) => None,
+        }
+    }
 }
 
 /// The keys of a table's rows, or of one of its indexes.
@@ -328,6 +348,33 @@ impl ColumnDefault {
 }
 
 impl ColumnType {
+    /// Returns the type in which a field of a series table stores its values.
+    // FORMAT: docs/formats/points.md, v1
+    pub fn stored(&self) -> ValueType {
+        match self {
+            Self::Bool => ValueType::Bool,
+            Self::F32 | Self::F64 => ValueType::F64,
+            Self::I16 | Self::I32 | Self::I64 => ValueType::I64,
+            Self::Date | Self::Time | Self::Timestamp | Self::TimestampTz => ValueType::I64,
+            Self::Numeric(Some((..=SCALED_DIGITS_MAX, _))) => ValueType::I64,
+            _ => ValueType::Str,
+        }
+    }
+
+    /// Returns whether it is `smallint`, `integer` or `bigint`.
+    pub fn is_integer(&self) -> bool {
+        matches!(self, Self::I16 | Self::I32 | Self::I64)
+    }
+
+    /// Returns whether a tag of a hypertable can have it.
+    pub fn fits_tag(&self) -> bool {
+        self.is_integer()
+            || matches!(
+                self,
+                Self::Text | Self::Varchar(_) | Self::Char(_) | Self::Uuid | Self::Enum(_)
+            )
+    }
+
     /// Returns the type as PostgreSQL's `format_type` spells it.
     pub fn sql(&self) -> String {
         match self {

@@ -1,12 +1,13 @@
-//! Columns and tables. A table has `time`, tags and fields; columns are told apart by stable ids.
+//! Columns and tables. A table has a time, tags and fields; columns are told apart by stable ids.
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Codec;
 use crate::comments::{Commented, Comments};
+use crate::hypertable::Hypertable;
 use crate::ids::{ColumnId, DatabaseId, TableId};
-use crate::ordinary::{IndexKind, OrdinaryTable, Relation, Sequence};
+use crate::ordinary::{ColumnType, IndexKind, OrdinaryTable, Relation, Sequence};
 use crate::shape::Shape;
 
 /// The most columns a table may have, dropped ones not counted.
@@ -119,6 +120,9 @@ pub struct Column {
     /// The type that its texts stand for; `None`: they are texts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub declared: Option<DeclaredType>,
+    /// PostgreSQL's type, if values follow its rules. A field stores them as [`ColumnType::stored`] says.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exact_type: Option<ColumnType>,
     /// The SQL expression that fills the column where a new row leaves it out; `None`: NULL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
@@ -159,7 +163,41 @@ pub struct TableSchema {
 impl TableSchema {
     /// Returns whether its rows are series.
     pub fn is_series(&self) -> bool {
-        matches!(self.relation.as_deref(), None | Some(Relation::Undecided(_)))
+        matches!(
+            self.relation.as_deref(),
+            None | Some(Relation::Undecided(_) | Relation::Hypertable(_))
+        )
+    }
+
+    /// Returns its settings if it is a hypertable.
+    pub fn hypertable(&self) -> Option<&Hypertable> {
+        match self.relation.as_deref()? {
+            Relation::Hypertable(table) => Some(table),
+            _ => None,
+        }
+    }
+
+    /// Returns its definition if it is an ordinary table or a hypertable.
+    pub fn definition(&self) -> Option<&OrdinaryTable> {
+        self.ordinary().or(self.hypertable().map(|table| &table.definition))
+    }
+
+    /// Sets what it is. The columns of a hypertable follow from that.
+    pub fn define(&mut self, relation: Relation) {
+        (self.columns, self.keyless) = match &relation {
+            Relation::Hypertable(table) => {
+                self.next_column = table.definition.next_column;
+                (table.columns(), !table.layout.is_keyed)
+            }
+            _ => (Vec::new(), false),
+        };
+        self.relation = Some(Box::new(relation));
+    }
+
+    /// Returns the name of the time column of a series table.
+    pub fn time_name(&self) -> &str {
+        let time = self.columns.iter().find(|column| column.kind == ColumnKind::Time);
+        time.map_or("time", |column| &column.name)
     }
 
     /// Returns its definition if it is an ordinary table.
@@ -172,6 +210,11 @@ impl TableSchema {
 
     /// Returns the ordinary table that it may still become, if it is undecided.
     pub fn undecided(&self) -> Option<&OrdinaryTable> {
+        self.declared().filter(|table| self.keyless || table.column("time").is_none())
+    }
+
+    /// Returns the columns of a series table with the types that CREATE TABLE declared, if they are known.
+    pub fn declared(&self) -> Option<&OrdinaryTable> {
         match self.relation.as_deref()? {
             Relation::Undecided(table) => Some(table),
             _ => None,
@@ -180,14 +223,14 @@ impl TableSchema {
 
     /// Returns the names of its indexes, which no other relation of the database may have.
     pub fn index_names(&self) -> impl Iterator<Item = &str> {
-        let indexes = self.ordinary().into_iter().flat_map(|table| &table.indexes);
+        let indexes = self.definition().into_iter().flat_map(|table| &table.indexes);
         indexes.filter(|index| index.kind != IndexKind::Hidden).map(|index| index.name.as_str())
     }
 
     /// Returns what can have a comment, each with a number that a change of its name keeps.
     pub fn commentable(&self) -> Vec<(Commented, u32)> {
         let mut all = vec![(Commented::Itself, 0)];
-        let Some(table) = self.ordinary() else {
+        let Some(table) = self.definition() else {
             all.extend(
                 self.columns.iter().map(|one| (Commented::Column(one.name.clone()), one.id.0)),
             );
@@ -240,6 +283,17 @@ impl TableSchema {
         })
     }
 
+    /// Returns the fields that InfluxDB's languages see, which call the time column `time`, each with
+    /// the type that they see.
+    pub fn measured_fields(&self) -> impl Iterator<Item = (&Column, ValueType)> {
+        let fields = self.fields().filter(|(column, _)| column.name != "time");
+        fields.map(|(column, stored)| match &column.exact_type {
+            Some(ColumnType::Numeric(_)) => (column, ValueType::F64),
+            _ if column.stores_its_values() => (column, stored),
+            _ => (column, ValueType::Str),
+        })
+    }
+
     /// Returns whether a column has a default, or a field refuses NULL.
     pub fn has_constraints(&self) -> bool {
         self.columns.iter().any(|column| {
@@ -249,9 +303,14 @@ impl TableSchema {
     }
 
     /// Returns the columns that refuse NULL or have a default now, but did not when rows were made for an older version.
+    /// The time column stands for any new constraint of a hypertable.
     pub fn stricter_than<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = &'a Column> {
         let changed = if self.version > old.version { self.columns.as_slice() } else { &[] };
-        changed.iter().filter(|new| match old.columns.iter().find(|old| old.id == new.id) {
+        let is_constrained = |(new, old): (&Hypertable, _)| new.is_stricter_than(old);
+        changed.iter().filter(move |new| match old.columns.iter().find(|old| old.id == new.id) {
+            _ if new.kind == ColumnKind::Time => {
+                self.hypertable().zip(old.hypertable()).is_some_and(is_constrained)
+            }
             Some(old) => new.not_null && !old.not_null,
             None => new.not_null || new.default.is_some(),
         })
@@ -265,8 +324,19 @@ impl TableSchema {
 }
 
 impl Column {
+    /// Returns whether a stored number or truth value is the value itself, unlike a date or a scaled `numeric`.
+    pub fn stores_its_values(&self) -> bool {
+        self.exact_type.as_ref().is_none_or(|exact| {
+            exact.is_integer()
+                || matches!(exact, ColumnType::F32 | ColumnType::F64 | ColumnType::Bool)
+        })
+    }
+
     /// Returns the type as SQL spells it.
     pub fn sql(&self) -> String {
+        if let Some(exact) = &self.exact_type {
+            return exact.sql();
+        }
         match (self.kind, self.shape) {
             _ if self.declared == Some(DeclaredType::Integer) => "BIGINT".to_owned(),
             _ if self.declared == Some(DeclaredType::Date) => "DATE".to_owned(),

@@ -48,7 +48,7 @@ impl Description {
 
 impl Described {
     /// Stores the descriptions that are new. A failure is only logged: the samples of the request are stored.
-    pub(super) async fn store(&self, session: &Session, mut all: Vec<Description>) {
+    pub(super) async fn store(&self, session: &Arc<Session>, mut all: Vec<Description>) {
         if all.is_empty() {
             return;
         }

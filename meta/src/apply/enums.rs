@@ -47,7 +47,7 @@ pub(super) fn define_enum(
         return Err(limit("the labels of a database's types are longer than 256 KiB".to_owned()));
     }
     for table in catalog.relations(database.id) {
-        if table.ordinary().is_some_and(|table| table.column_of_enum(&name).is_some()) {
+        if table.definition().is_some_and(|table| table.column_of_enum(&name).is_some()) {
             // Rows stay valid, so the epoch stays and writers go on.
             let mut table = TableSchema { version: table.version + 1, ..TableSchema::clone(table) };
             resolve(&mut table, &database.enums)?;
@@ -60,11 +60,16 @@ pub(super) fn define_enum(
 
 /// Gives a table the present definitions of its enums.
 pub(super) fn resolve(table: &mut TableSchema, types: &[EnumType]) -> Result<()> {
-    let Some(Relation::Table(defined)) = table.relation.as_deref_mut() else { return Ok(()) };
+    let defined = table.relation.as_deref_mut().and_then(Relation::definition_mut);
+    let Some(defined) = defined else { return Ok(()) };
     defined.resolve_enums(types).map_err(|missing| {
         let message = format!("table \"{}\" needs the type \"{missing}\"", table.name);
         Error::refused(ErrorKind::Conflict, message)
-    })
+    })?;
+    if let Some(hypertable) = table.hypertable() {
+        table.columns = hypertable.columns();
+    }
+    Ok(())
 }
 
 fn check_labels(labels: &[String]) -> Result<()> {

@@ -24,6 +24,7 @@ fn version_of(table: &TableSchema) -> u32 {
     let has_slash =
         table.name.contains('/') || table.columns.iter().any(|one| one.name.contains('/'));
     match table {
+        table if table.columns.iter().any(|one| one.exact_type.is_some()) => Formats::HYPERTABLES,
         _ if has_slash => Formats::SLASHES,
         table if table.has_constraints() => Formats::CONSTRAINTS,
         table if table.keyless => Formats::KEYLESS,

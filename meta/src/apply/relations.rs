@@ -1,4 +1,5 @@
-//! Ordinary tables, sequences and undecided tables. Their definitions arrive whole; only names and sizes are checked.
+//! Ordinary tables, hypertables, sequences and undecided tables. Their definitions arrive whole; only
+//! names and sizes are checked.
 
 use std::collections::BTreeSet;
 
@@ -51,12 +52,13 @@ pub(super) fn create_relation(
         next_column: 1,
         columns: Vec::new(),
         keyless: false,
-        relation: Some(relation),
+        relation: None,
         key_name: None,
         placed_as: None,
         comments: Vec::new(),
     };
-    if table.is_series() {
+    table.define(*relation);
+    if table.declared().is_some() {
         return Err(other_kind(&table));
     }
     super::enums::resolve(&mut table, &database_of(catalog, database)?.enums)?;
@@ -77,7 +79,8 @@ pub(super) fn mark_undecided(
     Ok(())
 }
 
-/// Replaces a definition. An undecided table becomes an ordinary one; no other changes its kind.
+/// Replaces a definition. An undecided table becomes an ordinary one. Any table becomes a hypertable,
+/// whose layout must fit the rows that are stored.
 pub(super) fn define(
     catalog: &Catalog,
     table: &mut TableSchema,
@@ -85,10 +88,14 @@ pub(super) fn define(
 ) -> Result<()> {
     match (table.relation.as_deref(), relation.as_ref()) {
         (Some(Relation::Table(_) | Relation::Undecided(_)), Relation::Table(_))
-        | (Some(Relation::Sequence(_)), Relation::Sequence(_)) => {}
+        | (Some(Relation::Sequence(_)), Relation::Sequence(_))
+        | (
+            Some(Relation::Table(_) | Relation::Undecided(_) | Relation::Hypertable(_)),
+            Relation::Hypertable(_),
+        ) => {}
         _ => return Err(other_kind(table)),
     }
-    (table.columns, table.keyless, table.relation) = (Vec::new(), false, Some(relation));
+    table.define(*relation);
     super::enums::resolve(table, &database_of(catalog, table.database)?.enums)?;
     check_definition(catalog, table)
 }
@@ -130,6 +137,7 @@ fn followed(table: &mut OrdinaryTable, change: &AlterTable) -> Option<()> {
 
 fn ordinary_column(id: ColumnId, column: &NewColumn) -> Option<OrdinaryColumn> {
     let column_type = match (column.kind, column.codec, column.shape) {
+        (_, Codec::Default, _) if column.exact_type.is_some() => column.exact_type.clone()?,
         (ColumnKind::Field(ValueType::I64), Codec::Default, None) => ColumnType::I64,
         (ColumnKind::Field(ValueType::F64), Codec::Default, None) => ColumnType::F64,
         (ColumnKind::Field(ValueType::Bool), Codec::Default, None) => ColumnType::Bool,
@@ -147,7 +155,7 @@ fn ordinary_column(id: ColumnId, column: &NewColumn) -> Option<OrdinaryColumn> {
 }
 
 fn check_definition(catalog: &Catalog, schema: &TableSchema) -> Result<()> {
-    let Some(table) = schema.ordinary() else { return Ok(()) };
+    let Some(table) = schema.definition() else { return Ok(()) };
     let keys = table.indexes.iter().map(|index| index.keys.len()).max().unwrap_or(0);
     let bytes = serde_json::to_vec(table).map_or(usize::MAX, |json| json.len());
     let sizes = [
@@ -222,7 +230,16 @@ mod tests {
 
     fn field(name: &str, kind: ColumnKind) -> NewColumn {
         let (name, codec) = (name.to_owned(), Codec::Default);
-        NewColumn { name, kind, not_null: false, codec, shape: None, declared: None, default: None }
+        NewColumn {
+            name,
+            kind,
+            not_null: false,
+            codec,
+            shape: None,
+            declared: None,
+            exact_type: None,
+            default: None,
+        }
     }
 
     fn series(name: &str) -> Command {

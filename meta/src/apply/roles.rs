@@ -26,6 +26,7 @@ pub(super) fn change_roles(tenant: &mut Tenant, change: TenantChange) -> Result<
         TenantChange::Comment(_)
         | TenantChange::Options { .. }
         | TenantChange::Dialect(_)
+        | TenantChange::Timescale(_)
         | TenantChange::AddMember(..)
         | TenantChange::RemoveMember(_) => Ok(()),
     }

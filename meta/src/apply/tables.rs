@@ -48,6 +48,7 @@ pub(super) fn create_table(
         codec: Codec::Default,
         shape: None,
         declared: None,
+        exact_type: None,
         default: columns
             .get(time_at)
             .filter(|column| is_time(column))
@@ -106,6 +107,12 @@ fn add_column(catalog: &Catalog, table: &mut TableSchema, column: &NewColumn) ->
         let message = format!("column \"{}\": only texts stand for another type", column.name);
         return Err(Error::refused(ErrorKind::InvalidInput, message));
     }
+    if let Some(exact) = &column.exact_type
+        && (column.kind != ColumnKind::Field(exact.stored()) || column.codec.is_lossy())
+    {
+        let message = format!("column \"{}\" cannot be stored so as {}", column.name, exact.sql());
+        return Err(Error::refused(ErrorKind::InvalidInput, message));
+    }
     if table.columns.len() >= COLUMNS_MAX {
         return limit(format!("table \"{}\" has {COLUMNS_MAX} columns", table.name));
     }
@@ -125,6 +132,7 @@ fn add_column(catalog: &Catalog, table: &mut TableSchema, column: &NewColumn) ->
         codec: column.codec,
         shape: column.shape,
         declared: column.declared,
+        exact_type: column.exact_type.clone(),
         default: column.default.clone(),
     });
     table.next_column += 1;
@@ -163,7 +171,8 @@ pub(super) fn alter_table(
     changes: &mut Changes,
 ) -> Result<()> {
     let mut table = table_of(catalog, id)?.clone();
-    if !table.is_series() && !matches!(change, AlterTable::Define(_) | AlterTable::Rename(_)) {
+    let is_defined = !table.is_series() || table.hypertable().is_some();
+    if is_defined && !matches!(change, AlterTable::Define(_) | AlterTable::Rename(_)) {
         return Err(other_kind(&table));
     }
     follow_change(&mut table, &change);
@@ -175,6 +184,10 @@ pub(super) fn alter_table(
         AlterTable::Codec { column, codec } => {
             let known = column_mut(&mut table, &column)?;
             check_codec(&column, known.kind, codec)?;
+            if known.exact_type.is_some() && codec.is_lossy() {
+                let message = format!("column \"{column}\": {} has no lossy codec", known.sql());
+                return Err(Error::refused(ErrorKind::InvalidInput, message));
+            }
             known.codec = codec;
         }
         AlterTable::NotNull { column, not_null } => {

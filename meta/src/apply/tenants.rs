@@ -71,6 +71,7 @@ pub(super) fn new_tenant(
         rates,
         drop_at: None,
         dialect: None,
+        has_timescale: false,
     }));
     id
 }
@@ -89,6 +90,7 @@ fn alter_tenant(
     let mut tenant = tenant_of(catalog, id)?.clone();
     match change {
         TenantChange::Comment(comment) => tenant.comment = comment,
+        TenantChange::Timescale(is_created) => tenant.has_timescale = is_created,
         TenantChange::Dialect(dialect) => tenant.dialect = dialect,
         TenantChange::Options { comment, drop_after_ns, unset_drop_after, limits, rates } => {
             if tenant.name == FIRST_TENANT

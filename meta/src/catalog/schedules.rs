@@ -51,6 +51,8 @@ pub enum ScheduleKind {
     ContinuousQuery,
     /// A backup.
     Backup,
+    /// Applies the retention policies of a database's hypertables.
+    Retention,
 }
 
 /// How far a schedule has run. Times are those at which runs were due, in nanoseconds.
@@ -73,6 +75,7 @@ impl ScheduleKind {
             Self::Rule => "rule",
             Self::ContinuousQuery => "continuous query",
             Self::Backup => "backup",
+            Self::Retention => "retention",
         }
     }
 
@@ -80,8 +83,8 @@ impl ScheduleKind {
     pub(crate) fn catch_up_max(self) -> i64 {
         match self {
             Self::Rule | Self::ContinuousQuery => 60,
-            // A backup holds the present, whenever it was due.
-            Self::Backup => 1,
+            // These work on the present, whenever they were due.
+            Self::Backup | Self::Retention => 1,
         }
     }
 }

@@ -73,6 +73,8 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) copies: HashMap<String, String>,
     /// Whether it has met a table whose columns are named by files.
     pub(crate) reads_files: bool,
+    /// Whether a hypertable is read, so that `first` and `last` are TimescaleDB's.
+    pub(crate) reads_hypertable: bool,
     /// Whether such columns have their names in lower case.
     pub(crate) folds_files: bool,
     names: UniqueNames,
@@ -141,6 +143,7 @@ impl<'a> Analyzer<'a> {
             is_specific: false,
             copies: HashMap::new(),
             reads_files: false,
+            reads_hypertable: false,
             folds_files: false,
             names: UniqueNames::default(),
             depths: [0; 4],

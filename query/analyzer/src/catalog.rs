@@ -36,6 +36,8 @@ pub enum Relation {
         key: Vec<String>,
         /// Whether the names of its columns come from files, so that `time` finds `Time`.
         ignores_case: bool,
+        /// Whether it is a hypertable.
+        is_hypertable: bool,
     },
     View(View),
 }

@@ -217,7 +217,8 @@ impl Analyzer<'_> {
                 let rows = self.nested(Nested::Views, |own| own.view(view))?;
                 self.relation_of(rows, entry, alias)
             }
-            Relation::Table { name, path, rows, key, ignores_case } => {
+            Relation::Table { name, path, rows, key, ignores_case, is_hypertable } => {
+                self.reads_hypertable |= is_hypertable;
                 // These views have a column `xmin` of their own, or no system columns.
                 let is_system = |table: &&String| {
                     *table != "pg_replication_slots" && !table.starts_with("pg_stat_")

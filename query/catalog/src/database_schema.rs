@@ -131,14 +131,14 @@ fn ordinary_rows(
     let object = Object::table(relation.database, owner.map_or(relation.id, |(table, _)| table));
     check(&catalogs.system.catalog(), catalogs.identity, Need::Read(object))?;
     Ok(relation.ordinary().map(|table| {
-        let schema = in_zone(&ordinary_tables::types::schema(table), &catalogs.zone);
+        let schema = in_zone(&values::column_types::schema(table), &catalogs.zone);
         let cluster = Arc::clone(catalogs.database.cluster());
         OrdinaryRows::new(Arc::clone(relation), schema, cluster, catalogs.bound.clone())
     }))
 }
 
 /// Returns a schema whose times are given in a zone.
-fn in_zone(schema: &SchemaRef, zone: &Zone) -> SchemaRef {
+pub fn in_zone(schema: &SchemaRef, zone: &Zone) -> SchemaRef {
     if zone.arrow() == TIME_ZONE {
         return Arc::clone(schema);
     }

@@ -14,6 +14,7 @@ pub mod pg_catalog;
 pub mod settings;
 mod system_schemas;
 pub mod temporary;
+pub mod timescale;
 pub mod views;
 
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use runtime::access::Identity;
 use runtime::database::QueryRuntime;
 use system_schemas::{CLUSTER_SCHEMA, USAGE_SCHEMA};
 
+pub use database_schema::in_zone;
 pub use pg_catalog::SystemCatalog;
 
 pub(crate) const INFORMATION_SCHEMA: &str = "information_schema";
@@ -97,7 +99,11 @@ impl CatalogProvider for TenantCatalog {
             PG_CATALOG => Some(Arc::clone(&self.0.system) as Arc<dyn SchemaProvider>),
             _ => {
                 let catalog = self.0.system.catalog();
-                let database = catalog.database(self.0.identity.tenant, name)?;
+                // A database of that name hides the views.
+                let Some(database) = catalog.database(self.0.identity.tenant, name) else {
+                    let views = || Arc::new(timescale::TimescaleSchema(self.0.clone())) as _;
+                    return (name == timescale::SCHEMA).then(views);
+                };
                 Some(Arc::new(database_schema::DatabaseSchema {
                     catalogs: self.0.clone(),
                     database: Arc::clone(database),

@@ -129,7 +129,8 @@ impl StretchAggregateExec {
             // Windows of time may be as short as a row, and come again for each series.
             scan.is_some_and(TskvScanExec::has_long_series) && columns.all(|column| is_tag(&column))
         } else {
-            columns.all(|column| column.name() == "time" || is_tag(&column))
+            let time = scan.and_then(TskvScanExec::time_name).unwrap_or("time");
+            columns.all(|column| column.name() == time || is_tag(&column))
         };
         lie_together.then(|| Self::new(node, aggregate, sorted))
     }

@@ -59,6 +59,8 @@ const ORDERED_COLUMNS_MAX: usize = 257;
 pub struct ScanOptions<'a> {
     /// The table's tags, in order.
     pub tags: &'a [String],
+    /// The name of its time column.
+    pub time: &'a str,
     /// What is given: as what is requested, times in the session's zone.
     pub schema: SchemaRef,
     /// Whether several rows of a series may have one time.
@@ -383,7 +385,7 @@ impl TskvScanExec {
         scans: cluster::Scans,
         options: ScanOptions<'_>,
     ) -> Result<Self> {
-        let ScanOptions { tags, schema, keyless, limit, partitions_wanted, stage_rows_min } =
+        let ScanOptions { tags, time, schema, keyless, limit, partitions_wanted, stage_rows_min } =
             options;
         let buckets = (scans.buckets, scans.buckets_all);
         let parts = scans.parts.into_iter().map(|part| part.scan);
@@ -394,7 +396,7 @@ impl TskvScanExec {
         let statistics = statistics(&request, &schema, &parts, limit);
         let is_of_one_vnode = parts.len() == 1;
         let partitions = partition(split(parts, partitions_wanted, limit));
-        let orderings = ordering(&schema, &partitions, tags)?;
+        let orderings = ordering(&schema, &partitions, tags, time)?;
         let mut scan = Self {
             table: table.to_owned(),
             request,
@@ -559,6 +561,7 @@ fn ordering(
     schema: &SchemaRef,
     partitions: &[Vec<Scan>],
     tags: &[String],
+    time: &str,
 ) -> Result<Vec<LexOrdering>> {
     if partitions.iter().any(|scans| scans.len() > 1) {
         return Ok(Vec::new());
@@ -567,7 +570,7 @@ fn ordering(
     let mut orderings = Vec::new();
     if partitions.iter().flatten().all(Scan::is_ordered) {
         let mut columns: Vec<&str> = tags.iter().map(String::as_str).collect();
-        columns.push("time");
+        columns.push(time);
         columns.truncate(ORDERED_COLUMNS_MAX);
         columns.truncate(columns.iter().take_while(|name| schema.index_of(name).is_ok()).count());
         orderings.extend(ascending(schema, &columns)?);
@@ -576,9 +579,9 @@ fn ordering(
     // the planner would believe in both.
     if partitions.len() == 1
         && partitions.iter().flatten().all(single)
-        && schema.index_of("time").is_ok()
+        && schema.index_of(time).is_ok()
     {
-        orderings.extend(ascending(schema, &["time"])?);
+        orderings.extend(ascending(schema, &[time])?);
     }
     Ok(orderings)
 }
@@ -590,6 +593,12 @@ fn ascending(schema: &SchemaRef, columns: &[&str]) -> Result<Option<LexOrdering>
 }
 
 impl TskvScanExec {
+    /// Returns the name of the time column, if it is read.
+    pub(crate) fn time_name(&self) -> Option<&str> {
+        let at = self.request.columns.iter().position(|column| *column == ScanColumn::Time)?;
+        Some(self.request.schema.field(at).name())
+    }
+
     /// Returns the names of the tags that are read.
     pub fn tags(&self) -> Vec<String> {
         let columns = self.request.columns.iter().zip(self.request.schema.fields());

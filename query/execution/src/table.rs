@@ -13,7 +13,7 @@ use cluster::{
     Cluster, ExpectedScan, ReadFrom, ScanColumn, ScanPart, ScanRequest, Scans, SeriesFilter,
     TagTest, ValueTest,
 };
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, Result, ScalarValue, project_schema};
@@ -24,7 +24,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::prelude::SessionConfig;
-use model::time::Span;
+use model::time::{DAY_NS, Span};
 use model::{ColumnId, ColumnKind, DeclaredType, TableSchema, TimeRange};
 use values::error::Error;
 use values::parameter::placeholder;
@@ -199,13 +199,13 @@ impl TskvTable {
             let options = &ReadOptions::of(state.config());
             if let Some(outer) = &self.outer {
                 let scan = read.open_for(&outer.get(), &self.cluster, options).await?;
-                return declared::typed(Arc::new(scan), &shown);
+                return declared::typed(Arc::new(scan), &self.table.table, &shown);
             }
             let values = self.bound.known();
             let scan = read.open(&self.cluster, options, values.unwrap_or_default()).await?;
             let scan = scan.ok_or_else(|| Error::internal("a filter was said to be answered"))?;
             let scan = if values.is_some() { scan.reopened_by(read) } else { scan };
-            declared::typed(Arc::new(scan), &shown)
+            declared::typed(Arc::new(scan), &self.table.table, &shown)
         })
     }
 
@@ -262,6 +262,11 @@ impl TskvTable {
     /// Returns the way to the rows.
     pub(crate) fn cluster(&self) -> &Arc<Cluster> {
         &self.cluster
+    }
+
+    /// Returns the name of the time column.
+    pub(crate) fn time_name(&self) -> &str {
+        self.table.table.time_name()
     }
 
     /// Returns what kind of column a name is.
@@ -349,6 +354,7 @@ impl TableRead {
             scans.parts.iter().fold(TimeRange::EMPTY, |all, part| all.hull(&part.times));
         let options = ScanOptions {
             tags: &tags,
+            time: table.time_name(),
             schema: project_schema(&declared::scanned(table, schema), self.projection.as_ref())?,
             keyless: table.keyless,
             limit: self.limit,
@@ -514,7 +520,7 @@ impl ReadTable {
         op: Operator,
         literal: &ScalarValue,
     ) -> Option<PushedFilter> {
-        if let Some(times) = window_bounds::times(compared, op, literal) {
+        if let Some(times) = window_bounds::times(compared, self.table.time_name(), op, literal) {
             return Some(PushedFilter {
                 times: Some(times),
                 is_loose: true,
@@ -526,10 +532,12 @@ impl ReadTable {
             other => (other, None),
         };
         let Expr::Column(column) = compared else { return None };
+        let shown = self.schema.field_with_name(column.name()).ok()?.data_type();
         let column = self.table.column(column.name())?;
         match (column.kind, cast) {
             (ColumnKind::Time, None) => {
-                Some(PushedFilter { times: Some(range(op, literal)?), ..PushedFilter::default() })
+                let times = Some(range(op, stored_time(shown, literal)?)?);
+                Some(PushedFilter { times, ..PushedFilter::default() })
             }
             (ColumnKind::Tag, None) if op == Operator::Eq => Some(PushedFilter::term(
                 column.id,
@@ -547,7 +555,14 @@ impl ReadTable {
             }
             (ColumnKind::Field(field), _) => {
                 let (comparison, number) = match cast {
+                    None if column.exact_type.is_some() => {
+                        let stored = declared::stored_constant(column, shown, literal)?;
+                        value_tests::compared(field, op, &stored)?
+                    }
                     None => value_tests::compared(field, op, literal)?,
+                    // Only the casts of an integer to a wider number keep its order and cannot fail.
+                    Some(_) if !shown.is_integer() => return None,
+                    Some(DataType::Int64) => value_tests::compared(field, op, literal)?,
                     Some(cast) => value_tests::compared_after_cast((field, cast), op, literal)?,
                 };
                 let values = vec![ValueTest { column: column.id, comparison, number }];
@@ -569,18 +584,28 @@ fn text(literal: &ScalarValue) -> Option<String> {
     literal.try_as_str().flatten().map(str::to_owned)
 }
 
-/// Returns the times for which `time op literal` holds.
-fn range(op: Operator, literal: &ScalarValue) -> Option<TimeRange> {
-    // A zone only says how the literal was written: the number is an instant in UTC.
-    let ScalarValue::TimestampNanosecond(Some(at), Some(_)) = literal else { return None };
+/// Returns a literal as a time column of this type stores it.
+fn stored_time(column: &DataType, literal: &ScalarValue) -> Option<i64> {
+    match (column, literal) {
+        // A zone only says how the literal was written: the number is an instant in UTC.
+        (DataType::Timestamp(_, own), ScalarValue::TimestampNanosecond(at, zone)) => {
+            at.filter(|_| own.is_some() == zone.is_some())
+        }
+        (DataType::Date32, ScalarValue::Date32(days)) => i64::from((*days)?).checked_mul(DAY_NS),
+        _ => None,
+    }
+}
+
+/// Returns the times for which `time op at` holds.
+fn range(op: Operator, at: i64) -> Option<TimeRange> {
     let all = TimeRange::ALL;
     let none = TimeRange { min: i64::MAX, max: i64::MIN };
     Some(match op {
-        Operator::Eq => TimeRange { min: *at, max: *at },
+        Operator::Eq => TimeRange { min: at, max: at },
         Operator::Lt => at.checked_sub(1).map_or(none, |max| TimeRange { max, ..all }),
-        Operator::LtEq => TimeRange { max: *at, ..all },
+        Operator::LtEq => TimeRange { max: at, ..all },
         Operator::Gt => at.checked_add(1).map_or(none, |min| TimeRange { min, ..all }),
-        Operator::GtEq => TimeRange { min: *at, ..all },
+        Operator::GtEq => TimeRange { min: at, ..all },
         _ => return None,
     })
 }

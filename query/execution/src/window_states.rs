@@ -39,6 +39,7 @@ use values::error::Error;
 
 use crate::scan::TskvScanExec;
 use crate::scan::states::StateQuery;
+use crate::table::declared::from_stored;
 use crate::window_states::functions::StateFunction;
 use crate::window_states::grain::Grain;
 use crate::window_states::joins::Side;
@@ -172,10 +173,15 @@ impl Rollup {
     }
 }
 
-/// Returns a projection whose columns are named as those of a schema.
+/// Returns a projection whose columns are named as those of a schema. Stored extremes get their types.
 fn projected(columns: Vec<Expression>, names: &Schema, input: Plan) -> Result<Plan> {
-    let names = names.fields().iter().map(|field| field.name().clone());
-    let named: Vec<(Expression, String)> = columns.into_iter().zip(names).collect();
+    let schema = input.schema();
+    let named = columns.into_iter().zip(names.fields()).map(|(column, field)| {
+        let given = column.data_type(&schema)?;
+        let is_stored = given != *field.data_type() && given.is_numeric();
+        Ok((if is_stored { from_stored(column, field)? } else { column }, field.name().clone()))
+    });
+    let named = named.collect::<Result<Vec<(Expression, String)>>>()?;
     Ok(Arc::new(ProjectionExec::try_new(named, input)?))
 }
 

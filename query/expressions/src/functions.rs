@@ -96,6 +96,7 @@ mod shifts;
 pub mod size_limits;
 mod states;
 mod statistics;
+pub mod stored;
 mod sums;
 pub mod text_input;
 pub mod texts;
@@ -145,6 +146,7 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(texts::scalar());
     all.extend(hashes::scalar());
     all.push(uuids::scalar());
+    all.push(stored::scalar());
     all.extend(enums::scalar());
     all.extend(degrees::scalar());
     all.extend(made_times::scalar());

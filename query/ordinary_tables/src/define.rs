@@ -4,6 +4,7 @@
 //! |---------------|-------------------------------------------------------------|
 //! | `draft`       | the catalog with a statement's changes so far               |
 //! | `tables`      | CREATE TABLE, DROP TABLE, TRUNCATE                          |
+//! | `hypertables` | hypertables, their settings and their layout                |
 //! | `like`        | CREATE TABLE with LIKE                                      |
 //! | `columns`     | columns and their defaults                                  |
 //! | `constraints` | keys, checks, foreign keys and indexes                      |
@@ -20,6 +21,7 @@ mod constraints;
 mod conversions;
 mod draft;
 mod expressions;
+mod hypertables;
 mod like;
 mod names;
 mod sequences;
@@ -39,6 +41,7 @@ pub use conversions::columns_of_query;
 use draft::Draft;
 pub use expressions::Probe;
 use expressions::names_column;
+pub use hypertables::not_hypertable;
 pub use like::like_ordinary;
 
 /// Where ids begin while they are only counted.
@@ -102,7 +105,9 @@ impl Plan {
 pub fn plan(scope: &Scope<'_>, ddl: &Ddl, first_id: TableId) -> Result<Plan> {
     let mut draft = Draft::new(scope, first_id);
     match ddl {
-        Ddl::CreateTable(table) => draft.create_table(table)?,
+        Ddl::CreateTable(table) => draft.create_table(table).map(drop)?,
+        Ddl::CreateHypertable(table, options) => draft.create_hypertable(table, options)?,
+        Ddl::MakeHypertable { name, options } => draft.make_hypertable(name, options)?,
         Ddl::AlterTable { name, action } => alter_table(&mut draft, name, action)?,
         Ddl::CreateIndex(index) => draft.create_index(index)?,
         Ddl::RenameIndex { name, if_exists, to } => draft.rename_index(name, *if_exists, to)?,
@@ -163,6 +168,7 @@ fn alter_table(draft: &mut Draft<'_>, name: &[String], action: &TableAction) -> 
         TableAction::RenameColumn(from, to) => draft.rename_column(id, from, to),
         TableAction::RenameConstraint(from, to) => draft.rename_constraint(id, from, to),
         TableAction::Rename(to) => draft.rename(id, to),
+        TableAction::Options(options) => draft.set_options(id, options),
         TableAction::Owner => Ok(()),
     }
 }

@@ -2,7 +2,6 @@
 //!
 //! | module      | holds                                                               |
 //! |-------------|---------------------------------------------------------------------|
-//! | `types`     | the Arrow types of columns                                          |
 //! | `row`       | rows as bytes                                                       |
 //! | `key`       | the keys of rows, index entries and sequences                        |
 //! | `changes`   | what a transaction has written and read                             |
@@ -22,7 +21,6 @@ pub mod key;
 pub mod read;
 pub mod row;
 pub mod sequences;
-pub mod types;
 pub mod write;
 pub mod written;
 

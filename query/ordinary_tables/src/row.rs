@@ -17,7 +17,7 @@ use model::wire::{Reader, Write};
 use values::error::{Error, Result};
 use values::floats::with_one_nan;
 
-use crate::types::{arrow_type, schema};
+use values::column_types::{arrow_type, schema};
 
 /// The hidden column that has each row as it is stored.
 pub const STORED: &str = "?stored?";

@@ -14,6 +14,7 @@
 //! | `returning`  | RETURNING                                                              |
 //! | `describe`   | the parameters and columns of these statements                         |
 //! | `copy`       | COPY FROM; `binary` has its binary values                              |
+//! | `hypertable` | rows of hypertables, and the foreign keys that they have               |
 //! | `redefine`   | the rows' side of a change of definition                               |
 //!
 //! Invariant: a statement reads all that its queries give before it writes. After an error the caller undoes its writes.
@@ -26,6 +27,7 @@ mod conflict;
 mod copy;
 mod describe;
 mod given;
+pub mod hypertable;
 mod insert;
 mod postponed;
 mod redefine;
@@ -58,13 +60,13 @@ use sql::statement::Statement;
 use values::error::{Error, Result, nearest};
 
 use crate::changes::Changes;
-use crate::types;
 pub use assign::Clock;
 pub use compiled::Compiled;
 pub use copy::{CopiedRows, Load, ObjectRows};
 pub use describe::{Description, describe};
 pub use postponed::{Postponed, PostponedPosition, check_postponed, set_constraints};
 pub use redefine::{Rows, redefine};
+use values::column_types;
 
 /// Rows are converted and written in parts of so many, between which a statement can be cancelled.
 const PART_ROWS: usize = 8_192;
@@ -104,6 +106,22 @@ pub trait Host: Send + Sync {
         relation: Option<Relation>,
         expression: ast::Expr,
     ) -> BoxFuture<'_, Result<(SessionState, LogicalPlan)>>;
+
+    /// Stores whole rows of a hypertable, unless one has the key of another. `insert` may say otherwise
+    /// by ON CONFLICT, and has RETURNING.
+    fn append<'a>(
+        &'a self,
+        table: &'a TableSchema,
+        rows: RecordBatch,
+        insert: Option<(&'a ast::Insert, &'a [ScalarValue])>,
+    ) -> BoxFuture<'a, Result<Outcome>>;
+
+    /// Runs an UPDATE or DELETE of a hypertable.
+    fn change_series<'a>(
+        &'a self,
+        statement: &'a Statement,
+        params: &'a [ScalarValue],
+    ) -> BoxFuture<'a, Result<()>>;
 
     /// Takes the next numbers of a sequence.
     fn numbers<'a>(
@@ -152,7 +170,7 @@ pub struct Outcome {
     pub returned: Option<RecordBatch>,
 }
 
-/// An ordinary table.
+/// An ordinary table or a hypertable.
 #[derive(Clone)]
 struct Table<'a> {
     schema: &'a TableSchema,
@@ -255,10 +273,10 @@ impl<'a> Context<'a> {
 
 impl<'a> Table<'a> {
     fn of(schema: &'a TableSchema) -> Result<Self> {
-        let definition = schema.ordinary().ok_or_else(|| {
+        let definition = schema.definition().ok_or_else(|| {
             Error::new("42809", format!("cannot change sequence \"{}\"", schema.name))
         })?;
-        Ok(Self { schema, definition, columns: types::schema(definition) })
+        Ok(Self { schema, definition, columns: column_types::schema(definition) })
     }
 
     fn name(&self) -> &'a str {
@@ -271,7 +289,7 @@ impl<'a> Table<'a> {
             let message =
                 format!("column \"{name}\" of relation \"{}\" does not exist", self.name());
             let error = Error::new("42703", message);
-            if name == "time" {
+            if name == "time" && !self.schema.is_series() {
                 return error.hint(SERIES_HINT);
             }
             match nearest(name, self.definition.columns.iter().map(|column| column.name.as_str())) {

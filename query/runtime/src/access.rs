@@ -177,6 +177,7 @@ mod tests {
             Statement::Kill(..) => "kill",
             Statement::CreateTemporary(_) => "create temp table",
             Statement::CreateTableAs(_) => "create table as",
+            Statement::Timescale(_) => "timescaledb",
             Statement::Nodes(_) => "nodes",
             Statement::Copy(_) => "copy",
             Statement::CopyInto(_) => "copy into",

@@ -12,6 +12,7 @@
 //! | `defaults`   | what a new row gets where it leaves a column out                             |
 //! | `conflict`   | ON CONFLICT, and rows merged with those they update                          |
 //! | `ordinary`   | all changes of ordinary tables: their transaction, and what they need of it  |
+//! | `hypertable` | rows of hypertables to points; unique keys                                   |
 //! | `commit`     | COMMIT: locks, checks of what was read, and changes to the cluster           |
 //! | `returned`   | RETURNING: expressions over the rows that a statement changed                |
 //! | `coalesce`   | rows in fewer batches                                                        |
@@ -22,6 +23,7 @@ pub mod commit;
 pub mod conflict;
 pub mod copy;
 pub mod defaults;
+pub mod hypertable;
 pub mod import;
 pub mod insert;
 pub mod lines;

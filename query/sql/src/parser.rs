@@ -9,6 +9,7 @@ mod definition;
 mod enums;
 pub mod external;
 mod files;
+mod hypertables;
 pub mod insert;
 pub mod latest_on;
 pub mod limits;
@@ -24,6 +25,7 @@ mod table_kind;
 mod tables;
 mod temporary;
 mod tenants;
+pub mod timescale;
 mod upkeep;
 mod with_change;
 
@@ -374,6 +376,7 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
         _ if materialized::is_next(p, &first, &second) => materialized::statement(p),
         ("CREATE" | "ALTER" | "DROP", "PLACEMENT" | "PLACEMENT_POLICY") => nodes::policy(p),
         ("CREATE" | "DROP", "TOKEN") => api_tokens::statement(p),
+        ("DROP", "EXTENSION") => timescale::drop_extension(p),
         ("CREATE", "RULE") => schedules::create_rule(p),
         ("DROP", "RULE") => schedules::drop_rule(p),
         ("DROP", "SCHEDULE") => schedules::drop_schedule(p),
@@ -483,7 +486,9 @@ fn query(statement: DfStatement) -> Parsed<Statement> {
                     Err(Error::unsupported("EXPLAIN of a statement that is no query").into())
                 }
                 Some(change) => Ok(change),
-                None => Ok(tables::into_table(statement)),
+                None => Ok(timescale::call_in(sql)
+                    .transpose()?
+                    .unwrap_or_else(|| tables::into_table(statement))),
             },
             _ => Err(Error::unsupported("EXPLAIN of a statement that is no query").into()),
         },
@@ -493,6 +498,9 @@ fn query(statement: DfStatement) -> Parsed<Statement> {
 
 fn standard(statement: ast::Statement) -> Parsed<Statement> {
     use ast::Statement as Sql;
+    if let Some(call) = timescale::call_in(&statement) {
+        return Ok(call?);
+    }
     Ok(match statement {
         Sql::Query(query) => {
             with_change::change(&query)?.unwrap_or_else(|| crate::ast::of_query(query))

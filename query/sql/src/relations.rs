@@ -127,6 +127,23 @@ impl<F: FnMut(&[String], &mut ast::TableFactor) -> Result<()>> VisitorMut for Ta
     }
 }
 
+/// Returns the names of the tables and views that the definition of a view reads; none if it cannot be read.
+pub fn tables_of(definition: &str) -> Vec<Vec<String>> {
+    let Ok(Some(crate::statement::Statement::Query(query))) = crate::parser::parse_one(definition)
+    else {
+        return Vec::new();
+    };
+    let datafusion::sql::parser::Statement::Statement(mut query) = *query else {
+        return Vec::new();
+    };
+    let mut read = Vec::new();
+    let walked = each_table(query.as_mut(), |name, _| {
+        read.push(name.to_vec());
+        Ok(())
+    });
+    walked.map_or_else(|_| Vec::new(), |()| read)
+}
+
 #[cfg(test)]
 mod tests {
     use datafusion::sql::sqlparser::parser::Parser;

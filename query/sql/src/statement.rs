@@ -3,6 +3,7 @@
 pub mod backups;
 pub mod definition;
 pub mod ordinary;
+pub mod timescale;
 
 use datafusion::common::format::ExplainStatementOptions;
 use datafusion::sql::parser::Statement as DfStatement;
@@ -39,6 +40,8 @@ impl Savepoint {
 /// A statement, by who handles it.
 #[derive(Clone, Debug)]
 pub enum Statement {
+    /// TimescaleDB's extension, or a call of one of its functions.
+    Timescale(Box<timescale::Timescale>),
     /// Gives rows: SELECT, VALUES, EXPLAIN.
     Query(Box<DfStatement>),
     /// Adds rows.

@@ -46,7 +46,7 @@ pub(crate) async fn matching(
     condition: &Condition,
 ) -> Result<()> {
     for mut terms in tag_terms(session, table, condition).await? {
-        terms.extend(time_terms(condition.times));
+        terms.extend(time_terms(table.schema.time_name(), condition.times));
         let delete =
             Fragment::fill("DELETE FROM {0} {1}", &[&table.quoted(), &where_clause(terms)]);
         Box::pin(run_refreshed(session, &delete.statement()?, &[])).await?;

@@ -50,7 +50,7 @@ pub(super) async fn write(
 
 /// Writes series into a table, or into those of their names if `table` is empty. Returns the number of rows.
 pub(crate) async fn write_to(
-    session: &Session,
+    session: &Arc<Session>,
     database: &Arc<meta::Database>,
     table: &str,
     mut result: SeriesStream,
@@ -111,7 +111,7 @@ fn stored_type(value: &Value) -> Option<DataType> {
 }
 
 async fn store(
-    session: &Session,
+    session: &Arc<Session>,
     database: &Arc<meta::Database>,
     waiting: BTreeMap<Layout, Rows>,
 ) -> Result<u64> {

@@ -152,13 +152,16 @@ pub(super) fn variables(clause: Option<&Expr>) -> BTreeSet<&Variable> {
 }
 
 /// Returns the conditions of SQL for a range of times.
-pub(super) fn time_terms(times: TimeRange) -> Vec<Fragment> {
+pub(super) fn time_terms(column: &str, times: TimeRange) -> Vec<Fragment> {
     let bounds = [
-        ("time >= {0}", times.min, TimeRange::ALL.min),
-        ("time <= {0}", times.max, TimeRange::ALL.max),
+        ("{0} >= {1}", times.min, TimeRange::ALL.min),
+        ("{0} <= {1}", times.max, TimeRange::ALL.max),
     ];
     let bounds = bounds.into_iter().filter(|(_, time, open)| time != open);
-    bounds.map(|(bound, time, _)| Fragment::text(&format_time(time, None)).clause(bound)).collect()
+    let term = |(bound, time, _)| {
+        Fragment::fill(bound, &[&Fragment::name(column), &Fragment::text(&format_time(time, None))])
+    };
+    bounds.map(term).collect()
 }
 
 /// Returns the condition of SQL that a tag has one of some values.
@@ -202,7 +205,9 @@ impl Table {
 
     /// Returns the keys of its fields as senders write them, and their types.
     pub(super) fn fields(&self) -> impl Iterator<Item = (&str, ValueType)> {
-        self.schema.fields().map(|(field, value_type)| (key_of(&self.schema, field), value_type))
+        self.schema
+            .measured_fields()
+            .map(|(field, value_type)| (key_of(&self.schema, field), value_type))
     }
 
     pub(crate) fn tag(&self, key: &str) -> Option<&Column> {
@@ -268,11 +273,16 @@ impl Table {
         let tags = Fragment::names(tags.map(|tag| &tag.name));
         let columns = tags.clause(", {0}");
         let query = |times: TimeRange, groups: Fragment| {
-            let mut terms = time_terms(times);
+            let mut terms = time_terms("time", times);
             if let Some(rest) = &condition.rest {
                 self.add_index_terms(rest, &mut terms);
             }
-            let parts = [&columns, &self.quoted(), &where_clause(terms), &groups];
+            let parts = [
+                &columns,
+                &crate::statements::measurement::source(&self.database.name, &self.schema),
+                &where_clause(terms),
+                &groups,
+            ];
             Fragment::fill("SELECT max(time){0} FROM {1} {2} {3}", &parts).statement()
         };
         let (TimeRange { min, max }, of_rows) = (condition.times, tags.clause("GROUP BY {0}"));

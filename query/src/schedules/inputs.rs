@@ -49,7 +49,7 @@ impl Footprint {
         let found = match definition.kind {
             ScheduleKind::Rule => Self::of_rule(definition),
             ScheduleKind::ContinuousQuery => Self::of_continuous_query(catalog, definition),
-            ScheduleKind::Backup => None,
+            ScheduleKind::Backup | ScheduleKind::Retention => None,
         };
         found.unwrap_or_default()
     }

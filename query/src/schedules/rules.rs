@@ -17,7 +17,7 @@ use crate::promql::{NAME, instant};
 
 type Tags = Vec<(String, String)>;
 
-pub(super) async fn run(session: &Session, run: &Run) -> Result<()> {
+pub(super) async fn run(session: &Arc<Session>, run: &Run) -> Result<()> {
     let (rule, due_ms) = (&run.schedule.definition, run.due.div_euclid(MILLISECOND_NS));
     let (mut series, mut values, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (labels, value) in instant(session, &rule.text, due_ms).await? {

@@ -21,6 +21,7 @@ fn task<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>
     match run.schedule.definition.kind {
         ScheduleKind::Rule => super::rules::run(session, run).boxed(),
         ScheduleKind::ContinuousQuery => crate::influxql::continuous::run(session, run).boxed(),
+        ScheduleKind::Retention => session::timescale::chunks::apply_retention(session).boxed(),
         ScheduleKind::Backup => {
             crate::statements::backups::scheduled::run(session, &run.schedule).boxed()
         }

@@ -36,6 +36,7 @@ fn told(statement: &Statement) -> Option<String> {
         Statement::CreateTableAs(table) => {
             format!("CREATE TABLE {} AS {}", dotted(&table.name), table.query)
         }
+        Statement::Timescale(call) if !call.only_reads() => call.text(),
         Statement::Truncate(truncate) => truncate.to_string(),
         Statement::Kill(id, None) => format!("KILL QUERY {id}"),
         Statement::Kill(id, Some(node)) => format!("KILL QUERY {id} ON NODE {node}"),

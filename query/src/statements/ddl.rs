@@ -4,6 +4,8 @@ pub(crate) mod api_tokens;
 pub(crate) mod comments;
 pub(crate) mod databases;
 pub(crate) mod enums;
+pub(crate) mod first_row;
+pub(crate) mod hypertable;
 pub(crate) mod ordinary;
 mod primary_key;
 mod restore;
@@ -21,7 +23,7 @@ use values::error::{Error, Result};
 
 use crate::statements::ddl::ordinary::define_ordinary;
 use crate::statements::ddl::ordinary::drop_with_ordinary;
-use crate::statements::ddl::ordinary::is_ordinary;
+use crate::statements::ddl::ordinary::is_defined;
 use crate::statements::external;
 use crate::statements::lock;
 use crate::statements::materialized;
@@ -101,7 +103,7 @@ pub(crate) async fn define(session: &Arc<Session>, definition: &Definition) -> R
         Def::Comment { on, text } => comments::comment(session, on, text.clone()).await,
         Def::Owner { object, user } => set_owner(session, object, user.as_deref()),
         Def::DropTable { names, if_exists, cascade } => {
-            match names.iter().any(|name| is_ordinary(session, name)) {
+            match names.iter().any(|name| is_defined(session, name)) {
                 true => drop_with_ordinary(session, names, (*if_exists, *cascade)).await,
                 false => tables::drop_tables(session, names, (*if_exists, *cascade)).await,
             }

@@ -63,7 +63,7 @@ pub(crate) fn create_table_lines(session: &Session, name: &[String]) -> Result<V
             session.check(Need::Read(Object::database(database.id)))?;
         }
         lines.extend(view_line(&catalog, view));
-    } else if let Some((id, table)) = relation.and_then(|one| Some((one.id, one.ordinary()?))) {
+    } else if let Some((id, table)) = relation.and_then(|one| Some((one.id, one.definition()?))) {
         lines = statements_of_table(&catalog, id, table);
     } else {
         table_lines(&quoting::name(&database.name), &session.user_table(name)?.1, &mut lines);
@@ -150,6 +150,9 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
         .collect();
     views.sort_by_key(|view| view.id);
     lines.extend(views.into_iter().filter_map(|view| view_line(catalog, view)));
+    lines.extend(
+        tenant.has_timescale.then(|| "CREATE EXTENSION IF NOT EXISTS timescaledb".to_owned()),
+    );
     lines.extend(catalog.databases(tenant.id).flat_map(|one| comments::statements(catalog, one)));
     let schedules = catalog.active_schedules().map(|schedule| &schedule.definition);
     let rules =
@@ -264,7 +267,7 @@ fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String
         is_dropped.then(|| "RETENTION_POLICY NULL".to_owned()),
     ];
     lines.extend(policies.iter().flatten().map(|set| format!("ALTER DATABASE {name} SET {set}")));
-    for table in catalog.tables(database.id) {
+    for table in catalog.tables(database.id).filter(|table| table.hypertable().is_none()) {
         table_lines(&name, table, lines);
     }
 }
@@ -311,7 +314,10 @@ fn table_lines(database: &str, table: &TableSchema, lines: &mut Vec<String>) {
             parts.push(format!("TAGS({})", named.join(", ")));
         }
     }
-    lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({})", parts.join(", ")));
+    // Otherwise such a field would make a hypertable or an ordinary table.
+    let is_exact = table.columns.iter().any(|column| column.exact_type.is_some());
+    let kind = if is_exact { " USING series" } else { "" };
+    lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({}){kind}", parts.join(", ")));
 }
 
 fn field_text(column: &Column) -> String {

@@ -17,7 +17,7 @@ use crate::statements::ddl::undecided;
 use crate::statements::output::Output;
 use crate::statements::{
     channels, copy, copy_into, ddl, explain, lock, nodes, output, prepared, running, show,
-    temporary, transaction, views,
+    temporary, timescale, transaction, views,
 };
 use crate::supervision::Supervision;
 use catalog::SYSTEM_SCHEMAS;
@@ -88,7 +88,7 @@ async fn execute_supervised(
             session.confirm_catalog().await?;
         }
         let output = run_refreshed(session, statement, params).await?;
-        if matches!(statement, Statement::Definition(_)) {
+        if matches!(statement, Statement::Definition(_) | Statement::Timescale(_)) {
             // With IF EXISTS it may have relied on a change that is not acknowledged yet.
             session.database.meta().publish().await;
         }
@@ -187,6 +187,13 @@ async fn run(
         return Box::pin(temporary::change(session, &table, statement, params)).await;
     }
     transaction::check_read_only(session, statement)?;
+    let listed = match statement {
+        Statement::Insert(insert) if insert.columns.is_empty() => {
+            Box::pin(ddl::first_row::with_column_list(session, insert, params)).await?
+        }
+        _ => None,
+    };
+    let statement = listed.as_ref().unwrap_or(statement);
     if let Some((name, _)) = undecided::undecided_target(session, statement) {
         return undecided::write_undecided(session, &name, statement, params).await;
     }
@@ -224,6 +231,9 @@ async fn run_by_kind(
         }
         Statement::CreateTemporary(new) => Box::pin(temporary::create(session, new)).await,
         Statement::CreateTableAs(table) => Box::pin(views::create_table_as(session, table)).await,
+        Statement::Timescale(statement) => {
+            Box::pin(timescale::run(session, statement, params)).await
+        }
         Statement::Backup(statement) => backups::run(session, statement).await,
         Statement::Compact(what) => show::compact(session, what).await,
         Statement::ExplainExecute(asked) => Box::pin(explain::explain(session, asked)).await,

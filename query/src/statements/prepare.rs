@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::statements::parsing::parse_one;
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use futures::FutureExt;
@@ -138,15 +138,11 @@ pub(crate) async fn prepare_statement(
             let statement = Some(Arc::new(statement));
             Ok(Prepared { statement, parameters, columns, ..Prepared::default() })
         }
+        Statement::Timescale(statement) => {
+            Box::pin(super::timescale::prepare(session, statement, declared)).await
+        }
         other => {
-            let columns = match &other {
-                Statement::CopyInto(copy) => copy_into::columns(copy)?,
-                Statement::Backup(statement) => backups::columns(statement),
-                Statement::Show(shown) => Some(show::schema(shown)),
-                Statement::ExplainExecute(asked) => Some(explain::schema(asked)),
-                other if other.generates_token() => Some(show::text_schema(&api_tokens::CREATED)),
-                other => session.kept.columns(other)?,
-            };
+            let columns = fixed_columns(session, &other)?;
             Ok(Prepared { statement: Some(Arc::new(other)), columns, ..Prepared::default() })
         }
     }
@@ -218,4 +214,16 @@ fn is_planned(statement: &Statement) -> bool {
         Statement::Query(_) | Statement::Delete(_) | Statement::Update(_) => true,
         _ => false,
     }
+}
+
+/// Returns the columns of a statement that needs no planning.
+fn fixed_columns(session: &Session, statement: &Statement) -> Result<Option<SchemaRef>> {
+    Ok(match statement {
+        Statement::CopyInto(copy) => copy_into::columns(copy)?,
+        Statement::Backup(statement) => backups::columns(statement),
+        Statement::Show(shown) => Some(show::schema(shown)),
+        Statement::ExplainExecute(asked) => Some(explain::schema(asked)),
+        other if other.generates_token() => Some(show::text_schema(&api_tokens::CREATED)),
+        other => session.kept.columns(other)?,
+    })
 }

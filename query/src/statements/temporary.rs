@@ -134,7 +134,7 @@ pub(crate) async fn create(session: &Arc<Session>, new: &NewTemporary) -> Result
             let all = select_all(other).ok_or_else(|| Error::syntax("a table is expected"))?;
             let schema = nullable(&*views::columns_of_statement(session, all).await?)?;
             let not_null: Vec<bool> = match session.relation_named(other) {
-                Some(other) => match other.ordinary() {
+                Some(other) => match other.definition() {
                     Some(other) => other.columns.iter().map(|column| column.not_null).collect(),
                     None => other.columns.iter().map(|column| column.not_null).collect(),
                 },

@@ -237,6 +237,7 @@ fn change(statement: &Statement) -> Option<&'static str> {
         Statement::CopyInto(_) => "COPY INTO",
         Statement::Copy(copy) if !copy.to => "COPY FROM",
         Statement::Definition(_) => "a change of the catalog",
+        Statement::Timescale(call) if !call.only_reads() => "this function of TimescaleDB",
         Statement::CreateTableAs(_) => "CREATE TABLE AS",
         Statement::CreateTemporary(_) => "CREATE TABLE",
         Statement::Backup(backup) if !backup.action.only_reads() => backup.action.tag(),

@@ -279,6 +279,7 @@ fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
                 DataType::Date32 => Some(DeclaredType::Date),
                 _ => (type_oid(field) == UUID).then_some(DeclaredType::Uuid),
             },
+            exact_type: None,
             default: None,
         })
     };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use model::{Column, DeclaredType, TableSchema};
 
+use crate::column_types::named_field;
 use crate::error::Result;
 use crate::pg_type::{UUID, pg_metadata};
 
@@ -16,6 +17,9 @@ pub fn schema(table: &TableSchema) -> SchemaRef {
 /// Returns the field that queries give for a column.
 pub fn field(column: &Column) -> Field {
     let stored = column.arrow();
+    if let Some(exact) = &column.exact_type {
+        return named_field(&column.name, exact).with_nullable(stored.is_nullable());
+    }
     match column.declared {
         None => stored,
         Some(DeclaredType::Integer) => stored.with_data_type(DataType::Int64),

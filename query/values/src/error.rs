@@ -87,9 +87,9 @@ impl Error {
     /// where who writes may not, or where there is no table for any of them.
     pub fn is_of_rows(&self) -> bool {
         let is_of_rows = self.sqlstate.starts_with("22") || self.sqlstate.starts_with("42");
-        let is_null = self.sqlstate == sqlstate::NOT_NULL_VIOLATION;
+        let breaks_constraint = self.sqlstate.starts_with("23");
         self.of_series
-            || is_null
+            || breaks_constraint
             || (is_of_rows
                 && ![sqlstate::INSUFFICIENT_PRIVILEGE, sqlstate::UNDEFINED_TABLE]
                     .contains(&self.sqlstate))

@@ -4,6 +4,7 @@
 //! |----------------------------------------------------|--------------------------------------------------|
 //! | `error`                                            | errors with a SQLSTATE, for every crate above    |
 //! | `types`, `pg_type`, `named`, `parameter`           | Arrow's types under PostgreSQL's names and OIDs  |
+//! | `column_types`, `declared`                         | the Arrow types of the columns of tables         |
 //! | `text`, `array`, `bytes`, `quoting`                | values as text                                   |
 //! | `floats`                                           | one NaN for all that is stored                   |
 //! | `date_time`, `interval`, `time_zone`, `zone_rules` | times                                            |
@@ -15,6 +16,7 @@
 
 pub mod array;
 pub mod bytes;
+pub mod column_types;
 pub mod date_style;
 pub mod date_time;
 pub mod declared;

@@ -1,6 +1,6 @@
 //! What a cluster promises about definitions, snapshots, slow links and stalls (`guarantees.py`),
 //! about healing itself (`healing.py`), encryption (`encryption.py`), regions (`regions.py`),
-//! logins (`logins.py`) and capacity (`scale.py`).
+//! logins (`logins.py`), capacity (`scale.py`) and hypertables (`hypertables.py`).
 
 use tests::binary;
 
@@ -51,6 +51,21 @@ fn equal_nodes_found_one_cluster_and_replace_lost_directories() {
 #[test]
 fn nodes_retire_rejoin_and_leave() {
     run_script("healing.py", &["Leaving"]);
+}
+
+#[test]
+fn hypertables_answer_as_postgresql_does() {
+    run_script("hypertables.py", &["BesidePostgres"]);
+}
+
+#[test]
+fn the_functions_of_timescaledb_work_on_hypertables() {
+    run_script("hypertables.py", &["Functions"]);
+}
+
+#[test]
+fn hypertables_keep_their_rows_and_constraints_under_writers() {
+    run_script("hypertables.py", &["Writers"]);
 }
 
 #[test]

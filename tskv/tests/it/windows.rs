@@ -48,6 +48,7 @@ impl Catalog {
             codec: Codec::Default,
             shape: None,
             declared: None,
+            exact_type: None,
             default: None,
         });
         TableStatus::Live(Arc::new(TableSchema {

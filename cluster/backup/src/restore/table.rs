@@ -51,7 +51,7 @@ impl Restore {
         let sets = buckets.flat_map(|bucket| &bucket.replica_sets);
         let images: Vec<&SetImage> = sets.map(|set| &backup.contents.sets[&set.id]).collect();
         job.meta.refresh().await;
-        if old.is_series() {
+        if old.is_series() && old.hypertable().is_none() {
             job.meta.catalog().with(&create(old, new.database, new.name.clone()))?;
         }
         let chunks = || images.iter().flat_map(|image| image.chunks());
@@ -71,8 +71,9 @@ impl Restore {
 
 fn create(old: &Table, database: DatabaseId, name: String) -> Command {
     let column = |column: &Column| {
-        let Column { name, kind, not_null, codec, shape, declared, default, .. } = column.clone();
-        NewColumn { name, kind, not_null, codec, shape, declared, default }
+        let Column { name, kind, not_null, codec, shape, declared, exact_type, default, .. } =
+            column.clone();
+        NewColumn { name, kind, not_null, codec, shape, declared, exact_type, default }
     };
     let columns = old.columns.iter().map(column).collect();
     Command::CreateTable { database, name, columns, keyless: old.keyless, key_name: None }
@@ -92,13 +93,17 @@ impl Fetching<'_> {
         notices: &mut Vec<String>,
     ) -> Result<Vec<Command>> {
         let Job { meta, cluster, .. } = self.job;
-        let Reply::Table(id) = meta.submit(&Command::ReserveTable).await? else {
-            return Err(Error::internal("an id was asked for"));
+        let provisional = format!("restoring_{}", self.staging.number());
+        let (id, create) = if old.hypertable().is_some() {
+            self.create_hypertable(old, new, provisional, notices).await?
+        } else {
+            let Reply::Table(id) = meta.submit(&Command::ReserveTable).await? else {
+                return Err(Error::internal("an id was asked for"));
+            };
+            (id, Command::WithId { id, create: Box::new(create(old, new.database, provisional)) })
         };
         self.staging.note_table(StagedTable::Series(id)).await?;
-        let provisional = format!("restoring_{}", self.staging.number());
-        let create = Box::new(create(old, new.database, provisional));
-        meta.submit(&Command::WithId { id, create }).await?;
+        meta.submit(&create).await?;
         let catalog = meta.catalog();
         let made = catalog.table_by_id(id).zip(catalog.database_by_id(new.database));
         let dropped = || Error::of_cluster(ErrorKind::Conflict, "the new table was dropped");
@@ -120,7 +125,7 @@ impl Fetching<'_> {
             Command::ExpectTable { table: id, version: table.version },
             Command::AlterTable { table: id, change: AlterTable::Rename(new.name.clone()) },
         ];
-        commands.extend(old.undecided().map(|table| Command::MarkUndecided {
+        commands.extend(old.declared().map(|table| Command::MarkUndecided {
             database: new.database,
             name: new.name.clone(),
             table: Box::new(table.clone()),
@@ -218,7 +223,8 @@ fn points_of(batch: &RecordBatch, table: &Table) -> Option<Points> {
     let fields = table.fields().map(|(column, value_type)| {
         Some(PointsColumn { id: column.id, value_type, values: Arc::clone(values(column)?) })
     });
-    let times = batch.column_by_name("time")?.as_primitive_opt::<TimestampNanosecondType>()?;
+    let times =
+        batch.column_by_name(table.time_name())?.as_primitive_opt::<TimestampNanosecondType>()?;
     Some(Points {
         table: table.id,
         keyless: table.keyless,

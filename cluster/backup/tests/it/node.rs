@@ -141,6 +141,7 @@ impl TestNode {
                 codec,
                 shape: None,
                 declared: None,
+                exact_type: None,
                 default: None,
             }
         };

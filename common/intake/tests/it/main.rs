@@ -50,6 +50,7 @@ fn columns() -> Vec<Column> {
         codec: Codec::Default,
         shape: None,
         declared: None,
+        exact_type: None,
         default: None,
     };
     kinds.into_iter().zip(0..).map(column).collect()

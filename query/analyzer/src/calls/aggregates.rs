@@ -297,7 +297,7 @@ impl Analyzer<'_> {
     }
 
     /// `last(time, value)`, and TimescaleDB's `last(value, time)`. The second argument orders the rows if it alone is a
-    /// timestamp.
+    /// timestamp. Beside a hypertable it does unless the first alone is one.
     fn first_or_last(
         &mut self,
         name: &str,
@@ -311,9 +311,12 @@ impl Analyzer<'_> {
         let is_time = |value: &Typed| matches!(value.ty.form, DataType::Timestamp(..));
         let is_called_time =
             arguments[0].expr.try_as_col().is_some_and(|column| column.name == "time");
-        let key = arguments.remove(usize::from(
-            is_time(&arguments[1]) && !is_time(&arguments[0]) && !is_called_time,
-        ));
+        let is_second = match (is_time(&arguments[0]), is_time(&arguments[1])) {
+            (true, false) => false,
+            (false, true) => self.reads_hypertable || !is_called_time,
+            _ => self.reads_hypertable,
+        };
+        let key = arguments.remove(usize::from(is_second));
         let mut clauses = clauses.clone();
         clauses.order.insert(0, SortKey { value: key, is_ascending: true, has_nulls_first: false });
         self.aggregate(&format!("{name}_value"), arguments, &clauses)

@@ -10,6 +10,7 @@ use crate::pg_catalog::objects::{ALIAS_OID, TEMPORARY_OID, tenant_oid};
 pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("pg_database_size", (1, 1), INT8, database_size),
     Lookup::new("pg_relation_size", (1, 2), INT8, relation_size),
+    Lookup::new("hypertable_size", (1, 1), INT8, relation_size),
     Lookup::new("pg_table_size", (1, 1), INT8, relation_size),
     Lookup::new("pg_total_relation_size", (1, 1), INT8, relation_size),
     // Keys are kept with the rows.

@@ -10,6 +10,7 @@ use model::ordinary::{
 };
 use model::{ColumnId, TableId, TableSchema};
 use ordinary_tables::written::dump::column_kind;
+use ordinary_tables::written::dump::hypertable_options;
 use ordinary_tables::written::{Writer, columns_in, generation, referred_columns};
 use values::pg_type as pg;
 
@@ -25,17 +26,22 @@ use crate::pg_catalog::parts::{
 use crate::pg_catalog::types::BPCHAR;
 use runtime::access::Object;
 
-/// Returns the ordinary tables and the sequences of a database.
+/// Returns the ordinary tables, the hypertables and the sequences of a database.
 pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Relation> {
-    let tables = catalog.relations(database.id).filter_map(|one| one.ordinary());
+    let tables = catalog.relations(database.id).filter_map(|one| one.definition());
     let parents: HashSet<TableId> =
         tables.flat_map(|table| &table.foreign_keys).map(|key| key.parent).collect();
     let relation = |one: &Arc<TableSchema>| {
-        let (kind, columns, parts) = if let Some(table) = one.ordinary() {
+        let (kind, columns, parts) = if let Some(table) = one.definition() {
             let columns =
                 table.columns.iter().map(|column| attribute(database, table, column)).collect();
+            let options = one.hypertable().map(hypertable_options).unwrap_or_default();
             let has_references = parents.contains(&one.id) || !table.foreign_keys.is_empty();
-            (RelationKind::Table, columns, Parts { has_references, ..parts(catalog, table) })
+            (
+                RelationKind::Table,
+                columns,
+                Parts { has_references, options, ..parts(catalog, table) },
+            )
         } else {
             let sequence = Some(numbering(catalog, one, one.sequence()?));
             (RelationKind::Sequence, sequence_columns(), Parts { sequence, ..Parts::default() })
@@ -60,7 +66,7 @@ pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Rel
     catalog.relations(database.id).filter_map(relation).collect()
 }
 
-fn type_oid(column_type: &ColumnType) -> i32 {
+pub(super) fn type_oid(column_type: &ColumnType) -> i32 {
     match column_type {
         ColumnType::Bool => pg::BOOL,
         ColumnType::I16 => pg::INT2,
@@ -167,7 +173,7 @@ fn parts(catalog: &Catalog, table: &OrdinaryTable) -> Parts {
         text: text(table, |writer| writer.check(&check.condition)),
     });
     let foreign_keys = table.foreign_keys.iter().filter_map(|key| {
-        let parent = catalog.table_by_id(key.parent)?.ordinary()?;
+        let parent = catalog.table_by_id(key.parent)?.definition()?;
         let [start, rest] = writer.foreign_key(key, parent);
         let reference = Reference {
             parent: relation_oid(key.parent),
@@ -215,7 +221,7 @@ fn index(table: &OrdinaryTable, index: &defined::Index) -> Index {
 
 fn numbering(catalog: &Catalog, relation: &Arc<TableSchema>, options: &Sequence) -> Numbering {
     let owner = options.owner.and_then(|(id, column)| {
-        let table = catalog.table_by_id(id)?.ordinary()?;
+        let table = catalog.table_by_id(id)?.definition()?;
         let at = table.position(column)?;
         Some((id, at, table.columns[at].default.as_ref()))
     });

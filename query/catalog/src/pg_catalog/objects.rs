@@ -213,7 +213,7 @@ impl Objects {
             let tables = tables.chain(indexes.map(|index| index.name.as_str()));
             let views = catalog.views(database.id).map(|view| view.name.as_str());
             let mut taken: HashSet<String> = tables.chain(views).map(str::to_owned).collect();
-            for table in catalog.tables(database.id) {
+            for table in catalog.tables(database.id).filter(|one| one.hypertable().is_none()) {
                 made.relations.push(of_table(database, table, &mut taken));
             }
             made.relations.extend(defined);
@@ -324,8 +324,12 @@ fn of_table(
         };
         Attribute {
             name: column.name.clone(),
-            type_oid: type_oid(&field),
-            digits: digits(field.data_type()),
+            type_oid: column
+                .exact_type
+                .as_ref()
+                .map_or_else(|| type_oid(&field), definitions::type_oid),
+            digits: digits(field.data_type())
+                .filter(|_| column.exact_type != Some(model::ordinary::ColumnType::Numeric(None))),
             not_null: column.not_null || column.kind == ColumnKind::Time,
             default: column.default.clone(),
             own: (kind, column.codec.to_string()),

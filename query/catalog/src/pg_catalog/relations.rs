@@ -115,6 +115,9 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
         RelationKind::MaterializedView(Some(ttl)) => {
             Cell::array([format!("ttl={}", exact_span(ttl))])
         }
+        _ if !parts.options.is_empty() => {
+            Cell::array(parts.options.iter().map(|(name, value)| format!("{name}={value}")))
+        }
         _ if has_time => Cell::array([ORDINARY_OPTION]),
         _ => Cell::NULL,
     };

@@ -10,7 +10,11 @@ use crate::pg_catalog::exported::Exported;
 use crate::pg_catalog::objects::{ALIAS_OID, OWNER_OID, tenant_oid, user_oid};
 use crate::pg_catalog::rows::{Cell, Rows};
 use crate::settings::definition::Definition;
+use crate::timescale;
 use runtime::database::running;
+
+/// Among those of PostgreSQL's own objects, so that pg_dump leaves the extension out.
+const TIMESCALE_OID: i32 = 16_000;
 
 /// The tablespace of everything.
 const PG_DEFAULT: i32 = 1_663;
@@ -37,11 +41,29 @@ pub(super) fn add(
             rows.add(names.into_iter().chain([("numbackends", running.into())]));
         }
         "pg_timezone_names" => zones(rows, system.database.now_ns()),
-        "pg_available_extensions" => rows.add([
-            ("name", "plpgsql".into()),
-            ("default_version", "1.0".into()),
-            ("installed_version", "1.0".into()),
-            ("comment", "PL/pgSQL procedural language".into()),
+        "pg_available_extensions" => {
+            rows.add([
+                ("name", "plpgsql".into()),
+                ("default_version", "1.0".into()),
+                ("installed_version", "1.0".into()),
+                ("comment", "PL/pgSQL procedural language".into()),
+            ]);
+            if has_timescale(system) {
+                rows.add([
+                    ("name", "timescaledb".into()),
+                    ("default_version", timescale::VERSION.into()),
+                    ("installed_version", timescale::VERSION.into()),
+                    ("comment", "The interface of TimescaleDB, implemented by CnosDB".into()),
+                ]);
+            }
+        }
+        "pg_extension" if has_timescale(system) => rows.add([
+            ("oid", TIMESCALE_OID.into()),
+            ("extname", "timescaledb".into()),
+            ("extowner", 10.into()),
+            ("extnamespace", 11.into()),
+            ("extrelocatable", false.into()),
+            ("extversion", timescale::VERSION.into()),
         ]),
         "pg_available_extension_versions" => rows.add([
             ("name", "plpgsql".into()),
@@ -56,6 +78,10 @@ pub(super) fn add(
         _ => return false,
     }
     true
+}
+
+fn has_timescale(system: &SystemCatalog) -> bool {
+    system.catalog().tenant_by_id(system.identity.tenant).is_some_and(|tenant| tenant.has_timescale)
 }
 
 /// The tenant, and nothing else: others do not exist for who is here.

@@ -65,7 +65,7 @@ fn with_last_rows(plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionPlan
         return scan.only_last_rows().map(|scan| Arc::new(scan) as _);
     }
     match plan.children().as_slice() {
-        [child] if passes_all_rows(plan) || only_casts(plan) => {
+        [child] if passes_all_rows(plan) || only_casts(plan, time_below(plan)?) => {
             let child = with_last_rows(child)?;
             Arc::clone(plan).replace_children(vec![child], recomputed()).ok()
         }
@@ -81,19 +81,24 @@ fn wants_last_rows(aggregate: &AggregateExec) -> bool {
     if !reads_rows || !unfiltered || groups.has_grouping_set() || functions.is_empty() {
         return false;
     }
-    let Some(tags) = scanned_tags(aggregate.input()) else { return false };
+    let Some(scan) = scan_below(aggregate.input()) else { return false };
+    let (tags, Some(time)) = (scan.tags(), scan.time_name()) else { return false };
     let grouped: Option<Vec<&str>> = groups.expr().iter().map(|(expr, _)| column(expr)).collect();
     let Some(grouped) = grouped else { return false };
     grouped.iter().all(|name| tags.iter().any(|tag| tag == name))
-        && functions.iter().all(|function| asks_for_newest(function, &grouped))
+        && functions.iter().all(|function| asks_for_newest(function, &grouped, time))
 }
 
-fn scanned_tags(plan: &Arc<dyn ExecutionPlan>) -> Option<Vec<String>> {
+fn time_below(plan: &Arc<dyn ExecutionPlan>) -> Option<&str> {
+    scan_below(plan)?.time_name()
+}
+
+fn scan_below(plan: &Arc<dyn ExecutionPlan>) -> Option<&TskvScanExec> {
     if let Some(scan) = plan.downcast_ref::<TskvScanExec>() {
-        return Some(scan.tags());
+        return Some(scan);
     }
     match plan.children().as_slice() {
-        [child] => scanned_tags(child),
+        [child] => scan_below(child),
         _ => None,
     }
 }
@@ -103,11 +108,11 @@ fn column(expr: &Arc<dyn PhysicalExpr>) -> Option<&str> {
 }
 
 /// Returns whether a function's result depends on a row with the highest time of its group alone.
-fn asks_for_newest(function: &AggregateFunctionExpr, grouped: &[&str]) -> bool {
+fn asks_for_newest(function: &AggregateFunctionExpr, grouped: &[&str], time: &str) -> bool {
     let name = function.fun().name();
     if name == "max" {
         let arguments = function.expressions();
-        return arguments.len() == 1 && column(&arguments[0]) == Some("time");
+        return arguments.len() == 1 && column(&arguments[0]) == Some(time);
     }
     if function.ignore_nulls() || function.is_distinct() {
         return false;
@@ -116,7 +121,7 @@ fn asks_for_newest(function: &AggregateFunctionExpr, grouped: &[&str]) -> bool {
     let mut order = function.order_bys().iter();
     let first = order.find(|sort| column(&sort.expr).is_none_or(|name| !grouped.contains(&name)));
     let Some(first) = first else { return false };
-    let is_time = column(&first.expr) == Some("time");
+    let is_time = column(&first.expr) == Some(time);
     match name {
         "first_value" => is_time && first.options.descending,
         "last_value" => is_time && !first.options.descending,

@@ -46,7 +46,7 @@ impl TskvScanExec {
         }
         let [order] = &*self.orderings() else { return None };
         let tag = order.first().expr.downcast_ref::<Column>()?;
-        let order = ascending(&self.schema, &[tag.name(), "time"]).ok()??;
+        let order = ascending(&self.schema, &[tag.name(), self.time_name()?]).ok()??;
         let properties = properties(&self.schema, self.partitions.len(), vec![order]);
         Some(Self { properties, by_first_tag: true, ..self.clone() })
     }

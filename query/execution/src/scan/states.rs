@@ -158,7 +158,8 @@ impl TskvScanExec {
         self.partitions =
             partition(scans.into_iter().map(|scan| scan.only_states(&request)).collect());
         self.schema = self.state_schema(&query.parts);
-        let orderings = ordering(&self.schema, &self.partitions, &self.states.tags)?;
+        let time = self.time_name().unwrap_or("time");
+        let orderings = ordering(&self.schema, &self.partitions, &self.states.tags, time)?;
         self.properties = properties(&self.schema, self.partitions.len(), orderings);
         let statistics = Statistics::new_unknown(&self.schema);
         self.statistics = Arc::new(statistics.with_num_rows(Precision::Inexact(states)));
@@ -209,7 +210,7 @@ impl TskvScanExec {
         let time = time.map_or_else(time_type, |(_, field)| field.data_type().clone());
         let tags = columns().filter(|(column, _)| matches!(column, ScanColumn::Tag(_)));
         let mut fields: Vec<Field> = tags.map(|(_, field)| field.as_ref().clone()).collect();
-        fields.push(Field::new("time", time.clone(), false));
+        fields.push(Field::new(self.time_name().unwrap_or("time"), time.clone(), false));
         fields.push(Field::new("max(time)", time.clone(), false));
         fields.push(Field::new("count(*)", DataType::Int64, false));
         for (id, value_type, part) in parts {

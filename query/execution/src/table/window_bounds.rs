@@ -10,9 +10,14 @@ use model::time::DAY_NS;
 const ZONE_NS: i64 = 2 * DAY_NS;
 
 /// Returns a range with all times for which `window op literal` may hold; `None` if `window` is no window of the time.
-pub(super) fn times(window: &Expr, op: Operator, literal: &ScalarValue) -> Option<TimeRange> {
+pub(super) fn times(
+    window: &Expr,
+    time: &str,
+    op: Operator,
+    literal: &ScalarValue,
+) -> Option<TimeRange> {
     let ScalarValue::TimestampNanosecond(Some(start), _) = literal else { return None };
-    let (before, after) = distance(window).filter(|_| !matches!(window, Expr::Column(_)))?;
+    let (before, after) = distance(window, time).filter(|_| !matches!(window, Expr::Column(_)))?;
     let (min, max) = (start.saturating_sub(before), start.saturating_add(after));
     match op {
         Operator::Eq => Some(TimeRange { min, max }),
@@ -23,13 +28,13 @@ pub(super) fn times(window: &Expr, op: Operator, literal: &ScalarValue) -> Optio
 }
 
 /// Returns how far the time of a row can be before and after the value of an expression of it.
-fn distance(expr: &Expr) -> Option<(i64, i64)> {
+fn distance(expr: &Expr, time: &str) -> Option<(i64, i64)> {
     let call = match expr {
-        Expr::Column(column) => return (column.name == "time").then_some((0, 0)),
+        Expr::Column(column) => return (column.name == time).then_some((0, 0)),
         Expr::ScalarFunction(call) => call,
         _ => return None,
     };
-    let [Expr::Literal(first, _), time, ..] = call.args.as_slice() else { return None };
+    let [Expr::Literal(first, _), within, ..] = call.args.as_slice() else { return None };
     let (before, after) = match (call.name(), first) {
         ("date_bin", ScalarValue::IntervalMonthDayNano(Some(width))) => {
             let days = i64::from(width.months) * 31 + i64::from(width.days);
@@ -50,6 +55,6 @@ fn distance(expr: &Expr) -> Option<(i64, i64)> {
         (TIMEZONE, _) => (ZONE_NS, ZONE_NS),
         _ => return None,
     };
-    let inner = distance(time)?;
+    let inner = distance(within, time)?;
     Some((before.checked_add(inner.0)?, after.checked_add(inner.1)?))
 }

@@ -16,6 +16,7 @@ use model::{ColumnId, ValueType};
 use values::error::Error;
 
 use crate::scan::states::{FieldPart, StateColumn};
+use crate::table::declared::stored_in;
 use crate::window_states::{Expression, Input, digests};
 
 type Field = (ColumnId, ValueType);
@@ -45,7 +46,7 @@ impl StateFunction {
         input: &Input<'_>,
     ) -> Option<Self> {
         let arguments = function.expressions();
-        let argument = input.over_scan(arguments.first()?)?;
+        let argument = as_stored(input.over_scan(arguments.first()?)?);
         let column = |expr: &Expression| {
             input.scan.request().columns.get(expr.downcast_ref::<Column>()?.index())
         };
@@ -53,16 +54,21 @@ impl StateFunction {
             ScanColumn::Field(id, value_type) => Some((*id, *value_type)),
             ScanColumn::Time | ScanColumn::Tag(_) => None,
         };
+        // Stored numbers have the order of their values; stored texts only tell whether there is one.
+        let stored = |has_order: bool| {
+            let Some((stored, _)) = stored_in(&argument) else { return field(&argument) };
+            field(stored).filter(|(_, value_type)| !has_order || value_type.arrow().is_numeric())
+        };
         let number = || {
             let cast = argument.downcast_ref::<CastExpr>();
             let cast = cast.filter(|cast| *cast.cast_type() == DataType::Float64);
             let found = field(cast.map_or(&argument, CastExpr::expr));
             found.filter(|(_, value_type)| value_type.arrow().is_numeric())
         };
+        let declared = stored_in(&argument).map(|(_, declared)| declared);
         let is_time = column(&argument) == Some(&ScanColumn::Time);
         let is_constant =
-            argument.downcast_ref::<Literal>().is_some_and(|one| !one.value().is_null())
-                && (input.path.is_empty() || arguments[0].is::<Literal>());
+            is_value(&argument) && (input.path.is_empty() || arguments[0].is::<Literal>());
         // An outer join makes rows without a time.
         let has_times = input.path.iter().all(|side| !side.is_optional);
         let found = match (function.fun().name(), arguments.len(), function.order_bys()) {
@@ -71,10 +77,13 @@ impl StateFunction {
             }
             ("min", 1, []) if is_time => Self::Own(StateColumn::FirstTime),
             ("max", 1, []) if is_time => Self::Own(StateColumn::LastTime),
-            ("count", 1, []) => Self::Part(field(&argument)?, StatePart::Count),
+            ("count", 1, []) => Self::Part(stored(false)?, StatePart::Count),
+            ("sum", 1, []) if declared.is_some_and(DataType::is_decimal) => {
+                Self::Part(stored(true)?, StatePart::Sum)
+            }
             ("sum", 1, []) => Self::Part(field(&argument)?, StatePart::Sum),
-            ("min", 1, []) => Self::Part(field(&argument)?, StatePart::Min),
-            ("max", 1, []) => Self::Part(field(&argument)?, StatePart::Max),
+            ("min", 1, []) => Self::Part(stored(true)?, StatePart::Min),
+            ("max", 1, []) => Self::Part(stored(true)?, StatePart::Max),
             ("avg", 1, []) => Self::Mean(number()?),
             (APPROX_COUNT_DISTINCT, 1, []) => {
                 Self::Part(field(&argument)?, StatePart::Sketch(SketchKind::Distinct))
@@ -87,11 +96,7 @@ impl StateFunction {
                 if column(&input.over_scan(&order.expr)?) == Some(&ScanColumn::Time) =>
             {
                 let is_last = (name == "last_value") != order.options.descending;
-                Self::Edge {
-                    field: field(&argument)?,
-                    is_last,
-                    skips_nulls: function.ignore_nulls(),
-                }
+                Self::Edge { field: stored(true)?, is_last, skips_nulls: function.ignore_nulls() }
             }
             _ => return None,
         };
@@ -104,9 +109,29 @@ impl StateFunction {
             }
         };
         let states = function.state_fields().ok()?;
-        let types: Vec<&DataType> = states.iter().map(|field| field.data_type()).collect();
+        let mut types: Vec<&DataType> = states.iter().map(|field| field.data_type()).collect();
+        let kept = types.first().and_then(|result| found.stored_type(declared?, result));
+        if let (Some(kept), Some(result)) = (&kept, types.first_mut()) {
+            *result = kept;
+        }
         let has_parts = found.parts().iter().all(|(_, of, part)| part.data_type(*of).is_some());
         (has_parts && found.has_types(&types)).then_some(found)
+    }
+
+    /// Returns the type that states hold a result in, if the projection of the states can give it the declared one.
+    fn stored_type(self, declared: &DataType, result: &DataType) -> Option<DataType> {
+        let has_same_scale = matches!(
+            (declared, result),
+            (DataType::Decimal128(_, one), DataType::Decimal128(_, other)) if one == other
+        );
+        match self {
+            _ if declared != result && !has_same_scale => None,
+            Self::Part((_, of), part @ (StatePart::Min | StatePart::Max | StatePart::Sum)) => {
+                part.data_type(of)
+            }
+            Self::Edge { field: (_, of), .. } => Some(of.arrow()),
+            _ => None,
+        }
     }
 
     /// Returns the function with `FILTER (WHERE field IS NOT NULL)`.
@@ -212,4 +237,26 @@ impl StateFunction {
             _ => return Err(Error::internal("a part of the states was not asked for").into()),
         })
     }
+}
+
+/// Returns a number that is read from storage and widened again as an expression of the stored one.
+fn as_stored(expr: Expression) -> Expression {
+    let Some(cast) = expr.downcast_ref::<CastExpr>() else { return expr };
+    match (stored_in(cast.expr()), cast.cast_type()) {
+        (Some((stored, DataType::Int16 | DataType::Int32)), DataType::Int64)
+        | (Some((stored, DataType::Float32)), DataType::Float64) => Arc::clone(stored),
+        (Some((stored, DataType::Int16 | DataType::Int32)), DataType::Float64) => {
+            Arc::new(CastExpr::new(Arc::clone(stored), DataType::Float64, None))
+        }
+        (Some((_, DataType::Decimal128(digits, scale))), DataType::Decimal128(more, same))
+            if more >= digits && scale == same =>
+        {
+            Arc::clone(cast.expr())
+        }
+        _ => expr,
+    }
+}
+
+fn is_value(expr: &Expression) -> bool {
+    expr.downcast_ref::<Literal>().is_some_and(|one| !one.value().is_null())
 }

@@ -293,8 +293,9 @@ fn mark_scan(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     };
     let provider = source_as_provider(&scan.source).ok();
     let table = provider.as_ref().and_then(|provider| provider.downcast_ref::<TskvTable>());
-    let reads_time = scan.projected_schema.has_column_with_unqualified_name("time");
-    if let Some(table) = table.filter(|_| reads_time) {
+    let read = &scan.projected_schema;
+    if let Some(table) = table.filter(|one| read.has_column_with_unqualified_name(one.time_name()))
+    {
         scan.source = provider_as_source(Arc::new(table.with_history()));
     }
     Ok(Transformed::yes(LogicalPlan::TableScan(scan)))

@@ -48,7 +48,7 @@ impl Draft<'_> {
     fn constraint_name(&self, table: &Table, columns: &[String], label: &str) -> String {
         let is_index = ["pkey", "key"].contains(&label);
         choose_name(&table.name, columns, label, |name| {
-            let mut tables = self.relations(table.database).filter_map(|one| one.ordinary());
+            let mut tables = self.relations(table.database).filter_map(|one| one.definition());
             tables.any(|one| has_constraint(one, name))
                 || (is_index && self.is_taken(table.database, name))
         })
@@ -295,7 +295,11 @@ impl Draft<'_> {
 
     pub(super) fn create_index(&mut self, new: &NewIndex) -> Result<()> {
         let mut table = self.table(self.allowed_table(&new.table)?)?;
-        let database = table.database;
+        let (database, is_series) = (table.database, self.get(table.id)?.is_series());
+        if let Some(method) = new.method.as_ref().filter(|_| !is_series) {
+            return Err(Error::unsupported(format!("index method {method}"))
+                .hint("use btree, or leave USING out"));
+        }
         let name = match &new.name {
             Some(name) if new.if_not_exists && self.skips(database, name) => return Ok(()),
             Some(name) => self.check_free(database, name).map(|()| name.clone())?,
@@ -313,6 +317,11 @@ impl Draft<'_> {
         let predicate = new.predicate.as_ref();
         let predicate =
             predicate.map(|one| self.expression(&table, one, Place::Predicate)).transpose()?;
+        if is_series && !new.is_unique {
+            self.notice(format!(
+                "index \"{name}\" is listed, but has no entries: a hypertable finds rows by time and by the columns of its key or segmentby"
+            ));
+        }
         let kind = if new.is_unique { IndexKind::Unique } else { IndexKind::Plain };
         let (id, space) = (self.new_id(), table.definition.new_space());
         table.definition.indexes.push(Index { id, name, space, kind, keys, predicate });

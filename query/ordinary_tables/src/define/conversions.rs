@@ -6,7 +6,7 @@ use sql::statement::ordinary::NewColumn;
 use values::error::{Error, Result};
 use values::pg_type::{self, type_oid};
 
-use crate::types::arrow_type;
+use values::column_types::arrow_type;
 
 /// Returns the columns of CREATE TABLE AS.
 ///

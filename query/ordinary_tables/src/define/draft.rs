@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meta::{AlterTable, Command};
+use model::hypertable::Hypertable;
 use model::ordinary::{OrdinaryColumn, OrdinaryTable, Relation, Sequence};
 use model::{DatabaseId, TableId, TableSchema};
 use sql::statement::ordinary::{ObjectKind, unknown_type};
@@ -21,7 +22,7 @@ pub(super) struct Draft<'a> {
     rewritten: BTreeMap<TableId, RowsChange>,
 }
 
-/// A copy of an ordinary table, to be changed and saved.
+/// A copy of the definition of an ordinary table or a hypertable, to be changed and saved.
 #[derive(Clone)]
 pub(super) struct Table {
     pub(super) id: TableId,
@@ -40,7 +41,7 @@ impl Table {
     }
 
     fn of(schema: &TableSchema) -> Option<Self> {
-        let (name, definition) = (schema.name.clone(), schema.ordinary()?.clone());
+        let (name, definition) = (schema.name.clone(), schema.definition()?.clone());
         Some(Self { id: schema.id, database: schema.database, name, definition })
     }
 }
@@ -79,13 +80,13 @@ impl<'a> Draft<'a> {
         Table::of(schema).ok_or_else(|| wrong_kind(&schema.name, ObjectKind::Table))
     }
 
-    /// Returns the ordinary tables of a database that meet a condition.
+    /// Returns the ordinary tables and hypertables of a database that meet a condition.
     pub(super) fn tables_where(
         &self,
         database: DatabaseId,
         wanted: impl Fn(&OrdinaryTable) -> bool,
     ) -> Vec<Table> {
-        let found = self.relations(database).filter(|one| one.ordinary().is_some_and(&wanted));
+        let found = self.relations(database).filter(|one| one.definition().is_some_and(&wanted));
         found.filter_map(Table::of).collect()
     }
 
@@ -151,16 +152,16 @@ impl<'a> Draft<'a> {
         })
     }
 
-    /// Finds an ordinary table that the user may change.
+    /// Finds an ordinary table or a hypertable that the user may change.
     pub(super) fn allowed_table(&self, name: &[String]) -> Result<TableId> {
         let found = self.find(ObjectKind::Table, name)?;
         (self.scope.allow)(found.database, Some(found.id))?;
-        if found.is_series() {
+        if found.definition().is_none() {
             let message = format!(
-                "\"{}\" is a series table, which has no indexes, sequences or foreign keys",
+                "\"{}\" is a series table without constraints, sequences or foreign keys",
                 found.name
             );
-            let hint = "its tags and time are indexed already; CREATE TABLE … USING heap makes an ordinary table";
+            let hint = "create_hypertable gives it these; CREATE TABLE … USING heap makes an ordinary table";
             return Err(Error::new("0A000", message).hint(hint));
         }
         Ok(found.id)
@@ -198,11 +199,17 @@ impl<'a> Draft<'a> {
             let hint = unknown_type(&name).hint.unwrap_or_default();
             Error::new("42704", format!("type \"{name}\" does not exist")).hint(hint)
         })?;
-        self.define(table.id, Relation::Table(table.definition))
+        let relation = match self.get(table.id)?.hypertable() {
+            Some(old) => {
+                Relation::Hypertable(Hypertable { definition: table.definition, ..old.clone() })
+            }
+            None => Relation::Table(table.definition),
+        };
+        self.define(table.id, relation)
     }
 
     pub(super) fn define(&mut self, id: TableId, relation: Relation) -> Result<()> {
-        self.touch(id).map(|schema| schema.relation = Some(Box::new(relation)))
+        self.touch(id).map(|schema| schema.define(relation))
     }
 
     pub(super) fn rename(&mut self, id: TableId, to: &str) -> Result<()> {
@@ -236,6 +243,7 @@ impl<'a> Draft<'a> {
             if self.table(id).is_ok() {
                 self.index_foreign_keys(id)?;
             }
+            self.settle_hypertable(id)?;
             self.touch_parents(id)?;
         }
         let changed = std::mem::take(&mut self.changed);
@@ -258,7 +266,7 @@ impl<'a> Draft<'a> {
     /// Redefines the tables that gain or lose a reference: their writers must know who refers to them.
     fn touch_parents(&mut self, id: TableId) -> Result<()> {
         let references = |schema: Option<&TableSchema>| -> BTreeSet<(TableId, TableId)> {
-            let keys = schema.and_then(TableSchema::ordinary).map(|table| &table.foreign_keys);
+            let keys = schema.and_then(TableSchema::definition).map(|table| &table.foreign_keys);
             keys.into_iter().flatten().map(|key| (key.id, key.parent)).collect()
         };
         let old = references(self.scope.catalog.table_by_id(id).map(AsRef::as_ref));
@@ -297,7 +305,7 @@ impl<'a> Draft<'a> {
             (Some(_), None) => commands.push(Command::DropTable { table: id }),
             (None, None) => {}
         }
-        let is_stored = new.as_ref().map_or(old.is_some(), |new| new.ordinary().is_some());
+        let is_stored = new.as_ref().map_or(old.is_some(), |new| new.definition().is_some());
         let rows = self.rewritten.get(&id).cloned().unwrap_or(RowsChange::Keep(Vec::new()));
         Step { old, new, rows: is_stored.then_some(rows), commands }
     }

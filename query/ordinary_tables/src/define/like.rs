@@ -56,6 +56,7 @@ pub fn like_ordinary(
                 constraints.push(Constraint { name: None, rule: Rule::Unique(columns()) })
             }
             IndexKind::Plain | IndexKind::Unique => indexes.push(Ddl::CreateIndex(NewIndex {
+                method: None,
                 name: None,
                 if_not_exists: false,
                 table: name.to_vec(),

@@ -2,13 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use datafusion::sql::parser::Statement as DfStatement;
 use meta::{Command, View};
 use model::ordinary::{OrdinaryTable, Relation};
 use model::{DatabaseId, TableId};
-use sql::parser::parse_one;
-use sql::relations::each_table;
-use sql::statement::Statement;
+use sql::relations::tables_of;
 use sql::statement::ordinary::{NewTable, ObjectKind};
 use values::error::{Error, Result};
 
@@ -23,18 +20,19 @@ pub(super) fn empty_table() -> OrdinaryTable {
 }
 
 impl Draft<'_> {
-    pub(super) fn create_table(&mut self, table: &NewTable) -> Result<()> {
+    /// Returns the new table, unless IF NOT EXISTS applies.
+    pub(super) fn create_table(&mut self, table: &NewTable) -> Result<Option<TableId>> {
         let (database, name) = (self.scope.resolve)(&table.name)?;
         (self.scope.allow)(database, None)?;
         if table.if_not_exists && self.skips(database, &name) {
-            return Ok(());
+            return Ok(None);
         }
         if table.columns.is_empty() {
             return Err(Error::unsupported("a table without columns").hint("add a column"));
         }
         let id = self.create(database, name, Relation::Table(empty_table()))?;
         self.add_columns(id, &table.columns)?;
-        self.add_constraints(id, &table.constraints)
+        self.add_constraints(id, &table.constraints).map(|()| Some(id))
     }
 
     pub(super) fn drop_objects(
@@ -102,17 +100,7 @@ impl Draft<'_> {
     }
 
     fn relations_read(&self, view: &View) -> Vec<(DatabaseId, String)> {
-        let Ok(Some(Statement::Query(query))) = parse_one(&view.definition) else {
-            return Vec::new();
-        };
-        let DfStatement::Statement(mut query) = *query else { return Vec::new() };
-        let mut read = Vec::new();
-        let walked = each_table(query.as_mut(), |name, _| {
-            read.extend((self.scope.resolve)(name));
-            Ok(())
-        });
-        // A view that cannot be read depends on nothing.
-        walked.map_or_else(|_| Vec::new(), |()| read)
+        tables_of(&view.definition).iter().flat_map(|name| (self.scope.resolve)(name)).collect()
     }
 
     pub(super) fn truncate(

@@ -10,7 +10,7 @@ use model::{ColumnId, TableSchema};
 use sql::ast::parts;
 use sql::parser::fold;
 use sql::statement::Statement;
-use sql::statement::ordinary::{ColumnAction, Ddl, NewDefault, NewTable, TableAction};
+use sql::statement::ordinary::{ColumnAction, Ddl, NewDefault, NewTable, Rule, TableAction};
 use sql::written::read_expression;
 
 use super::columns::bare_column;
@@ -76,6 +76,15 @@ pub fn is_decided_by(table: &TableSchema, action: &TableAction, series_can: bool
             }
             _ => false,
         }
+}
+
+/// Returns whether an action of ALTER TABLE, which series tables refuse, is one that hypertables take.
+pub fn needs_hypertable(action: &TableAction) -> bool {
+    match action {
+        TableAction::AddConstraint(constraint) => !matches!(constraint.rule, Rule::PrimaryKey(_)),
+        TableAction::AddColumn { .. } | TableAction::AlterColumn(_, ColumnAction::Type(..)) => true,
+        _ => false,
+    }
 }
 
 /// Returns the table that a statement makes ordinary if it is undecided, and whether it does so even if that declares `time`.

@@ -26,7 +26,7 @@ use crate::read::lookup::{
     self, BYTES_MAX, ColumnBounds, Found, ROWS_AT_ONCE, ROWS_MAX, joined, key_part,
 };
 use crate::row::{RowId, StoredRow, decode_columns};
-use crate::types::arrow_type;
+use values::column_types::arrow_type;
 
 /// The first read takes at least this many entries.
 const STEP_MIN: usize = 8;

@@ -17,7 +17,7 @@ use values::error::{Error, Result};
 use crate::access::Access;
 use crate::key::{NULL, VALUE, index_prefixes, row_key, space_prefix};
 use crate::row::{RowId, StoredRow};
-use crate::types::arrow_type;
+use values::column_types::arrow_type;
 
 /// With more rows, or more bytes of them, the whole table is read instead.
 pub(super) const ROWS_MAX: usize = 50_000;

@@ -29,7 +29,7 @@ use values::text::typed_column;
 use values::time_zone::Zone;
 use values::types::pg_name;
 
-use crate::types::arrow_type;
+use values::column_types::arrow_type;
 
 /// The digits that a decimal holds.
 const DIGITS_MAX: usize = 38;

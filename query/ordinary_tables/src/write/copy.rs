@@ -66,6 +66,17 @@ impl Load {
         self.count
     }
 
+    /// Returns how many bytes its rows take.
+    pub fn bytes(&self) -> usize {
+        self.memory.size()
+    }
+
+    /// Lets go of the rows that are inserted. They still count.
+    pub fn clear(&mut self) {
+        self.parts.clear();
+        self.memory.free();
+    }
+
     /// Returns the table.
     pub fn table(&self) -> &TableSchema {
         &self.table
@@ -103,6 +114,13 @@ impl Load {
                     format!("table \"{}\" was altered or dropped during COPY", self.table.name);
                 return Err(Error::new("40001", message).hint("run it again"));
             };
+            if table.schema.is_series() {
+                for (given, count) in &self.parts {
+                    let rows = ctx.completed(&table, given.clone(), *count).await?;
+                    ctx.append(&table, rows, None).await?;
+                }
+                return Ok(self.count);
+            }
             let mut writer = Writer::open(ctx, self.table.database).await?;
             for (given, count) in &self.parts {
                 writer.insert(&table, &ctx.completed(&table, given.clone(), *count).await?).await?;
@@ -164,6 +182,7 @@ impl CopiedRows {
             codec: Default::default(),
             shape: None,
             declared: None,
+            exact_type: None,
             // Readers ask only whether there is one.
             default: table.definition.columns[at].default.as_ref().map(|_| String::new()),
         };
@@ -187,6 +206,11 @@ impl CopiedRows {
         decoder.read_binary_with(targets.iter().map(reader).collect());
         let texts = Rows::new(load.table.id, decoder.columns(), &[]);
         Ok(Self { load, targets, decoder, texts, lines: Vec::new() })
+    }
+
+    /// Returns the rows that are converted.
+    pub fn load(&mut self) -> &mut Load {
+        &mut self.load
     }
 
     /// Returns whether the format is binary, and the number of columns.
@@ -260,6 +284,11 @@ impl ObjectRows {
         objects.read_as_texts(positions.iter().map(is_array).collect());
         let columns = positions.into_iter().zip(columns.iter().cloned()).collect();
         Ok(Self { load, objects, columns, part: None })
+    }
+
+    /// Returns the rows that are converted.
+    pub fn load(&mut self) -> &mut Load {
+        &mut self.load
     }
 
     /// Returns where the bytes go.

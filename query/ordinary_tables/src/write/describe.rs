@@ -19,13 +19,13 @@ use values::error::{Error, Result};
 use values::parameter::placeholder;
 use values::types::NUMERIC;
 
-use crate::types::arrow_type;
 use crate::write::change::{Assignments, Change};
 use crate::write::conflict::EXCLUDED;
 use crate::write::given::is_default;
 use crate::write::insert::Insert;
 use crate::write::returning::{PlainColumns, numbered_items};
 use crate::write::{Table, target_name};
+use values::column_types::arrow_type;
 
 /// What is known of a statement, and the queries that tell the rest.
 #[derive(Debug, Default)]

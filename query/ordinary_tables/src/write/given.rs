@@ -17,9 +17,9 @@ use values::error::{Error, Result};
 use values::parameter::placeholder;
 use values::types::short_name;
 
-use crate::types::arrow_type;
 use crate::write::assign::{assign, assign_numbers, bare_name, is_text};
 use crate::write::{Context, indices, stale};
+use values::column_types::arrow_type;
 
 /// One value.
 #[derive(Clone, Debug)]

@@ -61,6 +61,9 @@ pub(super) async fn insert<'a>(
     };
     let contended: Vec<&Index> = table.unique_indexes().filter(|index| !is_drawn(index)).collect();
     let rows = ctx.completed(table, given, count).await?;
+    if table.schema.is_series() {
+        return Box::pin(ctx.append(table, rows, Some((statement, params)))).await;
+    }
     if !ctx.is_alone || insert.on_conflict.is_some() {
         ctx.lock_keys(table, &contended, &rows).await?;
     }
@@ -268,8 +271,9 @@ impl<'a> Insert<'a> {
     fn check_width(&self, width: usize) -> Result<()> {
         if width > self.targets.len() {
             let error = Error::syntax("INSERT has more expressions than target columns");
-            let may_have_time =
-                self.statement.columns.is_empty() && width == self.targets.len() + 1;
+            let may_have_time = self.statement.columns.is_empty()
+                && width == self.targets.len() + 1
+                && !self.table.schema.is_series();
             return Err(if may_have_time { error.hint(super::SERIES_HINT) } else { error });
         }
         if width < self.targets.len() && !self.statement.columns.is_empty() {

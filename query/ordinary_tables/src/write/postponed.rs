@@ -62,7 +62,7 @@ impl Postponed {
 
 impl State {
     fn is_deferred(&self, catalog: &Catalog, reference: &Reference) -> bool {
-        let child = catalog.table_by_id(reference.child).and_then(|child| child.ordinary());
+        let child = catalog.table_by_id(reference.child).and_then(|child| child.definition());
         let mut keys = child.into_iter().flat_map(|child| &child.foreign_keys);
         let Some(key) = keys.find(|key| key.id == reference.foreign_key) else { return false };
         let said = self.modes.iter().rev().find(|(which, _)| which.is_none_or(|id| id == key.id));
@@ -121,7 +121,7 @@ fn constraints_named(
     name: &str,
 ) -> Vec<(TableId, Timing)> {
     let mut found = Vec::new();
-    for table in catalog.relations(database).filter_map(|table| table.ordinary()) {
+    for table in catalog.relations(database).filter_map(|table| table.definition()) {
         let keys = table.foreign_keys.iter().map(|key| (&key.name, key.id, key.timing));
         let checks =
             table.checks.iter().map(|check| (&check.name, check.id, Timing::NotDeferrable));

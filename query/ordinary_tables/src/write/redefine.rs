@@ -153,6 +153,14 @@ impl<'a> Work<'a> {
             if child.schema.id == self.new.schema.id || !self.changes_parents(foreign_key) {
                 continue;
             }
+            if child.schema.is_series() {
+                let what = format!(
+                    "changing the type of a key that the hypertable \"{}\" refers to",
+                    child.name()
+                );
+                return Err(Error::unsupported(what)
+                    .hint("drop the foreign key, and add it again afterwards"));
+            }
             writer.enter(&child).await?;
             let mut pages = all_rows(writer, &child);
             while let Some(found) = next_rows(&mut pages, &child).await? {
@@ -253,11 +261,11 @@ fn needs_cast(column: &OrdinaryColumn) -> Error {
         .hint(format!("You might need to specify \"USING {name}::{to}\"."))
 }
 
-fn all_rows(writer: &Writer<'_>, table: &Table<'_>) -> Cursor {
+pub(super) fn all_rows(writer: &Writer<'_>, table: &Table<'_>) -> Cursor {
     writer.access.cursor(&KeyRange::prefix(&space_prefix(table.schema.id, table.definition.rows)))
 }
 
-async fn next_rows(cursor: &mut Cursor, table: &Table<'_>) -> Result<Option<Found>> {
+pub(super) async fn next_rows(cursor: &mut Cursor, table: &Table<'_>) -> Result<Option<Found>> {
     let Some(entries) = cursor.next_page().await? else { return Ok(None) };
     table
         .decode(&entries.into_iter().map(StoredRow::of_entry).collect::<Result<Vec<_>>>()?)

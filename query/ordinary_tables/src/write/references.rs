@@ -96,7 +96,7 @@ impl Context<'_> {
         let (mut removed, mut referred) = (Vec::new(), Vec::new());
         if let Some(old) = old {
             let tables =
-                self.catalog.relations(table.schema.database).filter_map(|one| one.ordinary());
+                self.catalog.relations(table.schema.database).filter_map(|one| one.definition());
             let keys = tables.flat_map(|child| &child.foreign_keys).filter(is_due);
             for key in keys.filter(|key| key.parent == table.schema.id) {
                 let columns: Vec<ColumnId> = parent_index(table, key)?.leading_columns().collect();
@@ -178,7 +178,18 @@ impl<'a> Writer<'a> {
     ) -> Result<()> {
         let keys = child.project(new, &foreign_key.columns)?;
         let before = old.map(|old| child.project(old, &foreign_key.columns)).transpose()?;
-        let rows = differing(&keys, before.as_deref())?;
+        self.note_keys(child, foreign_key, keys, before.as_deref())
+    }
+
+    /// Notes the keys that have no NULL, and differ from those `before`.
+    pub(super) fn note_keys(
+        &mut self,
+        child: &Table<'_>,
+        foreign_key: &ForeignKey,
+        keys: Vec<ArrayRef>,
+        before: Option<&[ArrayRef]>,
+    ) -> Result<()> {
+        let rows = differing(&keys, before)?;
         if !rows.is_empty() {
             self.references.push(Reference::of(
                 child,
@@ -196,7 +207,7 @@ impl<'a> Writer<'a> {
         for table in self.ctx.catalog.relations(parent.schema.database) {
             let refers = |foreign_key: &&ForeignKey| foreign_key.parent == parent.schema.id;
             if table
-                .ordinary()
+                .definition()
                 .is_some_and(|table| table.foreign_keys.iter().any(|key| refers(&key)))
             {
                 let child = self.table(table.id)?;
@@ -279,8 +290,17 @@ impl<'a> Writer<'a> {
         keys: &[ArrayRef],
         cause: Cause,
     ) -> Result<()> {
-        let children = self.children(child, foreign_key, keys).await?;
-        let Some(row) = children.iter().map(|(row, _)| *row).min() else { return Ok(()) };
+        let first = match (child.schema.is_series(), cause) {
+            // The rows of a hypertable are checked before they are written.
+            (true, Cause::ChildWritten) => Some(0),
+            (true, Cause::ParentRemoved) => {
+                self.keys_in_use(child, foreign_key, keys).await?.first().copied()
+            }
+            (false, _) => {
+                self.children(child, foreign_key, keys).await?.iter().map(|(row, _)| *row).min()
+            }
+        };
+        let Some(row) = first else { return Ok(()) };
         let (parent, key) = (
             self.table(foreign_key.parent)?,
             Shown { columns: keys, row, zone: &self.ctx.clock.zone },
@@ -298,6 +318,11 @@ impl<'a> Writer<'a> {
         self.enter(&child).await?;
         if action == Action::Restrict {
             return self.refuse_children(&child, foreign_key, &keys, Cause::ParentRemoved).await;
+        }
+        if child.schema.is_series() {
+            return self
+                .act_on_hypertable((&child, foreign_key), action, &keys, new_keys.as_deref())
+                .await;
         }
         let (parents, ids): (Vec<usize>, Vec<RowId>) =
             self.children(&child, foreign_key, &keys).await?.into_iter().unzip();
@@ -401,7 +426,7 @@ fn differing(keys: &[ArrayRef], others: Option<&[ArrayRef]>) -> Result<Vec<usize
     Ok((0..keys.len()).filter(|row| !keys[*row].has_null && differs(*row)).collect())
 }
 
-fn taken(columns: &[ArrayRef], rows: &[usize]) -> Result<Vec<ArrayRef>> {
+pub(super) fn taken(columns: &[ArrayRef], rows: &[usize]) -> Result<Vec<ArrayRef>> {
     let rows = indices(rows.iter().copied());
     columns.iter().map(|column| Ok(take(column, &rows, None)?)).collect()
 }

@@ -152,7 +152,8 @@ impl<'a> Writer<'a> {
 
     /// Makes the commit depend on the definition of a table.
     pub(super) async fn enter(&mut self, table: &Table<'_>) -> Result<()> {
-        if self.entered.insert(table.schema.id) {
+        // Replica sets check the definition of a hypertable.
+        if !table.schema.is_series() && self.entered.insert(table.schema.id) {
             self.access.enter(table.schema).await?;
         }
         Ok(())

@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 
 use meta::Catalog;
+use model::hypertable::Hypertable;
 use model::ordinary::{ColumnDefault, IndexKind, OrdinaryColumn, OrdinaryTable, Sequence};
 use model::{DatabaseId, TableId, TableSchema};
 use values::quoting;
@@ -17,7 +18,7 @@ pub type Numbers = HashMap<TableId, (i64, bool)>;
 /// Returns the statements, in the order in which they must run.
 pub fn statements(catalog: &Catalog, database: DatabaseId, numbers: &Numbers) -> Vec<String> {
     let relations = || catalog.relations(database);
-    let tables = || relations().filter_map(|one| Some((one, one.ordinary()?)));
+    let tables = || relations().filter_map(|one| Some((one, one.definition()?)));
     let sequences = || relations().filter_map(|one| Some((one, one.sequence()?)));
     let defaults = tables().flat_map(|(_, table)| &table.columns).flat_map(|one| &one.default);
     let identities = defaults.filter(|default| generation(default).is_some());
@@ -66,6 +67,22 @@ pub fn statements_of_table(catalog: &Catalog, id: TableId, table: &OrdinaryTable
     lines
 }
 
+/// Returns the options of CREATE TABLE that make a hypertable again.
+pub fn hypertable_options(table: &Hypertable) -> Vec<(String, String)> {
+    let mut options = vec![
+        ("hypertable", "true".to_owned()),
+        ("partition_column", table.names(&[table.time]).concat()),
+        ("chunk_interval", format!("{} microseconds", table.chunk_ns / 1_000)),
+    ];
+    options.extend(table.segment_by.as_ref().map(|ids| {
+        let names: Vec<String> = table.names(ids).into_iter().map(quoting::name).collect();
+        ("segmentby", names.join(", "))
+    }));
+    options.extend(table.drop_after.clone().map(|age| ("drop_after", age)));
+    options.extend(table.options.iter().map(|(name, value)| (name.as_str(), value.clone())));
+    options.into_iter().map(|(name, value)| (format!("timescaledb.{name}"), value)).collect()
+}
+
 /// Returns the name, the type with its constraints, and the kind of each column.
 pub fn described(catalog: &Catalog, table: &OrdinaryTable) -> Vec<[String; 3]> {
     let line = |column: &OrdinaryColumn| {
@@ -87,7 +104,7 @@ fn writer(table: &OrdinaryTable) -> Writer<'_> {
 }
 
 fn ordinary(catalog: &Catalog, id: TableId) -> Option<&OrdinaryTable> {
-    catalog.table_by_id(id)?.ordinary()
+    catalog.table_by_id(id)?.definition()
 }
 
 fn full_name(catalog: &Catalog, id: TableId) -> String {
@@ -142,7 +159,17 @@ fn table_statements(
     let constraints =
         keys.chain(checks).map(|(name, text)| format!("CONSTRAINT {} {text}", writer.name(name)));
     let parts: Vec<String> = table.columns.iter().map(column).chain(constraints).collect();
-    lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({}) USING heap", parts.join(", ")));
+    let kind = match catalog.table_by_id(id).and_then(|one| one.hypertable()) {
+        None => "USING heap".to_owned(),
+        Some(hypertable) => {
+            let option =
+                |(name, value): (String, String)| format!("{name} = {}", quoting::text(&value));
+            let options: Vec<String> =
+                hypertable_options(hypertable).into_iter().map(option).collect();
+            format!("WITH ({})", options.join(", "))
+        }
+    };
+    lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({}) {kind}", parts.join(", ")));
     for index in &table.indexes {
         let kind = match index.kind {
             IndexKind::Plain => "INDEX",

@@ -42,12 +42,21 @@ fn origin(session: &Session, plan: &LogicalPlan, at: usize) -> Option<((i32, i16
             let (database, table) = session.split_table(&parts).ok()?;
             let table = catalog.relation(session.user_database(&database).ok()?.id, table)?;
             let name = scan.projected_schema.fields().get(at)?.name();
-            let (place, modifier) = match table.ordinary() {
+            let (place, modifier) = match table.definition() {
                 Some(table) => {
                     let (place, column) = table.column(name)?;
-                    (place, ordinary_tables::types::modifier(&column.column_type))
+                    (place, values::column_types::modifier(&column.column_type))
                 }
-                None => (table.columns.iter().position(|column| column.name == *name)?, None),
+                None => {
+                    let place = table.columns.iter().position(|column| column.name == *name)?;
+                    (
+                        place,
+                        table.columns[place]
+                            .exact_type
+                            .as_ref()
+                            .and_then(values::column_types::modifier),
+                    )
+                }
             };
             Some(((relation_oid(table.id), i16::try_from(place + 1).ok()?), modifier))
         }

@@ -118,7 +118,9 @@ impl<'a> Relations<'a> {
         if parts.len() == 1 && path[2].starts_with("pg_") && key.is_empty() {
             PG_CATALOG.clone_into(&mut path[1]);
         }
-        Ok(Relation::Table { name, path: path.into(), rows, key, ignores_case })
+        let is_hypertable =
+            session.relation_named(&parts).is_some_and(|one| one.hypertable().is_some());
+        Ok(Relation::Table { name, path: path.into(), rows, key, ignores_case, is_hypertable })
     }
 }
 

@@ -52,7 +52,7 @@ impl Session {
         Ok(())
     }
 
-    pub(super) fn view_named(&self, name: &[String]) -> Option<Arc<View>> {
+    pub fn view_named(&self, name: &[String]) -> Option<Arc<View>> {
         let (database, view) = self.split_table(name).ok()?;
         let catalog = self.catalog();
         let database = catalog.database(self.identity().tenant, &database)?;
@@ -73,4 +73,22 @@ pub fn query_of(view: &View) -> Result<Box<ast::Query>> {
         early_views::restore_replacements(&mut query);
     }
     Ok(query)
+}
+
+impl Session {
+    /// Returns whether a view reads a table, by itself or through other views.
+    pub(crate) fn view_reads(&self, view: &View, table: &model::TableSchema) -> bool {
+        let (mut waiting, mut seen) =
+            (vec![view.definition.clone()], std::collections::HashSet::new());
+        while let Some(definition) = waiting.pop() {
+            for name in sql::relations::tables_of(&definition) {
+                if self.relation_named(&name).is_some_and(|found| found.id == table.id) {
+                    return true;
+                }
+                let view = self.view_named(&name).filter(|view| seen.insert(view.id));
+                waiting.extend(view.map(|view| view.definition.clone()));
+            }
+        }
+        false
+    }
 }

@@ -104,7 +104,9 @@ fn metrics_of(table: &TableSchema, matchers: &[Matcher]) -> Vec<Metric> {
     };
     let names_fields = matchers.iter().any(|matcher| matcher.name == FIELD);
     let mut metrics = Vec::new();
-    for (column, value_type) in table.fields().filter(|(_, it)| *it != ValueType::Str) {
+    let numbers =
+        table.fields().filter(|(column, it)| *it != ValueType::Str && column.stores_its_values());
+    for (column, value_type) in numbers {
         let field = column.name.strip_suffix("::field").unwrap_or(&column.name);
         let name = match names_fields || field == VALUE {
             true => table.name.clone(),

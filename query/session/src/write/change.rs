@@ -41,7 +41,9 @@ use crate::write::change::changed::{Assignments, Changed};
 use crate::write::change::downsampled::History;
 use crate::write::change::whole::stored_part;
 use crate::write::coalesce::coalesce_batches;
+use crate::write::hypertable::{check_updated, has_row_constraints};
 use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX, convert, in_column};
+use crate::write::ordinary::atomically;
 use crate::write::points::Target;
 use crate::write::returned::ChangedRows;
 use model::sqlstate;
@@ -64,6 +66,15 @@ pub fn change<'a>(
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<ChangedRows>> {
     Box::pin(async move {
+        if let Statement::Update(update) = statement
+            && session.held().is_none()
+            && let Ok(changed) = session.update_target(update)
+            && has_row_constraints(&changed.table)
+        {
+            // Constraints are checked within a transaction.
+            let work = || -> BoxFuture<'a, _> { Box::pin(session.hold_change(statement, params)) };
+            return atomically(session, changed.database.id, work).await;
+        }
         let mut attempts = 1;
         loop {
             let changed = match statement {
@@ -224,7 +235,9 @@ impl Session {
             Some(assignments) if assignments.tags => {
                 Box::pin(self.update_tags(changed, assignments, params))
             }
-            _ if changed.needs_whole_rows() => {
+            _ if changed.needs_whole_rows()
+                || (assignments.is_some() && has_row_constraints(&changed.table)) =>
+            {
                 Box::pin(self.change_whole_rows(changed, assignments, params))
             }
             _ => Box::pin(self.change_by_key(changed, assignments, params)),
@@ -284,6 +297,7 @@ impl Session {
         }
         self.check_free(changed, &moves).await?;
         let (old, moved): (Vec<Points>, Vec<Points>) = moves.into_iter().unzip();
+        check_updated(self, &changed.table, &moved).await?;
         let (count, returned) = (rows as u64, self.returned_rows(changed, &moved, params).await?);
         // All deletes come first: a row may move to where another one was.
         let changes =

@@ -15,7 +15,6 @@ use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use model::schema::TIME_ZONE;
 use model::{Column, ColumnKind, Points, TimeRange, series_key};
 use sql::ast::{parts, quoted, select_from_all, table_as};
 use sql::parser::fold;
@@ -29,8 +28,10 @@ use crate::state::transaction::held::{points_of, shrunk, writes};
 use crate::write::change::changed::Assignments;
 use crate::write::change::{Computed, converted, keys};
 use crate::write::coalesce::coalesce_batches;
+use crate::write::hypertable::has_row_constraints;
 use crate::write::insert::name_of;
-use crate::write::points::{Target, size};
+use crate::write::ordinary::check_hypertable_rows;
+use crate::write::points::{Target, size, time_value};
 use crate::write::returned::{Asked, ChangedRows, NamedRows, rows_of};
 use catalog::temporary::table::NUMBER;
 
@@ -82,6 +83,14 @@ pub fn on_conflict<'a>(on: Option<&'a ast::OnInsert>, target: &Target) -> Result
             return Err(Error::unsupported("ON DUPLICATE KEY UPDATE").hint(hint));
         }
     };
+    if let Some(hypertable) = target.table.hypertable() {
+        // `ordinary_tables` has matched the key.
+        return Ok(match &conflict.action {
+            _ if hypertable.unique_indexes().next().is_none() => OnConflict::Merge,
+            ast::OnConflictAction::DoNothing => OnConflict::Nothing,
+            ast::OnConflictAction::DoUpdate(update) => OnConflict::Update(update),
+        });
+    }
     check_key(conflict.conflict_target.as_ref(), target)?;
     match &conflict.action {
         // Nothing conflicts.
@@ -365,6 +374,9 @@ impl Session {
             Ok(column)
         });
         let rows = RecordBatch::try_new(there.schema(), columns.collect::<Result<_>>()?)?;
+        if has_row_constraints(&target.table) {
+            check_hypertable_rows(self, &target.table, &rows).await?;
+        }
         let written = if assignments.all.is_empty() { Vec::new() } else { written };
         Ok(Assigned { numbers, written, rows })
     }
@@ -391,12 +403,12 @@ fn condition(
     points: &[Points],
     times: TimeRange,
 ) -> (ast::Expr, Vec<ScalarValue>) {
-    let instant = |ns| ScalarValue::TimestampNanosecond(Some(ns), Some(TIME_ZONE.into()));
-    let mut params = vec![instant(times.min), instant(times.max)];
+    let mut params =
+        vec![time_value(&target.table, times.min), time_value(&target.table, times.max)];
     let parameter = |number: usize| ast::Expr::value(ast::Value::Placeholder(format!("${number}")));
     let compared =
         |left, op, right| ast::Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) };
-    let time = || ast::Expr::Identifier(quoted("time"));
+    let time = || ast::Expr::Identifier(quoted(target.table.time_name()));
     let from = compared(time(), ast::BinaryOperator::GtEq, parameter(1));
     let until = compared(time(), ast::BinaryOperator::LtEq, parameter(2));
     let mut all = compared(from, ast::BinaryOperator::And, until);

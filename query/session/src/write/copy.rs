@@ -129,7 +129,7 @@ impl CopyIn {
     pub fn push<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
         match &mut self.0 {
             Destination::Series(copy) => copy.push(bytes),
-            Destination::Ordinary(copy) => Box::pin(std::future::ready(copy.push(bytes))),
+            Destination::Ordinary(copy) => Box::pin(copy.push(bytes)),
         }
     }
 

@@ -22,7 +22,7 @@ use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
-use crate::write::insert::{convert, in_column, literal};
+use crate::write::insert::{Literal, convert, in_column, literal};
 use crate::write::points::{Target, WriteContext, one_value};
 
 /// The defaults of a table's columns, ready to be given to rows.
@@ -156,7 +156,9 @@ pub(crate) fn expression(column: &Column) -> Result<ast::Expr> {
 
 async fn value(session: &Session, text: &str, column: &Column, target: &Target) -> Result<Value> {
     let expression = read_expression(text)?;
-    if let Some(literal) = literal(&expression, &[])? {
+    let is_read =
+        |one: &Literal<'_>| column.exact_type.is_none() || !matches!(one, Literal::Bool(_));
+    if let Some(literal) = literal(&expression, &[])?.filter(is_read) {
         let value = one_value(column, literal.cell(), target)?;
         return Ok(Value::Constant(ScalarValue::try_from_array(&value, 0)?));
     }

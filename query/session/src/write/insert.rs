@@ -12,12 +12,15 @@ use datafusion::arrow::datatypes::{DataType, Int64Type, TimeUnit, TimestampNanos
 use datafusion::arrow::util::display::FormatOptions;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
+use expressions::functions::stored::to_stored;
 use expressions::rules::checked_arithmetic::round_double;
 use futures::StreamExt;
 use intake::cells::Cell;
+use model::ordinary::{ColumnType, OrdinaryColumn};
 use model::points::array_bytes;
 use model::schema::TIME_ZONE;
 use model::{Column, ColumnKind};
+use ordinary_tables::write::hypertable::assigned;
 use sql::ast::{cast_to, quoted};
 use values::declared;
 use values::error::{Error, Result};
@@ -31,7 +34,9 @@ use crate::write::coalesce::coalesce_batches;
 use crate::write::conflict::{OnConflict, insert_knowing, on_conflict};
 use crate::write::defaults;
 use crate::write::defaults::Defaults;
+use crate::write::hypertable::whole_target;
 use crate::write::new_buckets::make_buckets;
+use crate::write::ordinary::table_named;
 use crate::write::points::{RowsBuilder, Target, WriteContext, store};
 use crate::write::returned::{ChangedRows, NamedRows, rows_of};
 use model::time::DAY_NS;
@@ -112,6 +117,14 @@ fn tells_all(target: &Target, items: &[ast::SelectItem]) -> bool {
 
 /// Returns what the INSERT names, with its defaults, if the user may write there.
 pub(super) async fn writable_target(session: &Session, insert: &ast::Insert) -> Result<Target> {
+    let hypertable = match &insert.table {
+        ast::TableObject::TableName(name) => table_named(session, &sql::ast::parts(name)?),
+        _ => None,
+    };
+    if let Some(table) = hypertable.filter(|table| table.is_series()) {
+        // Its rows were completed, and the privilege was checked, when they were made.
+        return whole_target(session, &table);
+    }
     let target = target(session, insert)?;
     session.check(Need::Write(target.object()))?;
     let defaults = Defaults::of(session, &target.database, &target.table).await?;
@@ -171,7 +184,10 @@ impl Session {
             for (at, expression) in row.iter().enumerate() {
                 let Some(literal) = literal(expression, params)? else { return Ok(None) };
                 let date;
+                let is_exact = target.columns[at].exact_type.is_some();
                 let cell = match literal {
+                    Literal::Null | Literal::Text(_) | Literal::Number(_) => literal.cell(),
+                    _ if is_exact => return Ok(None),
                     Literal::Default => {
                         builder.push_default(at)?;
                         continue;
@@ -195,6 +211,9 @@ impl Session {
                 pushed.map_err(|error| in_column(error, &target.columns[at]))?;
             }
             for at in row.len()..target.columns.len() {
+                if target.columns[at].exact_type.is_some() && target.columns[at].default.is_some() {
+                    return Ok(None);
+                }
                 builder.push_default(at)?;
             }
             builder.end_row();
@@ -287,6 +306,10 @@ fn with_types(source: &mut ast::Query, target: &Target) {
     for (at, column) in target.columns.iter().enumerate() {
         let rows = values.rows.iter_mut().filter_map(|row| row.content.get_mut(at));
         let mut cells: Vec<&mut ast::Expr> = rows.collect();
+        if column.exact_type.is_some() {
+            cells.iter_mut().for_each(|cell| **cell = exactly(cell, column));
+            continue;
+        }
         if cells.iter().all(|cell| is_text(cell)) {
             continue;
         }
@@ -300,6 +323,21 @@ fn with_types(source: &mut ast::Query, target: &Target) {
             **cell = cast_to((**cell).clone(), data_type.clone());
         }
     }
+}
+
+/// Returns a number for a `numeric` column as a string, because the planner would take it for a double.
+pub(crate) fn with_all_digits(value: &ast::Expr, column: &Column) -> ast::Expr {
+    match (&column.exact_type, literal(value, &[])) {
+        (Some(ColumnType::Numeric(_)), Ok(Some(Literal::Number(digits)))) => {
+            ast::Expr::value(ast::Value::SingleQuotedString(digits.into_owned()))
+        }
+        _ => value.clone(),
+    }
+}
+
+/// Returns a value for a column of an exact type as its text, which all rows of VALUES can share.
+fn exactly(value: &ast::Expr, column: &Column) -> ast::Expr {
+    cast_to(ast::Expr::Nested(Box::new(with_all_digits(value, column))), ast::DataType::Text)
 }
 
 fn is_plain(query: &ast::Query) -> bool {
@@ -330,6 +368,12 @@ pub(crate) fn in_column(mut error: Error, column: &Column) -> Error {
 
 /// Casts an array to the type rows of a column are held in; integers are times in the precision.
 pub fn convert(array: &ArrayRef, column: &Column, target: &Target) -> Result<ArrayRef> {
+    if let Some(column_type) = column.exact_type.clone() {
+        let (id, name) = (column.id, column.name.clone());
+        let typed = OrdinaryColumn { id, name, column_type, not_null: false, default: None };
+        let values = assigned(array, &typed, &target.intake.zone)?;
+        return Ok(to_stored(&values, column.arrow().data_type())?);
+    }
     if column.declared.is_none() || *array.data_type() == DataType::Utf8 {
         return converted_to(array, column, column.arrow().data_type().clone(), target);
     }

@@ -50,7 +50,10 @@ impl Session {
     ///
     /// # Errors
     /// The database does not exist, or something failed that may succeed later. Some rows may be stored then.
-    pub fn write_batches<'a>(&'a self, batches: &'a [RowBatch]) -> BoxFuture<'a, Result<Written>> {
+    pub fn write_batches<'a>(
+        self: &'a Arc<Self>,
+        batches: &'a [RowBatch],
+    ) -> BoxFuture<'a, Result<Written>> {
         Box::pin(async move {
             let database = self.user_database(&self.database_name())?;
             self.write_batches_to(&database, batches).await
@@ -62,7 +65,7 @@ impl Session {
     /// # Errors
     /// Something failed that may succeed later. Some rows may be stored then.
     pub fn write_batches_to<'a>(
-        &'a self,
+        self: &'a Arc<Self>,
         database: &'a Arc<meta::Database>,
         batches: &'a [RowBatch],
     ) -> BoxFuture<'a, Result<Written>> {
@@ -141,8 +144,10 @@ fn groups(
             continue;
         }
         // A group that fails is written again in halves, which would double rows without a key: they go alone.
-        let keyless = is_keyless(session, database, all);
-        let bytes = if keyless { TOGETHER_BYTES_MAX } else { all.bytes() };
+        // So do those of hypertables, which are stored in a transaction.
+        let is_alone =
+            is_keyless(session, database, all) || hypertable(session, database, all).is_some();
+        let bytes = if is_alone { TOGETHER_BYTES_MAX } else { all.bytes() };
         match groups.last_mut() {
             Some(group) if bytes < room => group.push(BatchRows { batch, rows }),
             _ => {
@@ -159,15 +164,34 @@ fn is_keyless(session: &Session, database: &meta::Database, batch: &RowBatch) ->
     session.catalog().table(database.id, &batch.table).is_some_and(|table| table.keyless)
 }
 
+fn hypertable(
+    session: &Session,
+    database: &meta::Database,
+    batch: &RowBatch,
+) -> Option<Arc<model::TableSchema>> {
+    session
+        .catalog()
+        .table(database.id, &batch.table)
+        .filter(|table| table.hypertable().is_some())
+        .cloned()
+}
+
 /// Stores a group. All its rows are checked before any is written.
 async fn store(
-    session: &Session,
+    session: &Arc<Session>,
     database: &Arc<meta::Database>,
     batches: &[RowBatch],
     group: &[BatchRows],
 ) -> Result<()> {
     let chosen: Vec<_> = group.iter().map(|part| batches[part.batch].select(&part.rows)).collect();
     let chosen: Vec<&RowBatch> = chosen.iter().map(AsRef::as_ref).collect();
+    if let [rows] = chosen.as_slice()
+        && let Some(table) = hypertable(session, database, rows)
+    {
+        let (rows, mut load) = (batch::by_name(rows, table.time_name())?, session.load(table)?);
+        load.add_by_name(&rows, &[])?;
+        return Box::pin(super::ordinary::load::store(session, &load)).await.map(drop);
+    }
     let tables = columns::grown_tables(session, database, &chosen).await?;
     let (mut all, made_for) = (Vec::with_capacity(chosen.len()), Arc::from(tables.as_slice()));
     for (rows, table) in chosen.into_iter().zip(tables) {

@@ -20,11 +20,14 @@ use datafusion::execution::{SendableRecordBatchStream, SessionState};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
+use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use meta::Catalog;
+use model::ordinary::ForeignKey;
 use model::{DatabaseId, TableSchema};
 pub use ordinary_tables::write::Rows;
-use ordinary_tables::write::{Clock, Context, Host, Relation, is_stale, target_name};
+use ordinary_tables::write::{Clock, Context, Host, Outcome, Relation, is_stale, target_name};
 use sql::ast::{parts, select_from_all, table_as};
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -55,14 +58,52 @@ struct Writing<'a> {
     catalog: Arc<Catalog>,
 }
 
-/// Returns the ordinary table, or the sequence, that an INSERT, UPDATE or DELETE names.
+/// Returns the ordinary table, or the sequence, that an INSERT, UPDATE or DELETE names; also the
+/// hypertable of an INSERT.
 pub fn target(session: &Session, statement: &Statement) -> Option<Arc<TableSchema>> {
-    table_named(session, &parts(target_name(statement)?).ok()?)
+    let table = table_named(session, &parts(target_name(statement)?).ok()?)?;
+    (!table.is_series() || matches!(statement, Statement::Insert(_))).then_some(table)
 }
 
-/// Returns the ordinary table, or the sequence, of a dotted name.
+/// Returns the relation of a dotted name, if its new rows follow PostgreSQL's rules.
 pub fn table_named(session: &Session, name: &[String]) -> Option<Arc<TableSchema>> {
-    session.relation_named(name).filter(|relation| !relation.is_series())
+    let relation = session.relation_named(name);
+    relation.filter(|relation| !relation.is_series() || relation.hypertable().is_some())
+}
+
+pub(super) async fn check_hypertable_rows(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    rows: &RecordBatch,
+) -> Result<()> {
+    let writing = Writing::of(session);
+    ordinary_tables::write::hypertable::check(&writing.context()?, table, rows).await
+}
+
+/// Checks that the keys which a hypertable refers to have parents.
+pub async fn check_foreign_key(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    key: &ForeignKey,
+    mut keys: SendableRecordBatchStream,
+) -> Result<()> {
+    let writing = Writing::of(session);
+    while let Some(keys) = keys.try_next().await? {
+        ordinary_tables::write::hypertable::check_keys(&writing.context()?, table, key, &keys)
+            .await?;
+    }
+    Ok(())
+}
+
+/// Copies the rows of a table into the hypertable that replaces it. `selected` are those of a series table.
+pub async fn copy_rows(
+    session: &Arc<Session>,
+    from: &TableSchema,
+    to: &TableSchema,
+    selected: Option<BoxStream<'static, Result<RecordBatch>>>,
+) -> Result<()> {
+    let writing = Writing::of(session);
+    ordinary_tables::write::hypertable::copy_rows(&writing.context()?, from, to, selected).await
 }
 
 /// Runs an INSERT, UPDATE or DELETE of an ordinary table.
@@ -304,6 +345,29 @@ impl Host for Writing<'_> {
             let plan = Box::pin(analyzed).await?.plan;
             Ok((state, plan))
         })
+    }
+
+    fn append<'a>(
+        &'a self,
+        table: &'a TableSchema,
+        rows: RecordBatch,
+        insert: Option<(&'a ast::Insert, &'a [ScalarValue])>,
+    ) -> BoxFuture<'a, Result<Outcome>> {
+        Box::pin(async move {
+            let ChangedRows { count, returned } =
+                super::hypertable::append(self.session, table, rows, insert).await?;
+            self.account(0, 0).await.map(|()| Outcome { count, returned })
+        })
+    }
+
+    fn change_series<'a>(
+        &'a self,
+        statement: &'a Statement,
+        params: &'a [ScalarValue],
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(
+            async move { super::change::change(self.session, statement, params).await.map(drop) },
+        )
     }
 
     fn numbers<'a>(

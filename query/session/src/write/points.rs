@@ -9,6 +9,7 @@ use datafusion::arrow::array::{
 use datafusion::arrow::datatypes::{
     DataType, Float64Type, Int64Type, TimestampNanosecondType, UInt64Type,
 };
+use datafusion::common::ScalarValue;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use intake::cells::{Cell, CellBuilder, CellReader};
@@ -16,8 +17,10 @@ use intake::declared::spelling;
 use intake::rows::Rows;
 use intake::series::{RowSeries, SeriesKeys};
 use meta::RateGroup;
+use model::ordinary::ColumnType;
 use model::points::{POINTS_ROWS_MAX, PointsColumn, array_bytes};
-use model::time::Span;
+use model::schema::TIME_ZONE;
+use model::time::{DAY_NS, Span};
 use model::{Column, ColumnKind, Points, TableSchema};
 use values::error::{Error, Result, nearest};
 use values::floats::with_one_nan;
@@ -27,7 +30,7 @@ use values::time_zone::Zone;
 use crate::state::Session;
 use crate::state::transaction::held::{Holder, LOAD_BYTES_MAX, points_bytes, writes};
 use crate::write::defaults::Defaults;
-use crate::write::insert::in_column;
+use crate::write::insert::{convert, in_column};
 use catalog::deferred::catalog_conflict;
 use model::calendar::Calendar;
 use runtime::access::Object;
@@ -213,7 +216,7 @@ impl Target {
 
     fn times(&self, times: &TimestampNanosecondArray, now_ns: i64) -> Result<Vec<i64>> {
         if times.null_count() > 0 {
-            return Err(null_value("time", &self.table.name));
+            return Err(null_value(self.table.time_name(), &self.table.name));
         }
         let times = times.values().to_vec();
         self.check_alive(&times, now_ns)?;
@@ -238,6 +241,16 @@ impl Target {
             series.end_row();
         }
         series.finish().map_err(|tag| null_value(tag, &self.table.name))
+    }
+}
+
+/// Returns a stored time as a value of its table's time column.
+pub fn time_value(table: &TableSchema, ns: i64) -> ScalarValue {
+    let time = table.columns.iter().find(|column| column.kind == ColumnKind::Time);
+    match time.and_then(|time| time.exact_type.as_ref()) {
+        Some(ColumnType::Date) => ScalarValue::Date32(i32::try_from(ns.div_euclid(DAY_NS)).ok()),
+        Some(ColumnType::Timestamp) => ScalarValue::TimestampNanosecond(Some(ns), None),
+        _ => ScalarValue::TimestampNanosecond(Some(ns), Some(TIME_ZONE.into())),
     }
 }
 
@@ -356,7 +369,15 @@ pub(crate) fn one_value(column: &Column, cell: Cell<'_>, target: &Target) -> Res
     if let Cell::Text(text) | Cell::Number(text) = cell {
         spelling(column.declared, text)?;
     }
-    Ok(builder.finish())
+    read_exactly(builder.finish(), column, target)
+}
+
+/// Converts the strings that were gathered for a column of an exact type.
+fn read_exactly(values: ArrayRef, column: &Column, target: &Target) -> Result<ArrayRef> {
+    if column.exact_type.is_none() {
+        return Ok(values);
+    }
+    convert(&values, column, target).map_err(|error| in_column(error, column))
 }
 
 impl RowsBuilder {
@@ -438,7 +459,8 @@ impl RowsBuilder {
     pub(crate) fn finish(&mut self, now_ns: i64) -> Result<Vec<Points>> {
         let rows = self.rows.count();
         let columns = self.target.columns.iter().filter(|column| column.kind != ColumnKind::Tag);
-        let mut all: Vec<_> = columns.zip(self.rows.finish()).collect();
+        let read = |(column, values)| Ok((column, read_exactly(values, column, &self.target)?));
+        let mut all = columns.zip(self.rows.finish()).map(read).collect::<Result<Vec<_>>>()?;
         if let Some(error) = self.failed.take() {
             return Err(error);
         }
@@ -496,6 +518,7 @@ fn needs_commit(database: &QueryRuntime, target: &Target, points: &[Points]) -> 
         _ if !target.table.keyless => false,
         [] => false,
         [only] if only.rows() <= 1 => false,
+        [only] if only.series.len() > 1 => true,
         [only] => {
             let times = only.time_range();
             let buckets = database.catalog().buckets(target.database.id, times);

@@ -14,6 +14,7 @@ use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::sql::sqlparser::ast::{self, Visitor};
+use expressions::functions::stored::from_stored;
 use futures::StreamExt;
 use model::points::array_bytes;
 use model::schema::TIME_ZONE;
@@ -198,7 +199,12 @@ pub fn rows_of(table: &TableSchema, points: &[Points]) -> Result<RecordBatch> {
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     let schema = values::declared::schema(table);
     let typed =
-        columns.zip(schema.fields()).map(|(stored, field)| Ok(cast(&stored?, field.data_type())?));
+        columns.zip(schema.fields()).zip(&table.columns).map(|((stored, field), column)| {
+            Ok(match column.exact_type {
+                Some(_) => from_stored(&stored?, field.data_type())?,
+                None => cast(&stored?, field.data_type())?,
+            })
+        });
     let columns = typed.collect::<Result<Vec<_>>>()?;
     Ok(RecordBatch::try_new_with_options(schema, columns, &options)?)
 }

@@ -88,6 +88,7 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
         "UNLOGGED" if take(p, "TABLE") => tables::create(p),
         "INDEX" => indexes::create(p, false),
         "UNIQUE" if take(p, "INDEX") => indexes::create(p, true),
+        "EXTENSION" => super::timescale::create_extension(p),
         "SEQUENCE" => sequences::create(p),
         "TYPE" => enums::create(p),
         "DOMAIN" => Err(refused("CREATE DOMAIN", "use a built-in type with a CHECK constraint")),

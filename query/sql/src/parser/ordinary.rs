@@ -2,7 +2,7 @@
 
 pub(super) mod indexes;
 pub(super) mod sequences;
-mod types;
+pub(super) mod types;
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
@@ -10,6 +10,7 @@ use model::ordinary::{Action, Timing};
 use values::error::Error;
 
 use crate::parser::definition::{cascade, if_exists, if_not_exists, names};
+use crate::parser::hypertables::{self, Verb};
 use crate::parser::tables::{default_value, null};
 use crate::parser::{Failure, Parsed, expect, name, object_name, take, take_all, word};
 use crate::statement::ordinary::{
@@ -286,6 +287,11 @@ fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
         let action =
             if is_constraint { TableAction::RenameConstraint } else { TableAction::RenameColumn };
         return Ok(action(from, name(p)?));
+    }
+    if hypertables::follow_next_word(p) && ["SET", "RESET"].contains(&word(p, 0).as_str()) {
+        let verb = if word(p, 0) == "SET" { Verb::Set } else { Verb::Reset };
+        p.advance_token();
+        return Ok(TableAction::Options(hypertables::options(p, verb)?.unwrap_or_default()));
     }
     if take_all(p, &["OWNER", "TO"]) {
         return name(p).map(|_| TableAction::Owner);

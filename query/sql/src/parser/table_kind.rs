@@ -9,11 +9,12 @@ use model::ordinary::ColumnType;
 use values::error::Error;
 
 use crate::parser::definition::{definition, ordinary};
+use crate::parser::hypertables::{self, Verb};
 use crate::parser::ordinary::{elements, refused};
 use crate::parser::tables::series_columns;
 use crate::parser::{Failure, Parsed, count, name, take, word};
 use crate::statement::definition::ColumnDefinition;
-use crate::statement::ordinary::{Ddl, NewColumn, NewTable, TableKind};
+use crate::statement::ordinary::{Ddl, HypertableOptions, NewColumn, NewTable, TableKind};
 use crate::statement::{Definition, Statement};
 
 /// What one grammar made of some tokens, and where it stopped.
@@ -102,7 +103,7 @@ pub(super) fn create(
     name: Vec<String>,
     if_not_exists: bool,
 ) -> Parsed<Statement> {
-    let (has_series_words, asked) = Reading::of(p, skim).result?;
+    let (has_series_words, asked, hypertable) = Reading::of(p, skim).result?;
     let series = Reading::of(p, series_columns);
     let table = Reading::of(p, |p| {
         let (columns, constraints) = elements(p)?;
@@ -112,13 +113,26 @@ pub(super) fn create(
         (Some(kind), _) => Some(kind),
         _ if has_series_words => Some(TableKind::Series),
         (None, Ok(table)) => {
-            let is_plain = |column: &ColumnDefinition| column.declared.is_none();
+            let is_plain = |column: &ColumnDefinition| {
+                column.declared.is_none() && column.exact_type.is_none()
+            };
             kind_of(table, series.result.as_ref().is_ok_and(|(all, ..)| all.iter().all(is_plain)))
         }
         (None, Err(_)) if series.result.is_ok() => Some(TableKind::Series),
         (None, Err(_)) => Some(TableKind::Ordinary),
     };
-    let statement = if kind == Some(TableKind::Ordinary) {
+    // PostgreSQL's types and constraints beside `time` need the definition of a hypertable.
+    let is_exact = |column: &ColumnDefinition| column.exact_type.is_some();
+    let needs_definition = asked.is_none()
+        && !has_series_words
+        && kind != Some(TableKind::Ordinary)
+        && series.result.as_ref().ok().is_none_or(|(all, ..)| all.iter().any(is_exact))
+        && table.result.as_ref().is_ok_and(has_time);
+    let statement = if let Some(options) =
+        hypertable.or(needs_definition.then(HypertableOptions::implied))
+    {
+        ordinary(Ddl::CreateHypertable(table.accept(p)?, options))
+    } else if kind == Some(TableKind::Ordinary) {
         ordinary(Ddl::CreateTable(table.accept(p)?))
     } else {
         let could_be_ordinary = asked.is_none() && table.result.is_ok();
@@ -126,7 +140,9 @@ pub(super) fn create(
             Failure::Own(error) if could_be_ordinary => Failure::Own(suggest_ordinary(error)),
             other => other,
         })?;
-        let undecided = table.result.ok().filter(|_| kind.is_none());
+        // A table with a key is decided, but `create_hypertable` needs the types that were declared.
+        let is_keyed = |table: &NewTable| asked.is_none() && !keyless && has_time(table);
+        let undecided = table.result.ok().filter(|table| kind.is_none() || is_keyed(table));
         definition(Definition::CreateTable {
             name,
             if_not_exists,
@@ -137,6 +153,7 @@ pub(super) fn create(
         })
     };
     using(p)?;
+    with_options(p)?;
     match word(p, 0).as_str() {
         what @ ("INHERITS" | "PARTITION" | "TABLESPACE" | "WITH") => {
             Err(refused(format!("CREATE TABLE … {what}"), "leave it out"))
@@ -145,19 +162,37 @@ pub(super) fn create(
     }
 }
 
+/// Reads `WITH (tsdb.…)`, if it comes next. Returns the options if they ask for a hypertable.
+fn with_options(p: &mut Parser<'_>) -> Parsed<Option<HypertableOptions>> {
+    if hypertables::follow_next_word(p) && take(p, "WITH") {
+        return hypertables::options(p, Verb::With);
+    }
+    Ok(None)
+}
+
+fn has_time(table: &NewTable) -> bool {
+    table.columns.iter().any(|column| {
+        column.name == "time"
+            && matches!(column.column_type, ColumnType::Timestamp | ColumnType::TimestampTz)
+    })
+}
+
 /// Returns the kind of a table that is valid as an ordinary one; `None` if it is undecided.
 fn kind_of(table: &NewTable, is_valid_series: bool) -> Option<TableKind> {
-    use ColumnType::{Time, Timestamp, TimestampTz};
+    use ColumnType::{Date, Time, Timestamp, TimestampTz};
     let mut keys = table.constraints.iter().filter_map(|one| one.rule.key()).peekable();
     if keys.peek().is_some() {
         let all_have_time = keys.all(|key| key.iter().any(|column| column == "time"));
         return Some(if all_have_time { TableKind::Series } else { TableKind::Ordinary });
     }
     let is_bare = |column: &NewColumn| column.default.is_none() && !column.not_null;
+    let is_dated =
+        |column: &NewColumn| matches!(column.column_type, Date | Timestamp | TimestampTz);
     match table.columns.iter().find(|column| column.name == "time").map(|time| &time.column_type) {
         // A dump adds the key later, and it may lack `time`.
         Some(Timestamp | TimestampTz) => None,
         Some(Time) => Some(TableKind::Ordinary),
+        Some(_) if table.columns.iter().any(is_dated) => Some(TableKind::Ordinary),
         // Refused: it is most likely meant as the time of a series.
         Some(_) => Some(TableKind::Series),
         None if is_valid_series && table.columns.iter().all(is_bare) => None,
@@ -165,8 +200,9 @@ fn kind_of(table: &NewTable, is_valid_series: bool) -> Option<TableKind> {
     }
 }
 
-/// Passes over the columns. Returns whether they have tags, codecs or types of series alone, and the kind that USING asks for.
-fn skim(p: &mut Parser<'_>) -> Parsed<(bool, Option<TableKind>)> {
+/// Passes over the columns. Returns whether they have tags, codecs or types of series alone, the kind
+/// that USING asks for, and the options of a hypertable.
+fn skim(p: &mut Parser<'_>) -> Parsed<(bool, Option<TableKind>, Option<HypertableOptions>)> {
     let (mut depth, mut has_series_words, mut before) = (1, false, Token::LParen);
     while depth > 0 && !matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
         // `REFERENCES tags (id)` names a table.
@@ -185,7 +221,7 @@ fn skim(p: &mut Parser<'_>) -> Parsed<(bool, Option<TableKind>)> {
         before = p.next_token().token;
         depth += i32::from(before == Token::LParen) - i32::from(before == Token::RParen);
     }
-    Ok((has_series_words, using(p)?))
+    Ok((has_series_words, using(p)?, with_options(p)?))
 }
 
 fn suggest_ordinary(error: Error) -> Error {
@@ -206,8 +242,11 @@ mod tests {
         };
         let [Statement::Definition(definition), _] = statements.as_slice() else { panic!() };
         match definition.as_ref() {
-            Definition::CreateTable { undecided: Some(_), keyless: false, .. } => "undecided",
+            Definition::CreateTable { undecided: Some(table), .. } if !super::has_time(table) => {
+                "undecided"
+            }
             Definition::CreateTable { .. } => "series",
+            Definition::Ordinary(super::Ddl::CreateHypertable(..)) => "hypertable",
             _ => "ordinary",
         }
     }
@@ -222,14 +261,18 @@ mod tests {
             ("(a bigint) USING other", "42704"),
             ("(a text, v double, TAGS(b), PRIMARY KEY (a))", "series"),
             ("(a bigint DEFAULT 1 CODEC(DELTA))", "series"),
-            ("(a bytea, TAGS(b))", "0A000"),
+            ("(a bytea, TAGS(b))", "series"),
+            ("(ts date, a int) WITH (tsdb.hypertable)", "hypertable"),
+            ("(ts date, a int) WITH (tsdb.hypertable = false)", "ordinary"),
+            ("(ts date, a int) WITH (tsdb.hypertable, tsdb.other)", "22023"),
             ("(a int REFERENCES tags (id), b int REFERENCES d.codec (id))", "ordinary"),
             ("(id serial PRIMARY KEY, time timestamptz)", "ordinary"),
             ("(a text, v double, PRIMARY KEY (time, a))", "series"),
             ("(time timestamptz, a text UNIQUE, PRIMARY KEY (time, a))", "ordinary"),
             ("(time timestamptz DEFAULT now(), v double NOT NULL)", "series"),
-            ("(time timestamptz, a jsonb)", "0A000"),
+            ("(time timestamptz, a jsonb)", "hypertable"),
             ("(time bigint, a bigint)", "42804"),
+            ("(time bigint, at timestamptz)", "ordinary"),
             ("(a bigint DEFAULT 1)", "ordinary"),
             ("(a bigint CHECK (a > 0))", "ordinary"),
             ("(a bigint, made timestamp)", "ordinary"),

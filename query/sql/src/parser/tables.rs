@@ -4,6 +4,7 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
+use model::ordinary::ColumnType as ExactType;
 use model::{Codec, DeclaredType, ValueType};
 use values::error::Error;
 use values::types::{ColumnType, column_type, no_tag_type};
@@ -235,9 +236,28 @@ fn column(p: &mut Parser<'_>) -> Parsed<(ColumnDefinition, Option<KeyClause>)> {
         let what = if first == "LIKE" { "LIKE beside columns" } else { "a constraint of a table" };
         return Err(Error::unsupported(what).into());
     }
-    let mut column = typed_column(name(p)?, &p.parse_data_type()?)?;
+    let mut column = any_column(name(p)?, p)?;
     let key = column_constraints(p, &mut column)?;
     Ok((column, key))
+}
+
+/// Reads the type of a column. A field of a type that only ordinary tables know has that exact type.
+fn any_column(name: String, p: &mut Parser<'_>) -> Parsed<ColumnDefinition> {
+    let written = p.parse_data_type()?;
+    typed_column(name.clone(), &written).or_else(|refusal| {
+        let is_known = |exact: &ExactType| name != "time" && !matches!(exact, ExactType::Enum(_));
+        let exact = ordinary::types::converted(&written).ok().filter(is_known).ok_or(refusal)?;
+        Ok(ColumnDefinition {
+            name,
+            kind: NewColumnKind::Field(exact.stored(), false),
+            not_null: false,
+            codec: Codec::Default,
+            shape: None,
+            declared: None,
+            exact_type: Some(exact),
+            default: None,
+        })
+    })
 }
 
 fn typed_column(name: String, data_type: &ast::DataType) -> Parsed<ColumnDefinition> {
@@ -268,7 +288,7 @@ fn typed_column(name: String, data_type: &ast::DataType) -> Parsed<ColumnDefinit
         ColumnType::Shape(_) => NewColumnKind::Field(ValueType::Str, false),
     };
     let (not_null, codec, default) = (kind == NewColumnKind::Time, Codec::Default, None);
-    Ok(ColumnDefinition { name, kind, not_null, codec, shape, declared, default })
+    Ok(ColumnDefinition { name, kind, not_null, codec, shape, declared, exact_type: None, default })
 }
 
 /// Reads `name [type]`.
@@ -283,6 +303,7 @@ fn tag_column(p: &mut Parser<'_>) -> Parsed<ColumnDefinition> {
             codec,
             shape,
             declared,
+            exact_type: None,
             default: None,
         });
     }
@@ -293,6 +314,7 @@ fn tag_column(p: &mut Parser<'_>) -> Parsed<ColumnDefinition> {
 /// Returns a column as a tag; `None` if tags cannot have its type.
 fn as_tag(column: ColumnDefinition) -> Option<ColumnDefinition> {
     let declared = match column.kind {
+        _ if column.exact_type.is_some() => return None,
         NewColumnKind::Tag => column.declared,
         NewColumnKind::Field(ValueType::Str, _) if column.shape.is_none() => column.declared,
         NewColumnKind::Field(ValueType::I64, _) => Some(DeclaredType::Integer),

@@ -405,6 +405,8 @@ pub struct ColumnDefinition {
     pub codec: model::Codec,
     pub shape: Option<model::Shape>,
     pub declared: Option<model::DeclaredType>,
+    /// PostgreSQL's type, if series tables have none of their own for it.
+    pub exact_type: Option<model::ordinary::ColumnType>,
     /// A SQL expression.
     pub default: Option<String>,
 }

@@ -9,6 +9,15 @@ use values::quoting::{self, dotted};
 /// A statement about ordinary tables, indexes or sequences.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ddl {
+    /// CREATE TABLE of a hypertable.
+    CreateHypertable(NewTable, HypertableOptions),
+    /// `create_hypertable`.
+    MakeHypertable {
+        /// A table of either kind.
+        name: Vec<String>,
+        /// Its settings.
+        options: HypertableOptions,
+    },
     CreateTable(NewTable),
     /// One action of an ALTER TABLE.
     AlterTable {
@@ -126,6 +135,8 @@ pub struct Reference {
 /// CREATE INDEX.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewIndex {
+    /// The method that USING names, unless a B-tree does its work.
+    pub method: Option<String>,
     pub name: Option<String>,
     pub if_not_exists: bool,
     pub table: Vec<String>,
@@ -154,6 +165,8 @@ pub struct SequenceOptions {
 /// An action of ALTER TABLE.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TableAction {
+    /// SET or RESET of TimescaleDB's options.
+    Options(HypertableOptions),
     AddColumn {
         column: NewColumn,
         constraints: Vec<Constraint>,
@@ -199,11 +212,30 @@ pub enum ColumnAction {
     },
 }
 
+/// TimescaleDB's settings of a table. What is `None` stays as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HypertableOptions {
+    /// The time column of a new hypertable; by default its first timestamp.
+    pub time: Option<String>,
+    /// Whether no statement has asked for the new hypertable.
+    pub is_implied: bool,
+    /// The length of a chunk.
+    pub chunk_ns: Option<i64>,
+    /// The columns of `segmentby`, or `Some(None)` to reset it.
+    pub segment_by: Option<Option<Vec<String>>>,
+    /// The interval of the retention policy, or `Some(None)` to remove it.
+    pub drop_after: Option<Option<String>>,
+    /// Options without an effect, each with its value unless it is reset.
+    pub others: Vec<(String, Option<String>)>,
+}
+
 impl Ddl {
     /// Returns the first relation or index that it names.
     pub fn first_name(&self) -> &[String] {
         match self {
             Self::CreateTable(NewTable { name, .. })
+            | Self::CreateHypertable(NewTable { name, .. }, _)
+            | Self::MakeHypertable { name, .. }
             | Self::AlterTable { name, .. }
             | Self::CreateIndex(NewIndex { table: name, .. })
             | Self::RenameIndex { name, .. }
@@ -219,8 +251,8 @@ impl Ddl {
     /// Returns the command tag.
     pub fn tag(&self) -> &'static str {
         match self {
-            Self::CreateTable(_) => "CREATE TABLE",
-            Self::AlterTable { .. } => "ALTER TABLE",
+            Self::CreateTable(_) | Self::CreateHypertable(..) => "CREATE TABLE",
+            Self::AlterTable { .. } | Self::MakeHypertable { .. } => "ALTER TABLE",
             Self::CreateIndex(_) => "CREATE INDEX",
             Self::RenameIndex { .. } => "ALTER INDEX",
             Self::CreateSequence { .. } => "CREATE SEQUENCE",
@@ -260,6 +292,8 @@ impl fmt::Display for Ddl {
         write!(f, "{} ", self.tag())?;
         match self {
             Self::CreateTable(NewTable { name, .. })
+            | Self::CreateHypertable(NewTable { name, .. }, _)
+            | Self::MakeHypertable { name, .. }
             | Self::CreateSequence { name, .. }
             | Self::AlterSequence { name, .. } => f.write_str(&dotted(name)),
             Self::AlterTable { name, action } => write!(f, "{} {action}", dotted(name)),
@@ -283,6 +317,7 @@ impl fmt::Display for TableAction {
         let quoted = quoting::name;
         match self {
             Self::AddColumn { column, .. } => write!(f, "ADD {}", quoted(&column.name)),
+            Self::Options(_) => f.write_str("SET (timescaledb.…)"),
             Self::DropColumn { name, .. } => write!(f, "DROP {}", quoted(name)),
             Self::AlterColumn(name, action) => write!(f, "ALTER {} {action}", quoted(name)),
             Self::AddConstraint(Constraint { name, rule }) => {
@@ -328,4 +363,11 @@ pub fn unknown_type(name: impl fmt::Display) -> values::error::Error {
     let hint = "ordinary tables have boolean, numbers, texts, bytea, date, time, timestamp, interval, uuid, json, \
                 arrays of these, and the enums of their database";
     values::error::Error::unsupported(format!("type {name}")).hint(hint)
+}
+
+impl HypertableOptions {
+    /// Returns those of a table with `time` that needs a definition for a type or a constraint.
+    pub fn implied() -> Self {
+        Self { time: Some("time".to_owned()), is_implied: true, ..Self::default() }
+    }
 }

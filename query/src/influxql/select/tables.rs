@@ -57,7 +57,7 @@ impl Tables {
 impl StoredTable {
     /// Returns the table's name in SQL.
     pub(super) fn name(&self) -> Fragment {
-        Fragment::dotted([&self.database, &self.schema.name])
+        crate::statements::measurement::source(&self.database, &self.schema)
     }
 
     /// Returns the SQL for the tag with a key.
@@ -67,7 +67,7 @@ impl StoredTable {
 
     /// Returns the SQL for the field with a key.
     pub(super) fn field(&self, key: &str) -> Fragment {
-        self.column(key, self.schema.fields().map(|(column, _)| column))
+        self.column(key, self.schema.measured_fields().map(|(column, _)| column))
     }
 
     /// Returns the names in SQL of all tags.
@@ -135,7 +135,10 @@ pub(crate) fn planned(source: &Measurement, schema: &TableSchema) -> Table {
         policy: source.policy.clone(),
         name: schema.name.clone(),
         tags: schema.tags().map(key).collect(),
-        fields: schema.fields().map(|(column, stored)| (key(column), data_type(stored))).collect(),
+        fields: schema
+            .measured_fields()
+            .map(|(column, stored)| (key(column), data_type(stored)))
+            .collect(),
     };
     table.tags.sort();
     table.fields.sort();

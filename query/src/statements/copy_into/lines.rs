@@ -218,13 +218,13 @@ impl LinesFile<'_> {
             self.session.notice(Notice::warning("01000", message));
         }
         let tags: Vec<&Column> = table.tags().collect();
-        let fields: Vec<&Column> = table.fields().map(|(field, _)| field).collect();
+        let fields: Vec<&Column> = table.measured_fields().map(|(field, _)| field).collect();
         let tag_names: Vec<_> = tags.iter().map(|tag| sent_name(table, tag)).collect();
         let field_names: Vec<_> = fields.iter().map(|field| sent_name(table, field)).collect();
         let writer = LineWriter::new(&table.name, &tag_names, &field_names)?;
         let columns = tags.iter().chain(&fields).map(|column| column.name.as_str());
         let item = |name| ast::SelectItem::UnnamedExpr(ast::Expr::Identifier(quoted(name)));
-        let items = std::iter::once("time").chain(columns).map(item).collect();
+        let items = std::iter::once(table.time_name()).chain(columns).map(item).collect();
         let name = ast::ObjectName::from(vec![quoted(&database.name), quoted(&table.name)]);
         let relation = table_as(name, quoted(&table.name));
         let from = ast::TableWithJoins { relation, joins: Vec::new() };
@@ -253,7 +253,10 @@ impl LinesFile<'_> {
 /// Returns the time as a number, and tags and fields in the types that the table stores.
 fn stored_types(batch: &RecordBatch, table: &TableSchema) -> Result<Vec<ArrayRef>> {
     let tags = table.tags().map(|_| DataType::Utf8);
-    let fields = table.fields().map(|(_, value_type)| value_type.arrow());
+    let fields = table.measured_fields().map(|(_, value_type)| value_type.arrow());
     let types = std::iter::once(DataType::Int64).chain(tags).chain(fields);
-    batch.columns().iter().zip(types).map(|(column, to)| Ok(cast(column, &to)?)).collect()
+    let mut columns = batch.columns().to_vec();
+    columns[0] =
+        expressions::functions::stored::to_stored(&columns[0], &model::schema::time_type())?;
+    columns.iter().zip(types).map(|(column, to)| Ok(cast(column, &to)?)).collect()
 }

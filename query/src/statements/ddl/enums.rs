@@ -75,7 +75,7 @@ fn command(session: &Session, name: &[String], action: &EnumAction) -> Result<Op
 
 fn check_unused(session: &Session, database: &Database, name: &str) -> Result<()> {
     for table in session.catalog().relations(database.id) {
-        if let Some(column) = table.ordinary().and_then(|table| table.column_of_enum(name)) {
+        if let Some(column) = table.definition().and_then(|table| table.column_of_enum(name)) {
             let message = format!("cannot drop type {name} because other objects depend on it");
             return Err(Error::new("2BP01", message)
                 .detail(format!(

@@ -9,15 +9,17 @@ use execution::storage_error::storage_error;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::{Command, Reply};
+use model::ordinary::ColumnType;
 use model::{DatabaseId, TableId};
 use ordinary_tables::define::{Plan, RowsChange, Scope, Step, UNRESERVED, plan, undecided};
 use sql::ast::parts;
+use sql::parser::fold;
 use sql::statement::Statement;
-use sql::statement::ordinary::{Ddl, ObjectKind};
+use sql::statement::ordinary::{Ddl, NewIndex, ObjectKind};
 use values::error::{Error, Result};
 
 use crate::statements::ddl::tables;
-use crate::statements::ddl::undecided::decide;
+use crate::statements::ddl::undecided::{decide, imply_hypertable};
 use crate::statements::output::Output;
 use crate::statements::views;
 use catalog::deferred::catalog_conflict;
@@ -27,10 +29,11 @@ use session::Session;
 use session::planning;
 use session::state::notice::Notice;
 use session::write::change;
-use session::write::ordinary::{Rows, atomically, redefine};
+use session::write::ordinary::{Rows, atomically, redefine, table_named};
 
-pub(super) fn is_ordinary(session: &Session, name: &[String]) -> bool {
-    session.relation_named(name).is_some_and(|relation| !relation.is_series())
+/// Returns whether `ordinary_tables::define` plans the DDL of a relation: all but plain series tables.
+pub(super) fn is_defined(session: &Session, name: &[String]) -> bool {
+    table_named(session, name).is_some()
 }
 
 pub(super) async fn has_ordinary_tables(session: &Session) -> Result<bool> {
@@ -62,14 +65,71 @@ pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result
                 session.check(Need::Define(Object::table(table.database, table.id)))?;
                 decide(session, name, &table).await?;
             }
-            apply_ddl(session, ddl).await
+            if let Ddl::CreateIndex(index) = ddl
+                && !takes_index(session, index).await?
+            {
+                return Ok(());
+            }
+            apply_ddl(session, ddl).await?;
+            suggest_hypertable(session, ddl);
+            Ok(())
         })
     };
     in_transaction(session, ddl.first_name(), work).await?;
     Ok(Output::Done(ddl.tag()))
 }
 
-/// Runs a DROP TABLE that names an ordinary table.
+/// Returns whether an index is to be created. One that would change nothing and has no place in the
+/// catalog is left out, with a notice.
+async fn takes_index(session: &Arc<Session>, index: &NewIndex) -> Result<bool> {
+    let is_view = session.view_named(&index.table).is_some_and(|view| view.materialized.is_some());
+    let series = session
+        .relation_named(&index.table)
+        .filter(|one| one.is_series() && one.definition().is_none());
+    if let Some(table) = &series {
+        session.check(Need::Define(Object::table(table.database, table.id)))?;
+        if imply_hypertable(session, &index.table, table).await? {
+            return Ok(true);
+        }
+        for (key, _) in &index.keys {
+            if let ast::Expr::Identifier(name) = key
+                && table.column(&fold(name)).is_none()
+            {
+                return Err(Error::new(
+                    sqlstate::UNDEFINED_COLUMN,
+                    format!("column \"{}\" does not exist", fold(name)),
+                ));
+            }
+        }
+    }
+    if index.is_unique || !(is_view || series.is_some()) {
+        return Ok(true);
+    }
+    let name = index.table.join(".");
+    session.notice(Notice::plain(format!(
+        "no index is created: \"{name}\" finds its rows by time and tags"
+    )));
+    Ok(false)
+}
+
+/// Tells of `create_hypertable` where a new ordinary table looks like a series of measurements.
+fn suggest_hypertable(session: &Session, ddl: &Ddl) {
+    let Ddl::CreateTable(table) = ddl else { return };
+    let keys: Vec<_> = table.constraints.iter().filter_map(|one| one.rule.key()).collect();
+    let time = table.columns.iter().find(|column| {
+        matches!(column.column_type, ColumnType::Timestamp | ColumnType::TimestampTz)
+            && column.name != "time"
+            && keys.iter().all(|key| key.contains(&column.name))
+    });
+    if let (Some(time), Some(name)) = (time, table.name.last()) {
+        session.notice(Notice::plain(format!(
+            "\"{name}\" is an ordinary table; create_hypertable makes it a series table with the time \"{}\"",
+            time.name
+        )));
+    }
+}
+
+/// Runs a DROP TABLE that names an ordinary table or a hypertable.
 pub(super) async fn drop_with_ordinary(
     session: &Arc<Session>,
     names: &[Vec<String>],
@@ -78,13 +138,13 @@ pub(super) async fn drop_with_ordinary(
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async move {
             let (names, others): (Vec<_>, Vec<_>) =
-                names.iter().cloned().partition(|name| is_ordinary(session, name));
+                names.iter().cloned().partition(|name| is_defined(session, name));
             let kind = ObjectKind::Table;
             apply_ddl(session, &Ddl::Drop { kind, names, if_exists, cascade }).await?;
             tables::drop_tables(session, &others, (if_exists, cascade)).await
         })
     };
-    let first = names.iter().find(|name| is_ordinary(session, name));
+    let first = names.iter().find(|name| is_defined(session, name));
     in_transaction(session, first.map_or(&[], Vec::as_slice), work).await
 }
 
@@ -95,7 +155,7 @@ pub(crate) async fn truncate_tables(
 ) -> Result<()> {
     let (mut names, mut others) = (Vec::new(), truncate.clone());
     others.table_names.retain(|table| {
-        let name = parts(&table.name).ok().filter(|name| is_ordinary(session, name));
+        let name = parts(&table.name).ok().filter(|name| is_defined(session, name));
         name.map(|name| names.push(name)).is_none()
     });
     let has_others = !others.table_names.is_empty();
@@ -142,8 +202,10 @@ fn plan_ddl(
     first_id: TableId,
 ) -> Result<Plan> {
     let resolve = |name: &[String]| -> Result<(DatabaseId, String)> {
-        let is_new = matches!(ddl, Ddl::CreateTable(_) | Ddl::CreateSequence { .. })
-            && name == ddl.first_name();
+        let is_new = matches!(
+            ddl,
+            Ddl::CreateTable(_) | Ddl::CreateHypertable(..) | Ddl::CreateSequence { .. }
+        ) && name == ddl.first_name();
         if !is_new && session.temporary.named(name).is_some() {
             let what = "an index, a sequence or a foreign key of a temporary table";
             return Err(Error::unsupported(what).hint("create the table without TEMP"));
@@ -182,9 +244,13 @@ async fn run_probes(session: &Arc<Session>, planned: &Plan) -> Result<()> {
 
 pub(super) async fn apply_step(
     session: &Arc<Session>,
-    Step { old, new, rows, commands }: Step,
+    step: Step,
     restarts: &[(TableId, i64)],
 ) -> Result<()> {
+    if step.new.as_ref().or(step.old.as_deref()).is_some_and(|table| table.hypertable().is_some()) {
+        return Box::pin(super::hypertable::apply(session, step)).await.map_err(as_conflict);
+    }
+    let Step { old, new, rows, commands } = step;
     if let Some(rows) = rows {
         let rows = match rows {
             RowsChange::Keep(using) => Rows::Keep(using),

@@ -80,6 +80,12 @@ pub(super) async fn add_primary_key(
         keyless: false,
         key_name,
     });
+    if let Some(declared) = table.declared()
+        && session.database().cluster().enable_formats(meta::Formats::HYPERTABLES).await
+    {
+        let (database, name, table) = (database.id, name.clone(), Box::new(declared.clone()));
+        commands.push(Command::MarkUndecided { database, name, table });
+    }
     session.submit_all(commands).await?;
     let (_, copy) = session.user_table(&[database.name.clone(), name])?;
     // Outside of a transaction the copy exists at once and its rows are not held, so they may be any number.
@@ -254,13 +260,13 @@ fn keyed_columns(table: &TableSchema, key: &[String]) -> Result<Vec<NewColumn>> 
             .hint("a table needs one field: add a column"));
     }
     let columns = table.columns.iter().cloned().map(
-        |Column { name, kind, not_null, codec, shape, declared, default, .. }| {
+        |Column { name, kind, not_null, codec, shape, declared, exact_type, default, .. }| {
             let is_tag = kind != ColumnKind::Time && key.contains(&name);
             let is_integer = is_tag && kind == ColumnKind::Field(ValueType::I64);
             let declared = declared.or(is_integer.then_some(model::DeclaredType::Integer));
             let (kind, codec) =
                 if is_tag { (ColumnKind::Tag, Codec::Default) } else { (kind, codec) };
-            NewColumn { name, kind, not_null, codec, shape, declared, default }
+            NewColumn { name, kind, not_null, codec, shape, declared, exact_type, default }
         },
     );
     Ok(columns.collect())

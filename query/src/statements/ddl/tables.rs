@@ -25,6 +25,7 @@ use crate::statements::ddl::restore;
 use crate::statements::ddl::skip;
 use crate::statements::external;
 use crate::statements::materialized;
+use crate::statements::nodes::require_formats;
 use crate::statements::output::Output;
 use model::sqlstate;
 use runtime::access::{Need, Object};
@@ -37,6 +38,8 @@ use session::write::defaults::check_default;
 
 /// The tag of ALTER TABLE.
 const ALTER: &str = "ALTER TABLE";
+/// What older nodes lack.
+const EXACT_TYPES: &str = "a field of this type in a series table";
 
 /// Makes a table; `columns` are in their order, `time` first where it is not among them.
 pub(super) async fn create_table(
@@ -60,6 +63,9 @@ pub(super) async fn create_table(
         true => Formats::KEYLESS,
         false => u32::from(has_time),
     };
+    if columns.iter().any(|column| column.exact_type.is_some()) {
+        require_formats(session, Formats::HYPERTABLES, EXACT_TYPES).await?;
+    }
     if wanted > 0 {
         session.check_all_read(|reads| reads.catalog >= wanted).await?;
     }
@@ -74,11 +80,17 @@ pub(super) async fn create_table(
     let mut commands = vec![Command::CreateTable { database, name, columns, keyless, key_name }];
     if let Some(new) = may_become
         && has_ordinary_tables(session).await?
+        // Older nodes would take a table with a key for an undecided one.
+        && (keyless || !has_declared_time(new) || session.database().cluster().enable_formats(Formats::HYPERTABLES).await)
     {
         let (name, table) = (table.to_owned(), Box::new(undecided::definition(new)));
         commands.push(Command::MarkUndecided { database, name, table });
     }
     session.submit_all(commands).await.map(|()| Output::Done("CREATE TABLE"))
+}
+
+fn has_declared_time(table: &NewTable) -> bool {
+    table.columns.iter().any(|column| column.name == "time")
 }
 
 /// Makes a table with the columns of another.
@@ -87,11 +99,11 @@ pub(super) async fn create_table_like(
     name: (&[String], bool),
     like: &TableLike,
 ) -> Result<Output> {
-    let table = match session.relation_named(&like.table).filter(|table| table.ordinary().is_some())
-    {
-        Some(table) => table,
-        None => session.user_table(&like.table)?.1,
-    };
+    let table =
+        match session.relation_named(&like.table).filter(|table| table.definition().is_some()) {
+            Some(table) => table,
+            None => session.user_table(&like.table)?.1,
+        };
     session.check(Need::Read(Object::table(table.database, table.id)))?;
     if name.1 && session.relation_named(name.0).is_some() {
         return Ok(skip(session, "relation", &name.0.join("."), "already exists", "CREATE TABLE"));
@@ -103,7 +115,7 @@ pub(super) async fn create_table_like(
     let new = (session.user_database(&database)?.id, new);
     let comments =
         &comments::commands(new, table.comments.iter().filter(of_columns)).collect::<Vec<_>>();
-    if let Some(defined) = table.ordinary() {
+    if let Some(defined) = table.definition() {
         let statements = &like_ordinary(&session.catalog(), defined, name.0, like)?;
         let work = || -> BoxFuture<'_, _> {
             Box::pin(async move {
@@ -132,6 +144,7 @@ pub(super) async fn create_table_like(
         codec: column.codec,
         shape: column.shape,
         declared: column.declared.filter(|_| !(keyless && is_integer(column))),
+        exact_type: column.exact_type.clone(),
         default: column.default.clone().filter(|_| like.defaults),
     });
     let created = create_table(session, name, columns.collect(), (keyless, None), None).await?;
@@ -241,19 +254,7 @@ pub(super) async fn alter_table(
         };
         check_default(session, &database, &column).await?;
     }
-    let constrains = |change: &AlterTable| match change {
-        AlterTable::Add(column) => has_constraint(column),
-        AlterTable::NotNull { not_null, .. } => *not_null,
-        AlterTable::Default { default, .. } => default.is_some(),
-        _ => false,
-    };
-    if changes.iter().any(|change| matches!(change, AlterTable::Add(new) if new.declared.is_some()))
-    {
-        session.check_all_read(|reads| reads.catalog >= Formats::DECLARED_TYPES).await?;
-    }
-    if changes.iter().any(constrains) {
-        session.check_all_read(|reads| reads.catalog >= Formats::CONSTRAINTS).await?;
-    }
+    check_nodes_read(session, &changes).await?;
     let (first, rest): (Vec<_>, Vec<_>) = changes.into_iter().partition(needs_rows);
     if first.is_empty() || session.held().is_some() {
         submit_changes(session, &table, first.clone()).await?;
@@ -267,6 +268,30 @@ pub(super) async fn alter_table(
     let alter = async move { alter_or_undo(&session, (&database, &table), first, rest).await };
     tokio::spawn(alter).await.map_err(Error::internal)??;
     Ok(Output::Done(ALTER))
+}
+
+/// Refuses changes that a node of an older version would not read.
+async fn check_nodes_read(session: &Session, changes: &[AlterTable]) -> Result<()> {
+    let constrains = |change: &AlterTable| match change {
+        AlterTable::Add(column) => has_constraint(column),
+        AlterTable::NotNull { not_null, .. } => *not_null,
+        AlterTable::Default { default, .. } => default.is_some(),
+        _ => false,
+    };
+    if changes.iter().any(|change| matches!(change, AlterTable::Add(new) if new.declared.is_some()))
+    {
+        session.check_all_read(|reads| reads.catalog >= Formats::DECLARED_TYPES).await?;
+    }
+    if changes
+        .iter()
+        .any(|change| matches!(change, AlterTable::Add(new) if new.exact_type.is_some()))
+    {
+        require_formats(session, Formats::HYPERTABLES, EXACT_TYPES).await?;
+    }
+    if changes.iter().any(constrains) {
+        session.check_all_read(|reads| reads.catalog >= Formats::CONSTRAINTS).await?;
+    }
+    Ok(())
 }
 
 /// Applies the changes that need the rows, then the rest. After an error or a cancel the table is as before.
@@ -480,8 +505,19 @@ fn has_constraint(column: &NewColumn) -> bool {
 
 /// Returns a column that is not made yet.
 fn column_of(new: &NewColumn) -> Column {
-    let NewColumn { name, kind, not_null, codec, shape, declared, default } = new.clone();
-    Column { id: ColumnId(u32::MAX), name, kind, not_null, codec, shape, declared, default }
+    let NewColumn { name, kind, not_null, codec, shape, declared, exact_type, default } =
+        new.clone();
+    Column {
+        id: ColumnId(u32::MAX),
+        name,
+        kind,
+        not_null,
+        codec,
+        shape,
+        declared,
+        exact_type,
+        default,
+    }
 }
 
 pub(super) fn new_column(column: &ColumnDefinition) -> NewColumn {
@@ -490,6 +526,7 @@ pub(super) fn new_column(column: &ColumnDefinition) -> NewColumn {
         NewColumnKind::Tag => ColumnKind::Tag,
         NewColumnKind::Field(value_type, _) => ColumnKind::Field(value_type),
     };
-    let ColumnDefinition { name, not_null, codec, shape, declared, default, .. } = column.clone();
-    NewColumn { name, kind, not_null, codec, shape, declared, default }
+    let ColumnDefinition { name, not_null, codec, shape, declared, exact_type, default, .. } =
+        column.clone();
+    NewColumn { name, kind, not_null, codec, shape, declared, exact_type, default }
 }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
+use datafusion::execution::SendableRecordBatchStream;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::Command;
@@ -14,14 +15,15 @@ use ordinary_tables::define::{alterations, undecided};
 use sql::fragment::Fragment;
 use sql::statement::Statement;
 use sql::statement::definition::AlterTableAction;
-use sql::statement::ordinary::TableAction;
+use sql::statement::ordinary::{Ddl, HypertableOptions, TableAction};
 use values::error::{Error, Result};
 
+use super::hypertable::has_rows;
 use super::primary_key::{outlives_rows, swap};
 use crate::statements::ddl::ordinary::apply_ddl;
 use crate::statements::ddl::ordinary::apply_step;
 use crate::statements::ddl::ordinary::in_transaction;
-use crate::statements::ddl::ordinary::is_ordinary;
+use crate::statements::ddl::ordinary::is_defined;
 use crate::statements::ddl::ordinary::reserve_ids;
 use crate::statements::ddl::tables;
 use crate::statements::output::Output;
@@ -68,7 +70,7 @@ pub(crate) fn write_undecided<'a>(
             }
             let inserted = match statement {
                 Statement::Copy(asked) => return copy::copy(session, asked, params).await,
-                Statement::Insert(asked) if !is_ordinary(session, name) => {
+                Statement::Insert(asked) if !is_defined(session, name) => {
                     insert::insert(session, asked, params).await?
                 }
                 _ => session::write::ordinary::change(session, statement, params).await?,
@@ -111,18 +113,61 @@ fn check_only_rows(session: &Session, table: &TableSchema) -> Result<()> {
 }
 
 /// Counts the rows of a query of a series table. COMMIT fails if they are others by then.
-async fn count_checked(
+pub(super) async fn count_checked(
     session: &Arc<Session>,
     table: &TableSchema,
     query: &Statement,
 ) -> Result<usize> {
     let _leaders = ReadingLeaders::begin(session);
-    let rows = match session.database().catalog().table_by_id(table.id) {
-        Some(_) => Box::pin(planning::checked::noted(session, (query, &[]), true)).await?,
-        // This transaction has created it, so nobody else can write to it.
-        None => planning::query(session, query, &[]).await?,
-    };
+    let rows = checked_rows(session, table, query).await?;
     Ok(rows.try_fold(0, |count, batch| async move { Ok(count + batch.num_rows()) }).await?)
+}
+
+/// Runs a query of a series table. COMMIT fails if its rows are others by then.
+pub(super) async fn checked_rows(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    query: &Statement,
+) -> Result<SendableRecordBatchStream> {
+    match session.database().catalog().table_by_id(table.id) {
+        Some(_) => Box::pin(planning::checked::noted(session, (query, &[]), true)).await,
+        // This transaction has created it, so nobody else can write to it.
+        None => planning::query(session, query, &[]).await,
+    }
+}
+
+/// Refuses to give a series table PostgreSQL's types, which would round its times.
+pub(super) async fn refuse_nanoseconds(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    name: &Fragment,
+    what: &str,
+) -> Result<()> {
+    let finer =
+        name.clause("SELECT 1 FROM {0} WHERE time <> date_trunc('microseconds', time) LIMIT 1");
+    if count_checked(session, table, &finer.statement()?).await? == 0 {
+        return Ok(());
+    }
+    let what = format!("{what} for \"{}\", which has nanoseconds,", table.name);
+    Err(Error::unsupported(what).hint("keep the series table, with time in its key"))
+}
+
+/// Makes an empty table with `time` and without a key a hypertable. Returns whether it did.
+pub(super) async fn imply_hypertable(
+    session: &Arc<Session>,
+    name: &[String],
+    table: &TableSchema,
+) -> Result<bool> {
+    let is_fit = table.keyless && table.declared().is_some() && !outlives_rows(session, table);
+    if !is_fit || has_rows(session, name).await? {
+        return Ok(false);
+    }
+    session.notice(Notice::plain(format!(
+        "\"{}\" becomes a hypertable: its columns get the types that CREATE TABLE declared",
+        table.name
+    )));
+    let ddl = Ddl::MakeHypertable { name: name.to_vec(), options: HypertableOptions::implied() };
+    apply_ddl(session, &ddl).await.map(|()| true)
 }
 
 /// Replaces an undecided table by an ordinary one with its rows, in the open transaction.
@@ -145,11 +190,7 @@ async fn decide_with_rows(
     let columns = Fragment::names(table.columns.iter().map(|column| &column.name));
     let all = Fragment::fill("SELECT {0} FROM {1}", &[&columns, &Fragment::dotted(name)]);
     count_checked(session, table, &all.statement()?).await?;
-    let finer = all.clause("{0} WHERE time <> date_trunc('microseconds', time) LIMIT 1");
-    if count_checked(session, table, &finer.statement()?).await? > 0 {
-        let what = format!("a key without \"time\" for \"{}\", which has nanoseconds,", table.name);
-        return Err(Error::unsupported(what).hint("add time to the key"));
-    }
+    refuse_nanoseconds(session, table, &Fragment::dotted(name), "a key without \"time\"").await?;
     session.notice(Notice::plain(format!(
         "\"{}\" becomes an ordinary table: its values get the types that CREATE TABLE declared",
         table.name
@@ -170,15 +211,28 @@ pub(super) async fn alter_any_table(
     series: &Result<Vec<AlterTableAction>>,
     actions: &Result<Vec<TableAction>>,
 ) -> Result<Output> {
-    let is_declared = |action: &AlterTableAction| matches!(action, AlterTableAction::Add { column, .. } if column.declared.is_some());
+    let is_declared = |action: &AlterTableAction| matches!(action, AlterTableAction::Add { column, .. } if column.declared.is_some() || column.exact_type.is_some());
     // A date or a UUID suggests an ordinary table, although series can have one.
     let series_can = series.as_ref().is_ok_and(|actions| !actions.iter().any(is_declared));
     let decides = &|table: &TableSchema| {
         let mut actions = actions.iter().flatten();
         actions.any(|action| undecided::is_decided_by(table, action, series_can))
     };
+    let implies = &|table: &TableSchema| {
+        series.is_err()
+            && table.declared().is_some()
+            && actions.iter().flatten().any(undecided::needs_hypertable)
+    };
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async move {
+            if let Some(table) =
+                session.relation_named(name).filter(|table| implies(table) && !decides(table))
+            {
+                session.check(Need::Define(Object::table(table.database, table.id)))?;
+                if !imply_hypertable(session, name, &table).await? {
+                    return Ok(false);
+                }
+            }
             if let Some(table) = session.relation_named(name).filter(|table| decides(table)) {
                 session.check(Need::Define(Object::table(table.database, table.id)))?;
                 if !decide(session, name, &table).await? {
@@ -195,7 +249,12 @@ pub(super) async fn alter_any_table(
         })
     };
     let table = session.relation_named(name);
-    if table.is_some_and(|table| !table.is_series() || decides(&table))
+    if let (Some(table), Ok([TableAction::Options(_)])) = (&table, actions.as_deref())
+        && table.hypertable().is_none()
+    {
+        return Err(ordinary_tables::define::not_hypertable(&table.name));
+    }
+    if table.is_some_and(|table| is_defined(session, name) || decides(&table) || implies(&table))
         && in_transaction(session, name, work).await?
     {
         return Ok(Output::Done("ALTER TABLE"));

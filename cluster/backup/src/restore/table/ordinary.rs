@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cluster::{StagedTable, Transaction};
 use meta::{Command, Excerpt, Table};
+use model::hypertable::Hypertable;
 use model::ordinary::{IndexKind, Relation};
 use model::{DatabaseId, TableId};
 use rowstore::{
@@ -58,6 +59,39 @@ impl Fetching<'_> {
     }
 
     /// Copies those keys of a table that belong to one of `ids`.
+    /// Returns the id of the copy of a hypertable, and the command that creates it under a provisional name.
+    pub(super) async fn create_hypertable(
+        &self,
+        old: &Table,
+        new: &NewTable,
+        name: String,
+        notices: &mut Vec<String>,
+    ) -> Result<(TableId, Command)> {
+        let mut excerpt = definitions(self.backup, old, &new.name, notices);
+        // Their numbers lie in another replica set than the rows.
+        for sequence in excerpt.tables.drain(1..).collect::<Vec<_>>() {
+            let definition =
+                excerpt.tables[0].relation.as_deref_mut().and_then(Relation::definition_mut);
+            for column in definition.into_iter().flat_map(|table| &mut table.columns) {
+                if column
+                    .default
+                    .take_if(|default| default.sequence() == Some(sequence.id))
+                    .is_some()
+                {
+                    notices.push(format!(
+                        "the sequence of column \"{}\" is not restored",
+                        column.name
+                    ));
+                }
+            }
+        }
+        let ids = reserve(self.job, &mut excerpt, false).await?.unwrap_or_default();
+        excerpt.renumber(&ids).map_err(|error| Error::damaged(&self.backup.list.name, error))?;
+        let Table { id, relation, .. } = excerpt.tables.swap_remove(0);
+        let relation = relation.ok_or_else(|| Error::internal("a hypertable is defined"))?;
+        Ok((id, Command::CreateRelation { id, database: new.database, name, relation }))
+    }
+
     async fn copy_keys(
         &self,
         map: &Arc<RowSnapshot>,
@@ -93,7 +127,7 @@ fn definitions(backup: &Backup, old: &Table, name: &str, notices: &mut Vec<Strin
         Some(rest) => format!("{name}{rest}"),
         None => format!("{name}_{own}"),
     };
-    let mut table = old.ordinary().cloned().unwrap_or_default();
+    let mut table = old.definition().cloned().unwrap_or_default();
     let left_out = table.foreign_keys.drain(..);
     notices.extend(left_out.map(|key| format!("foreign key \"{}\" is not restored", key.name)));
     table.indexes.retain(|index| index.kind != IndexKind::Hidden);
@@ -109,7 +143,13 @@ fn definitions(backup: &Backup, old: &Table, name: &str, notices: &mut Vec<Strin
         Some(Table { name: renamed(&found.name), relation, ..found.clone() })
     };
     let mut tables: Vec<Table> = catalog.tables.iter().filter_map(sequence_of).collect();
-    let relation = Some(Box::new(Relation::Table(table)));
+    let relation = Some(Box::new(match old.hypertable() {
+        // Its policy would drop the very rows that are restored.
+        Some(old) => {
+            Relation::Hypertable(Hypertable { definition: table, drop_after: None, ..old.clone() })
+        }
+        None => Relation::Table(table),
+    }));
     tables.insert(0, Table { name: name.to_owned(), relation, ..old.clone() });
     Excerpt { tables, last_row_session: catalog.last_row_session, ..Excerpt::default() }
 }

@@ -68,6 +68,8 @@ pub(crate) enum Expected {
     Matched(Matched),
     /// How many of the proposed rows an INSERT stored.
     Inserted { proposed: Vec<Points>, count: u64 },
+    /// That no row has the keys which the transaction goes on to write.
+    FreeKeys(NewKeys),
     /// Nothing: it fills a new column in whatever rows there are.
     Backfill,
 }
@@ -223,7 +225,10 @@ impl<'a> Reading<'a> {
         let start = position();
         if let Some(holder) = session.holder() {
             holder.add(changes, &session.database.catalog(), session.consistency())?;
-            holder.held.keep_in_memory();
+            // Earlier changes are needed only to compute these again.
+            if !matches!(expected, Expected::FreeKeys(_)) {
+                holder.held.keep_in_memory();
+            }
         }
         let (changes, scope) = (start..position(), session.scope());
         let pool = Arc::clone(&session.runtime().memory_pool);
@@ -279,10 +284,20 @@ impl Drop for ReadingLeaders<'_> {
     }
 }
 
+/// Keys of a unique index that a transaction writes, and that no other row may have.
+#[derive(Debug)]
+pub(crate) struct NewKeys {
+    pub(crate) columns: Vec<datafusion::arrow::array::ArrayRef>,
+    /// Reads the stored keys that may be among them.
+    pub(crate) query: Statement,
+    pub(crate) params: Vec<ScalarValue>,
+}
+
 impl Expected {
     fn bytes(&self) -> usize {
         match self {
             Self::Inserted { proposed, .. } => proposed.iter().map(points_bytes).sum(),
+            Self::FreeKeys(keys) => keys.columns.iter().map(model::points::array_bytes).sum(),
             Self::Matched(Matched::Times(times)) => size_of_val(times.as_slice()),
             _ => 0,
         }

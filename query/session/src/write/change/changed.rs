@@ -9,9 +9,12 @@ use sql::ast::{cast_to, parts, quoted, select_from_all};
 use sql::parser::fold;
 use sql::statement::Statement;
 use values::error::{Error, Result};
+use values::time_zone::Zone;
 
 use crate::state::Session;
 use crate::write::defaults;
+use crate::write::hypertable::check_assignments;
+use crate::write::insert::with_all_digits;
 use crate::write::points::{Target, WriteContext};
 use runtime::access::Object;
 
@@ -25,6 +28,8 @@ pub(super) struct Changed<'a> {
     pub(super) returning: Option<&'a [ast::SelectItem]>,
     pub(super) database: Arc<meta::Database>,
     pub(super) table: Arc<TableSchema>,
+    /// In which assigned times are read.
+    pub(super) zone: Zone,
 }
 
 /// What an UPDATE assigns.
@@ -89,7 +94,7 @@ impl Session {
             let what = format!("FROM or USING, as table \"{}\" has no key", table.name);
             return Err(Error::unsupported(what).hint(hint));
         }
-        Ok(Changed { relation, others, selection, returning, database, table })
+        Ok(Changed { relation, others, selection, returning, database, table, zone: self.zone() })
     }
 }
 
@@ -137,7 +142,7 @@ impl Changed<'_> {
     /// Returns the columns that identify a row.
     pub(super) fn key(&self) -> Vec<String> {
         let tags = self.table.tags().map(|tag| tag.name.clone());
-        std::iter::once("time".to_owned()).chain(tags).collect()
+        std::iter::once(self.table.time_name().to_owned()).chain(tags).collect()
     }
 
     pub(super) fn target(&self, names: &[String]) -> Result<Target> {
@@ -145,7 +150,7 @@ impl Changed<'_> {
             Arc::clone(&self.database),
             Arc::clone(&self.table),
             names,
-            WriteContext::default(),
+            WriteContext { zone: self.zone.clone(), ..WriteContext::default() },
         )
     }
 
@@ -155,7 +160,7 @@ impl Changed<'_> {
 
     /// Returns the query of some columns of the rows; of their times where none are named.
     pub(super) fn rows(&self, names: &[String]) -> Statement {
-        let time = ["time".to_owned()];
+        let time = [self.table.time_name().to_owned()];
         let names = if names.is_empty() { &time } else { names };
         self.rows_with(names, &Assignments::default())
     }
@@ -245,14 +250,15 @@ impl Assignments {
                 ColumnKind::Time | ColumnKind::Tag if keeps(&name, value) => continue,
                 ColumnKind::Time => {
                     let hint = "insert the row at its new time and delete the old one";
-                    return Err(Error::unsupported("UPDATE of \"time\"").hint(hint));
+                    return Err(Error::unsupported(format!("UPDATE of \"{name}\"")).hint(hint));
                 }
                 ColumnKind::Tag => tags = true,
                 ColumnKind::Field(_) => {}
             }
             all.push((name, assigned(value, column)?));
         }
-        Ok(Self { all, tags })
+        let assignments = Self { all, tags };
+        check_assignments(table, &assignments).map(|()| assignments)
     }
 }
 
@@ -291,6 +297,7 @@ fn assigned(value: &ast::Expr, column: &Column) -> Result<ast::Expr> {
         ast::Expr::Identifier(name) if name.quote_style.is_none() && fold(name) == "default" => {
             defaults::expression(column)
         }
+        value if column.exact_type.is_some() => Ok(with_all_digits(value, column)),
         value if is_parameter => {
             let sql_type = values::types::sql_type(&data_type);
             Ok(sql_type.map_or_else(|| value.clone(), |of| cast_to(value.clone(), of)))

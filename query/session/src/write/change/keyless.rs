@@ -13,9 +13,8 @@ use datafusion::arrow::row::{RowConverter, SortField};
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
-use model::points::{PointsColumn, array_bytes};
-use model::schema::TIME_ZONE;
-use model::{ColumnKind, Points, SeriesKey, ValueType};
+use model::points::{PointsColumn, SeriesDictionary, array_bytes};
+use model::{ColumnKind, Points, TableId, ValueType};
 use values::error::{Error, Result};
 
 use crate::planning;
@@ -23,10 +22,11 @@ use crate::state::Session;
 use crate::state::transaction::checks::Matched;
 use crate::state::transaction::held::{deletes, writes};
 use crate::write::change::changed::{Assignments, Changed};
-use crate::write::change::{Computed, converted, too_many};
+use crate::write::change::{Computed, converted, keys, too_many};
 use crate::write::coalesce::coalesce_batches;
+use crate::write::hypertable::check_updated;
 use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX};
-use crate::write::points::Target;
+use crate::write::points::{Target, time_value};
 use crate::write::returned::ChangedRows;
 
 /// A command ends with the time at which it has so many bytes of values.
@@ -39,6 +39,8 @@ struct Matching {
     converter: RowConverter,
     rows: HashMap<Box<[u8]>, usize>,
     times: BTreeSet<i64>,
+    /// The time and the series of all rows that are deleted or written again.
+    keys: BTreeSet<(i64, Box<[u8]>)>,
     count: usize,
     bytes: usize,
 }
@@ -70,8 +72,12 @@ impl Session {
             let old = converted(&target, old)?;
             matching.add(&target, &old)?;
             times.extend_from_slice(times_of(&target, &old)?.values());
+            let old = target.points(&old, i64::MIN)?;
+            for (series, time) in old.iter().flat_map(keys) {
+                matching.keys.insert((time, series.into()));
+            }
             if assignments.is_none() && changed.returning.is_some() {
-                deleted.extend(target.points(&old, i64::MIN)?);
+                deleted.extend(old);
             }
             if !new.is_empty() {
                 let new = converted(&target, new)?;
@@ -79,14 +85,18 @@ impl Session {
                 written.extend(target.new_points(&new, i64::MIN)?);
             }
         }
+        check_updated(self, &changed.table, &written).await?;
         let count = matching.count as u64;
         let changed_rows = if assignments.is_none() { &deleted } else { &written };
         let returned = self.returned_rows(changed, changed_rows, params).await?;
         let staying = self.staying(changed, &target, &mut matching).await?;
+        for (series, time) in staying.iter().flat_map(keys) {
+            matching.keys.insert((time, series.into()));
+        }
         // What stays comes first, as if updated rows were inserted anew.
         written.splice(0..0, staying);
         let mut changes = Vec::new();
-        for (old, left) in commands(changed, &matching.times, written)? {
+        for (old, left) in commands(changed, &matching, written)? {
             changes.extend(deletes(changed.database.id, vec![old]));
             changes.extend(writes(changed.database.id, vec![left]));
         }
@@ -108,11 +118,9 @@ impl Session {
         let (Some(first), Some(last)) = (matching.times.first(), matching.times.last()) else {
             return Ok(Vec::new());
         };
-        let within = within_parameters();
+        let within = within_parameters(changed.table.time_name());
         let all = Changed { selection: Some(&within), ..changed.clone() };
-        let end =
-            |time: &i64| ScalarValue::TimestampNanosecond(Some(*time), Some(TIME_ZONE.into()));
-        let ends = [end(first), end(last)];
+        let ends = [*first, *last].map(|time| time_value(&changed.table, time));
         let mut stream =
             coalesce_batches(planning::query(self, &all.rows(&all.columns()), &ends).await?);
         let (mut staying, mut rows, mut bytes) = (Vec::new(), 0, 0);
@@ -139,7 +147,7 @@ impl Matching {
         let columns = target.columns.iter().map(|column| column.arrow().data_type().clone());
         let converter = RowConverter::new(columns.map(SortField::new).collect())?;
         let (rows, times) = (HashMap::new(), BTreeSet::new());
-        Ok(Self { converter, rows, times, count: 0, bytes: 0 })
+        Ok(Self { converter, rows, times, keys: BTreeSet::new(), count: 0, bytes: 0 })
     }
 
     fn add(&mut self, target: &Target, arrays: &[ArrayRef]) -> Result<()> {
@@ -180,9 +188,9 @@ fn filtered(arrays: &[ArrayRef], kept: &BooleanArray) -> Result<Vec<ArrayRef>> {
 }
 
 /// Returns `time >= $1 AND time <= $2`.
-fn within_parameters() -> ast::Expr {
+fn within_parameters(time: &str) -> ast::Expr {
     let compared = |op, name: &str| ast::Expr::BinaryOp {
-        left: Box::new(ast::Expr::Identifier(ast::Ident::with_quote('"', "time"))),
+        left: Box::new(ast::Expr::Identifier(ast::Ident::with_quote('"', time))),
         op,
         right: Box::new(ast::Expr::value(ast::Value::Placeholder(name.to_owned()))),
     };
@@ -196,7 +204,7 @@ fn within_parameters() -> ast::Expr {
 /// Returns what is deleted and what is written by each command: the rows of some times, none of which another has.
 fn commands(
     changed: &Changed<'_>,
-    times: &BTreeSet<i64>,
+    matching: &Matching,
     written: Vec<Points>,
 ) -> Result<Vec<(Points, Points)>> {
     let written = together(changed, written)?;
@@ -205,7 +213,8 @@ fn commands(
     let mut rest = rows.as_slice();
     let mut commands = Vec::new();
     let (mut old, mut new, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for time in times {
+    let mut named_keys = matching.keys.iter().peekable();
+    for time in &matching.times {
         let of_time = rest.partition_point(|row| written.times[*row as usize] <= *time);
         let (of_time, after) = rest.split_at(of_time);
         rest = after;
@@ -217,16 +226,16 @@ fn commands(
             return Err(Error::new("54000", message).hint(hint));
         }
         if bytes + more > COMMAND_BYTES && !old.is_empty() {
-            commands.push((named(&written, std::mem::take(&mut old)), written.select(&new)));
+            commands.push((named(written.table, &std::mem::take(&mut old)), written.select(&new)));
             new.clear();
             bytes = 0;
         }
         bytes += more;
-        old.push(*time);
+        old.extend(std::iter::from_fn(|| named_keys.next_if(|(of, _)| of == time)));
         new.extend_from_slice(of_time);
     }
     if !old.is_empty() {
-        commands.push((named(&written, old), written.select(&new)));
+        commands.push((named(written.table, &old), written.select(&new)));
     }
     Ok(commands)
 }
@@ -244,22 +253,26 @@ fn bytes_of(points: &Points, rows: &[u32]) -> usize {
     rows.len() * fixed + text.sum::<usize>()
 }
 
-/// Names all rows of some times.
-fn named(of: &Points, times: Vec<i64>) -> Points {
+/// Names all rows of some times and series.
+fn named(table: TableId, keys: &[&(i64, Box<[u8]>)]) -> Points {
+    let mut series = SeriesDictionary::default();
+    let row_series = keys.iter().map(|(_, key)| series.number(key)).collect();
+    let times = keys.iter().map(|(time, _)| *time).collect();
     Points {
-        table: of.table,
+        table,
         keyless: true,
-        series: of.series.clone(),
-        row_series: vec![0; times.len()],
+        series: series.into_keys(),
+        row_series,
         times,
         fields: Vec::new(),
     }
 }
 
-/// Puts batches of one target together. A table without a key has no tags, and so one series.
+/// Puts batches of one target together.
 fn together(changed: &Changed<'_>, batches: Vec<Points>) -> Result<Points> {
-    let key = SeriesKey::encode(changed.table.id, std::iter::empty());
-    let times: Vec<i64> = batches.iter().flat_map(|batch| &batch.times).copied().collect();
+    let mut series = SeriesDictionary::default();
+    let rows = batches.iter().flat_map(keys);
+    let (row_series, times) = rows.map(|(key, time)| (series.number(key), time)).unzip();
     let count = batches.first().map_or(0, |batch| batch.fields.len());
     let fields = (0..count).map(|at| {
         let values: Vec<&dyn Array> =
@@ -269,8 +282,8 @@ fn together(changed: &Changed<'_>, batches: Vec<Points>) -> Result<Points> {
     Ok(Points {
         table: changed.table.id,
         keyless: true,
-        series: vec![key.as_bytes().into()],
-        row_series: vec![0; times.len()],
+        series: series.into_keys(),
+        row_series,
         fields: fields.collect::<Result<_>>()?,
         times,
     })

@@ -20,6 +20,7 @@ use crate::state::transaction::held::{deletes, writes};
 use crate::write::change::changed::{Assignments, Changed, name_of};
 use crate::write::change::{Computed, converted, keys, too_many};
 use crate::write::coalesce::coalesce_batches;
+use crate::write::hypertable::check_updated;
 use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX};
 use crate::write::points::admit;
 use crate::write::returned::{ChangedRows, NamedRows, rows_of};
@@ -46,6 +47,9 @@ impl Session {
         let names: HashSet<&str> = names.map(|(name, _)| name.as_str()).collect();
         let written = points.iter_mut().map(|whole| stored_part(changed, whole, &names));
         let written = written.collect::<Result<Vec<Points>>>()?;
+        if assignments.is_some() {
+            check_updated(self, &changed.table, &points).await?;
+        }
         let count = points.iter().map(Points::rows).sum::<usize>() as u64;
         let returned = match changed.returning {
             None => None,

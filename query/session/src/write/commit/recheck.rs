@@ -193,6 +193,9 @@ impl Session {
             (Expected::Backfill, _) => {
                 Some(compute_unlocked(self, statement, params).await?.changes)
             }
+            (Expected::FreeKeys(keys), _) => {
+                (keys.are_free(self).await?.false_count() == 0).then(Vec::new)
+            }
             (Expected::Inserted { proposed, .. }, _) if proposed.is_empty() => {
                 (!is_strict).then(Vec::new)
             }

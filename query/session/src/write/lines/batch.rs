@@ -1,17 +1,21 @@
 //! Turns a [`RowBatch`], which names its columns, into the points of a table.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray, TimestampNanosecondArray};
 use datafusion::arrow::datatypes::{DataType, Float64Type, Int64Type, UInt64Type};
+use datafusion::arrow::record_batch::RecordBatch;
 use intake::declared::spelling;
 use model::points::{PointsColumn, SeriesDictionary};
+use model::schema::TIME_ZONE;
 use model::series_key::TAG_VALUE_BYTES_MAX;
 use model::{Column, ColumnKind, Points, RowBatch, SeriesKey, TableSchema, ValueType};
 use values::error::{Error, Result};
 
 use crate::write::defaults::Defaults;
+use crate::write::insert::{convert, in_column};
 use crate::write::points::{Target, null_value};
 
 const TAG_SUFFIX: &str = "::tag";
@@ -85,6 +89,40 @@ fn as_doubles(values: &ArrayRef, table: &TableSchema, column: &Column) -> Result
     }))
 }
 
+/// Returns rows with a column for their time, for each tag and for each field.
+pub(super) fn by_name(batch: &RowBatch, time: &str) -> Result<RecordBatch> {
+    let times = TimestampNanosecondArray::from(batch.times.clone()).with_timezone(TIME_ZONE);
+    let mut columns: Vec<(&str, ArrayRef)> = vec![(time, Arc::new(times))];
+    let series = || batch.row_series.iter().map(|number| &batch.series[*number as usize]);
+    let names: BTreeSet<&str> =
+        series().flat_map(|tags| tags.iter()).map(|(name, _)| name).collect();
+    for name in names {
+        let values =
+            series().map(|tags| tags.iter().find(|(own, _)| *own == name).map(|(_, value)| value));
+        columns.push((name, Arc::new(values.collect::<StringArray>())));
+    }
+    columns.extend(batch.fields.iter().map(|(name, values)| (name.as_ref(), Arc::clone(values))));
+    Ok(RecordBatch::try_from_iter(columns)?)
+}
+
+/// Converts the values that were sent for a field.
+fn field(target: &Target, name: &str, values: &ArrayRef) -> Result<PointsColumn> {
+    let table = &target.table;
+    let value_type = value_type(values.data_type())?;
+    let kind_of = |name: &str| table.column(name).map(|column| column.kind);
+    let column = table.column(&column_name(name, ColumnKind::Field(value_type), kind_of));
+    let column = column.ok_or_else(|| Error::internal("a column was just made"))?;
+    if let Some(exact) = &column.exact_type {
+        let values = convert(values, column, target).map_err(|error| in_column(error, column))?;
+        return Ok(PointsColumn { id: column.id, value_type: exact.stored(), values });
+    }
+    if column.kind != ColumnKind::Field(value_type) {
+        let values = as_doubles(values, table, column)?;
+        return Ok(PointsColumn { id: column.id, value_type: ValueType::F64, values });
+    }
+    Ok(PointsColumn { id: column.id, value_type, values: Arc::clone(values) })
+}
+
 /// Turns rows into points of a table that has all their columns.
 pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> Result<Points> {
     let table = &target.table;
@@ -119,17 +157,7 @@ pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> 
         SeriesKey::encode_into(&mut key, table.id, texts);
         numbers.push(dictionary.number(&key));
     }
-    let fields = batch.fields.iter().map(|(name, values)| {
-        let value_type = value_type(values.data_type())?;
-        let kind_of = |name: &str| table.column(name).map(|column| column.kind);
-        let column = table.column(&column_name(name, ColumnKind::Field(value_type), kind_of));
-        let column = column.ok_or_else(|| Error::internal("a column was just made"))?;
-        if column.kind != ColumnKind::Field(value_type) {
-            let values = as_doubles(values, table, column)?;
-            return Ok(PointsColumn { id: column.id, value_type: ValueType::F64, values });
-        }
-        Ok(PointsColumn { id: column.id, value_type, values: Arc::clone(values) })
-    });
+    let fields = batch.fields.iter().map(|(name, values)| field(target, name, values));
     let mut fields = fields.collect::<Result<Vec<_>>>()?;
     // Of two values for one column the later counts.
     fields.reverse();

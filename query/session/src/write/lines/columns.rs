@@ -119,7 +119,10 @@ fn add_missing(
             return Ok(());
         }
         let name = column_name(name, kind, kind_of).into_owned();
+        let known = table.and_then(|table| table.column(&name));
         match kind_of(&name) {
+            // Its values are converted, or refused, one by one.
+            Some(_) if known.is_some_and(|column| column.exact_type.is_some()) => Ok(()),
             Some(known) if takes(known, kind) => Ok(()),
             Some(_) => {
                 let message = format!("column \"{name}\" of \"{}\" is not {in_words}", batch.table);
@@ -140,6 +143,7 @@ fn add_missing(
                     codec,
                     shape: None,
                     declared: None,
+                    exact_type: None,
                     default: None,
                 });
                 Ok(())

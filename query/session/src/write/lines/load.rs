@@ -46,7 +46,7 @@ impl Load {
     /// Something that is not the fault of some rows.
     pub async fn store(
         &mut self,
-        session: &Session,
+        session: &Arc<Session>,
         database: &Arc<meta::Database>,
         batches: Vec<TableRows>,
     ) -> Result<()> {

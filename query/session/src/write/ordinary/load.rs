@@ -1,4 +1,7 @@
-//! COPY FROM STDIN and COPY INTO for ordinary tables: all rows are read first, and then stored all or none.
+//! COPY FROM STDIN and COPY INTO for ordinary tables and hypertables, whose rows are stored all or none.
+//!
+//! Those of an ordinary table are all read first. Those of a hypertable go into a transaction as they
+//! come, which keeps them on disk.
 
 use std::sync::Arc;
 
@@ -18,6 +21,7 @@ use values::error::Result;
 
 use crate::state::Session;
 use crate::state::notice::Remarks;
+use crate::write::commit::commit;
 use crate::write::import::batches::{scan_file, with_folders};
 use crate::write::ordinary::{Writing, atomically};
 use runtime::access::{Need, Object};
@@ -25,9 +29,19 @@ use runtime::database::running::{CopyProgress, Running};
 use runtime::files::format::{FileForm, FileKind};
 use runtime::files::text::{FileBytes, in_file};
 
+/// The rows of a hypertable go into the transaction each time they take so many bytes.
+const PART_BYTES: usize = 16 << 20;
+
+/// Stores the rows of one load.
+struct Loader {
+    session: Arc<Session>,
+    /// Whether it has begun the open transaction, and so has to end it.
+    owns_transaction: bool,
+}
+
 /// The rows that a client sends.
 pub struct OrdinaryCopy {
-    session: Arc<Session>,
+    loader: Loader,
     pub rows: CopiedRows,
     progress: Arc<CopyProgress>,
     /// Kept, so that the statement is listed while rows come.
@@ -38,28 +52,28 @@ impl OrdinaryCopy {
     pub fn new(session: &Arc<Session>, table: Arc<TableSchema>, decoder: Decoder) -> Result<Self> {
         let rows = CopiedRows::new(session.load(table)?, decoder)?;
         let progress = session.begin_copy(("COPY FROM", "PIPE"), 0);
-        Ok(Self { session: Arc::clone(session), rows, progress, running: None })
+        Ok(Self { loader: Loader::new(session), rows, progress, running: None })
     }
 
-    pub fn push(&mut self, bytes: &[u8]) -> Result<()> {
+    pub async fn push(&mut self, bytes: &[u8]) -> Result<()> {
         self.running.as_ref().map_or(Ok(()), |running| running.check())?;
         let before = self.rows.count();
         self.rows.push(bytes)?;
         self.progress.add_rows(self.rows.count() - before);
         self.progress.add_bytes(bytes.len() as u64);
-        Ok(())
+        self.loader.relieve(self.rows.load()).await
     }
 
     pub async fn finish(self) -> Result<u64> {
         let (load, report) = self.rows.finish()?;
-        let count = store(&self.session, &load).await?;
-        Remarks::new(&self.session).tell(report);
+        let count = self.loader.finish(&load).await?;
+        Remarks::new(&self.loader.session).tell(report);
         Ok(count)
     }
 }
 
 impl Session {
-    fn load(&self, table: Arc<TableSchema>) -> Result<Load> {
+    pub(crate) fn load(&self, table: Arc<TableSchema>) -> Result<Load> {
         self.check(Need::Write(Object::table(table.database, table.id)))?;
         Ok(Load::new(
             table,
@@ -89,6 +103,7 @@ pub async fn import(
     let (mut load, remarks) = (session.load(table)?, Remarks::new(session));
     let progress =
         session.begin_copy(("COPY FROM", "FILE"), files.iter().map(|file| file.size).sum());
+    let mut loader = Loader::new(session);
     for file in files {
         let before = load.count();
         let to = to.of_file(location.path.as_ref(), file.location.as_ref(), &form.reading);
@@ -103,11 +118,12 @@ pub async fn import(
                 remarks.tell(report);
                 while let Some(batch) = batches.try_next().await? {
                     load.add_by_name(&with_folders(&batch, &folders, &to)?, columns)?;
+                    loader.relieve(&mut load).await?;
                 }
                 return Ok(load);
             };
             let bytes = FileBytes::open(location, file, form, None).await?;
-            let (load, report) = read_text(load, (bytes, kind, form), &to).await?;
+            let (load, report) = read_text(load, &mut loader, (bytes, kind, form), &to).await?;
             remarks.tell(report);
             Ok(load)
         };
@@ -116,11 +132,12 @@ pub async fn import(
         progress.add_bytes(file.size);
     }
     remarks.finish();
-    store(session, &load).await
+    loader.finish(&load).await
 }
 
 async fn read_text(
     load: Load,
+    loader: &mut Loader,
     (mut bytes, kind, form): (FileBytes, TextKind, &FileForm),
     to: &Destination,
 ) -> Result<(Load, Report)> {
@@ -131,6 +148,7 @@ async fn read_text(
             let mut rows = CopiedRows::new(load, Decoder::of_file(input, to, &mut report)?)?;
             while has_more && let Some(piece) = bytes.0.try_next().await? {
                 rows.push(&piece)?;
+                loader.relieve(rows.load()).await?;
             }
             rows.finish()
         }
@@ -140,13 +158,44 @@ async fn read_text(
             rows.drain()?;
             while bytes.feed(rows.input()).await? {
                 rows.drain()?;
+                loader.relieve(rows.load()).await?;
             }
             rows.finish()
         }
     }
 }
 
-async fn store<'a>(session: &'a Arc<Session>, load: &'a Load) -> Result<u64> {
+impl Loader {
+    fn new(session: &Arc<Session>) -> Self {
+        Self { session: Arc::clone(session), owns_transaction: false }
+    }
+
+    /// Moves the rows of a hypertable into the transaction once they are many.
+    async fn relieve(&mut self, load: &mut Load) -> Result<()> {
+        if !load.table().is_series() || load.bytes() < PART_BYTES {
+            return Ok(());
+        }
+        if !self.session.is_in_block() {
+            self.session.begin_implicit();
+            self.owns_transaction = true;
+        }
+        store(&self.session, load).await?;
+        load.clear();
+        Ok(())
+    }
+
+    /// Stores the last rows. Returns the number of all.
+    async fn finish(&self, load: &Load) -> Result<u64> {
+        let count = store(&self.session, load).await?;
+        if self.owns_transaction {
+            commit(&self.session).await?;
+            self.session.end_transaction();
+        }
+        Ok(count)
+    }
+}
+
+pub(crate) async fn store<'a>(session: &'a Arc<Session>, load: &'a Load) -> Result<u64> {
     let work = move || -> BoxFuture<'a, _> {
         Box::pin(async move {
             let writing = Writing::of(session);

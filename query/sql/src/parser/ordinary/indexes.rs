@@ -19,10 +19,7 @@ pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<S
     expect(p, "ON")?;
     take(p, "ONLY");
     let table = object_name(p)?;
-    if take(p, "USING") && !take(p, "BTREE") {
-        let what = format!("index method {}", p.peek_token());
-        return Err(refused(what, "use btree, or leave USING out"));
-    }
+    let method = if take(p, "USING") { method(p, is_unique)? } else { None };
     p.expect_token(&Token::LParen)?;
     let mut keys = vec![key(p)?];
     while p.consume_token(&Token::Comma) {
@@ -32,7 +29,25 @@ pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<S
     nulls_distinct(p)?;
     storage_options(p)?;
     let predicate = if take(p, "WHERE") { Some(Box::new(p.parse_expr()?)) } else { None };
-    ordinary(Ddl::CreateIndex(NewIndex { name, if_not_exists, table, is_unique, keys, predicate }))
+    ordinary(Ddl::CreateIndex(NewIndex {
+        method,
+        name,
+        if_not_exists,
+        table,
+        is_unique,
+        keys,
+        predicate,
+    }))
+}
+
+/// Reads the method of an index. Returns it unless a B-tree does its work.
+fn method(p: &mut Parser<'_>, is_unique: bool) -> Parsed<Option<String>> {
+    match name(p)?.as_str() {
+        "btree" => Ok(None),
+        "hash" | "brin" if !is_unique => Ok(None),
+        method @ ("gin" | "gist" | "spgist") if !is_unique => Ok(Some(method.to_owned())),
+        other => Err(refused(format!("index method {other}"), "use btree, or leave USING out")),
+    }
 }
 
 fn key(p: &mut Parser<'_>) -> Parsed<(ast::Expr, bool)> {

@@ -32,7 +32,7 @@ pub(super) fn column_type(p: &mut Parser<'_>) -> Parsed<ColumnType> {
     Ok(if take(p, "ARRAY") { array_of(&written)? } else { converted(&written)? })
 }
 
-fn converted(written: &DataType) -> Result<ColumnType> {
+pub(in crate::parser) fn converted(written: &DataType) -> Result<ColumnType> {
     use DataType as Sql;
     Ok(match written {
         Sql::Bool | Sql::Boolean => ColumnType::Bool,

@@ -1,11 +1,12 @@
-//! The Arrow types that the columns of ordinary tables are held in.
+//! The Arrow types that the columns of ordinary tables and hypertables are held in.
 
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use model::ordinary::{ColumnType, OrdinaryColumn, OrdinaryTable};
-use values::enums;
-use values::pg_type::{self, pg_metadata};
+
+use crate::enums;
+use crate::pg_type::{self, pg_metadata};
 
 /// The digits of a `numeric` without a precision: in all, and behind the point.
 const NUMERIC_DIGITS: (u8, i8) = (38, 10);
@@ -19,14 +20,18 @@ pub fn schema(table: &OrdinaryTable) -> SchemaRef {
 
 /// Returns the field of a column. It tells PostgreSQL's type where that is held as a text.
 pub fn field(column: &OrdinaryColumn) -> Field {
-    let field = Field::new(&column.name, arrow_type(&column.column_type), true);
-    let oid = match column.column_type {
+    named_field(&column.name, &column.column_type)
+}
+
+pub(crate) fn named_field(name: &str, column_type: &ColumnType) -> Field {
+    let field = Field::new(name, arrow_type(column_type), true);
+    let oid = match column_type {
         ColumnType::Varchar(_) => pg_type::VARCHAR,
         ColumnType::Char(_) => BPCHAR,
         ColumnType::Uuid => pg_type::UUID,
         ColumnType::Json => pg_type::JSON,
         ColumnType::Jsonb => pg_type::JSONB,
-        ColumnType::Enum(ref own) => {
+        ColumnType::Enum(own) => {
             return field.with_metadata(enums::metadata(enums::definition(own)));
         }
         _ => return field,

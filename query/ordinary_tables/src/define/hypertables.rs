@@ -1,0 +1,200 @@
+//! Makes hypertables, changes their settings, and checks what their definitions may contain.
+
+use model::hypertable::Hypertable;
+use model::ordinary::{ColumnType, IndexKey, IndexKind, OrdinaryColumn, Relation};
+use model::{ColumnKind, TableId, TableSchema, sqlstate};
+use sql::statement::ordinary::{Constraint, HypertableOptions, NewTable, ObjectKind, Rule};
+use values::error::{Error, Result};
+
+use super::draft::{Draft, Table};
+
+impl Draft<'_> {
+    pub(super) fn create_hypertable(
+        &mut self,
+        table: &NewTable,
+        options: &HypertableOptions,
+    ) -> Result<()> {
+        match self.create_table(table)? {
+            Some(id) => self.convert(id, options),
+            None => Ok(()),
+        }
+    }
+
+    /// Converts an ordinary table, or a series table whose declared types are known.
+    pub(super) fn make_hypertable(
+        &mut self,
+        name: &[String],
+        options: &HypertableOptions,
+    ) -> Result<()> {
+        let found = self.find(ObjectKind::Table, name)?.clone();
+        (self.scope.allow)(found.database, None)?;
+        if found.definition().is_none() {
+            let declared = found.declared().filter(|table| table.column("time").is_some());
+            let declared = declared.ok_or_else(|| {
+                let what = format!("converting \"{}\", whose types in PostgreSQL are not known,", found.name);
+                Error::unsupported(what).hint("it is a series table already; or create a table WITH (tsdb.hypertable), and copy the rows")
+            })?;
+            self.define(found.id, Relation::Table(declared.clone()))?;
+            self.add_constraints(found.id, &Vec::from_iter(key_of(&found)))?;
+        }
+        self.convert(found.id, options)
+    }
+
+    fn convert(&mut self, id: TableId, options: &HypertableOptions) -> Result<()> {
+        let mut table = self.table(id)?;
+        let at = time_column(&table, options.time.as_deref())?;
+        table.definition.columns[at].not_null = true;
+        let time = table.definition.columns[at].id;
+        let known = self.get(id)?.hypertable().cloned();
+        let known = known.unwrap_or_else(|| Hypertable::new(Default::default(), time));
+        let (definition, is_implied) = (table.definition, options.is_implied);
+        self.define(
+            id,
+            Relation::Hypertable(Hypertable { definition, time, is_implied, ..known }),
+        )?;
+        self.set_options(id, options)
+    }
+
+    pub(super) fn set_options(&mut self, id: TableId, options: &HypertableOptions) -> Result<()> {
+        let table = self.table(id)?;
+        let mut hypertable =
+            self.get(id)?.hypertable().cloned().ok_or_else(|| not_hypertable(&table.name))?;
+        hypertable.chunk_ns = options.chunk_ns.unwrap_or(hypertable.chunk_ns);
+        if let Some(names) = &options.segment_by {
+            let id_of = |name: &String| Ok(table.column(name)?.1.id);
+            let ids = names.as_ref().map(|names| names.iter().map(id_of).collect::<Result<_>>());
+            hypertable.segment_by = ids.transpose()?;
+        }
+        if let Some(age) = &options.drop_after {
+            age.as_deref().map(check_age).transpose()?;
+            hypertable.drop_after.clone_from(age);
+        }
+        for (name, value) in &options.others {
+            match value {
+                Some(value) => hypertable.options.insert(name.clone(), value.clone()),
+                None => hypertable.options.remove(name),
+            };
+        }
+        if !options.others.is_empty() {
+            let names: Vec<&str> = options.others.iter().map(|(name, _)| name.as_str()).collect();
+            self.notice(format!(
+                "{} changes nothing: CnosDB compresses all rows, and keeps them in the order of time",
+                names.join(", ")
+            ));
+        }
+        self.define(id, Relation::Hypertable(hypertable))
+    }
+
+    /// Checks a hypertable that the statement has changed, and chooses its layout.
+    pub(super) fn settle_hypertable(&mut self, id: TableId) -> Result<()> {
+        let Some(mut hypertable) = self.get(id).ok().and_then(TableSchema::hypertable).cloned()
+        else {
+            return Ok(());
+        };
+        let table = self.table(id)?;
+        check_definition(&table, &hypertable)?;
+        let children = self.tables_where(table.database, |one| {
+            one.foreign_keys.iter().any(|key| key.parent == id)
+        });
+        if let Some(child) = children.first() {
+            let what = format!(
+                "a foreign key from \"{}\" to the hypertable \"{}\"",
+                child.name, table.name
+            );
+            return Err(
+                Error::unsupported(what).hint("drop the foreign key, or keep an ordinary table")
+            );
+        }
+        let segment_by = hypertable.segment_by.iter_mut();
+        segment_by.for_each(|ids| ids.retain(|id| table.definition.position(*id).is_some()));
+        // A layout that was kept for the sake of a materialized view stays until keys or segments change.
+        let old = self.scope.catalog.table_by_id(id).and_then(|old| old.hypertable());
+        let best = hypertable.best_layout();
+        if old.is_none_or(|old| old.best_layout() != best) || !hypertable.allows(&hypertable.layout)
+        {
+            hypertable.layout = best;
+        }
+        self.define(id, Relation::Hypertable(hypertable))
+    }
+}
+
+/// Returns the error for a table that has to be a hypertable.
+pub fn not_hypertable(table: &str) -> Error {
+    Error::new(sqlstate::WRONG_OBJECT_TYPE, format!("table \"{table}\" is not a hypertable"))
+        .hint("convert it with create_hypertable")
+}
+
+fn check_age(text: &str) -> Result<()> {
+    let is_positive = |(months, days, ns): (i32, i32, i64)| {
+        months >= 0 && days >= 0 && ns >= 0 && (months, days, ns) != (0, 0, 0)
+    };
+    if values::interval::parse(text).is_some_and(is_positive) {
+        return Ok(());
+    }
+    let message = format!("drop_after must be a positive interval, not \"{text}\"");
+    Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message)
+        .hint("write it as INTERVAL '30 days'"))
+}
+
+/// Returns the primary key of a series table.
+fn key_of(table: &TableSchema) -> Option<Constraint> {
+    let key = table.columns.iter().filter(|column| !matches!(column.kind, ColumnKind::Field(_)));
+    let rule = Rule::PrimaryKey(key.map(|column| column.name.clone()).collect());
+    (!table.keyless).then(|| Constraint { name: table.key_name.clone(), rule })
+}
+
+fn is_time(column: &OrdinaryColumn) -> bool {
+    matches!(column.column_type, ColumnType::Timestamp | ColumnType::TimestampTz | ColumnType::Date)
+}
+
+/// Returns the position of the time column: the one that is named, or else the first timestamp.
+fn time_column(table: &Table, name: Option<&str>) -> Result<usize> {
+    if let Some(name) = name {
+        return table.column(name).map(|(at, _)| at);
+    }
+    let columns = || table.definition.columns.iter();
+    let timestamp = columns().position(|one| is_time(one) && one.column_type != ColumnType::Date);
+    timestamp.or_else(|| columns().position(is_time)).ok_or_else(|| {
+        let message = format!("hypertable \"{}\" has no column for its time", table.name);
+        Error::new(sqlstate::INVALID_TABLE_DEFINITION, message)
+            .hint("add a column of type timestamptz")
+    })
+}
+
+fn check_definition(table: &Table, hypertable: &Hypertable) -> Result<()> {
+    let invalid = |message: String| Error::new(sqlstate::INVALID_TABLE_DEFINITION, message);
+    let Some(time) = hypertable.column(hypertable.time).filter(|time| time.not_null) else {
+        return Err(invalid(format!(
+            "the time column of \"{}\" must stay, and be NOT NULL",
+            table.name
+        )));
+    };
+    if !is_time(time) {
+        let what = format!("the time column \"{}\" of type {}", time.name, time.column_type.sql());
+        return Err(Error::unsupported(what).hint("use timestamptz, timestamp or date"));
+    }
+    if hypertable.definition.columns.len() < 2 {
+        return Err(invalid(format!(
+            "hypertable \"{}\" needs a column beside its time",
+            table.name
+        )));
+    }
+    for index in hypertable.unique_indexes() {
+        let is_plain = index.keys.iter().all(|key| matches!(key, IndexKey::Column(..)));
+        if !is_plain || index.predicate.is_some() {
+            let what = "a unique index of a hypertable with an expression or WHERE";
+            return Err(Error::unsupported(what).hint("name only columns"));
+        }
+        if index.leading_columns().all(|id| id != time.id) {
+            let kind =
+                if index.kind == IndexKind::PrimaryKey { "primary key" } else { "unique index" };
+            let message = format!(
+                "cannot create a unique index without the column \"{}\" (used in partitioning)",
+                time.name
+            );
+            return Err(invalid(message)
+                .hint(format!("add \"{}\" to the {kind} \"{}\"", time.name, index.name)));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,334 @@
+//! The rows of hypertables: they are made and checked as those of ordinary tables, and the host stores them.
+//!
+//! Invariant: a foreign key holds although its child lies in other replica sets. A writer depends on
+//! the parent's index entry, and writes a new value into the *mark* of each key that it refers to. A
+//! statement that removes a key depends on its mark, and looks for children afterwards. So one of two
+//! such transactions that overlap fails.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use datafusion::arrow::array::{Array, ArrayRef};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast;
+use futures::TryStreamExt;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use model::ordinary::{Action, ForeignKey, Index, OrdinaryColumn, SpaceId};
+use model::{ColumnId, TableId, TableSchema, sqlstate};
+use sql::fragment::Fragment;
+use sql::statement::Statement;
+use sql::written::read_expression;
+use values::error::{Error, Result};
+use values::time_zone::Zone;
+
+use crate::key::index_prefixes;
+use crate::row::RowId;
+use crate::write::assign::assign;
+use crate::write::redefine::{all_rows, next_rows};
+use crate::write::violations::{self, Shown};
+use crate::write::writer::Writer;
+use crate::write::{Context, Outcome, Table};
+
+/// The space of marks among the keys of a parent. No definition hands it out.
+const MARKS: SpaceId = SpaceId(u32::MAX);
+/// How many keys one query looks for among the children.
+const KEYS_AT_ONCE: usize = 1_000;
+
+/// Converts values of any type to the type of a column.
+///
+/// # Errors
+/// Values that the column does not take.
+pub fn assigned(values: &ArrayRef, column: &OrdinaryColumn, zone: &Zone) -> Result<ArrayRef> {
+    assign(values, column, zone)
+}
+
+/// Returns the error for a row whose key another row has.
+pub fn duplicate(
+    table: &TableSchema,
+    index: &Index,
+    key: &[ArrayRef],
+    row: usize,
+    zone: &Zone,
+) -> Error {
+    match Table::of(table) {
+        Ok(table) => violations::duplicate(&table, index, Shown { columns: key, row, zone }),
+        Err(error) => error,
+    }
+}
+
+/// Returns for each row the bytes that equal keys share; `None` if its key has a NULL.
+///
+/// # Errors
+/// A key that is too long.
+pub fn key_bytes(key: &[ArrayRef]) -> Result<Vec<Option<Bytes>>> {
+    let prefixes = index_prefixes(TableId(0), SpaceId(0), key)?.into_iter();
+    Ok(prefixes.map(|prefix| (!prefix.has_null).then_some(prefix.bytes)).collect())
+}
+
+/// Checks NOT NULL, CHECK and the foreign keys of whole rows that a hypertable is to get.
+///
+/// # Errors
+/// The first constraint that a row violates.
+pub fn check<'a>(
+    ctx: &'a Context<'a>,
+    table: &'a TableSchema,
+    rows: &'a RecordBatch,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let table = Table::of(table)?;
+        ctx.check_rows(&table, rows).await?;
+        ctx.check_parents(&table, rows).await
+    })
+}
+
+/// Copies the rows of a table into the hypertable that replaces it. `selected` are those of a series table.
+///
+/// # Errors
+/// Rows that the hypertable does not take.
+pub fn copy_rows<'a>(
+    ctx: &'a Context<'a>,
+    from: &'a TableSchema,
+    to: &'a TableSchema,
+    selected: Option<BoxStream<'static, Result<RecordBatch>>>,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let to = Table::of(to)?;
+        if let Some(mut selected) = selected {
+            while let Some(rows) = selected.try_next().await? {
+                ctx.append_by_name(&to, &rows).await?;
+            }
+            return Ok(());
+        }
+        // The scan is a condition of the commit.
+        let (from, mut writer) = (Table::of(from)?, Writer::open(ctx, from.database).await?);
+        writer.enter(&from).await?;
+        let mut pages = all_rows(&writer, &from);
+        while let Some(found) = next_rows(&mut pages, &from).await? {
+            ctx.append_by_name(&to, &found.rows).await?;
+        }
+        Ok(())
+    })
+}
+
+/// A query that finds the rows which a new constraint of a hypertable refuses.
+pub struct Violation {
+    /// It has no rows if the constraint holds.
+    pub query: Statement,
+    /// What is reported otherwise.
+    pub error: Error,
+}
+
+/// Returns the queries for the NOT NULL, CHECK and unique constraints that a new definition adds.
+///
+/// # Errors
+/// A relation that is no table.
+pub fn violations_of(
+    name: &Fragment,
+    old: &TableSchema,
+    new: &TableSchema,
+) -> Result<Vec<Violation>> {
+    let (old, new, mut all) = (Table::of(old)?.definition, Table::of(new)?, Vec::new());
+    for column in new.definition.columns.iter().filter(|column| column.not_null) {
+        if old.position(column.id).is_none_or(|at| !old.columns[at].not_null) {
+            let parts = [name, &Fragment::name(&column.name)];
+            let query = Fragment::fill("SELECT 1 FROM {0} WHERE {1} IS NULL LIMIT 1", &parts);
+            all.push(Violation {
+                query: query.statement()?,
+                error: violations::existing_null(&new, column),
+            });
+        }
+    }
+    for check in
+        new.definition.checks.iter().filter(|new| old.checks.iter().all(|old| old.id != new.id))
+    {
+        let mut query = name.clause("SELECT 1 FROM {0} LIMIT 1").query()?;
+        if let ast::SetExpr::Select(select) = query.body.as_mut() {
+            let condition = ast::Expr::Nested(Box::new(read_expression(&check.condition)?));
+            select.selection = Some(ast::Expr::IsFalse(Box::new(condition)));
+        }
+        all.push(Violation {
+            query: sql::ast::of_query(query),
+            error: violations::existing_check(&new, check),
+        });
+    }
+    for index in new.unique_indexes().filter(|new| old.indexes.iter().all(|old| old.id != new.id)) {
+        let key = new.names(&index.leading_columns().collect::<Vec<_>>())?;
+        let complete =
+            Fragment::join(" AND ", key.iter().map(|column| column.clause("{0} IS NOT NULL")));
+        let query = Fragment::fill(
+            "SELECT 1 FROM {0} WHERE {1} GROUP BY {2} HAVING count(*) > 1 LIMIT 1",
+            &[name, &complete, &Fragment::join(", ", key)],
+        );
+        let message = format!("could not create unique index \"{}\"", index.name);
+        let error = Error::new(sqlstate::UNIQUE_VIOLATION, message).detail("A key is duplicated.");
+        all.push(Violation { query: query.statement()?, error });
+    }
+    Ok(all)
+}
+
+/// Returns the query of the distinct keys that the rows of a hypertable refer to.
+///
+/// # Errors
+/// A relation that is no table.
+pub fn keys_query(name: &Fragment, table: &TableSchema, key: &ForeignKey) -> Result<Statement> {
+    let columns = Fragment::join(", ", Table::of(table)?.names(&key.columns)?);
+    Fragment::fill("SELECT DISTINCT {0} FROM {1}", &[&columns, name]).statement()
+}
+
+/// Checks that rows of [`keys_query`] have parents.
+///
+/// # Errors
+/// 23503 for a key without one.
+pub fn check_keys<'a>(
+    ctx: &'a Context<'a>,
+    table: &'a TableSchema,
+    foreign_key: &'a ForeignKey,
+    keys: &'a RecordBatch,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let (table, mut writer) = (Table::of(table)?, Writer::open(ctx, table.database).await?);
+        writer.mark(foreign_key, keys.columns())?;
+        writer.note_keys(&table, foreign_key, keys.columns().to_vec(), None)?;
+        let references = std::mem::take(&mut writer.references);
+        writer.check(&references).await
+    })
+}
+
+impl Context<'_> {
+    /// Checks whole rows, and has the host store them. `insert` has ON CONFLICT and RETURNING.
+    pub(super) async fn append(
+        &self,
+        table: &Table<'_>,
+        rows: RecordBatch,
+        insert: Option<(&ast::Insert, &[ScalarValue])>,
+    ) -> Result<Outcome> {
+        check(self, table.schema, &rows).await?;
+        self.host.append(table.schema, rows, insert).await
+    }
+
+    /// Stores rows whose columns have the table's names. The others get their defaults.
+    async fn append_by_name(&self, table: &Table<'_>, rows: &RecordBatch) -> Result<()> {
+        let given = table.definition.columns.iter().map(|column| {
+            let values = rows.column_by_name(&column.name);
+            values.map(|values| assign(values, column, &self.clock.zone)).transpose()
+        });
+        let given = given.collect::<Result<Vec<_>>>()?;
+        let rows = self.completed(table, given, rows.num_rows()).await?;
+        self.append(table, rows, None).await.map(drop)
+    }
+
+    async fn check_parents(&self, table: &Table<'_>, rows: &RecordBatch) -> Result<()> {
+        if table.definition.foreign_keys.is_empty() {
+            return Ok(());
+        }
+        let mut writer = Writer::open(self, table.schema.database).await?;
+        for foreign_key in &table.definition.foreign_keys {
+            let keys = distinct(&table.project(rows, &foreign_key.columns)?)?;
+            writer.mark(foreign_key, &keys)?;
+            writer.note_keys(table, foreign_key, keys, None)?;
+        }
+        writer.finish().await
+    }
+}
+
+/// Returns each key without a NULL once.
+fn distinct(keys: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
+    let mut seen = HashSet::new();
+    let rows = key_bytes(keys)?.into_iter().enumerate();
+    let rows = rows.filter_map(|(row, key)| seen.insert(key?).then_some(row));
+    super::references::taken(keys, &rows.collect::<Vec<_>>())
+}
+
+impl Table<'_> {
+    fn names(&self, ids: &[ColumnId]) -> Result<Vec<Fragment>> {
+        let name =
+            |id: &ColumnId| Ok(Fragment::name(&self.definition.columns[self.position(*id)?].name));
+        ids.iter().map(name).collect()
+    }
+}
+
+fn marks(foreign_key: &ForeignKey, keys: &[ArrayRef]) -> Result<Vec<Bytes>> {
+    let prefixes = index_prefixes(foreign_key.parent, MARKS, keys)?.into_iter();
+    Ok(prefixes.map(|prefix| prefix.bytes).collect())
+}
+
+impl Writer<'_> {
+    fn mark(&self, foreign_key: &ForeignKey, keys: &[ArrayRef]) -> Result<()> {
+        let fresh = RowId::fresh(self.ctx.cluster.row_session());
+        marks(foreign_key, keys)?.into_iter().try_for_each(|mark| self.put_entry(mark, fresh))
+    }
+
+    /// Returns the positions of those keys that rows of a hypertable refer to.
+    pub(super) async fn keys_in_use(
+        &self,
+        child: &Table<'_>,
+        foreign_key: &ForeignKey,
+        keys: &[ArrayRef],
+    ) -> Result<Vec<usize>> {
+        self.access.get(&marks(foreign_key, keys)?).await?;
+        let (name, columns) = (self.name_of(child)?, child.names(&foreign_key.columns)?);
+        let (count, mut found) = (keys.first().map_or(0, Array::len), HashSet::new());
+        for start in (0..count).step_by(KEYS_AT_ONCE) {
+            let rows = start..count.min(start + KEYS_AT_ONCE);
+            let list = Fragment::join(", ", (1..=rows.len()).map(Fragment::parameter));
+            let query = Fragment::fill(
+                "SELECT DISTINCT {0} FROM {1} WHERE {2} IN ({3})",
+                &[&Fragment::join(", ", columns.clone()), &name, &columns[0], &list],
+            );
+            let params = rows.map(|row| ScalarValue::try_from_array(&keys[0], row));
+            let params = params.collect::<std::result::Result<Vec<_>, _>>()?;
+            let rows = self.ctx.collect(&query.statement()?, &params).await?;
+            found.extend(key_bytes(rows.columns())?.into_iter().flatten());
+        }
+        let keys = key_bytes(keys)?.into_iter().enumerate();
+        Ok(keys.filter_map(|(row, key)| found.contains(&key?).then_some(row)).collect())
+    }
+
+    /// Deletes or updates the rows of a hypertable whose parents gave up their keys.
+    pub(super) async fn act_on_hypertable(
+        &self,
+        (child, foreign_key): (&Table<'_>, &ForeignKey),
+        action: Action,
+        keys: &[ArrayRef],
+        new_keys: Option<&[ArrayRef]>,
+    ) -> Result<()> {
+        let used = self.keys_in_use(child, foreign_key, keys).await?;
+        let (name, columns) = (self.name_of(child)?, child.names(&foreign_key.columns)?);
+        let pairs = |value: &dyn Fn(usize) -> Fragment| {
+            let pair = |(at, column)| Fragment::fill("{0} = {1}", &[column, &value(at)]);
+            columns.iter().enumerate().map(pair).collect::<Vec<_>>()
+        };
+        let condition = Fragment::join(" AND ", pairs(&|at| Fragment::parameter(at + 1)));
+        let new_keys = new_keys.filter(|_| action == Action::Cascade);
+        let assignments = pairs(&|at| match action {
+            Action::SetDefault => Fragment::sql("DEFAULT"),
+            Action::Cascade => Fragment::parameter(columns.len() + at + 1),
+            _ => Fragment::sql("NULL"),
+        });
+        let change = match (action, new_keys) {
+            (Action::Cascade, None) => {
+                Fragment::fill("DELETE FROM {0} WHERE {1}", &[&name, &condition])
+            }
+            _ => Fragment::fill(
+                "UPDATE {0} SET {1} WHERE {2}",
+                &[&name, &Fragment::join(", ", assignments), &condition],
+            ),
+        };
+        let change = change.statement()?;
+        for row in used {
+            let values = keys.iter().chain(new_keys.unwrap_or_default());
+            let params = values.map(|values| ScalarValue::try_from_array(values, row));
+            let params = params.collect::<std::result::Result<Vec<_>, _>>()?;
+            self.ctx.host.change_series(&change, &params).await?;
+        }
+        Ok(())
+    }
+
+    fn name_of(&self, table: &Table<'_>) -> Result<Fragment> {
+        let database =
+            self.ctx.catalog.database_by_id(table.schema.database).ok_or_else(super::stale)?;
+        Ok(Fragment::dotted([database.name.as_str(), table.name()]))
+    }
+}

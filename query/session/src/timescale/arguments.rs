@@ -1,0 +1,97 @@
+//! The values of the arguments of a call. Each is computed by a query, and read from its text.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast;
+use futures::TryStreamExt;
+use model::{TableSchema, sqlstate};
+use sql::ast::{cast_to, select_values};
+use sql::parser::timescale::table_name;
+use sql::statement::Statement;
+use sql::statement::timescale::Call;
+use values::error::{Error, Result};
+
+use crate::planning;
+use crate::state::Session;
+
+/// The arguments that were given and are not NULL.
+pub struct Arguments(Vec<(&'static str, String)>);
+
+/// Returns the query that computes the arguments of a call, as strings.
+pub fn query_of(call: &Call) -> Statement {
+    let text = |(_, value): &(_, ast::Expr)| {
+        cast_to(ast::Expr::Nested(Box::new(value.clone())), ast::DataType::Text)
+    };
+    select_values(&call.arguments.iter().map(text).collect::<Vec<_>>())
+}
+
+impl Arguments {
+    /// Computes them.
+    ///
+    /// # Errors
+    /// Those of their expressions.
+    pub async fn of(session: &Arc<Session>, call: &Call, params: &[ScalarValue]) -> Result<Self> {
+        let row = planning::query(session, &query_of(call), params).await?.try_next().await?;
+        let row = row.ok_or_else(|| Error::internal("arguments have a row"))?;
+        let mut all = Vec::new();
+        for ((name, _), values) in call.arguments.iter().zip(row.columns()) {
+            let value = ScalarValue::try_from_array(values, 0)?.cast_to(&DataType::Utf8)?;
+            all.extend(value.try_as_str().flatten().map(|text| (*name, text.to_owned())));
+        }
+        Ok(Self(all))
+    }
+
+    /// Returns an argument, if it was given.
+    pub fn text(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(own, _)| *own == name).map(|(_, text)| text.as_str())
+    }
+
+    /// Returns an argument that must be given.
+    ///
+    /// # Errors
+    /// 22004 if it is missing or NULL.
+    pub fn required(&self, name: &str) -> Result<&str> {
+        let missing = || {
+            Error::new(
+                sqlstate::NULL_VALUE_NOT_ALLOWED,
+                format!("{name} must be given, and cannot be NULL"),
+            )
+        };
+        self.text(name).ok_or_else(missing)
+    }
+
+    /// Returns whether an argument was given as true.
+    pub fn is_set(&self, name: &str) -> bool {
+        let words = ["t", "true", "y", "yes", "on", "1"];
+        self.text(name)
+            .is_some_and(|text| words.iter().any(|word| word.eq_ignore_ascii_case(text.trim())))
+    }
+
+    /// Returns the name of the relation that the call is about.
+    ///
+    /// # Errors
+    /// A string that is no name.
+    pub fn name(&self) -> Result<Vec<String>> {
+        table_name(self.required("relation")?)
+    }
+
+    /// Returns the table that the call is about.
+    ///
+    /// # Errors
+    /// 42P01 if there is none; 0A000 for a view.
+    pub fn table(&self, session: &Session) -> Result<Arc<TableSchema>> {
+        let name = self.name()?;
+        session.relation_named(&name).ok_or_else(|| match session.view_named(&name) {
+            Some(view) => {
+                Error::unsupported(format!("this function for the view \"{}\"", view.name))
+                    .hint("a materialized view has no chunks; its option ttl bounds its history")
+            }
+            None => Error::new(
+                sqlstate::UNDEFINED_TABLE,
+                format!("relation \"{}\" does not exist", name.join(".")),
+            ),
+        })
+    }
+}

@@ -1,0 +1,251 @@
+//! Stores the rows of hypertables, which `ordinary_tables::write` has made, and keeps their keys unique.
+//!
+//! A writer looks for its keys among the stored rows. COMMIT looks again, under the change locks, if
+//! those times were written meanwhile.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
+use datafusion::arrow::compute::filter_record_batch;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast;
+use expressions::functions::stored::to_stored;
+use futures::TryStreamExt;
+use futures::future::BoxFuture;
+use model::hypertable::Hypertable;
+use model::ordinary::Index;
+use model::{Points, TableSchema};
+use ordinary_tables::write::hypertable::{duplicate, key_bytes};
+use sql::fragment::Fragment;
+use values::error::{Error, Result};
+
+use crate::planning;
+use crate::state::Session;
+use crate::state::transaction::checks::{Expected, NewKeys, Reading};
+use crate::write::change::changed::Assignments;
+use crate::write::conflict::{OnConflict, insert_knowing, on_conflict};
+use crate::write::insert::name_of;
+use crate::write::new_buckets::make_buckets;
+use crate::write::ordinary::check_hypertable_rows;
+use crate::write::points::{Target, WriteContext, store};
+use crate::write::returned::{ChangedRows, NamedRows, rows_of};
+
+/// Storage is asked for single values of a key's column if there are no more than these.
+const LISTED_VALUES_MAX: usize = 100;
+
+/// Stores whole rows in the open transaction.
+pub(super) fn append<'a>(
+    session: &'a Arc<Session>,
+    table: &'a TableSchema,
+    mut rows: RecordBatch,
+    insert: Option<(&'a ast::Insert, &'a [ScalarValue])>,
+) -> BoxFuture<'a, Result<ChangedRows>> {
+    Box::pin(async move {
+        let target = whole_target(session, table)?;
+        let hypertable =
+            table.hypertable().ok_or_else(|| Error::internal("a hypertable was expected"))?;
+        let on = insert.and_then(|(insert, _)| insert.on.as_ref()).filter(|_| rows.num_rows() > 0);
+        let skips = matches!(on_conflict(on, &target)?, OnConflict::Nothing);
+        let keys: Vec<&Index> = hypertable.unique_indexes().collect();
+        let is_stored_key = |key: &&Index| hypertable.is_key_of(key, &hypertable.layout);
+        match insert.filter(|_| on.is_some() && !keys.is_empty()) {
+            Some(insert) if keys.iter().all(is_stored_key) => {
+                let points = points_of(session, &target, &rows).await?;
+                return insert_knowing(session, insert, &target, points).await;
+            }
+            Some(_) if !skips || (keys.len() > 1 && names_key(on)) => {
+                return Err(needs_tags(table));
+            }
+            _ => {}
+        }
+        for key in keys {
+            rows = with_free_keys(session, &target, key, rows, skips).await?;
+        }
+        let mut changed = ChangedRows::counted(rows.num_rows() as u64);
+        let points = points_of(session, &target, &rows).await?;
+        if let Some((insert, params)) = insert
+            && let Some(items) = &insert.returning
+        {
+            let rows =
+                vec![NamedRows { name: name_of(insert, &target), rows: in_zone(session, &rows)? }];
+            changed.returned = Some(session.returned(rows, items, params).await?);
+        }
+        store(session.database(), &target, points).await.map(|()| changed)
+    })
+}
+
+/// Returns the target of all columns of a hypertable.
+pub(super) fn whole_target(session: &Session, table: &TableSchema) -> Result<Target> {
+    let catalog = session.catalog();
+    let found = catalog.database_by_id(table.database).zip(catalog.table_by_id(table.id));
+    let found = found.filter(|(_, now)| now.version == table.version);
+    let altered =
+        || catalog::deferred::catalog_conflict(format!("table \"{}\" was altered", table.name));
+    let (database, table) = found.ok_or_else(altered)?;
+    let mut target = Target::whole(Arc::clone(database), Arc::clone(table));
+    target.intake = WriteContext::of(session);
+    Ok(target)
+}
+
+/// Returns rows whose instants are in the session's zone.
+fn in_zone(session: &Session, rows: &RecordBatch) -> Result<RecordBatch> {
+    let schema = catalog::in_zone(&rows.schema(), &session.zone());
+    let columns = rows.columns().iter().zip(schema.fields());
+    let columns =
+        columns.map(|(values, field)| datafusion::arrow::compute::cast(values, field.data_type()));
+    let columns = columns.collect::<std::result::Result<_, _>>()?;
+    Ok(RecordBatch::try_new(schema, columns)?)
+}
+
+async fn points_of(session: &Session, target: &Target, rows: &RecordBatch) -> Result<Vec<Points>> {
+    let columns = rows.columns().iter().zip(&target.columns);
+    let stored = columns.map(|(values, column)| to_stored(values, column.arrow().data_type()));
+    let stored = stored.collect::<std::result::Result<Vec<_>, _>>()?;
+    let points = target.new_points(&stored, session.now_ns())?;
+    if points.len() > 1 || rows.num_rows() > LISTED_VALUES_MAX {
+        make_buckets(session.database(), target, &points).await?;
+    }
+    Ok(points)
+}
+
+fn names_key(on: Option<&ast::OnInsert>) -> bool {
+    matches!(on, Some(ast::OnInsert::OnConflict(on)) if on.conflict_target.is_some())
+}
+
+fn needs_tags(table: &TableSchema) -> Error {
+    let what = format!("this ON CONFLICT for the keys of the hypertable \"{}\"", table.name);
+    Error::unsupported(what).hint(
+        "it needs a single key whose other columns are NOT NULL strings, integers or UUIDs without a generated default; ON CONFLICT DO NOTHING works with any keys",
+    )
+}
+
+/// Refuses rows whose key is taken, or leaves them out if they are to be skipped.
+async fn with_free_keys(
+    session: &Arc<Session>,
+    target: &Target,
+    index: &Index,
+    rows: RecordBatch,
+    skips: bool,
+) -> Result<RecordBatch> {
+    if rows.num_rows() == 0 {
+        return Ok(rows);
+    }
+    let mut keys = NewKeys::of(target, index, &rows)?;
+    let reading = Reading::begin(session);
+    let are_free = keys.are_free(session).await?;
+    let rows = match are_free.values().iter().position(|is_free| !is_free) {
+        None => rows,
+        Some(row) if !skips => {
+            return Err(duplicate(&target.table, index, &keys.columns, row, &session.zone()));
+        }
+        Some(_) => {
+            let free =
+                keys.columns.iter().map(|key| datafusion::arrow::compute::filter(key, &are_free));
+            keys.columns = free.collect::<std::result::Result<_, _>>()?;
+            filter_record_batch(&rows, &are_free)?
+        }
+    };
+    let query = keys.query.clone();
+    reading.finish((&query, &[]), Expected::FreeKeys(keys), Vec::new(), false)?;
+    Ok(rows)
+}
+
+impl NewKeys {
+    fn of(target: &Target, index: &Index, rows: &RecordBatch) -> Result<Self> {
+        let definition =
+            target.table.definition().ok_or_else(|| Error::internal("it has an index"))?;
+        let (mut names, mut columns) = (Vec::new(), Vec::new());
+        let (mut terms, mut params) = (Vec::new(), Vec::new());
+        for at in index.leading_columns().filter_map(|id| definition.position(id)) {
+            let (column, values) = (&target.table.columns[at], rows.column(at));
+            let name = Fragment::name(&column.name);
+            let mut parameter = |row: usize| {
+                params.push(ScalarValue::try_from_array(values, row)?);
+                Ok::<_, Error>(Fragment::parameter(params.len()))
+            };
+            let is_number = values.data_type().is_integer();
+            if column.kind == model::ColumnKind::Tag
+                && let Some(rows) = few_distinct(values)?
+            {
+                let list = rows.into_iter().map(parameter).collect::<Result<Vec<_>>>()?;
+                terms.push(Fragment::fill("{0} IN ({1})", &[&name, &Fragment::join(", ", list)]));
+            } else if (column.kind == model::ColumnKind::Time || is_number)
+                && let Some((least, greatest)) = extremes(values)?
+            {
+                let parts = [&name, &parameter(least)?, &parameter(greatest)?];
+                terms.push(Fragment::fill("{0} >= {1} AND {0} <= {2}", &parts));
+            }
+            names.push(name);
+            columns.push(Arc::clone(values));
+        }
+        let table = Fragment::dotted([&target.database.name, &target.table.name]);
+        let parts = [&Fragment::join(", ", names), &table, &Fragment::join(" AND ", terms)];
+        let query = Fragment::fill("SELECT {0} FROM {1} WHERE {2}", &parts).statement()?;
+        Ok(Self { columns, query, params })
+    }
+
+    /// Tells for each key whether neither a stored row nor an earlier key has it.
+    pub(crate) async fn are_free(&self, session: &Arc<Session>) -> Result<BooleanArray> {
+        let keys = key_bytes(&self.columns)?;
+        let mut free: HashSet<_> = keys.iter().flatten().collect();
+        let mut stored = planning::query(session, &self.query, &self.params).await?;
+        while let Some(rows) = stored.try_next().await? {
+            key_bytes(rows.columns())?.iter().flatten().for_each(|key| _ = free.remove(key));
+        }
+        Ok(keys.iter().map(|key| Some(key.as_ref().is_none_or(|key| free.remove(key)))).collect())
+    }
+}
+
+/// Returns a row for each distinct value, unless they are many.
+fn few_distinct(values: &ArrayRef) -> Result<Option<Vec<usize>>> {
+    let mut seen = HashSet::new();
+    let rows = key_bytes(std::slice::from_ref(values))?.into_iter().enumerate();
+    let rows = rows.filter_map(|(row, value)| seen.insert(value?).then_some(row));
+    let rows: Vec<usize> = rows.take(LISTED_VALUES_MAX + 1).collect();
+    Ok((1..=LISTED_VALUES_MAX).contains(&rows.len()).then_some(rows))
+}
+
+/// Returns the rows with the least and the greatest value.
+fn extremes(values: &ArrayRef) -> Result<Option<(usize, usize)>> {
+    let order = datafusion::arrow::array::make_comparator(values, values, Default::default())?;
+    let rows = || (0..values.len()).filter(|row| values.is_valid(*row));
+    let compare = |one: &usize, other: &usize| order(*one, *other);
+    Ok(rows().min_by(compare).zip(rows().max_by(compare)))
+}
+
+/// Refuses an UPDATE of a column whose uniqueness storage does not see to.
+pub(super) fn check_assignments(table: &TableSchema, assignments: &Assignments) -> Result<()> {
+    let Some(hypertable): Option<&Hypertable> = table.hypertable() else { return Ok(()) };
+    let keys =
+        hypertable.unique_indexes().filter(|key| !hypertable.is_key_of(key, &hypertable.layout));
+    let columns: Vec<_> = keys.flat_map(Index::leading_columns).collect();
+    let names = hypertable.names(&columns);
+    match assignments.all.iter().find(|(name, _)| names.contains(&name.as_str())) {
+        None => Ok(()),
+        Some((name, _)) => Err(Error::unsupported(format!(
+            "UPDATE of \"{name}\", which is in a key of the hypertable,"
+        ))
+        .hint("insert the row with its new key and delete the old one")),
+    }
+}
+
+/// Checks the constraints of whole rows that an UPDATE has computed.
+pub(super) async fn check_updated(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    rows: &[Points],
+) -> Result<()> {
+    if !has_row_constraints(table) {
+        return Ok(());
+    }
+    check_hypertable_rows(session, table, &rows_of(table, rows)?).await
+}
+
+/// Returns whether a table is a hypertable with CHECK constraints or foreign keys.
+pub fn has_row_constraints(table: &TableSchema) -> bool {
+    table.hypertable().is_some_and(|table| {
+        !table.definition.checks.is_empty() || !table.definition.foreign_keys.is_empty()
+    })
+}

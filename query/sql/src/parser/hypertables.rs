@@ -1,0 +1,110 @@
+//! Reads TimescaleDB's options of a table, after WITH, SET or RESET.
+
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+use model::sqlstate::INVALID_PARAMETER_VALUE;
+use values::error::Error;
+
+use crate::dialect::DIALECT;
+use crate::parser::{Parsed, name, object_name};
+use crate::statement::ordinary::HypertableOptions;
+use crate::statement::timescale::chunk_length;
+
+/// Options that storage has no use for: it compresses all rows, and keeps them in the order of time.
+const WITHOUT_EFFECT: [&str; 11] = [
+    "associated_schema",
+    "associated_table_prefix",
+    "columnstore",
+    "compress",
+    "compress_chunk_interval",
+    "compress_chunk_time_interval",
+    "compress_orderby",
+    "create_default_indexes",
+    "enable_columnstore",
+    "orderby",
+    "sparse_index",
+];
+
+/// What the options are read for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verb {
+    With,
+    Set,
+    Reset,
+}
+
+/// Returns whether a list of TimescaleDB's options follows the next word.
+pub(super) fn follow_next_word(p: &Parser<'_>) -> bool {
+    let is_prefixed = |name: &str| {
+        let prefix = name.split('.').next().unwrap_or_default();
+        ["timescaledb", "tsdb"].iter().any(|known| known.eq_ignore_ascii_case(prefix))
+    };
+    p.peek_nth_token_ref(1).token == Token::LParen
+        && matches!(&p.peek_nth_token_ref(2).token, Token::Word(word) if is_prefixed(&word.value))
+}
+
+/// Reads the list of options. After WITH, returns `None` unless they ask for a hypertable.
+pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<Option<HypertableOptions>> {
+    let (mut options, mut is_hypertable) = (HypertableOptions::default(), verb != Verb::With);
+    p.expect_token(&Token::LParen)?;
+    loop {
+        // pg_dump quotes the prefix and the name as one.
+        let whole = object_name(p)?.join(".");
+        let option = ["timescaledb.", "tsdb."].iter().find_map(|prefix| whole.strip_prefix(prefix));
+        let value = if verb == Verb::Reset { None } else { Some(value(p)?) };
+        match (option.unwrap_or_default(), value) {
+            ("hypertable", Some(value)) if verb == Verb::With => {
+                is_hypertable = !["false", "off", "0"].contains(&value.to_lowercase().as_str());
+            }
+            ("partition_column", Some(column)) if verb == Verb::With => options.time = Some(column),
+            ("chunk_interval" | "chunk_time_interval", Some(length)) => {
+                options.chunk_ns = Some(chunk_length(&length)?);
+            }
+            ("segmentby" | "segment_by" | "compress_segmentby", columns) => {
+                options.segment_by = Some(columns.as_deref().map(column_list).transpose()?);
+            }
+            ("drop_after", age) => options.drop_after = Some(age),
+            (option, value) if WITHOUT_EFFECT.contains(&option) => {
+                options.others.push((option.to_owned(), value));
+            }
+            _ => {
+                let message = format!("unrecognized parameter \"{whole}\"");
+                let hint = "use tsdb.hypertable, partition_column, chunk_interval or segmentby";
+                return Err(Error::new(INVALID_PARAMETER_VALUE, message).hint(hint).into());
+            }
+        }
+        if !p.consume_token(&Token::Comma) {
+            p.expect_token(&Token::RParen)?;
+            return Ok(is_hypertable.then_some(options));
+        }
+    }
+}
+
+/// Reads `[= value]` as a string. An option without a value is true.
+fn value(p: &mut Parser<'_>) -> Parsed<String> {
+    if !p.consume_token(&Token::Eq) {
+        return Ok("true".to_owned());
+    }
+    if matches!(p.peek_token_ref().token, Token::Word(_)) {
+        return name(p);
+    }
+    let found = p.next_token();
+    match &found.token {
+        Token::SingleQuotedString(text)
+        | Token::EscapedStringLiteral(text)
+        | Token::Number(text, _) => Ok(text.clone()),
+        _ => Err(p.expected::<()>("a value", found).into()),
+    }
+}
+
+/// Reads names with commas between them.
+fn column_list(text: &str) -> Parsed<Vec<String>> {
+    let (mut p, mut columns) = (Parser::new(&DIALECT).try_with_sql(text)?, Vec::new());
+    while p.peek_token_ref().token != Token::EOF {
+        if !columns.is_empty() {
+            p.expect_token(&Token::Comma)?;
+        }
+        columns.push(name(&mut p)?);
+    }
+    Ok(columns)
+}

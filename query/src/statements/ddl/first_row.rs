@@ -1,0 +1,89 @@
+//! Tells whether the first INSERT without a column list into an undecided table leaves `time` out.
+//!
+//! It does if it has a value for each declared column, and the first is no time, or one near 1970.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast;
+use futures::TryStreamExt;
+use model::TableSchema;
+use model::time::DAY_NS;
+use ordinary_tables::define::undecided::lacks_time;
+use session::{Session, planning};
+use sql::ast::{of_query, parts, quoted, select_values};
+use sql::statement::Statement;
+use values::error::Result;
+use values::time_zone::parse_zoned_timestamp;
+
+use super::hypertable::has_rows;
+
+/// A number that is closer to 1970 is not meant as a time.
+const NEAR_EPOCH_NS: i64 = 365 * DAY_NS;
+
+/// Returns such an INSERT with the declared columns as its list.
+pub(crate) async fn with_column_list(
+    session: &Arc<Session>,
+    insert: &ast::Insert,
+    params: &[ScalarValue],
+) -> Result<Option<Statement>> {
+    let (ast::TableObject::TableName(name), Some(source), []) =
+        (&insert.table, &insert.source, insert.columns.as_slice())
+    else {
+        return Ok(None);
+    };
+    let name = parts(name)?;
+    let Some(table) = session.relation_named(&name).filter(|table| lacks_time(table)) else {
+        return Ok(None);
+    };
+    let declared: Vec<_> = table.fields().map(|(field, _)| quoted(&field.name)).collect();
+    let first = match source.body.as_ref() {
+        ast::SetExpr::Values(values) => match values.rows.first().map(|row| row.content.as_slice())
+        {
+            Some(row) if row.len() == declared.len() => select_values(&row[..1]),
+            _ => return Ok(None),
+        },
+        _ => of_query(source.clone()),
+    };
+    // What cannot be planned gets its error from the INSERT.
+    let Ok(mut rows) = planning::query(session, &first, params).await else { return Ok(None) };
+    let is_values = matches!(source.body.as_ref(), ast::SetExpr::Values(_));
+    let schema = rows.schema();
+    let is_time = matches!(schema.field(0).data_type(), DataType::Timestamp(..) | DataType::Date32);
+    if is_time
+        || !(is_values || schema.fields().len() == declared.len())
+        || has_rows(session, &name).await?
+    {
+        return Ok(None);
+    }
+    while let Some(batch) = rows.try_next().await? {
+        if batch.num_rows() > 0 {
+            let lacks_time = !is_meant_as_time(
+                session,
+                &table,
+                &ScalarValue::try_from_array(batch.column(0), 0)?,
+            );
+            let columns =
+                declared.into_iter().map(|name| ast::ObjectName::from(vec![name])).collect();
+            return Ok(lacks_time
+                .then(|| Statement::Insert(Box::new(ast::Insert { columns, ..insert.clone() }))));
+        }
+    }
+    Ok(None)
+}
+
+fn is_meant_as_time(session: &Session, table: &TableSchema, value: &ScalarValue) -> bool {
+    let text = value.to_string();
+    let Ok(number) = text.trim().parse::<f64>() else {
+        return parse_zoned_timestamp(&text, &session.zone(), session.now_ns()).is_some();
+    };
+    let unit_ns = session
+        .catalog()
+        .database_by_id(table.database)
+        .map_or(1, |one| one.options.precision.ns());
+    // `'20260131'` is a day.
+    let is_day = value.data_type() == DataType::Utf8 && text.len() == "20260131".len();
+    (number * unit_ns as f64).abs() >= NEAR_EPOCH_NS as f64
+        || (is_day && parse_zoned_timestamp(&text, &session.zone(), session.now_ns()).is_some())
+}
