@@ -14,7 +14,6 @@ pub(crate) mod external;
 pub(crate) mod jobs;
 pub(crate) mod lock;
 mod materialized;
-pub(crate) mod measurement;
 pub(crate) mod nodes;
 pub(crate) mod output;
 pub(crate) mod parsing;

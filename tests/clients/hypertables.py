@@ -6,8 +6,11 @@ CNOSDB_HYPERTABLE_ROUNDS and CNOSDB_RANDOM_SEED set the length and the seed of t
 """
 
 import decimal
+import math
 import os
+import pathlib
 import random
+import shutil
 import subprocess
 import sys
 import threading
@@ -18,8 +21,11 @@ import psycopg
 import servers
 from pods import PodTest, eventually, main, start
 
-ROUNDS = int(os.environ.get("CNOSDB_HYPERTABLE_ROUNDS", 40))
-SEED = int(os.environ.get("CNOSDB_RANDOM_SEED", 1))
+ROUNDS = int(os.environ.get("CNOSDB_HYPERTABLE_ROUNDS", "40"))
+SEED = int(os.environ.get("CNOSDB_RANDOM_SEED", "1"))
+
+# A backup of a database `stored` with the table of `BesidePostgres.fill_with_every_type`, in catalog version 5.
+FIXTURE = pathlib.Path(__file__).parent / "fixtures" / "hypertable"
 
 # Each type with values at its limits, and values that it refuses.
 TYPES = {
@@ -50,13 +56,14 @@ TYPES = {
     "numeric(6, 2)[]": (["'{1.005,-3}'"], []),
     "boolean[]": (["'{t,f}'"], []),
 }
+COLUMNS = ", ".join(f"c{at} {name}" for at, name in enumerate(TYPES))
 
 
 def plain(value):
     if isinstance(value, (list, tuple)):
         return [plain(one) for one in value]
     if isinstance(value, (float, decimal.Decimal)):
-        return "NaN" if value != value else value if isinstance(value, decimal.Decimal) else float(f"{value:.6g}")
+        return "NaN" if math.isnan(value) else value if isinstance(value, decimal.Decimal) else float(f"{value:.6g}")
     return value
 
 
@@ -102,16 +109,28 @@ class BesidePostgres(unittest.TestCase):
         if segment_by:
             self.ours.execute(f"ALTER TABLE {name} SET (timescaledb.compress, timescaledb.compress_segmentby = '{segment_by}')")
 
-    def test_every_type_keeps_its_values_on_every_way_in_and_out(self):
-        columns = ", ".join(f"c{at} {name}" for at, name in enumerate(TYPES))
-        self.create("typed", f"ts timestamptz, time integer, {columns}")
-        self.ours.execute(f"CREATE TABLE tagged ({columns}, TAGS(k))")
+    def fill_with_every_type(self):
+        self.both("DROP TABLE IF EXISTS typed")
+        self.create("typed", f"ts timestamptz, time integer, {COLUMNS}")
         row = 0
         for at, (values, refused) in enumerate(TYPES.values()):
             for value in [*values, "NULL", *refused]:
                 row += 1
                 self.both(f"INSERT INTO typed (ts, time, c{at}) VALUES (to_timestamp({row}), {row}, {value}) RETURNING c{at}")
             self.both(f"UPDATE typed SET c{at} = {values[0]} WHERE time <= 2 RETURNING time > 0, c{at}")
+
+    def test_a_stored_hypertable_opens_with_its_values(self):
+        self.fill_with_every_type()
+        with node.started(sys.argv[1], "[stores.old]\nurl = 'FOLDER/old'") as other:
+            shutil.copytree(FIXTURE, other.folder / "old", dirs_exist_ok=True)
+            self.ours = self.enterContext(other.connect())
+            self.ours.execute("RESTORE DATABASE stored FROM 'old'")
+            self.ours.execute("USE stored")
+            self.both("SELECT * FROM typed ORDER BY ts")
+
+    def test_every_type_keeps_its_values_on_every_way_in_and_out(self):
+        self.fill_with_every_type()
+        self.ours.execute(f"CREATE TABLE tagged ({COLUMNS}, TAGS(k))")
         everything = "SELECT * FROM typed ORDER BY ts"
         self.both(everything)
         for form in "text", "csv", "binary":
@@ -185,6 +204,20 @@ class BesidePostgres(unittest.TestCase):
             "TRUNCATE sites CASCADE", "SELECT count(*) FROM held",
         )
 
+    def test_actions_move_each_row_once_and_by_each_of_its_keys(self):
+        self.both("CREATE TABLE stop (id int PRIMARY KEY)", "INSERT INTO stop VALUES (2), (1)")
+        key = "int REFERENCES stop ON UPDATE CASCADE ON DELETE SET NULL"
+        self.create("ride", f"ts timestamptz, a {key}, b {key}, fare int CHECK (fare > 0)")
+        self.both("INSERT INTO ride VALUES ('2026-01-01', 1, 1, 1), ('2026-01-01', 1, 2, 2), ('2026-01-01', 2, 1, 3)")
+        for change in "UPDATE stop SET id = id + 1", "DELETE FROM stop WHERE id = 2", "DELETE FROM ride WHERE fare = 1":
+            self.both(change, "SELECT * FROM ride ORDER BY fare")
+
+    def test_a_skipped_row_takes_no_key_from_a_later_one(self):
+        self.create("twice", "ts timestamptz, a int, b int, id int GENERATED ALWAYS AS IDENTITY, UNIQUE (a, ts), UNIQUE (b, ts)")
+        for rows in "('2026-01-01', 1, 1)", "('2026-01-01', 2, 1), ('2026-01-01', 2, 2), ('2026-01-01', 3, 2)":
+            self.both(f"INSERT INTO twice VALUES {rows} ON CONFLICT DO NOTHING RETURNING a, b")
+        self.both("UPDATE twice SET id = 7")
+
     def test_schema_changes_keep_the_rows(self):
         self.both(
             "CREATE TABLE grown (id serial, at timestamptz NOT NULL, host text NOT NULL, n smallint)",
@@ -201,6 +234,14 @@ class BesidePostgres(unittest.TestCase):
             self.both(f"ALTER TABLE grown {change}", "SELECT * FROM grown ORDER BY id")
         self.both("INSERT INTO grown (taken) VALUES (to_timestamp(1)) RETURNING id > 20", "SELECT count(*) FROM grown", "CREATE INDEX ON grown (n, taken DESC)")
         self.both("SELECT indexdef FROM pg_indexes WHERE tablename = 'grown'", "DROP TABLE grown", "SELECT to_regclass('grown_id_seq') IS NULL")
+
+    def test_window_states_answer_for_exact_types(self):
+        self.create("dense", "ts timestamptz, dev int, n smallint, p numeric(9, 2), seen timestamptz, PRIMARY KEY (ts, dev)")
+        self.both("INSERT INTO dense SELECT to_timestamp(g / 2), g % 2, g % 99, (g % 2001 - 1000) * 0.01::numeric(3, 2), to_timestamp(g % 997) FROM generate_series(1, 30000) g")
+        self.ours.execute("COMPACT DATABASE public")
+        query = "SELECT dev, date_trunc('hour', ts), min(n), sum(n), max(p), sum(p), max(seen), count(p) FROM dense GROUP BY 1, 2 ORDER BY 1, 2"
+        self.both(query, with_types=False)
+        self.assertIn("window_states=", str(self.ours.execute(f"EXPLAIN {query}").fetchall()))
 
     def test_random_queries_and_changes_agree(self):
         chance = random.Random(SEED)
@@ -252,6 +293,19 @@ class Functions(unittest.TestCase):
         self.assertEqual(outcome(self.db, "SELECT drop_chunks('m')"), "22023")
         self.db.execute("SELECT set_chunk_time_interval('m', INTERVAL '1 year')")
         self.assertEqual(self.column("SELECT num_chunks FROM timescaledb_information.hypertables"), [1])
+
+    def test_no_row_goes_before_it_is_asked_for(self):
+        self.assertEqual(outcome(self.db, "EXPLAIN SELECT drop_chunks('m', older_than => now())"), "0A000")
+        self.assertEqual(outcome(self.db, "SELECT add_retention_policy('m', INTERVAL '1 day', initial_start => now() + INTERVAL '1 day')"), "0A000")
+        self.assertEqual(outcome(self.db, "SELECT add_retention_policy('m', 100)"), "22023")
+        self.assertEqual(self.column("SELECT count(*) FROM m UNION ALL SELECT count(*) FROM timescaledb_information.jobs ORDER BY 1"), [0, 10])
+
+    def test_a_restored_database_takes_its_policy_again(self):
+        self.db.execute("SELECT add_retention_policy('m', INTERVAL '100 years', initial_start => now())")
+        self.db.execute("BACKUP DATABASE public TO 'backups/'")
+        self.db.execute("RESTORE DATABASE public AS copy FROM 'backups/'")
+        self.assertGreater(self.column("SELECT add_retention_policy('copy.m', INTERVAL '100 years')")[0], 0)
+        self.assertEqual(outcome(self.db, "SELECT add_retention_policy('copy.m', INTERVAL '100 years')"), "42710")
 
     def test_retention_drops_the_old_rows_of_its_table_alone(self):
         self.db.execute("CREATE TABLE other (LIKE m INCLUDING ALL); INSERT INTO other SELECT * FROM m; SELECT create_hypertable('other', 'ts', migrate_data => true)")

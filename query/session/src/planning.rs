@@ -17,6 +17,7 @@
 pub mod checked;
 pub mod files;
 pub mod integers;
+pub mod measurement;
 mod origins;
 mod parameters;
 pub mod plan_cache;

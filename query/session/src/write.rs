@@ -23,6 +23,7 @@ pub mod commit;
 pub mod conflict;
 pub mod copy;
 pub mod defaults;
+pub mod first_row;
 pub mod hypertable;
 pub mod import;
 pub mod insert;

@@ -481,15 +481,15 @@ fn query(statement: DfStatement) -> Parsed<Statement> {
     };
     match inner {
         DfStatement::Statement(sql) => match sql.as_ref() {
-            ast::Statement::Query(query) => match with_change::change(query)? {
-                Some(_) if matches!(statement, DfStatement::Explain(_)) => {
-                    Err(Error::unsupported("EXPLAIN of a statement that is no query").into())
+            ast::Statement::Query(query) => {
+                match with_change::change(query)?.or(timescale::call_in(sql).transpose()?) {
+                    Some(_) if matches!(statement, DfStatement::Explain(_)) => {
+                        Err(Error::unsupported("EXPLAIN of a statement that is no query").into())
+                    }
+                    Some(change) => Ok(change),
+                    None => Ok(tables::into_table(statement)),
                 }
-                Some(change) => Ok(change),
-                None => Ok(timescale::call_in(sql)
-                    .transpose()?
-                    .unwrap_or_else(|| tables::into_table(statement))),
-            },
+            }
             _ => Err(Error::unsupported("EXPLAIN of a statement that is no query").into()),
         },
         _ => Err(Error::unsupported("EXPLAIN of a statement that is no query").into()),

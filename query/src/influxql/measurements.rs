@@ -279,7 +279,7 @@ impl Table {
             }
             let parts = [
                 &columns,
-                &crate::statements::measurement::source(&self.database.name, &self.schema),
+                &planning::measurement::source(&self.database.name, &self.schema),
                 &where_clause(terms),
                 &groups,
             ];

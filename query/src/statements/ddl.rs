@@ -4,7 +4,6 @@ pub(crate) mod api_tokens;
 pub(crate) mod comments;
 pub(crate) mod databases;
 pub(crate) mod enums;
-pub(crate) mod first_row;
 pub(crate) mod hypertable;
 pub(crate) mod ordinary;
 mod primary_key;

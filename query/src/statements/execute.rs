@@ -189,7 +189,7 @@ async fn run(
     transaction::check_read_only(session, statement)?;
     let listed = match statement {
         Statement::Insert(insert) if insert.columns.is_empty() => {
-            Box::pin(ddl::first_row::with_column_list(session, insert, params)).await?
+            Box::pin(write::first_row::with_column_list(session, insert, params)).await?
         }
         _ => None,
     };

@@ -43,6 +43,9 @@ pub(super) async fn define(session: &Session, statement: &MaterializedView) -> R
             let created = view_command(session, (name, columns), false, query).await?;
             let materialized = materialize(session, (database, own), *options, query).await?;
             session.submit_all(vec![created, materialized]).await?;
+            if let Some(view) = session.catalog().view(database, own) {
+                session::timescale::chunks::warn_of_stopped_retention(session, view);
+            }
         }
         MaterializedView::Alter { name, if_exists, options } => {
             let Some(view) = find(session, name, *if_exists, tag)? else {

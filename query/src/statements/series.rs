@@ -103,7 +103,7 @@ pub(crate) async fn show_series(session: &Arc<Session>, shown: &SeriesShown) -> 
         "SELECT {3} key FROM (SELECT concat({0}) AS key, max(time) FROM {1} {2}) AS series",
         &[
             &Fragment::join(", ", key),
-            &crate::statements::measurement::source(&database.name, &table),
+            &planning::measurement::source(&database.name, &table),
             &group,
             &distinct,
         ],
@@ -118,7 +118,7 @@ pub(crate) async fn show_tag_values(
 ) -> Result<Output> {
     session.check(Need::See)?;
     let (database, table) = shown_table(session, shown.database.as_ref(), &shown.table)?;
-    let from = crate::statements::measurement::source(&database.name, &table);
+    let from = planning::measurement::source(&database.name, &table);
     let [distinct, window] = for_history(session, &table);
     let window = window.clause(", {0}");
     let wanted = table.tags().filter(|tag| keys.names.contains(&tag.name) != keys.others);

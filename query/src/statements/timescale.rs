@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use catalog::timescale::job_id;
+use catalog::timescale::{RETENTION, job_id};
 use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
-use meta::{Command, Formats, TenantChange};
+use meta::{Command, Formats, ScheduleKind, TenantChange};
 use model::{TableSchema, sqlstate};
 use ordinary_tables::define::not_hypertable;
 use runtime::access::{Need, Object};
@@ -18,14 +18,15 @@ use session::state::prepared::Prepared;
 use session::timescale::arguments::{Arguments, query_of};
 use session::timescale::chunks::{Selection, schedule_retention};
 use session::timescale::results::{Answer, Row, over_rows};
+use session::write::first_row::has_rows;
 use session::{Session, planning};
 use sql::fragment::Fragment;
 use sql::statement::Statement;
 use sql::statement::ordinary::{Ddl, HypertableOptions, TableAction};
 use sql::statement::timescale::{Call, Function, Timescale, chunk_length};
 use values::error::{Error, Result};
+use values::time_zone::parse_zoned_timestamp;
 
-use crate::statements::ddl::hypertable::has_rows;
 use crate::statements::ddl::ordinary::{apply_ddl, in_transaction};
 use crate::statements::ddl::skip;
 use crate::statements::nodes::require_formats;
@@ -102,6 +103,11 @@ async fn create_extension(session: &Session, if_not_exists: bool) -> Result<Outp
                 sqlstate::DUPLICATE_OBJECT,
                 "extension \"timescaledb\" already exists",
             ));
+        }
+        // Migrations begin with it, and need nothing of it.
+        false if if_not_exists && session.check(Need::Govern).is_err() => {
+            let reason = "works without it, and only an owner of the tenant can list it";
+            return Ok(skip(session, "extension", "timescaledb", reason, TAG));
         }
         false => set_extension(session, true).await?,
     }
@@ -250,7 +256,12 @@ fn has_retention(table: &TableSchema) -> bool {
 /// Returns the id of the job, or -1 if the table has a policy already.
 async fn add_retention(session: &Arc<Session>, arguments: &Arguments) -> Result<i32> {
     let table = hypertable(session, arguments)?;
-    if has_retention(&table) {
+    // A restored database has its policies, but not their schedule.
+    let (tenant, database) = (session.identity().tenant, Some(table.database));
+    let kind = ScheduleKind::Retention;
+    if has_retention(&table)
+        && session.catalog().schedule(tenant, database, kind, RETENTION).is_some()
+    {
         let message = format!("retention policy already exists for hypertable \"{}\"", table.name);
         if !arguments.is_set("if_not_exists") {
             return Err(Error::new(sqlstate::DUPLICATE_OBJECT, message)
@@ -258,6 +269,14 @@ async fn add_retention(session: &Arc<Session>, arguments: &Arguments) -> Result<
         }
         session.notice(Notice::plain(format!("{message}, skipping")));
         return Ok(-1);
+    }
+    let now_ns = session.now_ns();
+    let has_come = |start| {
+        parse_zoned_timestamp(start, &session.zone(), now_ns).is_some_and(|ns| ns <= now_ns)
+    };
+    if !arguments.text("initial_start").is_none_or(has_come) {
+        let error = Error::unsupported("a retention policy whose initial_start is in the future");
+        return Err(error.hint("add the policy when it is to begin"));
     }
     let every_ns = arguments.text("schedule_interval").map(chunk_length).transpose()?;
     let drop_after = Some(Some(arguments.required("drop_after")?.to_owned()));

@@ -128,7 +128,8 @@ fn check_age(text: &str) -> Result<()> {
     let is_positive = |(months, days, ns): (i32, i32, i64)| {
         months >= 0 && days >= 0 && ns >= 0 && (months, days, ns) != (0, 0, 0)
     };
-    if values::interval::parse(text).is_some_and(is_positive) {
+    let has_unit = text.trim().parse::<f64>().is_err();
+    if has_unit && values::interval::parse(text).is_some_and(is_positive) {
         return Ok(());
     }
     let message = format!("drop_after must be a positive interval, not \"{text}\"");
@@ -192,8 +193,10 @@ fn check_definition(table: &Table, hypertable: &Hypertable) -> Result<()> {
                 "cannot create a unique index without the column \"{}\" (used in partitioning)",
                 time.name
             );
-            return Err(invalid(message)
-                .hint(format!("add \"{}\" to the {kind} \"{}\"", time.name, index.name)));
+            return Err(invalid(message).hint(format!(
+                "add \"{}\" to the {kind} \"{}\", or create an ordinary table with USING heap",
+                time.name, index.name
+            )));
         }
     }
     Ok(())

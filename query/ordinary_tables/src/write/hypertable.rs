@@ -27,6 +27,7 @@ use crate::key::index_prefixes;
 use crate::row::RowId;
 use crate::write::assign::assign;
 use crate::write::redefine::{all_rows, next_rows};
+use crate::write::references::taken;
 use crate::write::violations::{self, Shown};
 use crate::write::writer::Writer;
 use crate::write::{Context, Outcome, Table};
@@ -69,17 +70,20 @@ pub fn key_bytes(key: &[ArrayRef]) -> Result<Vec<Option<Bytes>>> {
 
 /// Checks NOT NULL, CHECK and the foreign keys of whole rows that a hypertable is to get.
 ///
+/// An UPDATE names its `assigned` columns. The other foreign keys may still wait for their actions.
+///
 /// # Errors
 /// The first constraint that a row violates.
 pub fn check<'a>(
     ctx: &'a Context<'a>,
     table: &'a TableSchema,
     rows: &'a RecordBatch,
+    assigned: Option<&'a [&'a str]>,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let table = Table::of(table)?;
         ctx.check_rows(&table, rows).await?;
-        ctx.check_parents(&table, rows).await
+        ctx.check_parents(&table, rows, assigned).await
     })
 }
 
@@ -204,7 +208,7 @@ impl Context<'_> {
         rows: RecordBatch,
         insert: Option<(&ast::Insert, &[ScalarValue])>,
     ) -> Result<Outcome> {
-        check(self, table.schema, &rows).await?;
+        check(self, table.schema, &rows, None).await?;
         self.host.append(table.schema, rows, insert).await
     }
 
@@ -219,12 +223,23 @@ impl Context<'_> {
         self.append(table, rows, None).await.map(drop)
     }
 
-    async fn check_parents(&self, table: &Table<'_>, rows: &RecordBatch) -> Result<()> {
-        if table.definition.foreign_keys.is_empty() {
+    async fn check_parents(
+        &self,
+        table: &Table<'_>,
+        rows: &RecordBatch,
+        assigned: Option<&[&str]>,
+    ) -> Result<()> {
+        let is_written = |column: &&OrdinaryColumn| {
+            assigned.is_none_or(|names| names.contains(&column.name.as_str()))
+        };
+        let written = || table.definition.columns.iter().filter(is_written);
+        let is_changed = |key: &&ForeignKey| written().any(|one| key.columns.contains(&one.id));
+        let changed: Vec<_> = table.definition.foreign_keys.iter().filter(is_changed).collect();
+        if changed.is_empty() {
             return Ok(());
         }
         let mut writer = Writer::open(self, table.schema.database).await?;
-        for foreign_key in &table.definition.foreign_keys {
+        for foreign_key in changed {
             let keys = distinct(&table.project(rows, &foreign_key.columns)?)?;
             writer.mark(foreign_key, &keys)?;
             writer.note_keys(table, foreign_key, keys, None)?;
@@ -238,7 +253,7 @@ fn distinct(keys: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
     let mut seen = HashSet::new();
     let rows = key_bytes(keys)?.into_iter().enumerate();
     let rows = rows.filter_map(|(row, key)| seen.insert(key?).then_some(row));
-    super::references::taken(keys, &rows.collect::<Vec<_>>())
+    taken(keys, &rows.collect::<Vec<_>>())
 }
 
 impl Table<'_> {
@@ -252,6 +267,42 @@ impl Table<'_> {
 fn marks(foreign_key: &ForeignKey, keys: &[ArrayRef]) -> Result<Vec<Bytes>> {
     let prefixes = index_prefixes(foreign_key.parent, MARKS, keys)?.into_iter();
     Ok(prefixes.map(|prefix| prefix.bytes).collect())
+}
+
+/// Returns one UPDATE for keys that take each other's place: one after the other, they would move a row twice.
+fn exchange(
+    child: &Table<'_>,
+    name: &Fragment,
+    columns: &[Fragment],
+    (old, new): (&[ArrayRef], &[ArrayRef]),
+) -> Result<(Statement, Vec<ScalarValue>)> {
+    let count = old.first().map_or(0, Array::len);
+    if count > KEYS_AT_ONCE {
+        let message = format!(
+            "more than {KEYS_AT_ONCE} keys that \"{}\" refers to would take each other's place",
+            child.name()
+        );
+        return Err(Error::new("54000", message).hint("change them to unused values first"));
+    }
+    let values = old.iter().chain(new);
+    let params =
+        values.flat_map(|part| (0..count).map(|row| ScalarValue::try_from_array(part, row)));
+    let params = params.collect::<std::result::Result<_, _>>()?;
+    let value = |part: usize, row: usize| Fragment::parameter(part * count + row + 1);
+    let case = |then: &dyn Fn(usize) -> Fragment| {
+        let branch = |row: usize| {
+            let equal = |(part, column)| Fragment::fill("{0} = {1}", &[column, &value(part, row)]);
+            let condition = Fragment::join(" AND ", columns.iter().enumerate().map(equal));
+            Fragment::fill("WHEN {0} THEN {1}", &[&condition, &then(row)])
+        };
+        Fragment::join(" ", (0..count).map(branch)).clause("CASE {0} END")
+    };
+    let assignment = |(part, column): (usize, &Fragment)| {
+        Fragment::fill("{0} = {1}", &[column, &case(&|row| value(columns.len() + part, row))])
+    };
+    let assignments = Fragment::join(", ", columns.iter().enumerate().map(assignment));
+    let parts = [name, &assignments, &case(&|_| Fragment::sql("true"))];
+    Ok((Fragment::fill("UPDATE {0} SET {1} WHERE {2}", &parts).statement()?, params))
 }
 
 impl Writer<'_> {
@@ -302,6 +353,14 @@ impl Writer<'_> {
         };
         let condition = Fragment::join(" AND ", pairs(&|at| Fragment::parameter(at + 1)));
         let new_keys = new_keys.filter(|_| action == Action::Cascade);
+        if let Some(new_keys) = new_keys {
+            let (old, new) = (taken(keys, &used)?, taken(new_keys, &used)?);
+            let left: HashSet<_> = key_bytes(&old)?.into_iter().collect();
+            if key_bytes(&new)?.iter().any(|key| left.contains(key)) {
+                let (update, params) = exchange(child, &name, &columns, (&old, &new))?;
+                return self.ctx.host.change_series(&update, &params).await;
+            }
+        }
         let assignments = pairs(&|at| match action {
             Action::SetDefault => Fragment::sql("DEFAULT"),
             Action::Cascade => Fragment::parameter(columns.len() + at + 1),

@@ -21,6 +21,7 @@ use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
+use crate::state::notice::Notice;
 use crate::timescale::arguments::Arguments;
 use crate::write::change::change;
 use crate::write::points::time_value;
@@ -166,6 +167,22 @@ pub fn check_no_aggregates(session: &Session, table: &TableSchema) -> Result<()>
     );
     Err(Error::unsupported(what)
         .hint("give the database a TTL and the view a longer ttl; DELETE removes rows from both"))
+}
+
+/// Warns of the retention policies that a new materialized view stops.
+pub fn warn_of_stopped_retention(session: &Session, view: &meta::View) {
+    let catalog = session.catalog();
+    let databases = catalog.databases(session.identity().tenant);
+    for table in databases.flat_map(|database| catalog.tables(database.id)) {
+        let has_policy = table.hypertable().is_some_and(|table| table.drop_after.is_some());
+        if has_policy && session.view_reads(view, table) {
+            let message = format!(
+                "the retention policy of \"{}\" fails from now on, because \"{}\" would lose its times too: remove it, and give the database a TTL",
+                table.name, view.name
+            );
+            session.notice(Notice::warning("01000", message));
+        }
+    }
 }
 
 /// Has the retention policies of a database applied at least so often, by default each hour.

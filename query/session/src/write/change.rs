@@ -297,7 +297,7 @@ impl Session {
         }
         self.check_free(changed, &moves).await?;
         let (old, moved): (Vec<Points>, Vec<Points>) = moves.into_iter().unzip();
-        check_updated(self, &changed.table, &moved).await?;
+        check_updated(self, &changed.table, Some(assignments), &moved).await?;
         let (count, returned) = (rows as u64, self.returned_rows(changed, &moved, params).await?);
         // All deletes come first: a row may move to where another one was.
         let changes =

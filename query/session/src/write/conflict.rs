@@ -375,7 +375,8 @@ impl Session {
         });
         let rows = RecordBatch::try_new(there.schema(), columns.collect::<Result<_>>()?)?;
         if has_row_constraints(&target.table) {
-            check_hypertable_rows(self, &target.table, &rows).await?;
+            let names: Vec<&str> = names.iter().map(String::as_str).collect();
+            check_hypertable_rows(self, &target.table, &rows, &names).await?;
         }
         let written = if assignments.all.is_empty() { Vec::new() } else { written };
         Ok(Assigned { numbers, written, rows })

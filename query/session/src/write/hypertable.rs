@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -15,8 +16,8 @@ use expressions::functions::stored::to_stored;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use model::hypertable::Hypertable;
-use model::ordinary::Index;
-use model::{Points, TableSchema};
+use model::ordinary::{ColumnDefault, Index};
+use model::{Points, TableSchema, sqlstate};
 use ordinary_tables::write::hypertable::{duplicate, key_bytes};
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
@@ -59,6 +60,9 @@ pub(super) fn append<'a>(
                 return Err(needs_tags(table));
             }
             _ => {}
+        }
+        if skips && keys.len() > 1 {
+            rows = free_in_all_keys(session, &target, &keys, &rows).await?;
         }
         for key in keys {
             rows = with_free_keys(session, &target, key, rows, skips).await?;
@@ -117,8 +121,32 @@ fn names_key(on: Option<&ast::OnInsert>) -> bool {
 fn needs_tags(table: &TableSchema) -> Error {
     let what = format!("this ON CONFLICT for the keys of the hypertable \"{}\"", table.name);
     Error::unsupported(what).hint(
-        "it needs a single key whose other columns are NOT NULL strings, integers or UUIDs without a generated default; ON CONFLICT DO NOTHING works with any keys",
+        "it needs a single key whose other columns are NOT NULL strings, integers or UUIDs without a generated default, and a column outside of it; ON CONFLICT DO NOTHING works with any keys",
     )
+}
+
+/// Leaves out the rows that have a key of a stored row, or of an earlier row that stays.
+async fn free_in_all_keys(
+    session: &Arc<Session>,
+    target: &Target,
+    indexes: &[&Index],
+    rows: &RecordBatch,
+) -> Result<RecordBatch> {
+    let mut all = Vec::new();
+    for index in indexes {
+        let new = NewKeys::of(target, index, rows)?;
+        let keys = key_bytes(&new.columns)?;
+        all.push((new.unstored(session, &keys).await?, keys));
+    }
+    let stays = |row: usize| {
+        let is_free =
+            all.iter().all(|(free, keys)| keys[row].as_ref().is_none_or(|key| free.contains(key)));
+        for (free, keys) in all.iter_mut().filter(|_| is_free) {
+            keys[row].iter().for_each(|key| _ = free.remove(key));
+        }
+        Some(is_free)
+    };
+    Ok(filter_record_batch(rows, &(0..rows.num_rows()).map(stays).collect())?)
 }
 
 /// Refuses rows whose key is taken, or leaves them out if they are to be skipped.
@@ -189,12 +217,22 @@ impl NewKeys {
     /// Tells for each key whether neither a stored row nor an earlier key has it.
     pub(crate) async fn are_free(&self, session: &Arc<Session>) -> Result<BooleanArray> {
         let keys = key_bytes(&self.columns)?;
-        let mut free: HashSet<_> = keys.iter().flatten().collect();
+        let mut free = self.unstored(session, &keys).await?;
+        Ok(keys.iter().map(|key| Some(key.as_ref().is_none_or(|key| free.remove(key)))).collect())
+    }
+
+    /// Returns those of its keys that no stored row has.
+    async fn unstored(
+        &self,
+        session: &Arc<Session>,
+        keys: &[Option<Bytes>],
+    ) -> Result<HashSet<Bytes>> {
+        let mut free: HashSet<_> = keys.iter().flatten().cloned().collect();
         let mut stored = planning::query(session, &self.query, &self.params).await?;
         while let Some(rows) = stored.try_next().await? {
             key_bytes(rows.columns())?.iter().flatten().for_each(|key| _ = free.remove(key));
         }
-        Ok(keys.iter().map(|key| Some(key.as_ref().is_none_or(|key| free.remove(key)))).collect())
+        Ok(free)
     }
 }
 
@@ -231,16 +269,34 @@ pub(super) fn check_assignments(table: &TableSchema, assignments: &Assignments) 
     }
 }
 
-/// Checks the constraints of whole rows that an UPDATE has computed.
+/// Refuses what an UPDATE may not assign to a column with a sequence.
+pub(super) fn check_generated(table: &TableSchema, name: &str, is_default: bool) -> Result<()> {
+    let mut columns = table.definition().into_iter().flat_map(|table| &table.columns);
+    match columns.find(|column| column.name == name).and_then(|column| column.default.as_ref()) {
+        Some(default) if is_default && default.sequence().is_some() => {
+            let what = format!("UPDATE of \"{name}\" to the next value of its sequence");
+            Err(Error::unsupported(what).hint("insert the row anew and delete the old one"))
+        }
+        Some(ColumnDefault::Identity { is_always: true, .. }) => Err(Error::new(
+            sqlstate::GENERATED_ALWAYS,
+            format!("column \"{name}\" can only be updated to DEFAULT"),
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Checks the constraints of whole rows that an UPDATE has computed. A DELETE has no assignments.
 pub(super) async fn check_updated(
     session: &Arc<Session>,
     table: &TableSchema,
+    assignments: Option<&Assignments>,
     rows: &[Points],
 ) -> Result<()> {
-    if !has_row_constraints(table) {
+    let Some(assignments) = assignments.filter(|_| has_row_constraints(table)) else {
         return Ok(());
-    }
-    check_hypertable_rows(session, table, &rows_of(table, rows)?).await
+    };
+    let assigned: Vec<&str> = assignments.all.iter().map(|(name, _)| name.as_str()).collect();
+    check_hypertable_rows(session, table, &rows_of(table, rows)?, &assigned).await
 }
 
 /// Returns whether a table is a hypertable with CHECK constraints or foreign keys.

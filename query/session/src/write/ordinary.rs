@@ -75,9 +75,11 @@ pub(super) async fn check_hypertable_rows(
     session: &Arc<Session>,
     table: &TableSchema,
     rows: &RecordBatch,
+    assigned: &[&str],
 ) -> Result<()> {
     let writing = Writing::of(session);
-    ordinary_tables::write::hypertable::check(&writing.context()?, table, rows).await
+    ordinary_tables::write::hypertable::check(&writing.context()?, table, rows, Some(assigned))
+        .await
 }
 
 /// Checks that the keys which a hypertable refers to have parents.

@@ -57,7 +57,7 @@ impl Tables {
 impl StoredTable {
     /// Returns the table's name in SQL.
     pub(super) fn name(&self) -> Fragment {
-        crate::statements::measurement::source(&self.database, &self.schema)
+        session::planning::measurement::source(&self.database, &self.schema)
     }
 
     /// Returns the SQL for the tag with a key.

@@ -14,13 +14,13 @@ use model::{ColumnId, TableId, TableSchema};
 use ordinary_tables::define::{RowsChange, Step};
 use ordinary_tables::write::hypertable::{keys_query, violations_of};
 use runtime::access::{Need, Object};
+use session::Session;
 use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
 use session::timescale::chunks::{check_no_aggregates, schedule_retention};
 use session::write::change;
 use session::write::coalesce::coalesce_batches;
 use session::write::ordinary::{Rows, check_foreign_key, copy_rows, redefine};
-use session::{Session, planning};
 use sql::fragment::Fragment;
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -71,14 +71,6 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
         new.define(Relation::Hypertable(Hypertable { layout, ..hypertable.clone() }));
     }
     alter_in_place(session, &old, &new, commands).await
-}
-
-/// Returns whether a table has a row.
-pub(crate) async fn has_rows(session: &Arc<Session>, name: &[String]) -> Result<bool> {
-    let any = Fragment::dotted(name).clause("SELECT 1 FROM {0} LIMIT 1").statement()?;
-    let _leaders = ReadingLeaders::begin(session);
-    let rows = planning::query(session, &any, &[]).await?;
-    Ok(rows.try_fold(false, |found, rows| async move { Ok(found || rows.num_rows() > 0) }).await?)
 }
 
 fn name_of(session: &Session, table: &TableSchema) -> Result<Fragment> {

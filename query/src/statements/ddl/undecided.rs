@@ -18,7 +18,6 @@ use sql::statement::definition::AlterTableAction;
 use sql::statement::ordinary::{Ddl, HypertableOptions, TableAction};
 use values::error::{Error, Result};
 
-use super::hypertable::has_rows;
 use super::primary_key::{outlives_rows, swap};
 use crate::statements::ddl::ordinary::apply_ddl;
 use crate::statements::ddl::ordinary::apply_step;
@@ -34,6 +33,7 @@ use session::planning;
 use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
 use session::state::transaction::definitions::Preview;
+use session::write::first_row::has_rows;
 use session::write::insert;
 
 /// Returns the undecided table that a statement writes without `time`, and its name.

@@ -13,7 +13,7 @@ use values::time_zone::Zone;
 
 use crate::state::Session;
 use crate::write::defaults;
-use crate::write::hypertable::check_assignments;
+use crate::write::hypertable::{check_assignments, check_generated};
 use crate::write::insert::with_all_digits;
 use crate::write::points::{Target, WriteContext};
 use runtime::access::Object;
@@ -255,6 +255,7 @@ impl Assignments {
                 ColumnKind::Tag => tags = true,
                 ColumnKind::Field(_) => {}
             }
+            check_generated(table, &name, is_default(value))?;
             all.push((name, assigned(value, column)?));
         }
         let assignments = Self { all, tags };
@@ -288,15 +289,17 @@ fn pairs(assignments: &[ast::Assignment]) -> Result<Vec<(String, &ast::Expr)>> {
     Ok(all)
 }
 
+fn is_default(value: &ast::Expr) -> bool {
+    matches!(value, ast::Expr::Identifier(name) if name.quote_style.is_none() && fold(name) == "default")
+}
+
 /// Returns what a column is to get: its default for DEFAULT, a parameter in the column's type.
 fn assigned(value: &ast::Expr, column: &Column) -> Result<ast::Expr> {
     let is_parameter = matches!(value, ast::Expr::Value(value)
         if matches!(value.value, ast::Value::Placeholder(_)));
     let data_type = values::declared::field(column).data_type().clone();
     match value {
-        ast::Expr::Identifier(name) if name.quote_style.is_none() && fold(name) == "default" => {
-            defaults::expression(column)
-        }
+        value if is_default(value) => defaults::expression(column),
         value if column.exact_type.is_some() => Ok(with_all_digits(value, column)),
         value if is_parameter => {
             let sql_type = values::types::sql_type(&data_type);

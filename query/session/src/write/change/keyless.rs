@@ -85,7 +85,7 @@ impl Session {
                 written.extend(target.new_points(&new, i64::MIN)?);
             }
         }
-        check_updated(self, &changed.table, &written).await?;
+        check_updated(self, &changed.table, assignments, &written).await?;
         let count = matching.count as u64;
         let changed_rows = if assignments.is_none() { &deleted } else { &written };
         let returned = self.returned_rows(changed, changed_rows, params).await?;

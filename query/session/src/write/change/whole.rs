@@ -47,9 +47,7 @@ impl Session {
         let names: HashSet<&str> = names.map(|(name, _)| name.as_str()).collect();
         let written = points.iter_mut().map(|whole| stored_part(changed, whole, &names));
         let written = written.collect::<Result<Vec<Points>>>()?;
-        if assignments.is_some() {
-            check_updated(self, &changed.table, &points).await?;
-        }
+        check_updated(self, &changed.table, assignments, &points).await?;
         let count = points.iter().map(Points::rows).sum::<usize>() as u64;
         let returned = match changed.returning {
             None => None,

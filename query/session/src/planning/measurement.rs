@@ -5,7 +5,7 @@ use model::{ColumnKind, TableSchema, ValueType};
 use sql::fragment::Fragment;
 
 /// Returns the item of FROM with these columns.
-pub(crate) fn source(database: &str, table: &TableSchema) -> Fragment {
+pub fn source(database: &str, table: &TableSchema) -> Fragment {
     let name = Fragment::dotted([database, &table.name]);
     if table.columns.iter().all(|column| column.exact_type.is_none()) {
         return name;

@@ -11,19 +11,21 @@ use futures::TryStreamExt;
 use model::TableSchema;
 use model::time::DAY_NS;
 use ordinary_tables::define::undecided::lacks_time;
-use session::{Session, planning};
 use sql::ast::{of_query, parts, quoted, select_values};
+use sql::fragment::Fragment;
 use sql::statement::Statement;
 use values::error::Result;
 use values::time_zone::parse_zoned_timestamp;
 
-use super::hypertable::has_rows;
+use crate::planning;
+use crate::state::Session;
+use crate::state::transaction::checks::ReadingLeaders;
 
 /// A number that is closer to 1970 is not meant as a time.
 const NEAR_EPOCH_NS: i64 = 365 * DAY_NS;
 
 /// Returns such an INSERT with the declared columns as its list.
-pub(crate) async fn with_column_list(
+pub async fn with_column_list(
     session: &Arc<Session>,
     insert: &ast::Insert,
     params: &[ScalarValue],
@@ -86,4 +88,12 @@ fn is_meant_as_time(session: &Session, table: &TableSchema, value: &ScalarValue)
     let is_day = value.data_type() == DataType::Utf8 && text.len() == "20260131".len();
     (number * unit_ns as f64).abs() >= NEAR_EPOCH_NS as f64
         || (is_day && parse_zoned_timestamp(&text, &session.zone(), session.now_ns()).is_some())
+}
+
+/// Returns whether a table has a row.
+pub async fn has_rows(session: &Arc<Session>, name: &[String]) -> Result<bool> {
+    let any = Fragment::dotted(name).clause("SELECT 1 FROM {0} LIMIT 1").statement()?;
+    let _leaders = ReadingLeaders::begin(session);
+    let rows = planning::query(session, &any, &[]).await?;
+    Ok(rows.try_fold(false, |found, rows| async move { Ok(found || rows.num_rows() > 0) }).await?)
 }
