@@ -66,6 +66,21 @@ test("the console works under a path of a proxy", async () => {
   await tour(await User.open(browser, `http://127.0.0.1:${port}/a/b/`));
 });
 
+test("a screen that is chosen before the first screen is found stays", async () => {
+  const user = await open();
+  await user.role("textbox", "Query").waitFor();
+  await user.page.addInitScript(() =>
+    new MutationObserver((_, observer) => {
+      const link = document.querySelector<HTMLElement>('nav a[href="#/users"]');
+      link?.click();
+      if (link) observer.disconnect();
+    }).observe(document, { childList: true, subtree: true }),
+  );
+  await user.page.goto(`${server.url}/`, { waitUntil: "networkidle" });
+  assert.equal(new URL(user.page.url()).hash, "#/users");
+  await user.leave();
+});
+
 test("the console works with TLS", async () => {
   const [certificate, key] = [join(scratch, "certificate.pem"), join(scratch, "key.pem")];
   const subject = ["-subj", "/CN=localhost", "-addext", "subjectAltName=IP:127.0.0.1"];

@@ -5,11 +5,13 @@ import { signal } from "@preact/signals";
 export interface Route {
   path: string;
   parameters: URLSearchParams;
+  /** What it was read from. `location.hash` changes before the route does. */
+  hash: string;
 }
 
 function current(): Route {
   const [path = "", ...query] = location.hash.replace(/^#\/?/, "").split("?");
-  return { path, parameters: new URLSearchParams(query.join("?")) };
+  return { path, parameters: new URLSearchParams(query.join("?")), hash: location.hash };
 }
 
 export const route = signal(current());

@@ -130,16 +130,17 @@ function Guarded({ Content }: Screen): JSX.Element {
 
 function Console({ user, server }: Login): JSX.Element {
   const allowed = SCREENS.filter(({ isAllowed }) => !isAllowed || isAllowed());
-  const screen = allowed.find(({ path }) => path === route.value.path);
+  // Read while drawing: by the time of an effect, the user may have followed a link.
+  const asked = route.value;
+  const screen = allowed.find(({ path }) => path === asked.path);
   const isDragging = useDrops();
   useEffect(() => {
     document.title = screen ? `${screen.title} · CnosDB` : "CnosDB";
-    const asked = route.peek();
     if (!screen)
       void firstPath()
         .catch(() => "query")
-        .then((path) => route.peek() === asked && redirect(path));
-  }, [screen, route.value]);
+        .then((path) => location.hash === asked.hash && redirect(path));
+  }, [screen, asked]);
   return (
     <>
       <header class="top">
