@@ -71,10 +71,34 @@ pub(crate) async fn accept<F>(
             tracing::warn!(%peer, ?local, "too many connections");
             continue;
         };
+        // Otherwise the end of a streamed answer waits 40 ms for the client's delayed ACK.
+        if let Err(error) = tcp.set_nodelay(true) {
+            tracing::debug!(%peer, %error, "a connection ended early");
+            continue;
+        }
         let served = serve(tcp, peer);
         tokio::spawn(async move {
             let _permit = permit;
             served.await;
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn small_writes_to_a_client_are_not_held_back() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (stop, mut is_immediate) = (CancellationToken::new(), false);
+        accept(listener, 1, &stop, |tcp, _| {
+            is_immediate = tcp.nodelay().unwrap();
+            stop.cancel();
+            async {}
+        })
+        .await;
+        assert!(is_immediate);
     }
 }
