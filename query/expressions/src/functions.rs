@@ -8,6 +8,7 @@
 //! | `date_part`       | `date_part` that is compared with any year                               |
 //! | `date_trunc`      | `date_trunc` of many instants at once                                    |
 //! | `by_row`          | the skeleton of functions that make one value of each row                |
+//! | `repeated`        | those functions, once for each distinct text                             |
 //! | `guarded`         | the skeleton of functions whose arguments are looked at first            |
 //! | `epoch`           | `extract(epoch FROM x)`                                                  |
 //! | `time_ordered`    | the skeleton of aggregates that look at rows in order of time            |
@@ -90,6 +91,7 @@ pub mod postgres;
 mod quality;
 pub mod regex;
 mod repair;
+mod repeated;
 mod replaced;
 mod selectors;
 mod shifts;

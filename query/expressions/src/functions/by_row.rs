@@ -19,6 +19,7 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
+use crate::functions::repeated::of_distinct;
 use crate::functions::size_limits::{BATCH_BYTES_MAX, check};
 use crate::functions::{as_number, no_such_call, scalar_if};
 use values::array::parse_array;
@@ -257,6 +258,11 @@ impl ScalarUDFImpl for ByRow {
             if let ColumnarValue::Scalar(ScalarValue::Utf8(Some(text))) = arg {
                 check(rows, |_| text.len() as i64)?;
             }
+        }
+        if matches!(self.definition.make, Make::Document(_) | Make::Text(_) | Make::Bool(_))
+            && let Some(made) = of_distinct(&args.args, |arrays, rows| self.made(arrays, rows))?
+        {
+            return Ok(ColumnarValue::Array(made));
         }
         let arrays = args.args.iter().map(|arg| arg.to_array(rows)).collect::<Result<Vec<_>>>()?;
         let made = self.made(&arrays, rows)?;
