@@ -82,8 +82,8 @@ pub use transaction::spill::{SpillFile, SpilledRows};
 pub use transaction::write_set::{RowChange, UncommittedChange};
 pub use tskv::wal::WalTotals;
 pub use tskv::{
-    Comparison, ExactCounts, FieldStatistics, Number, RowGroupStatistics, ScanColumn, ScanRequest,
-    SeriesFilter, StatePart, StateRequest, TagTest, ValueTest,
+    Comparison, ExactCounts, FieldStatistics, Lookup, Number, RowGroupStatistics, ScanColumn,
+    ScanRequest, SeriesFilter, StatePart, StateRequest, TagTest, ValueHash, ValueTest,
 };
 pub use write::Consistency;
 use write::hand_off::HandOff;

@@ -290,6 +290,7 @@ pub(crate) fn without_series(table: TableId, times: TimeRange) -> ScanRequest {
         times,
         filter: SeriesFilter { terms, tests: Vec::new() },
         values: Vec::new(),
+        lookups: Vec::new(),
         order: Vec::new(),
     }
 }
@@ -483,6 +484,7 @@ pub(crate) fn wire(SetScan { request, held }: SetScan<'_>) -> Result<(WireScan, 
         times: request.times,
         filter: request.filter.clone(),
         values: request.values.clone(),
+        lookups: request.lookups.clone(),
         order: request.order.clone(),
         held: held.len(),
     };

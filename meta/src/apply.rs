@@ -48,7 +48,8 @@ use views::{NewView, create_view};
 pub const FIRST_TENANT: &str = "cnosdb";
 /// The database that every tenant begins with.
 pub const FIRST_DATABASE: &str = "public";
-const FIRST_USER: &str = "root";
+/// The administrator that every cluster begins with.
+pub const FIRST_USER: &str = "root";
 
 /// The kinds of objects whose names may contain a slash.
 const NAMES_WITH_SLASHES: [&str; 5] = ["table", "column", "index", "constraint", "schedule"];
@@ -144,6 +145,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         | Command::AlterTable { .. }
         | Command::DropTable { .. }
         | Command::Comment { .. }
+        | Command::AlterView { .. }
         | Command::DropView { .. }
         | Command::CreateTableSet { .. }
         | Command::Materialize { .. }
@@ -200,7 +202,10 @@ fn define_relation(catalog: &Catalog, command: Command, changes: &mut Changes) -
         Command::DefineEnum { database, name, old, new } => {
             enums::define_enum(catalog, (database, name), (old, new), changes)?;
         }
-        Command::DropView { view } => changes.delete(Key::View(view)),
+        Command::AlterView { database, name, change } => {
+            views::alter_view(catalog, (database, &name), change, changes)?;
+        }
+        Command::DropView { view } => views::drop_view(catalog, view, changes)?,
         Command::Comment { database, relation, text } => {
             comments::comment(catalog, (database, relation), text, changes)?;
         }

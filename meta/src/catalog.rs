@@ -34,7 +34,7 @@ pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
 pub(crate) use rows::{Change, Entity, Key};
 pub use schedules::{Progress, Schedule, ScheduleDefinition, ScheduleKind};
 pub(crate) use ttl_grace::TtlGrace;
-pub use views::{Materialized, View};
+pub use views::{Materialized, Renamed, View};
 
 /// A tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

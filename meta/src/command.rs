@@ -2,6 +2,7 @@
 
 mod nodes;
 mod users;
+mod views;
 
 use bytes::Bytes;
 use model::ordinary::{OrdinaryTable, Relation};
@@ -20,6 +21,7 @@ use crate::error::{Error, Result};
 use crate::limits::{ObjectLimits, Rates};
 pub use nodes::{NewNode, NodeChange};
 pub use users::{NewUser, UserChange};
+pub use views::ViewChange;
 
 const VERSION: u8 = 1;
 /// The most commands that are done together.
@@ -298,6 +300,15 @@ pub enum Command {
         /// What it keeps.
         materialized: Materialized,
     },
+    /// Changes a view.
+    AlterView {
+        /// In which database.
+        database: DatabaseId,
+        /// Its name.
+        name: String,
+        /// What changes.
+        change: ViewChange,
+    },
     /// Removes a view.
     DropView {
         /// Which.
@@ -536,6 +547,8 @@ impl Formats {
     pub const AUTO_SHARDS: u32 = 5;
     /// The first version with hypertables, and with fields of PostgreSQL's other types.
     pub const HYPERTABLES: u32 = 5;
+    /// The first version in which views have owners and follow renames.
+    pub const VIEW_CHANGES: u32 = 5;
 }
 
 /// A change of a tenant.

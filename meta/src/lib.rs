@@ -51,7 +51,8 @@ mod verify;
 mod votes;
 
 pub use apply::{
-    FIRST_DATABASE, FIRST_TENANT, SHARDS_MAX, cluster_number, is_removal, pause_before_bucket,
+    FIRST_DATABASE, FIRST_TENANT, FIRST_USER, SHARDS_MAX, cluster_number, is_removal,
+    pause_before_bucket,
 };
 pub use backup::{dump, restore};
 pub use catalog::{ApiToken, LoginMethod};
@@ -61,12 +62,12 @@ pub use catalog::{
     ReplicaSet, Role, Schedule, ScheduleDefinition, ScheduleKind, SystemRole, Table, Tenant, User,
     View, VnodePlace, VnodeState,
 };
-pub use catalog::{Dialect, Downsample, Expiry, Materialized, Retained, States, Tier};
+pub use catalog::{Dialect, Downsample, Expiry, Materialized, Renamed, Retained, States, Tier};
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use client::MetaClient;
 pub use command::{
     AlterTable, COMMANDS_MAX, Command, DatabaseChange, Formats, GrantChange, NewColumn, NewNode,
-    NewUser, NodeChange, Reply, TenantChange, UserChange,
+    NewUser, NodeChange, Reply, TenantChange, UserChange, ViewChange,
 };
 pub use commits::Commit;
 pub use discovery::{Discovery, Newcomer, Start};

@@ -272,6 +272,29 @@ class BesidePostgres(unittest.TestCase):
                     self.both(f"{change} WHERE {where} AND time = {chance.randint(-50, 50)}")
             self.both(f"SELECT * FROM {table} ORDER BY 1, 2, 3, 4, 5, 6, 7, 8")
 
+    def test_an_index_changes_no_answer_under_upserts_and_deletes(self):
+        chance = random.Random(SEED)
+        self.both("CREATE TABLE wanted (n int PRIMARY KEY)", "INSERT INTO wanted VALUES (3), (70), (99999)")
+        for table, key in ("keyed", ", PRIMARY KEY (ts, dev)"), ("keyless", ""):
+            self.create(table, f"ts timestamptz NOT NULL, dev int NOT NULL, n int, s text, u uuid, p numeric(8, 2){key}")
+            for step in range(ROUNDS // 3):
+                first, n = chance.randrange(5) * 100, chance.randrange(100)
+                rows = f"SELECT to_timestamp(g), g % 3, g % 7 + {n}, 's' || g % 5 + {n}, md5('{n}')::uuid, {n}.5 FROM generate_series({first}, {first + 150}) g"
+                upsert = " ON CONFLICT (ts, dev) DO UPDATE SET n = excluded.n, u = excluded.u" if key else ""
+                self.both(f"INSERT INTO {table} {rows}{upsert}", chance.choice([
+                    f"UPDATE {table} SET s = 's{n}' WHERE n = {n + 1}", f"DELETE FROM {table} WHERE n IN ({n + 2}, {n + 3})",
+                ]))
+                if step == 2:
+                    self.both(*(f"CREATE INDEX ON {table} ({columns})" for columns in ("dev, n", "s", "u, ts", "p")))
+                if step % 3 == 0:
+                    self.ours.execute("COMPACT DATABASE public")
+                for v in n, chance.randrange(100), chance.randrange(100):
+                    for condition in (
+                        f"n = {v}", f"n = {v}::bigint OR n = 5", f"n IN ({v}, 1, 2, 3, NULL) AND dev = 1", f"s = 's{v}'", f"s IN ('s{v}', 's1') OR n = 2",
+                        f"u = md5('{v}')::uuid", f"p = {v}.50", "n IN (SELECT n FROM wanted)",
+                    ):
+                        self.both(f"SELECT * FROM {table} WHERE {condition} ORDER BY 1, 2, 3, 4, 5, 6")
+
 
 class Functions(unittest.TestCase):
     def setUp(self):
@@ -318,11 +341,13 @@ class Functions(unittest.TestCase):
         self.db.execute("SELECT remove_retention_policy('m')")
         self.assertEqual(self.column("SELECT job_id FROM timescaledb_information.jobs"), [])
 
-    def test_chunks_stay_while_a_materialized_view_sums_them_up(self):
-        self.db.execute("CREATE MATERIALIZED VIEW daily WITH (timescaledb.continuous) AS SELECT time_bucket('1 day', ts) AS day, max(n), sum(p), last(p, ts) FROM m GROUP BY 1")
-        for call in "drop_chunks('m', INTERVAL '1 day')", "add_retention_policy('m', INTERVAL '1 day')":
-            self.assertEqual(outcome(self.db, f"SELECT {call}"), "0A000")
-        self.assertEqual(self.db.execute("SELECT max, sum::text, last::text FROM daily ORDER BY day LIMIT 1").fetchall(), [(1, "1.25", "1.25")])
+    def test_gaps_are_filled_from_start_to_finish(self):
+        for arguments in (
+            "'2025-12-31Z', '2026-01-03Z'", "start => '2025-12-31Z', finish => timestamptz '2026-01-02Z' + interval '1 day'",
+            "'UTC', '2025-12-31', '2026-01-03'", "'2025-12-31Z'",
+        ):
+            query = f"SELECT sum(n), time_bucket_gapfill('1 day', ts, {arguments}) FROM m WHERE ts >= '2026-01-02Z' AND ts < '2026-01-03Z' GROUP BY 2 ORDER BY 2"
+            self.assertEqual(self.column(query), [None, None, 5], arguments)
 
     def test_what_has_no_effect_says_so(self):
         notices = notices_of(self.db)
@@ -357,8 +382,152 @@ class Functions(unittest.TestCase):
         self.db.execute(";".join(statements))
         self.assertEqual(self.db.execute(describe).fetchall(), before[1])
 
+    def test_a_lookup_reads_only_the_row_groups_with_its_value(self):
+        self.db.execute("CREATE TABLE e (ts timestamptz, id text) WITH (tsdb.hypertable)")
+        self.db.execute("INSERT INTO e SELECT to_timestamp(1767225600 + g), md5(g::text) FROM generate_series(1, 50000) g")
+        self.db.execute("CREATE INDEX ON e (id)")
+        self.assertEqual(self.column("SELECT count(*) FROM e WHERE id = md5('30000')"), [1])
+        plan = " ".join(map(str, self.db.execute("EXPLAIN ANALYZE SELECT * FROM e WHERE id = md5('30000')")))
+        self.assertRegex(plan, "index=id.*row_groups_all=7, row_groups_read=1,")
+
+    def test_a_query_of_many_parts_is_inserted_whole_or_not_at_all(self):
+        self.db.execute("CREATE TABLE hyper (time timestamptz, n int, s text) WITH (tsdb.hypertable); CREATE TABLE plain (n BIGINT, s STRING, TAGS(t))")
+        rows = "SELECT to_timestamp(1767225600 + g), 1 / ({} - g), repeat('x', 2000) FROM generate_series(1, 80000) g"
+        for table in "hyper", "plain":
+            self.assertEqual(outcome(self.db, f"INSERT INTO {table} (time, n, s) {rows.format(80000)}"), "22012")
+            self.assertEqual(self.column(f"SELECT count(*) FROM {table}"), [0])
+            self.assertEqual(outcome(self.db, f"INSERT INTO {table} (time, n, s) {rows.format(0)}"), "INSERT 0 80000")
+            self.assertEqual(self.column(f"SELECT count(*) FROM {table}"), [80000])
+
+
+class Aggregates(unittest.TestCase):
+    VIEWS = ("daily", "monthly", "of_daily", "by_site")
+
+    def setUp(self):
+        self.node = self.enterContext(node.started(sys.argv[1], "[stores.here]\nurl = 'FOLDER/here'"))
+        self.db = self.enterContext(self.node.connect())
+        self.db.execute("""
+            CREATE TABLE m (ts timestamptz NOT NULL, dev int, p numeric(6, 2)) WITH (tsdb.hypertable, tsdb.chunk_interval = '1 day');
+            CREATE TABLE site (dev int PRIMARY KEY, name text);
+            INSERT INTO site VALUES (0, 'north'), (1, 'south');
+            INSERT INTO m SELECT timestamptz '2026-01-01Z' + g * interval '7 hours', g % 2, g * 1.25 FROM generate_series(0, 299) g;
+            CREATE MATERIALIZED VIEW daily WITH (timescaledb.continuous) AS SELECT time_bucket('1 day', ts) AS day, dev, count(*), avg(p), last(p, ts) FROM m GROUP BY 1, 2;
+            CREATE MATERIALIZED VIEW monthly AS SELECT sum(p), time_bucket('1 month', m.ts, 'Europe/Berlin') AS month FROM m GROUP BY month;
+            CREATE MATERIALIZED VIEW of_daily AS SELECT time_bucket('1 week', day) AS week, sum(count) FROM daily GROUP BY 1;
+            CREATE MATERIALIZED VIEW by_site AS SELECT time_bucket('2 days', ts) AS t, name, max(p) FROM site JOIN m USING (dev) GROUP BY 1, 2""")
+        self.before = self.answers()
+
+    def answers(self, db=None, views=VIEWS):
+        return [outcome(db or self.db, f"SELECT * FROM {view} ORDER BY 1, 2") for view in views]
+
+    def oldest(self):
+        return self.db.execute("SELECT (min(ts) AT TIME ZONE 'UTC')::date::text FROM m").fetchone()[0]
+
+    def drop(self, until):
+        self.db.execute("SELECT drop_chunks('m', older_than => %s::timestamptz)", (until,))
+
+    def test_views_answer_as_before_once_their_chunks_are_dropped(self):
+        # The month that has not ended keeps its rows; it begins an hour before midnight.
+        for until, oldest in ("2026-01-20Z", "2026-01-01"), ("2026-02-10Z", "2026-01-31"), ("2026-02-11Z", "2026-01-31"), ("2026-03-05Z", "2026-02-28"):
+            self.drop(until)
+            self.assertEqual((self.oldest(), self.answers()), (oldest, self.before))
+        self.node.process.kill()
+        self.node.process.wait()
+        self.node.start()
+        self.assertEqual(self.answers(self.enterContext(self.node.connect())), self.before)
+
+    def test_a_drop_that_is_rolled_back_stores_nothing(self):
+        with self.db.transaction(force_rollback=True):
+            self.drop("2026-03-05Z")
+            self.assertEqual(self.answers(), self.before)
+        self.assertEqual((self.oldest(), outcome(self.db, "TABLE _history_daily")), ("2026-01-01", "42P01"))
+
+    def test_drops_at_once_store_each_window_once(self):
+        self.drop("2026-02-10Z")
+        other = self.enterContext(self.node.connect())
+        other.execute("BEGIN; SELECT drop_chunks('m', older_than => timestamptz '2026-03-05Z')")
+        self.drop("2026-03-05Z")
+        self.assertEqual((outcome(other, "COMMIT"), self.answers()), ("40001", self.before))
+
+    def test_a_policy_keeps_the_windows(self):
+        self.db.execute("SELECT add_retention_policy('m', INTERVAL '1 day', schedule_interval => INTERVAL '1 second')")
+        eventually(lambda: self.oldest() is None)
+        self.assertEqual(self.answers(), self.before)
+
+    def test_dumps_and_backups_keep_the_windows(self):
+        self.drop("2026-03-05Z")
+        self.db.execute("BACKUP DATABASE public TO 'here'")
+        self.db.execute("RESTORE DATABASE public AS copied FROM 'here'")
+        self.assertEqual(self.answers(views=[f"copied.{view}" for view in self.VIEWS]), self.before)
+        dumped = subprocess.run(["pg_dump", "--no-owner", "--schema=public", self.node.url], check=True, capture_output=True).stdout
+        with node.started(sys.argv[1]) as other:
+            subprocess.run(["psql", "-qX", other.url], check=True, input=dumped, capture_output=True)
+            self.assertEqual(self.answers(self.enterContext(other.connect())), self.before)
+
+    def test_the_windows_follow_the_name_and_the_readers_of_their_view(self):
+        self.drop("2026-03-05Z")
+        self.db.execute("ALTER MATERIALIZED VIEW daily RENAME TO days; ALTER TABLE m RENAME ts TO at")
+        self.db.execute("CREATE ROLE r; CREATE USER u; GRANT r TO u; GRANT READ ON m TO r")
+        reader = self.enterContext(self.node.connect(user="u"))
+        self.assertEqual(self.answers(reader, ["days", "of_daily", "_history_days"]), [self.before[0], self.before[2], "42501"])
+        self.db.execute("REVOKE READ ON m FROM r; SELECT drop_chunks('m', older_than => now())")
+        self.assertEqual((self.answers(reader, ["days"]), self.answers(views=["days"])), (["42501"], self.before[:1]))
+        self.db.execute("DROP MATERIALIZED VIEW monthly")
+        self.assertEqual(outcome(self.db, "TABLE _history_monthly"), "42P01")
+
+    def test_the_chunks_of_a_view_are_its_stored_windows(self):
+        self.assertEqual(self.db.execute("SELECT show_chunks('by_site')").fetchall(), [])
+        self.drop("2026-03-05Z")
+        self.db.execute("SELECT drop_chunks('by_site', older_than => timestamptz '2026-02-01Z')")
+        self.assertEqual(self.db.execute("SELECT min(t) >= '2026-02-01Z' AND min(t) < '2026-02-03Z' FROM by_site").fetchone(), (True,))
+        self.assertEqual(outcome(self.db, "SELECT drop_chunks('daily', older_than => now())"), "0A000")
+
+    def test_the_rest_of_a_stored_window_makes_no_row(self):
+        self.db.execute("CREATE MATERIALIZED VIEW thin AS SELECT time_bucket('1 month', ts, 'Europe/Berlin'), count(*) FROM m GROUP BY 1 HAVING count(*) < 10")
+        for until in "2026-02-10Z", "2026-03-05Z":
+            self.drop(until)
+            self.assertEqual(self.db.execute("SELECT * FROM thin").fetchall(), [])
+
+    def test_a_window_that_has_not_ended_is_not_stored(self):
+        self.db.execute("INSERT INTO m VALUES (now() + interval '3 days', 0, 1); SELECT drop_chunks('m', older_than => now() + interval '1 year')")
+        self.assertEqual(self.db.execute("SELECT count(*) FROM m").fetchone(), (1,))
+
+    def test_a_table_with_the_name_of_a_history_is_none(self):
+        self.db.execute("CREATE TABLE _history_monthly (ts timestamptz, n int) WITH (tsdb.hypertable)")
+        self.assertEqual(self.answers(), self.before)
+        self.db.execute("DROP MATERIALIZED VIEW monthly; SELECT * FROM _history_monthly")
+
+    def test_no_windows_are_stored_in_another_database(self):
+        self.db.execute("CREATE DATABASE other")
+        self.db.execute("CREATE MATERIALIZED VIEW other.v AS SELECT time_bucket('1 day', ts), count(*) FROM m GROUP BY 1")
+        self.assertEqual(outcome(self.db, "SELECT drop_chunks('m', INTERVAL '1 day')"), "0A000")
+
+    def test_chunks_stay_for_a_view_that_mixes_windows(self):
+        for query in (
+            "SELECT dev, sum(p) FROM m GROUP BY 1", "SELECT time_bucket('1 day', ts), sum(sum(p)) OVER () FROM m GROUP BY 1",
+            "SELECT date_trunc('day', ts), sum(p) FROM m GROUP BY 1", "SELECT time_bucket('1 day', ts), count(*) FROM site LEFT JOIN m USING (dev) GROUP BY 1",
+            "SELECT time_bucket('1 day', ts), count(*) FROM m WHERE p > (SELECT avg(p) FROM m) GROUP BY 1",
+        ):
+            self.db.execute(f"CREATE MATERIALIZED VIEW mixed AS {query}")
+            for call in "drop_chunks('m', INTERVAL '1 day')", "add_retention_policy('m', INTERVAL '1 day')":
+                self.assertEqual(outcome(self.db, f"SELECT {call}"), "0A000", query)
+            self.db.execute("DROP MATERIALIZED VIEW mixed")
+
 
 class Writers(PodTest):
+    def test_an_index_and_stored_windows_serve_other_nodes(self):
+        pods = self.pods(3)
+        start(*pods)
+        first, second, third = (pod.connect() for pod in pods)
+        first.execute("CREATE DATABASE d WITH SHARD 3 REPLICA 2")
+        first.execute("CREATE TABLE d.m (ts timestamptz, dev int, id text) WITH (tsdb.hypertable, tsdb.segmentby = 'dev')")
+        first.execute("INSERT INTO d.m SELECT to_timestamp(1767225600 + g * 3600), g % 9, md5(g::text) FROM generate_series(0, 999) g")
+        first.execute("CREATE MATERIALIZED VIEW d.daily AS SELECT time_bucket('1 day', ts), count(*) FROM d.m GROUP BY 1")
+        second.execute("CREATE INDEX ON d.m (id)")
+        second.execute("SELECT drop_chunks('d.m', older_than => timestamptz '2026-01-20Z')")
+        found = "SELECT count(*), (SELECT sum(count) FROM d.daily) FROM d.m WHERE id IN (md5('1'), md5('900'), md5('901'))"
+        eventually(lambda: third.execute(found).fetchone() == (2, 1000))
+
     def test_writers_on_three_nodes_leave_no_duplicate_and_no_orphan(self):
         pods = self.pods(3)
         start(*pods)

@@ -99,6 +99,7 @@ impl Bench {
             times: TimeRange::ALL,
             filter: SeriesFilter::default(),
             values: Vec::new(),
+            lookups: Vec::new(),
             order: vec![TAG],
         };
         let mut scan = self.vnode.scan(request).unwrap();

@@ -240,21 +240,22 @@ impl Vnode {
             let is_done = version.is_thin() && is_clean();
             return (!all.is_empty() && !is_done).then_some(all);
         }
-        let largest_has_other_states = || {
+        let largest_is_outdated = || {
             let largest = version.files.iter().max_by_key(|one| one.file.bytes());
-            largest.is_some_and(|one| self.has_other_states(&one.file))
+            largest
+                .is_some_and(|one| self.has_other_states(&one.file) || self.lacks_index(&one.file))
         };
         match wish {
             CompactionRequest::Cold => {
                 let bytes: u64 = entries.iter().map(|(_, bytes)| bytes).sum();
                 let largest = entries.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
                 let worth = bytes <= COLD_BYTES || (bytes - largest) * COLD_SHARE >= bytes;
-                let worth = worth || largest_has_other_states();
+                let worth = worth || largest_is_outdated();
                 if worth { self.pick(version, CompactionRequest::Whole) } else { None }
             }
             CompactionRequest::Whole => {
                 let is_one_run = matches!(entries.as_slice(), [] | [(LEVEL_MAX.., _)]);
-                let is_done = is_one_run && is_clean() && !largest_has_other_states();
+                let is_done = is_one_run && is_clean() && !largest_is_outdated();
                 (!all.is_empty() && !is_done).then_some(all)
             }
             CompactionRequest::Due => {
@@ -270,6 +271,13 @@ impl Vnode {
                 level_due(&entries, self.partitions).or_else(deletes).or_else(dropped)
             }
         }
+    }
+
+    /// Returns whether a file was written before one of its tables got a value index.
+    fn lacks_index(&self, file: &TsmFile) -> bool {
+        file.rows_by_table().any(|(table, _)| {
+            self.schemas.table(table).indexed_fields().iter().any(|id| !file.has_index(table, *id))
+        })
     }
 
     fn holds_dropped(&self, version: &Version) -> bool {

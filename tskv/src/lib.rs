@@ -95,6 +95,7 @@ pub use scan::{ScanColumn, ScanRequest, VnodeScan};
 pub use schemas::{Schemas, TableStatus};
 pub use sessions::{SESSION_WINDOW, WriteId};
 pub use snapshot::Snapshot;
+pub use tsm::{Lookup, ValueHash};
 pub use vnode::{MemcacheGauge, Progress, Vnode, VnodeConfig, VnodeSize};
 pub use wal;
 pub use window_states::{StatePart, StateRequest};

@@ -6,6 +6,7 @@
 mod expected;
 pub(crate) mod known;
 mod last;
+mod lookups;
 mod packed;
 mod recent_groups;
 pub(crate) mod states;

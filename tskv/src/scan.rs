@@ -22,6 +22,7 @@ use crate::reader::known::RowGroupStatistics;
 use crate::reader::states::{StateQuery, StateReader, rows_in_states};
 use crate::reader::{ExactCounts, RowReader, RowRequest, ScanCounts};
 use crate::snapshot::Snapshot;
+use crate::tsm::Lookup;
 use crate::version::SuperVersion;
 
 /// Rows of a batch.
@@ -58,11 +59,18 @@ pub struct ScanRequest {
     pub filter: SeriesFilter,
     /// Rows that fail one of these may be left out; the fields are among the columns.
     pub values: Vec<ValueTest>,
+    /// Who asks must keep only the rows that have a value of each of these.
+    pub lookups: Vec<Lookup>,
     /// All tags of the table, in the order rows are to come by.
     pub order: Vec<ColumnId>,
 }
 
 impl ScanRequest {
+    /// Returns whether rows may be left out for their fields.
+    pub fn tests_fields(&self) -> bool {
+        !self.values.is_empty() || !self.lookups.is_empty()
+    }
+
     /// Returns the tags of the answer, in order.
     fn tags(&self) -> Vec<ColumnId> {
         let tags = self.columns.iter().filter_map(|column| match column {
@@ -158,7 +166,7 @@ impl VnodeScan {
         snapshot: Arc<Snapshot>,
         commits: LastCommits,
     ) -> Result<Self> {
-        let (rows_about, decoded) = (rows_about(&pinned, &request), &snapshot.decoded);
+        let (mut rows_about, decoded) = (rows_about(&pinned, &request), &snapshot.decoded);
         let keeps_keys = ids.len() <= ORDERED_SERIES_MAX || rows_about / ids.len() >= ROWS_LONG;
         // Without the first of them nobody can tell that rows come in the order of their tags.
         let first = request.order.first().map(|first| ScanColumn::Tag(*first));
@@ -183,8 +191,12 @@ impl VnodeScan {
             series: ids,
             tests: request.values.clone(),
         };
+        let mut reader = RowReader::new(&pinned, rows).with_cache(Arc::clone(decoded));
+        for lookup in &request.lookups {
+            rows_about -= snapshot.damage.note(reader.look_up(lookup))?;
+        }
         Ok(Self {
-            reader: RowReader::new(&pinned, rows).with_cache(Arc::clone(decoded)),
+            reader,
             pinned: Arc::new(pinned),
             states: None,
             tags,
@@ -260,7 +272,7 @@ impl VnodeScan {
 
     /// Returns what is known of the rows without reading them; `None` where only reading tells.
     pub fn exact(&self) -> Option<ExactCounts> {
-        let are_all = self.request.filter.is_empty() && self.request.values.is_empty();
+        let are_all = self.request.filter.is_empty() && !self.request.tests_fields();
         (are_all && self.states.is_none()).then(|| self.reader.exact()).flatten()
     }
 
@@ -271,7 +283,7 @@ impl VnodeScan {
 
     fn knows_groups(&self) -> bool {
         let has_tags = matches!(self.tags, Tags::Known(_)) || self.request.tags().is_empty();
-        has_tags && self.request.values.is_empty() && !self.last_rows && self.states.is_none()
+        has_tags && !self.request.tests_fields() && !self.last_rows && self.states.is_none()
     }
 
     /// Returns row groups that an aggregate need not read, `most` of them at most, in the order of their rows.

@@ -117,6 +117,12 @@ impl TableStatus {
         }
     }
 
+    /// Returns the fields that get a value index.
+    pub(crate) fn indexed_fields(&self) -> Vec<ColumnId> {
+        let Self::Live(schema) = self else { return Vec::new() };
+        schema.hypertable().map(|table| table.indexed_fields()).unwrap_or_default()
+    }
+
     /// Returns which encodings pages of a column may have.
     pub(crate) fn codec(&self, column: ColumnId) -> Codec {
         let Self::Live(schema) = self else { return Codec::Default };

@@ -2,13 +2,14 @@
 //! Invariant: every byte is covered by a checksum, and none is trusted before it was checked.
 //!
 //! The crate `encodings` packs values; `footer` is the map of a file, `layers` its part about window states;
-//! `write` makes one, `read` reads it.
+//! `value_index` finds row groups by values; `write` makes one, `read` reads it.
 
 mod footer;
 pub(crate) mod last_rows;
 mod layers;
 mod read;
 mod renumber;
+mod value_index;
 mod write;
 
 pub(crate) use encodings::{Effort, VECTOR_ROWS, vector_rows};
@@ -16,4 +17,5 @@ pub(crate) use footer::{ColumnStatistics, Ends, Extremes, RowGroup};
 pub(crate) use layers::{Layer, LayerKind, TableStates};
 pub(crate) use read::TsmFile;
 pub(crate) use renumber::renumber;
+pub use value_index::{Lookup, ValueHash};
 pub(crate) use write::TsmWriter;

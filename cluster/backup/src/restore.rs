@@ -127,8 +127,10 @@ impl Restore {
 
 /// Returns the version of the formats that the rows need, if older nodes would drop a field of them.
 fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
-    let Excerpt { users, tenants, databases, .. } = excerpt;
+    let Excerpt { users, tenants, databases, views, .. } = excerpt;
     let needs = [
+        (Formats::VIEW_CHANGES, views.iter().any(|view| view.owner.is_some())),
+        (Formats::VIEW_CHANGES, views.iter().any(|view| !view.renamed.is_empty())),
         (Formats::DIALECTS, users.iter().any(|user| user.dialect.is_some())),
         (Formats::DIALECTS, tenants.iter().any(|tenant| tenant.dialect.is_some())),
         (Formats::TOKENS, users.iter().any(|user| !user.tokens.is_empty())),

@@ -230,6 +230,8 @@ pub(crate) struct WireScan {
     pub(crate) filter: SeriesFilter,
     #[serde(default)]
     pub(crate) values: Vec<ValueTest>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) lookups: Vec<tskv::Lookup>,
     pub(crate) order: Vec<model::ColumnId>,
     /// The number of held changes.
     #[serde(default)]

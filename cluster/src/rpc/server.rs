@@ -633,13 +633,13 @@ pub(crate) async fn wait_for_resolved(
 
 /// Returns a request and its held changes.
 fn request_of(scan: WireScan, payload: &Bytes) -> Result<(ScanRequest, Vec<Bytes>)> {
-    let WireScan { table, columns, times, filter, values, order, held } = scan;
+    let WireScan { table, columns, times, filter, values, lookups, order, held } = scan;
     let mut reader = Reader::new(payload);
     let held = (0..held).map(|_| Ok(payload.slice_ref(reader.bytes().map_err(Error::internal)?)));
     let held = held.collect::<Result<_>>()?;
     let schema = StreamReader::try_new(&payload[reader.position()..], None);
     let schema = schema.map_err(Error::internal)?.schema();
-    Ok((ScanRequest { table, columns, schema, times, filter, values, order }, held))
+    Ok((ScanRequest { table, columns, schema, times, filter, values, lookups, order }, held))
 }
 
 /// The cluster as a service. It does not keep the cluster alive.

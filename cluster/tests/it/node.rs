@@ -125,6 +125,7 @@ impl TestNode {
             times: TimeRange::ALL,
             filter: SeriesFilter::default(),
             values: Vec::new(),
+            lookups: Vec::new(),
             order: vec![TAG],
         };
         self.cluster().scan_with(self.database(), &request, options).await.map_err(text)

@@ -105,6 +105,7 @@ pub(crate) fn request() -> ScanRequest {
         times,
         filter,
         values: Vec::new(),
+        lookups: Vec::new(),
         order: vec![TAG],
     }
 }

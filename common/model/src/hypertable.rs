@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ValueType;
 use crate::codec::Codec;
 use crate::ids::ColumnId;
 use crate::ordinary::{ColumnDefault, ColumnType, Index, IndexKey, OrdinaryColumn, OrdinaryTable};
@@ -33,7 +34,7 @@ pub struct Hypertable {
     pub chunk_ns: i64,
     /// The interval after which its retention policy drops a chunk.
     pub drop_after: Option<String>,
-    /// TimescaleDB's options that have no effect, kept for dumps.
+    /// TimescaleDB's other options, kept for dumps. Only `orderby` has an effect.
     pub options: BTreeMap<String, String>,
 }
 
@@ -99,6 +100,30 @@ impl Hypertable {
     /// Returns the indexes that refuse duplicates.
     pub fn unique_indexes(&self) -> impl Iterator<Item = &Index> {
         self.definition.indexes.iter().filter(|index| index.is_unique())
+    }
+
+    /// Returns the fields that have a value index: the first of each index, and of `orderby`.
+    pub fn indexed_fields(&self) -> Vec<ColumnId> {
+        let is_field = |id: &ColumnId| *id != self.time && !self.layout.tags.contains(id);
+        let of_indexes =
+            self.definition.indexes.iter().map(|index| index.leading_columns().find(is_field));
+        let orders = self.options.iter().filter(|(name, _)| name.ends_with("orderby"));
+        let of_orders = orders.map(|(_, list)| {
+            let names = list.split(',').filter_map(|item| item.split_whitespace().next());
+            let named = |name: &str| {
+                self.definition.column(name.trim_matches('"')).map(|(_, column)| column.id)
+            };
+            names.filter_map(named).find(is_field)
+        });
+        let is_hashed = |id: &ColumnId| {
+            self.column(*id).is_some_and(|one| {
+                one.column_type.fits_tag() || one.column_type.stored() == ValueType::I64
+            })
+        };
+        let mut fields: Vec<_> = of_indexes.chain(of_orders).flatten().filter(is_hashed).collect();
+        fields.sort_unstable();
+        fields.dedup();
+        fields
     }
 
     /// Returns whether an index has just the time and the tags of a keyed layout.

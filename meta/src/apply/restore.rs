@@ -57,7 +57,9 @@ pub(super) fn restore(
         changes.put(Entity::Table(Table { database: databases[&table.database], ..table }));
     }
     for view in excerpt.views {
-        changes.put(Entity::View(View { database: databases[&view.database], ..view }));
+        // A database comes without its users.
+        let owner = view.owner.filter(|_| into.is_none()).map(|id| restored_user(catalog, id));
+        changes.put(Entity::View(View { database: databases[&view.database], owner, ..view }));
     }
     for bucket in excerpt.buckets {
         let database = databases[&bucket.database];
@@ -181,16 +183,23 @@ fn merge_first_user(own: &User, restored: User, excerpt: &Excerpt) -> User {
     User { tokens, dialect: restored.dialect.or(own.dialect), ..own.clone() }
 }
 
+/// The first user and tenant stay themselves. No other id is used twice: sessions of dropped users may be open.
+fn shift(id: u32, last: u32) -> u32 {
+    if id <= 1 { id } else { id.saturating_add(last.max(1) - 1) }
+}
+
+fn restored_user(catalog: &Catalog, id: UserId) -> UserId {
+    UserId(shift(id.0, catalog.counters.user))
+}
+
 fn restore_cluster(
     catalog: &Catalog,
     excerpt: &Excerpt,
     changes: &mut Changes,
 ) -> Result<DatabaseIds> {
     check_cluster_is_empty(catalog)?;
-    // The first user and tenant stay themselves. No other id is used twice: sessions of dropped users may be open.
     let before = catalog.counters;
-    let shift = |id: u32, last: u32| if id <= 1 { id } else { id.saturating_add(last.max(1) - 1) };
-    let user_id = |id: UserId| UserId(shift(id.0, before.user));
+    let user_id = |id: UserId| restored_user(catalog, id);
     let tenant_id = |id: TenantId| TenantId(shift(id.0, before.tenant));
     let policy_id = |id: PolicyId| PolicyId(id.0.saturating_add(before.policy));
     for user in &excerpt.users {

@@ -2,12 +2,14 @@
 
 use model::{DatabaseId, ErrorKind, TableId};
 
-use crate::catalog::{Catalog, Entity, Key, Materialized, View};
+use crate::catalog::{Catalog, Entity, GrantObject, Key, Materialized, View};
+use crate::command::{AlterTable, Formats, ViewChange};
 use crate::error::{Error, Result};
 
 use super::comments::has_subject;
 use super::databases::{check_age, database_of};
-use super::tables::table_of;
+use super::roles::forget_object;
+use super::tables::{alter_table, drop_table, table_of};
 use super::tenants::tenant_of;
 use super::{Changes, check_name};
 
@@ -37,8 +39,7 @@ pub(super) fn create_view(
     let old = catalog.view(database, &name);
     let replaces =
         old.is_none_or(|old| replace && old.external == external && old.materialized.is_none());
-    let other = catalog.relation(database, &name).or(catalog.table_of_index(database, &name));
-    if other.is_some() || !replaces {
+    if is_of_table(catalog, database, &name) || !replaces {
         return Err(Error::exists("table", &name));
     }
     if catalog.views(database).count() >= VIEWS_MAX {
@@ -63,8 +64,55 @@ pub(super) fn create_view(
         definition,
         external,
         materialized: None,
+        owner: None,
+        renamed: Vec::new(),
     }));
     Ok(())
+}
+
+fn is_of_table(catalog: &Catalog, database: DatabaseId, name: &str) -> bool {
+    catalog.relation(database, name).or(catalog.table_of_index(database, name)).is_some()
+}
+
+pub(super) fn alter_view(
+    catalog: &Catalog,
+    (database, name): (DatabaseId, &str),
+    change: ViewChange,
+    changes: &mut Changes,
+) -> Result<()> {
+    let view = catalog.view(database, name).ok_or_else(|| Error::not_found("table", name))?;
+    let mut view = View::clone(view);
+    match change {
+        ViewChange::Name(name) => {
+            check_name("table", &name)?;
+            if is_of_table(catalog, database, &name) || catalog.view(database, &name).is_some() {
+                return Err(Error::exists("table", &name));
+            }
+            let history = catalog.history_of(&view).map(|table| table.id);
+            view.name = name;
+            if let Some(history) = history {
+                alter_table(catalog, history, AlterTable::Rename(view.history_name()), changes)?;
+            }
+        }
+        ViewChange::Owner(owner) => view.owner = Some(owner),
+        ViewChange::Follow(new) => {
+            view.renamed.retain(|one| (&one.database, &one.old) != (&new.database, &new.old));
+            if new.old != new.new || !new.columns.is_empty() {
+                view.renamed.push(new);
+            }
+        }
+    }
+    changes.put(Entity::View(view));
+    Ok(())
+}
+
+pub(super) fn drop_view(catalog: &Catalog, view: TableId, changes: &mut Changes) -> Result<()> {
+    changes.delete(Key::View(view));
+    if catalog.uses_formats(Formats::VIEW_CHANGES) {
+        forget_object(catalog, GrantObject::Table(view), changes);
+    }
+    let history = catalog.view_by_id(view).and_then(|view| catalog.history_of(view));
+    history.map_or(Ok(()), |history| drop_table(catalog, history.id, changes))
 }
 
 pub(super) fn materialize(

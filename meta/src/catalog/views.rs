@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::time::Span;
 use model::windows::WindowSet;
-use model::{DatabaseId, TableId};
+use model::{DatabaseId, TableId, TableSchema, TenantId, UserId};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::Catalog;
@@ -31,6 +31,25 @@ pub struct View {
     /// Present for a materialized view.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub materialized: Option<Materialized>,
+    /// Whose rights it reads with for the roles that are granted the view itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<UserId>,
+    /// The relations of its query that have got other names since, or whose columns have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub renamed: Vec<Renamed>,
+}
+
+/// A relation that a view reads.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Renamed {
+    /// The name of its database.
+    pub database: String,
+    /// Its name in the query.
+    pub old: String,
+    /// Its present name.
+    pub new: String,
+    /// The same two names for columns.
+    pub columns: Vec<(String, String)>,
 }
 
 /// What a materialized view adds to its query.
@@ -43,6 +62,14 @@ pub struct Materialized {
 }
 
 impl View {
+    /// The option of a history: it has the windows that begin before this time. Empty at first.
+    pub const STORED_UNTIL: &str = "stored_until";
+
+    /// Returns the name that its [history](Catalog::history_of) has or gets.
+    pub fn history_name(&self) -> String {
+        format!("_history_{}", self.name)
+    }
+
     /// Returns the window set of a materialized view, with its table.
     pub fn window_set(&self) -> Option<&(TableId, WindowSet)> {
         self.materialized.as_ref()?.set.as_ref()
@@ -50,6 +77,34 @@ impl View {
 }
 
 impl Catalog {
+    /// Returns the table that has the windows of a materialized view whose rows were dropped.
+    ///
+    /// Only its name and an option tie it to the view, so that dumps restore both.
+    pub fn history_of(&self, view: &View) -> Option<&Arc<TableSchema>> {
+        view.materialized.as_ref()?;
+        self.relation(view.database, &view.history_name()).filter(|table| {
+            table.hypertable().is_some_and(|one| one.options.contains_key(View::STORED_UNTIL))
+        })
+    }
+
+    /// Returns a view or an external table.
+    pub fn view_by_id(&self, id: TableId) -> Option<&Arc<View>> {
+        self.views.get(&id)
+    }
+
+    /// Returns the views and external tables of all databases of a tenant.
+    pub fn views_of_tenant(&self, tenant: TenantId) -> impl Iterator<Item = &Arc<View>> {
+        self.views.values().filter(move |view| {
+            self.database_by_id(view.database).is_some_and(|database| database.tenant == tenant)
+        })
+    }
+
+    /// Returns the database and the name of a table, a sequence or a view.
+    pub fn relation_name(&self, id: TableId) -> Option<(DatabaseId, &str)> {
+        let view = || self.view_by_id(id).map(|view| (view.database, view.name.as_str()));
+        self.table_by_id(id).map(|table| (table.database, table.name.as_str())).or_else(view)
+    }
+
     /// Returns the materialized views that have a window set on a table.
     pub fn views_with_sets(&self, table: TableId) -> impl Iterator<Item = &Arc<View>> {
         self.views

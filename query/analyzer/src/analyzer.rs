@@ -55,6 +55,8 @@ pub(crate) struct Context {
     pub(crate) arguments: Option<Vec<Typed>>,
     /// Whether `*` has the order of version 0.1.0 after USING.
     pub(crate) has_early_wildcards: bool,
+    /// Whose rights tables are read with, if not those of the session.
+    pub(crate) reader: Option<model::UserId>,
 }
 
 pub(crate) struct Analyzer<'a> {

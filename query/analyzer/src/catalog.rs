@@ -6,16 +6,17 @@ use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast;
+use model::UserId;
 use typing::Dialect;
 use values::error::Result;
 
 /// The objects that a session sees.
 pub trait Catalog {
-    /// Finds a table or a view.
+    /// Finds a table or a view, with the rights of `reader` if there is one.
     ///
     /// # Errors
     /// It does not exist, or the session may not read it.
-    fn relation(&self, name: &[ast::Ident]) -> Result<Relation>;
+    fn relation(&self, name: &[ast::Ident], reader: Option<UserId>) -> Result<Relation>;
 
     /// Returns the definition of an enum type, as `values::enums` writes it.
     fn enum_type(&self, name: &[String]) -> Option<String>;
@@ -48,6 +49,8 @@ pub struct View {
     pub columns: Vec<String>,
     /// The dialect in which it was made.
     pub dialect: Dialect,
+    /// Whose rights its tables are read with, if not those of the session.
+    pub reader: Option<UserId>,
 }
 
 /// `generate_series` or `range` of timestamps in FROM.

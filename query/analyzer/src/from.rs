@@ -211,7 +211,7 @@ impl Analyzer<'_> {
                 alias,
             );
         }
-        match self.catalog.relation(name)? {
+        match self.catalog.relation(name, self.context.reader)? {
             Relation::View(view) => {
                 let entry = Entry { path: view.path.clone(), is_view: true, ..Entry::default() };
                 let rows = self.nested(Nested::Views, |own| own.view(view))?;
@@ -272,10 +272,10 @@ impl Analyzer<'_> {
         Ok(Source { plan, scope: Scope::of(with_alias(entry, alias)?) })
     }
 
-    /// Analyzes a view in its own dialect, and with the rights of who asks.
-    fn view(&mut self, View { path: _, query, columns, dialect }: View) -> Result<Rows> {
+    /// Analyzes a view in its own dialect.
+    fn view(&mut self, View { path: _, query, columns, dialect, reader }: View) -> Result<Rows> {
         let has_early_wildcards = selects_all(&query.body);
-        let context = Context { dialect, has_early_wildcards, ..Context::default() };
+        let context = Context { dialect, has_early_wildcards, reader, ..Context::default() };
         let mut rows = self.apart(context, |own| own.query(&query))?.into_relation();
         if has_early_wildcards && rows.columns.len() != columns.len() {
             // A table has got or lost a column, perhaps in the middle.

@@ -8,8 +8,8 @@ use datafusion::catalog::{SchemaProvider, TableProvider};
 use datafusion::common::Result;
 use datafusion::logical_expr::TableType;
 use execution::table::TskvTable;
-use model::TableSchema;
 use model::schema::TIME_ZONE;
+use model::{TableSchema, UserId};
 use ordinary_tables::read::sequence::SequenceRow;
 use ordinary_tables::read::{OrdinaryRows, Selection};
 use values::time_zone::Zone;
@@ -90,6 +90,16 @@ impl SchemaProvider for DatabaseSchema {
             || catalog.view(self.database.id, name).is_some()
             || (name.starts_with("pg_") && self.catalogs.system.table_exist(name))
     }
+}
+
+/// Returns a database whose tables are read with the rights of another user. System tables keep those of the session.
+pub fn read_by(schema: Arc<dyn SchemaProvider>, reader: Option<UserId>) -> Arc<dyn SchemaProvider> {
+    let Some((own, user)) = schema.downcast_ref::<DatabaseSchema>().zip(reader) else {
+        return schema;
+    };
+    let mut catalogs = own.catalogs.clone();
+    catalogs.identity.user = user;
+    Arc::new(DatabaseSchema { catalogs, database: Arc::clone(&own.database) })
 }
 
 /// The ordinary tables of a tenant by their ids, with their rows as they are stored. UPDATE, DELETE and SKIP LOCKED read these.

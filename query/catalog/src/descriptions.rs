@@ -58,8 +58,8 @@ pub(crate) fn grants(
             let named = match grant.object {
                 GrantObject::Database(id) => database(id).map(|name| (name, None)),
                 GrantObject::Table(id) => catalog
-                    .table_by_id(id)
-                    .and_then(|table| Some((database(table.database)?, Some(table.name.clone())))),
+                    .relation_name(id)
+                    .and_then(|(of, name)| Some((database(of)?, Some(name.to_owned())))),
             };
             // What was dropped is granted to nobody.
             let Some((database, table)) = named else { continue };

@@ -29,7 +29,7 @@ use runtime::access::Identity;
 use runtime::database::QueryRuntime;
 use system_schemas::{CLUSTER_SCHEMA, USAGE_SCHEMA};
 
-pub use database_schema::in_zone;
+pub use database_schema::{in_zone, read_by};
 pub use pg_catalog::SystemCatalog;
 
 pub(crate) const INFORMATION_SCHEMA: &str = "information_schema";

@@ -276,7 +276,8 @@ impl TimescaleSchema {
 fn view_row(catalog: &Catalog, view: &meta::View) -> Row {
     let schema = catalog.database_by_id(view.database).map(|one| one.name.clone());
     let names = [ScalarValue::Utf8(schema), view.name.as_str().into(), "root".into()];
-    let rest = [false.into(), true.into(), view.definition.as_str().into(), true.into()];
+    let query = sql::view_sources::definition(catalog, view);
+    let rest = [false.into(), true.into(), query.as_ref().into(), true.into()];
     names.into_iter().chain(rest).collect()
 }
 

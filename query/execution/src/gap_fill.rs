@@ -163,17 +163,24 @@ fn fill_aggregate(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
     let Some(call) = call_of(&aggregate.group_expr[*at], &NAMES) else {
         return Err(Error::internal("a call was just found").into());
     };
-    let Request { windows, time, start } =
+    let Request { windows, time, start, range: [from, to] } =
         Request::of(call, aggregate.schema.field(*at).data_type().clone())?;
     // In another zone than UTC the time is cast to what windows take.
     let bare = match &time {
         Expr::Cast(cast) if is_time(cast.field.data_type()) => cast.expr.as_ref(),
         other => other,
     };
-    let bounds = match bare {
+    let mut bounds = match bare {
         Expr::Column(column) => bounds(&aggregate.input, column),
         _ => Vec::new(),
     };
+    for (value, op, alike) in
+        [(from, Operator::GtEq, Operator::Gt), (to, Operator::Lt, Operator::LtEq)]
+    {
+        let Some(value) = value else { continue };
+        bounds.retain(|bound| bound.op != op && bound.op != alike);
+        bounds.push(Bound { op, value });
+    }
     let name = aggregate.group_expr[*at].schema_name().to_string();
     let mut groups = aggregate.group_expr.clone();
     groups[*at] = start.alias(name);

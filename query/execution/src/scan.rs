@@ -125,6 +125,7 @@ pub struct SentScan {
     times: TimeRange,
     filter: SeriesFilter,
     values: Vec<ValueTest>,
+    lookups: Vec<cluster::Lookup>,
     order: Vec<ColumnId>,
     limit: Option<usize>,
     last_rows: bool,
@@ -322,6 +323,7 @@ impl TskvScanExec {
             times: self.request.times,
             filter: self.request.filter.clone(),
             values: self.request.values.clone(),
+            lookups: self.request.lookups.clone(),
             order: self.request.order.clone(),
             limit: self.limit,
             last_rows: self.last_rows,
@@ -353,6 +355,7 @@ impl TskvScanExec {
             times: sent.times,
             filter: sent.filter,
             values: sent.values,
+            lookups: sent.lookups,
             order: sent.order,
         };
         Ok(Self {
@@ -669,13 +672,22 @@ impl DisplayAs for TskvScanExec {
         }
         let columns: Vec<&str> =
             self.request.schema.fields().iter().map(|field| field.name().as_str()).collect();
+        let name_of = |field: ColumnId| {
+            let is_it =
+                |column: &ScanColumn| matches!(column, ScanColumn::Field(id, _) if *id == field);
+            columns.get(self.request.columns.iter().position(is_it)?).copied()
+        };
+        for name in self.request.lookups.iter().filter_map(|lookup| name_of(lookup.column)) {
+            write!(f, ", index={name}")?;
+        }
         if !self.request.values.is_empty() {
             let told = self.request.values.iter().filter_map(|test| {
-                let is_tested = |column: &ScanColumn| {
-                    matches!(column, ScanColumn::Field(id, _) if *id == test.column)
-                };
-                let name = columns.get(self.request.columns.iter().position(is_tested)?)?;
-                Some(format!("{name} {} {}", test.comparison.sign(), test.number))
+                Some(format!(
+                    "{} {} {}",
+                    name_of(test.column)?,
+                    test.comparison.sign(),
+                    test.number
+                ))
             });
             write!(f, ", values=[{}]", told.collect::<Vec<_>>().join(", "))?;
         }

@@ -2,6 +2,7 @@
 
 pub mod context;
 pub(crate) mod declared;
+mod lookups;
 pub mod tag_tests;
 mod value_tests;
 mod window_bounds;
@@ -116,6 +117,7 @@ struct PushedFilter {
     times: Option<TimeRange>,
     tags: SeriesFilter,
     values: Vec<ValueTest>,
+    lookup: Option<cluster::Lookup>,
     /// Whether the times are wider than the filter.
     is_loose: bool,
 }
@@ -170,7 +172,9 @@ impl TableProvider for TskvTable {
                 });
             }
             Ok(match self.table.push(bound(filter, values)?.as_ref()) {
-                Some(pushed) if pushed.values.is_empty() && !pushed.is_loose => {
+                Some(pushed)
+                    if pushed.values.is_empty() && pushed.lookup.is_none() && !pushed.is_loose =>
+                {
                     TableProviderFilterPushDown::Exact
                 }
                 Some(_) => TableProviderFilterPushDown::Inexact,
@@ -257,6 +261,11 @@ impl TskvTable {
         let database = &self.table.database;
         database.options.ttl != Span::Infinite
             || self.cluster.catalog().has_thin_buckets(database.id)
+    }
+
+    /// Returns whether a value index finds the rows of a filter.
+    pub fn has_index_for(&self, filter: &Expr) -> bool {
+        lookups::lookup(&self.table.table, &self.table.schema, filter).is_some()
     }
 
     /// Returns the way to the rows.
@@ -381,7 +390,7 @@ impl TableRead {
             }
         });
         let (mut times, mut filter) = (TimeRange::ALL, SeriesFilter::default());
-        let mut values = Vec::new();
+        let (mut values, mut lookups) = (Vec::new(), Vec::new());
         for one in &self.filters {
             let Some(pushed) = self.table.push(bound(one, bound_values)?.as_ref()) else {
                 return Ok(None);
@@ -390,6 +399,7 @@ impl TableRead {
             filter.terms.extend(pushed.tags.terms);
             filter.tests.extend(pushed.tags.tests);
             values.extend(pushed.values);
+            lookups.extend(pushed.lookup);
         }
         Ok(Some(ScanRequest {
             table: table.id,
@@ -398,6 +408,7 @@ impl TableRead {
             times,
             filter,
             values,
+            lookups,
             order: table.tags().map(|tag| tag.id).collect(),
         }))
     }
@@ -471,10 +482,18 @@ impl ReadTable {
     }
 
     fn push(&self, filter: &Expr) -> Option<PushedFilter> {
+        let pushed = self.push_without_index(filter);
+        match lookups::lookup(&self.table, &self.schema, filter) {
+            None => pushed,
+            lookup => Some(PushedFilter { lookup, ..pushed.unwrap_or_default() }),
+        }
+    }
+
+    fn push_without_index(&self, filter: &Expr) -> Option<PushedFilter> {
         match filter {
             // IN of two or three values becomes this.
             Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
-                self.push(left)?.or(self.push(right)?)
+                self.push_without_index(left)?.or(self.push_without_index(right)?)
             }
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
                 match (left.as_ref(), right.as_ref()) {

@@ -12,7 +12,7 @@ pub mod profile;
 pub mod public_key;
 pub mod scram;
 
-use meta::{Catalog, CustomRole, GrantObject, Level, Role, SystemRole, Tenant, User};
+use meta::{Catalog, CustomRole, GrantObject, Level, Role, SystemRole, Tenant, User, View};
 use model::{DatabaseId, TableId, TenantId, UserId};
 use values::error::{Error, Result};
 
@@ -118,6 +118,20 @@ pub fn granted(role: &CustomRole, object: Object) -> Option<Level> {
     };
     let grants = role.grants.iter().filter(|grant| covers(grant.object));
     grants.map(|grant| grant.level).max()
+}
+
+/// Returns the owner of a view, if the view itself was granted to who asks. A grant on its database does not count:
+/// the view may read other databases.
+pub fn owner_reading_for(catalog: &Catalog, who: Identity, view: &View) -> Option<UserId> {
+    let tenant = catalog.tenant_by_id(who.tenant)?;
+    let Role::Custom(role) = tenant.members.get(&who.user)? else { return None };
+    let is_granted = is_granted_itself(tenant.roles.get(role)?, view.id);
+    view.owner.filter(|owner| is_granted && catalog.user_by_id(*owner).is_some())
+}
+
+/// Returns whether a role has a grant on a relation, apart from those on its database.
+pub fn is_granted_itself(role: &CustomRole, relation: TableId) -> bool {
+    role.grants.iter().any(|grant| grant.object == GrantObject::Table(relation))
 }
 
 fn denied(catalog: &Catalog, need: Need) -> Error {

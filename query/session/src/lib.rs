@@ -5,6 +5,7 @@
 //! | folder     | holds                                                                                  |
 //! |------------|----------------------------------------------------------------------------------------|
 //! | `timescale` | the arguments and results of TimescaleDB's functions; chunks and retention            |
+//! | `view_changes` | what renames mean to the views that read a relation; who owns a view             |
 //! | `write`    | rows to points to the cluster: INSERT, COPY, UPDATE, DELETE, line protocol, files read |
 //! | `planning` | a query to its rows: the order of passes, views, the use of kept plans                 |
 //! | `state`    | who the client is, its settings and transaction, what it keeps by name; connecting     |
@@ -16,6 +17,7 @@ pub mod planning;
 pub mod promql;
 pub mod state;
 pub mod timescale;
+pub mod view_changes;
 pub mod write;
 
 pub use state::Session;

@@ -2,10 +2,14 @@
 //!
 //! | module      | holds                                              |
 //! |-------------|----------------------------------------------------|
+//! | `aggregates` | materialized views that outlive chunks            |
 //! | `arguments` | the values of a call's arguments                   |
 //! | `chunks`    | chunks that are listed and dropped; retention      |
+//! | `indexes`   | a new value index for stored rows                  |
 //! | `results`   | the columns of a function, and the rows of a call  |
 
+pub mod aggregates;
 pub mod arguments;
 pub mod chunks;
+pub mod indexes;
 pub mod results;

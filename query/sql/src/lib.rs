@@ -15,6 +15,8 @@
 //! | `position`     | where in a text the name is that an error is about                        |
 //! | `early_views`  | the meaning of the views that version 0.1.0 stored                        |
 //! | `view_dialect` | the comment by which a stored query names its dialect                     |
+//! | `view_sources` | a stored query, with the present names of what it reads                   |
+//! | `windowed`     | queries that sum up each window of time by itself                         |
 //! | `fragment`     | statements put together from constant SQL and users' names and strings    |
 //! | `written`      | a query as text that is read as the same query again                      |
 //!
@@ -34,5 +36,7 @@ pub mod relations;
 pub mod statement;
 pub mod time_bounds;
 pub mod view_dialect;
+pub mod view_sources;
 pub mod visit;
+pub mod windowed;
 pub mod written;

@@ -192,9 +192,9 @@ fn object_name(catalog: &Catalog, object: GrantObject) -> Option<String> {
             format!("DATABASE {}", quoting::name(&catalog.database_by_id(id)?.name))
         }
         GrantObject::Table(id) => {
-            let table = catalog.table_by_id(id)?;
-            let database = catalog.database_by_id(table.database)?;
-            format!("TABLE {}.{}", quoting::name(&database.name), quoting::name(&table.name))
+            let (database, name) = catalog.relation_name(id)?;
+            let database = catalog.database_by_id(database)?;
+            format!("TABLE {}.{}", quoting::name(&database.name), quoting::name(name))
         }
     })
 }
@@ -343,13 +343,13 @@ fn view_line(catalog: &Catalog, view: &View) -> Option<String> {
         return external_line(&name, view);
     }
     let columns: Vec<String> = view.columns.iter().map(|(name, _)| quoting::name(name)).collect();
-    let columns = columns.join(", ");
+    let (columns, query) = (columns.join(", "), sql::view_sources::definition(catalog, view));
     if let Some(materialized) = &view.materialized {
         let ttl = materialized.ttl.map(|ttl| format!(" WITH (ttl = '{}')", exact_span(ttl)));
         let head = format!("CREATE MATERIALIZED VIEW IF NOT EXISTS {name} ({columns})");
-        return Some(format!("{head}{} AS {}", ttl.unwrap_or_default(), view.definition));
+        return Some(format!("{head}{} AS {query}", ttl.unwrap_or_default()));
     }
-    Some(format!("CREATE OR REPLACE VIEW {name} ({columns}) AS {}", view.definition))
+    Some(format!("CREATE OR REPLACE VIEW {name} ({columns}) AS {query}"))
 }
 
 fn external_line(name: &str, view: &View) -> Option<String> {

@@ -19,7 +19,7 @@ use values::error::{Error, Result};
 
 use crate::statements::ddl::skip;
 use crate::statements::output::Output;
-use crate::statements::views::view_command;
+use crate::statements::views::view_commands;
 
 const KIND: &str = "materialized view";
 /// What a query must be like for window states to answer it.
@@ -40,11 +40,11 @@ pub(super) async fn define(session: &Session, statement: &MaterializedView) -> R
             {
                 return Ok(skip(session, "relation", own, "already exists", tag));
             }
-            let created = view_command(session, (name, columns), false, query).await?;
-            let materialized = materialize(session, (database, own), *options, query).await?;
-            session.submit_all(vec![created, materialized]).await?;
+            let mut commands = view_commands(session, (name, columns), false, query).await?;
+            commands.push(materialize(session, (database, own), *options, query).await?);
+            session.submit_all(commands).await?;
             if let Some(view) = session.catalog().view(database, own) {
-                session::timescale::chunks::warn_of_stopped_retention(session, view);
+                session::timescale::aggregates::warn_of_stopped_retention(session, view);
             }
         }
         MaterializedView::Alter { name, if_exists, options } => {

@@ -67,18 +67,22 @@ pub(crate) async fn drop_role(session: &Session, name: &str) -> Result<Output> {
 pub(crate) async fn grant(session: &Session, statement: &GrantStatement) -> Result<Output> {
     session.check(Need::Govern)?;
     let tenant = own_tenant(session)?;
-    let mut changes = Vec::new();
+    let mut commands = Vec::new();
     for role in &statement.roles {
         if !tenant.roles.contains_key(role) {
             return Err(no_such_role(session, role));
         }
         for (level, object) in &statement.grants {
             let object = granted_on(session, object)?;
+            if !statement.revoke {
+                commands.extend(session.ownership_for_grant(object).await?);
+            }
             let change = GrantChange { object, level: *level, revoke: statement.revoke };
-            changes.push(TenantChange::Grant(role.clone(), change));
+            let change = TenantChange::Grant(role.clone(), change);
+            commands.push(Command::AlterTenant { tenant: tenant.id, change });
         }
     }
-    change_own_tenant(session, changes).await?;
+    session.submit_all(commands).await?;
     Ok(Output::Done(if statement.revoke { "REVOKE" } else { "GRANT" }))
 }
 
@@ -97,13 +101,15 @@ fn no_such_role(session: &Session, name: &str) -> Error {
 fn granted_on(session: &Session, object: &GrantedOn) -> Result<GrantObject> {
     Ok(match object {
         GrantedOn::Database(name) => GrantObject::Database(session.user_database(name)?.id),
-        GrantedOn::Table(name) => GrantObject::Table(match session.external(name) {
-            Some((_, table)) => table.id,
-            None => match session.relation_named(name) {
-                Some(relation) => relation.id,
-                None => session.user_table(name)?.1.id,
+        GrantedOn::Table(name) => GrantObject::Table(
+            match session.external(name).map(|(_, table)| table).or(session.view_named(name)) {
+                Some(view) => view.id,
+                None => match session.relation_named(name) {
+                    Some(relation) => relation.id,
+                    None => session.user_table(name)?.1.id,
+                },
             },
-        }),
+        ),
     })
 }
 

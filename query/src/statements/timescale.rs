@@ -136,16 +136,21 @@ async fn set_extension(session: &Session, is_created: bool) -> Result<()> {
 }
 
 async fn rows_of(session: &Arc<Session>, call: &Call, arguments: &Arguments) -> Result<Vec<Row>> {
+    let is_view = arguments.view(session).is_some();
     let value: ScalarValue = match call.function {
         Function::CreateHypertable | Function::CreateByRange => {
             return Ok(vec![create_hypertable(session, call.function, arguments).await?]);
         }
+        Function::ShowChunks | Function::DropChunks if is_view => return Ok(Vec::new()),
+        Function::SetChunkInterval if is_view => {
+            needless(session, call, arguments).map(|()| "".into())?
+        }
         Function::ShowChunks | Function::DropChunks => {
             let chunks = Selection::of_call(session, arguments).await?;
-            let names = chunks.names(session).await?;
-            if call.function == Function::DropChunks {
-                chunks.drop_rows(session).await?;
-            }
+            let names = match call.function {
+                Function::DropChunks => chunks.drop_rows(session).await?,
+                _ => chunks.names(session).await?,
+            };
             return Ok(names.into_iter().map(|name| vec![name.into()]).collect());
         }
         Function::SetChunkInterval => {

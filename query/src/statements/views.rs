@@ -127,17 +127,17 @@ pub(crate) async fn create_view(
     replace: bool,
     query: &ast::Query,
 ) -> Result<Output> {
-    session.submit_all(vec![view_command(session, (name, columns), replace, query).await?]).await?;
+    session.submit_all(view_commands(session, (name, columns), replace, query).await?).await?;
     Ok(Output::Done("CREATE VIEW"))
 }
 
-/// Checks the query of a view, and returns the command that creates it.
-pub(super) async fn view_command(
+/// Checks the query of a view, and returns the commands that create it.
+pub(super) async fn view_commands(
     session: &Session,
     (name, columns): (&[String], &[String]),
     replace: bool,
     query: &ast::Query,
-) -> Result<Command> {
+) -> Result<Vec<Command>> {
     let (database, name) = session.split_table(name)?;
     let database = session.user_database(&database)?.id;
     session.check(Need::Define(Object::database(database)))?;
@@ -168,9 +168,18 @@ pub(super) async fn view_command(
         let names = names.collect::<Vec<_>>().join(", ");
         definition = format!("SELECT {names} FROM ({definition}) AS {}", quoting::name(name));
     }
+    let ownership = session.ownership(database, name).await;
     let (name, definition) =
         (name.to_owned(), view_dialect::marked(&definition, session.dialect()));
-    Ok(Command::CreateView { database, name, columns: named, definition, replace, external: false })
+    let create = Command::CreateView {
+        database,
+        name,
+        columns: named,
+        definition,
+        replace,
+        external: false,
+    };
+    Ok([create].into_iter().chain(ownership).collect())
 }
 
 /// Returns the columns of a query, which must have no parameters.

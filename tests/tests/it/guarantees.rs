@@ -1,6 +1,6 @@
 //! What a cluster promises about definitions, snapshots, slow links and stalls (`guarantees.py`),
 //! about healing itself (`healing.py`), encryption (`encryption.py`), regions (`regions.py`),
-//! logins (`logins.py`), capacity (`scale.py`) and hypertables (`hypertables.py`).
+//! logins (`logins.py`), capacity (`scale.py`), hypertables (`hypertables.py`) and views (`views.py`).
 
 use tests::binary;
 
@@ -61,6 +61,16 @@ fn hypertables_answer_as_postgresql_does() {
 #[test]
 fn the_functions_of_timescaledb_work_on_hypertables() {
     run_script("hypertables.py", &["Functions"]);
+}
+
+#[test]
+fn continuous_aggregates_outlive_the_chunks_of_their_hypertable() {
+    run_script("hypertables.py", &["Aggregates"]);
+}
+
+#[test]
+fn views_follow_renames_and_can_be_granted() {
+    run_script("views.py", &[]);
 }
 
 #[test]

@@ -9,17 +9,21 @@ use model::{ColumnId, TableId, TimeRange, ValueType};
 use runs::ValueTest;
 
 use super::layers::{self, TableStates};
+use super::value_index::Section;
 
 /// First bytes of a file.
 pub(super) const MAGIC: &[u8; 8] = b"CNOSTSM\0";
 /// The newest version that is read, and the oldest: its columns have no ends, and no vectors.
-pub(super) const VERSION: u32 = 5;
+pub(super) const VERSION: u32 = 6;
 pub(super) const VERSION_READ_MIN: u32 = 2;
+/// The version of a file without a value index.
+const STATES_VERSION: u32 = 5;
 /// The version in a file's header, which is written first; the trailer tells what a reader needs.
 pub(super) const PAGES_VERSION: u32 = 4;
 /// What of a row group follows in the map, and what it is.
 const HAS_LAST_ROWS: u8 = 1;
 const IS_KEYLESS: u8 = 2;
+const HAS_INDEX: u8 = 4;
 /// What of a column follows in the map.
 const HAS_WRITTEN: u8 = 1;
 const HAS_EXTREMES: u8 = 2;
@@ -104,6 +108,8 @@ pub(crate) struct RowGroup {
     pub(super) last_rows: Option<Page>,
     /// Whether the table has no key, so that each row is kept.
     pub(crate) keyless: bool,
+    /// The value index of this row group and the next ones.
+    pub(super) index: Option<Box<Section>>,
 }
 
 impl RowGroup {
@@ -112,7 +118,8 @@ impl RowGroup {
         let of_columns = self.columns.iter().flat_map(|one| [Some(one.values), one.written]);
         let pages =
             of_columns.chain([Some(self.series_page), Some(self.time_page), self.last_rows]);
-        pages.flatten().map(|page| u64::from(page.len)).sum()
+        let of_index = self.index.iter().flat_map(|section| section.pages()).map(|one| one.page);
+        pages.flatten().chain(of_index).map(|page| u64::from(page.len)).sum()
     }
 
     /// Returns about how many bytes the named columns take once decoded.
@@ -264,11 +271,14 @@ fn extremes_of_doubles(values: impl Iterator<Item = f64> + Clone) -> Option<Extr
 pub(super) fn version_of(groups: &[RowGroup], states: &[TableStates]) -> u32 {
     let is_new =
         |group: &RowGroup| group.keyless || group.columns.iter().any(|one| one.is_of_steps);
-    if !states.is_empty() || groups.iter().any(is_new) { VERSION } else { PAGES_VERSION }
+    if groups.iter().any(|group| group.index.is_some()) {
+        return VERSION;
+    }
+    if !states.is_empty() || groups.iter().any(is_new) { STATES_VERSION } else { PAGES_VERSION }
 }
 
 /// Encodes the map.
-// FORMAT: docs/formats/tsm.md, v5
+// FORMAT: docs/formats/tsm.md, v6
 pub(super) fn encode(groups: &[RowGroup], states: &[TableStates]) -> Vec<u8> {
     let mut out = Vec::new();
     out.put_varint(groups.len() as u64);
@@ -284,10 +294,15 @@ pub(super) fn encode(groups: &[RowGroup], states: &[TableStates]) -> Vec<u8> {
         put_page(group.time_page, &mut out);
         let flag = |is_there: bool, flag: u8| if is_there { flag } else { 0 };
         out.put_u8(
-            flag(group.last_rows.is_some(), HAS_LAST_ROWS) | flag(group.keyless, IS_KEYLESS),
+            flag(group.last_rows.is_some(), HAS_LAST_ROWS)
+                | flag(group.keyless, IS_KEYLESS)
+                | flag(group.index.is_some(), HAS_INDEX),
         );
         if let Some(page) = group.last_rows {
             put_page(page, &mut out);
+        }
+        if let Some(section) = &group.index {
+            section.encode(&mut out);
         }
         out.put_varint(group.columns.len() as u64);
         for column in &group.columns {
@@ -340,11 +355,13 @@ pub(super) fn decode(bytes: &[u8], pages_end: u64) -> Decoded<(Vec<RowGroup>, Ve
         let series_page = take_page(&mut reader, pages_end)?;
         let time_page = take_page(&mut reader, pages_end)?;
         let flags = reader.u8()?;
-        if flags > HAS_LAST_ROWS | IS_KEYLESS {
+        if flags > HAS_LAST_ROWS | IS_KEYLESS | HAS_INDEX {
             return malformed(format!("row group flags {flags}"));
         }
         let has_last_rows = flags & HAS_LAST_ROWS != 0;
         let last_rows = if has_last_rows { Some(take_page(&mut reader, pages_end)?) } else { None };
+        let index = (flags & HAS_INDEX != 0).then(|| Section::decode(&mut reader, pages_end));
+        let index = index.transpose()?.map(Box::new);
         let columns = reader.count(30)?;
         let columns =
             (0..columns).map(|_| take_column(&mut reader, pages_end)).collect::<Decoded<_>>()?;
@@ -359,6 +376,7 @@ pub(super) fn decode(bytes: &[u8], pages_end: u64) -> Decoded<(Vec<RowGroup>, Ve
             columns,
             last_rows,
             keyless: flags & IS_KEYLESS != 0,
+            index,
         });
     }
     let states =

@@ -1,6 +1,7 @@
 //! Reads a TSM file: the footer once, then the pages a scan asks for.
 #![deny(clippy::indexing_slicing)]
 
+use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use super::footer::{
     self, HEADER_BYTES, MAGIC, Page, RowGroup, TRAILER_BYTES, VERSION, VERSION_READ_MIN,
 };
 use super::layers::{Layer, StateGroup, TableStates};
+use super::value_index::{IndexPage, Lookup, SECTION_GROUPS, group_of};
 use super::{last_rows, vector_rows};
 use crate::decoded::FileMark;
 use crate::disk::{Disk, DiskFile};
@@ -249,6 +251,66 @@ impl TsmFile {
         Ok(states)
     }
 
+    /// Returns whether the rows of a table have a value index of a field.
+    pub(crate) fn has_index(&self, table: TableId, column: ColumnId) -> bool {
+        let section =
+            self.groups.get(self.groups_of(table).start).and_then(|first| first.index.as_ref());
+        section.is_some_and(|section| section.pages_of(column).is_some())
+    }
+
+    /// Returns those of some row groups that may have a value of a lookup. Their numbers ascend.
+    pub(crate) fn groups_with_values(
+        &self,
+        among: &[usize],
+        lookup: &Lookup,
+    ) -> Result<HashSet<usize>> {
+        let (mut found, mut rest) = (HashSet::new(), among);
+        while let Some(number) = rest.first().copied() {
+            let mut before = (number.saturating_sub(SECTION_GROUPS - 1)..=number).rev();
+            let section = before.find_map(|at| Some((at, self.groups.get(at)?.index.as_ref()?)));
+            let indexed = section.and_then(|(first, section)| {
+                let end = Some(first + usize::from(section.groups)).filter(|end| number < *end)?;
+                Some((first, end, section.pages_of(lookup.column)?))
+            });
+            let end = indexed.map_or(number + 1, |(_, end, _)| end);
+            let (covered, later) = rest.split_at(rest.partition_point(|other| *other < end));
+            match indexed {
+                Some((first, _, pages)) => {
+                    let groups = self
+                        .entries_of(pages, lookup)?
+                        .into_iter()
+                        .map(|entry| first + group_of(entry));
+                    found.extend(groups.filter(|group| covered.binary_search(group).is_ok()));
+                }
+                None => found.extend(covered),
+            }
+            rest = later;
+        }
+        Ok(found)
+    }
+
+    fn entries_of(&self, pages: &[IndexPage], lookup: &Lookup) -> Result<Vec<i64>> {
+        let mut asked: BTreeMap<usize, Vec<Range<i64>>> = BTreeMap::new();
+        for wanted in lookup.hashes.iter().map(|hash| hash.entries()) {
+            let from = pages.partition_point(|page| page.first <= wanted.start).saturating_sub(1);
+            for at in from..pages.partition_point(|page| page.first < wanted.end) {
+                asked.entry(at).or_default().push(wanted.clone());
+            }
+        }
+        let mut found = Vec::new();
+        for (page, ranges) in
+            asked.iter().filter_map(|(at, ranges)| Some((pages.get(*at)?, ranges)))
+        {
+            let entries = self.keys(page.page, page.entries as usize)?;
+            for wanted in ranges {
+                let from = entries.partition_point(|entry| *entry < wanted.start);
+                let later = entries.get(from..).unwrap_or_default().iter();
+                found.extend(later.take_while(|entry| **entry < wanted.end));
+            }
+        }
+        Ok(found)
+    }
+
     /// Reads and checks every page.
     pub(crate) fn verify(&self) -> Result<()> {
         for group in &self.groups {
@@ -256,6 +318,9 @@ impl TsmFile {
                 group.columns.iter().map(|column| (column.id, column.value_type)).collect();
             self.read(group, &columns)?;
             self.read_last(group, &columns)?;
+            for page in group.index.iter().flat_map(|section| section.pages()) {
+                self.keys(page.page, page.entries as usize)?;
+            }
         }
         for layer in self.states.iter().flat_map(|states| &states.layers) {
             for group in layer.groups() {
@@ -286,6 +351,11 @@ impl TsmFile {
                 nulls: column.nulls,
                 ..info("column", column.values)?
             });
+        }
+        for (id, of_index) in group.index.iter().flat_map(|section| &section.fields) {
+            for page in of_index {
+                pages.push(PageInfo { column: Some(*id), ..info("index", page.page)? });
+            }
         }
         Ok(pages)
     }
@@ -480,6 +550,6 @@ mod tests {
             (VERSION_READ_MIN..VERSION).all(|version| matches!(with_version(version), Ok(Ok(()))))
         );
         let refused = with_version(1).unwrap_err().to_string();
-        assert!(refused.contains("tsm version 1; this program reads 2 to 5"), "{refused}");
+        assert!(refused.contains("tsm version 1; this program reads 2 to 6"), "{refused}");
     }
 }

@@ -17,6 +17,7 @@ use window_states::States;
 use super::footer::{self, ColumnPages, HEADER_BYTES, MAGIC, PAGES_VERSION, Page, RowGroup};
 use super::last_rows;
 use super::layers::{StateGroup, TableStates};
+use super::value_index::{IndexPage, OpenSection, SECTION_GROUPS, Section};
 use crate::disk::{Disk, DiskFile, parent};
 use crate::error::{Context, Result};
 use crate::schemas::{Schemas, TableStatus};
@@ -47,6 +48,8 @@ pub(crate) struct TsmWriter {
     fate: TableStatus,
     /// For its columns; `None` for light pages, and while some node cannot read version 5.
     encoders: Option<HashMap<ColumnId, ColumnEncoder>>,
+    /// The value index of its last row groups.
+    section: OpenSection,
     /// Rows of the present table that wait for more, in order.
     pending: Vec<Run>,
     pending_rows: usize,
@@ -79,6 +82,7 @@ impl TsmWriter {
             table: None,
             fate: TableStatus::Unknown,
             encoders: None,
+            section: OpenSection::default(),
             pending: Vec::new(),
             pending_rows: 0,
             pending_text_bytes: 0,
@@ -90,9 +94,11 @@ impl TsmWriter {
     pub(crate) fn write_rows(&mut self, table: TableId, run: Run) -> Result<()> {
         if self.table != Some(table) {
             self.end_table()?;
+            self.end_section()?;
             assert!(self.groups.last().is_none_or(|last| last.table < table), "tables in order");
             self.table = Some(table);
             self.fate = self.schemas.table(table);
+            self.section = OpenSection::of(self.fate.indexed_fields());
             let is_new = self.effort == Effort::Dense && self.schemas.windows(table).is_some();
             self.encoders = is_new.then(HashMap::new);
         }
@@ -195,7 +201,37 @@ impl TsmWriter {
             columns,
             last_rows,
             keyless: run.keyless,
+            index: None,
         });
+        if !self.section.fields.is_empty() {
+            self.section.add(run);
+        }
+        if usize::from(self.section.groups) == SECTION_GROUPS {
+            self.end_section()?;
+        }
+        Ok(())
+    }
+
+    /// Writes the value index of the row groups that have none yet.
+    fn end_section(&mut self) -> Result<()> {
+        let next = OpenSection::of(self.section.fields.iter().map(|(id, _)| *id).collect());
+        let OpenSection { groups, fields } = std::mem::replace(&mut self.section, next);
+        if groups == 0 {
+            return Ok(());
+        }
+        let mut section = Section { groups, fields: Vec::new() };
+        for (id, mut entries) in fields {
+            entries.sort_unstable();
+            let mut pages = Vec::new();
+            for part in entries.chunks(PAGE_ROWS_MAX) {
+                let page =
+                    self.write_page(&encodings::encode_keys(part, &[part.len()], self.effort))?;
+                pages.push(IndexPage { first: part[0], entries: part.len() as u32, page });
+            }
+            section.fields.push((id, pages));
+        }
+        let first = self.groups.len() - usize::from(groups);
+        self.groups[first].index = Some(Box::new(section));
         Ok(())
     }
 
@@ -264,6 +300,7 @@ impl TsmWriter {
     /// file is then of no use.
     pub(crate) fn finish(mut self) -> Result<bool> {
         self.end_table()?;
+        self.end_section()?;
         if self.groups.is_empty() && self.states.is_empty() {
             return Ok(false);
         }

@@ -218,6 +218,7 @@ impl TestVnode {
             times,
             filter,
             values: Vec::new(),
+            lookups: Vec::new(),
             order: vec![TAG],
         }
     }

@@ -388,6 +388,7 @@ impl Query {
             times: self.times,
             filter: filter_of(self.filter),
             values: Vec::new(),
+            lookups: Vec::new(),
             order: vec![REGION, HOST],
         };
         vnode.scan_with(request, held)

@@ -305,7 +305,10 @@ fn folders_of_runtime_name_lower_folders_only() {
 
 #[test]
 fn folders_of_session_name_lower_folders_only() {
-    check_layers("query/session/src", &["promql", "state", "planning", "write", "timescale"]);
+    check_layers(
+        "query/session/src",
+        &["promql", "state", "planning", "write", "view_changes", "timescale"],
+    );
 }
 
 #[test]

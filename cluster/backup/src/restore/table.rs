@@ -186,6 +186,7 @@ fn scan_of(table: &Table, times: TimeRange) -> ScanRequest {
         times,
         filter: SeriesFilter::default(),
         values: Vec::new(),
+        lookups: Vec::new(),
         order: table.tags().map(|tag| tag.id).collect(),
     }
 }

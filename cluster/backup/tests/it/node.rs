@@ -192,6 +192,7 @@ impl TestNode {
             times: TimeRange::ALL,
             filter: SeriesFilter::default(),
             values: Vec::new(),
+            lookups: Vec::new(),
             order: vec![host],
         };
         let scans = self.job.cluster.scan_with(table.database, &request, Default::default()).await;

@@ -27,7 +27,10 @@ const DECLARED: [(&str, &str); 11] = [
         "time_bucket",
         "bucket_width = NULL, ts = NULL, timezone = NULL, origin = NULL, offset = NULL",
     ),
-    (TIME_BUCKET_GAPFILL, "bucket_width = NULL, ts = NULL, timezone = NULL"),
+    (
+        TIME_BUCKET_GAPFILL,
+        "bucket_width = NULL, ts = NULL, timezone = NULL, start = NULL, finish = NULL",
+    ),
 ];
 
 /// Returns the name of each argument of a function of [`DECLARED`], and its default.

@@ -2,7 +2,7 @@
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
-use expressions::functions::time_window::DATE_BIN_GAPFILL;
+use expressions::functions::time_window::{DATE_BIN_GAPFILL, TIME_BUCKET_GAPFILL};
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use typing::SqlType;
 use values::error::{Error, Result};
@@ -99,6 +99,25 @@ impl Analyzer<'_> {
                     name,
                     vec![width.clone(), time.clone(), Typed::null(), zone.clone()],
                 )?,
+            (TIME_BUCKET_GAPFILL, [width, time, rest @ ..]) if !rest.is_empty() => {
+                let has_zone =
+                    rest.len() > 2 || (rest.len() == 1 && rest[0].text().is_none_or(is_zone));
+                let (zone, range) = rest.split_at(usize::from(has_zone));
+                let mut all = vec![
+                    width.clone(),
+                    time.clone(),
+                    zone.first().cloned().unwrap_or_else(Typed::null),
+                ];
+                for bound in range {
+                    let as_time = if time.ty.base == pg::TIMESTAMP {
+                        "$1::timestamp"
+                    } else {
+                        "$1::timestamptz"
+                    };
+                    all.push(self.expand(as_time, vec![bound.clone()])?);
+                }
+                self.implementation(name, all)?
+            }
             _ => return Ok(None),
         }))
     }

@@ -8,7 +8,7 @@ use meta::{Catalog, CustomRole, GrantObject, Level};
 
 use crate::pg_catalog::listings::OWNER;
 use crate::pg_catalog::objects::{PUBLIC, user_oid};
-use runtime::access::{Identity, Need, Object, check, granted};
+use runtime::access::{Identity, Need, Object, check, granted, is_granted_itself};
 
 /// The first OID of roles, and how many there are. Roles have no ids: an OID is a hash of the name.
 const ROLE_OIDS: i32 = 1_000_000_000;
@@ -67,9 +67,13 @@ pub(super) fn roles(catalog: &Catalog, who: Identity) -> Vec<Role> {
     roles
 }
 
-/// Returns `relacl`, with what was granted on the table's database; `None` if nothing was granted.
-pub(super) fn of_table(roles: &[Role], table: Object) -> Option<Vec<String>> {
-    let items = roles.iter().filter_map(|role| {
+/// Returns `relacl`; `None` if nothing was granted. A table shows what was granted on its database too. A view does
+/// not: restored from a dump, that would lend the role its owner's rights.
+pub(super) fn of_table(roles: &[Role], table: Object, is_view: bool) -> Option<Vec<String>> {
+    let counts = |role: &&Role| {
+        !is_view || table.table.is_some_and(|id| is_granted_itself(&role.definition, id))
+    };
+    let items = roles.iter().filter(counts).filter_map(|role| {
         let letters = match granted(&role.definition, table)? {
             Level::Read => "r",
             Level::Write => "arwdD",

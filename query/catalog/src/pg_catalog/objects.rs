@@ -217,7 +217,8 @@ impl Objects {
                 made.relations.push(of_table(database, table, &mut taken));
             }
             made.relations.extend(defined);
-            made.relations.extend(catalog.views(database.id).map(|view| of_view(database, view)));
+            made.relations
+                .extend(catalog.views(database.id).map(|view| of_view(catalog, database, view)));
         }
         if !temporary.is_empty() {
             let name = TEMPORARY_SCHEMA.to_owned();
@@ -355,9 +356,9 @@ fn of_table(
     }
 }
 
-fn of_view(database: &Arc<meta::Database>, view: &Arc<meta::View>) -> Relation {
+fn of_view(catalog: &Catalog, database: &Arc<meta::Database>, view: &Arc<meta::View>) -> Relation {
     let columns = columns_of(&view_schema(view));
-    let (definition, reads) = (!view.external).then(|| view_query(view)).unzip();
+    let (definition, reads) = (!view.external).then(|| view_query(catalog, view)).unzip();
     let kind = match &view.materialized {
         Some(materialized) => RelationKind::MaterializedView(materialized.ttl),
         None if view.external => RelationKind::External,
@@ -380,9 +381,10 @@ fn of_view(database: &Arc<meta::Database>, view: &Arc<meta::View>) -> Relation {
 }
 
 /// Returns a query with the columns of a view, and the relations that it reads.
-fn view_query(view: &meta::View) -> (String, Vec<Vec<String>>) {
-    let (mut text, mut reads) = (view.definition.clone(), Vec::new());
-    let (dialect, own_text) = view_dialect::unmarked(&view.definition);
+fn view_query(catalog: &Catalog, view: &meta::View) -> (String, Vec<Vec<String>>) {
+    let definition = sql::view_sources::definition(catalog, view);
+    let (mut text, mut reads) = (definition.to_string(), Vec::new());
+    let (dialect, own_text) = view_dialect::unmarked(&definition);
     let Ok(Some(Statement::Query(mut query))) = parse_one(&text) else { return (text, reads) };
     let DfStatement::Statement(statement) = query.as_mut() else { return (text, reads) };
     let own = if let ast::Statement::Query(query) = statement.as_ref() {

@@ -106,9 +106,8 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
     };
     let is_view = one.definition.is_some();
     let (is_table, parts) = (one.letter() == "r", &one.parts);
-    // A view reads with the privileges of its user.
-    let acl =
-        one.object.filter(|_| is_table).and_then(|table| acl::of_table(&objects.roles, table));
+    let acl = one.object.filter(|_| is_table || is_view);
+    let acl = acl.and_then(|table| acl::of_table(&objects.roles, table, is_view));
     let has_time = parts.is_ordinary && one.columns.iter().any(|column| column.name == "time");
     let checks = parts.constraints.iter().filter(|constraint| constraint.condition().is_some());
     let options = match one.kind {

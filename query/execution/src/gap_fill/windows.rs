@@ -42,6 +42,8 @@ pub(super) struct Request {
     pub(super) time: Expr,
     /// The start of the row's window.
     pub(super) start: Expr,
+    /// The first time that is filled and the first that is not, where the call gives them.
+    pub(super) range: [Option<Expr>; 2],
 }
 
 impl Request {
@@ -73,7 +75,17 @@ impl Request {
             _ => 0,
         };
         let start = windows.start_of(time.clone(), width);
-        Ok(Self { windows, time, start })
+        let is_given = |bound: &Expr| !constant(bound).is_ok_and(|value| value.is_null());
+        let range = [3, 4]
+            .map(|at| argument(at).filter(is_given).filter(|_| call.name() == TIME_BUCKET_GAPFILL));
+        if range.iter().flatten().any(Expr::any_column_refs) {
+            return Err(Error::new(
+                "42601",
+                "the start and the finish of gap filling name no column",
+            )
+            .into());
+        }
+        Ok(Self { windows, time, start, range })
     }
 }
 

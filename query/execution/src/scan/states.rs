@@ -114,7 +114,7 @@ impl TskvScanExec {
     pub(crate) fn can_yield_states(&self) -> bool {
         self.limit.is_none()
             && !self.last_rows
-            && self.request.values.is_empty()
+            && !self.request.tests_fields()
             && !self.is_of_states()
     }
 

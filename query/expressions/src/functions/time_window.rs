@@ -204,8 +204,11 @@ impl TimeWindow {
             (Kind::DateBinGapFill, [width, time, origin, DataType::Utf8 | DataType::Null]) => {
                 Some(vec![as_interval(width)?, as_time(time)?, as_origin(origin)?, DataType::Utf8])
             }
-            (Kind::BucketGapFill, [width, time, DataType::Utf8 | DataType::Null]) => {
-                Some(vec![as_interval(width)?, as_time(time)?, DataType::Utf8])
+            (Kind::BucketGapFill, [width, time, DataType::Utf8 | DataType::Null, range @ ..])
+                if range.len() <= 2 =>
+            {
+                let first = [as_interval(width), as_time(time), Some(DataType::Utf8)];
+                first.into_iter().chain(range.iter().map(as_origin)).collect()
             }
             (Kind::DateBinGapFill | Kind::BucketGapFill, _) => None,
             (_, [time, width]) => Some(vec![as_time(time)?, as_interval(width)?]),
@@ -226,7 +229,7 @@ impl TimeWindow {
         match self.kind {
             Kind::Locf | Kind::Interpolate => "(value)",
             Kind::DateBinGapFill => "(width, time [, origin] [, zone])",
-            Kind::BucketGapFill => "(width, time [, zone]), and the range in WHERE",
+            Kind::BucketGapFill => "(width, time [, zone] [, start, finish])",
             _ => "(time, width [, slide [, origin]])",
         }
     }

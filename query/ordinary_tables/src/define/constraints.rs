@@ -317,9 +317,11 @@ impl Draft<'_> {
         let predicate = new.predicate.as_ref();
         let predicate =
             predicate.map(|one| self.expression(&table, one, Place::Predicate)).transpose()?;
-        if is_series && !new.is_unique {
+        let is_only_listed =
+            new.method.is_some() || matches!(keys.first(), Some(IndexKey::Expression(_)));
+        if is_series && !new.is_unique && is_only_listed {
             self.notice(format!(
-                "index \"{name}\" is listed, but has no entries: a hypertable finds rows by time and by the columns of its key or segmentby"
+                "index \"{name}\" is listed, but has no entries: a hypertable finds rows by equal values of a column"
             ));
         }
         let kind = if new.is_unique { IndexKind::Unique } else { IndexKind::Plain };

@@ -75,8 +75,14 @@ impl Draft<'_> {
                 None => hypertable.options.remove(name),
             };
         }
-        if !options.others.is_empty() {
-            let names: Vec<&str> = options.others.iter().map(|(name, _)| name.as_str()).collect();
+        let names = options.others.iter().map(|(name, _)| name.as_str());
+        let (orders, names): (Vec<_>, Vec<_>) = names.partition(|name| name.ends_with("orderby"));
+        if let Some(name) = orders.first() {
+            self.notice(format!(
+                "{name} gives its first field an index: rows stay in the order of time"
+            ));
+        }
+        if !names.is_empty() {
             self.notice(format!(
                 "{} changes nothing: CnosDB compresses all rows, and keeps them in the order of time",
                 names.join(", ")

@@ -56,6 +56,7 @@ pub fn like_ordinary(
                 constraints.push(Constraint { name: None, rule: Rule::Unique(columns()) })
             }
             IndexKind::Plain | IndexKind::Unique => indexes.push(Ddl::CreateIndex(NewIndex {
+                is_concurrent: false,
                 method: None,
                 name: None,
                 if_not_exists: false,

@@ -100,7 +100,12 @@ impl Draft<'_> {
     }
 
     fn relations_read(&self, view: &View) -> Vec<(DatabaseId, String)> {
-        tables_of(&view.definition).iter().flat_map(|name| (self.scope.resolve)(name)).collect()
+        // A view that waits for a table under the old name does not hold the renamed one.
+        let definition = match sql::view_sources::prefers_names(view) {
+            true => view.definition.as_str().into(),
+            false => sql::view_sources::definition(self.scope.catalog, view),
+        };
+        tables_of(&definition).iter().flat_map(|name| (self.scope.resolve)(name)).collect()
     }
 
     pub(super) fn truncate(

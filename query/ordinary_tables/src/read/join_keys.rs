@@ -223,8 +223,10 @@ fn narrowed_scan(scan: &TableScan, filter: Expr) -> Option<(LogicalPlan, bool)> 
     let gains = match table.downcast_ref::<OrdinaryRows>() {
         Some(table) => table.worth(&narrow.filters) > table.worth(&scan.filters),
         None => {
-            let support = table.downcast_ref::<TskvTable>()?.supports_filters_pushdown(&[&filter]);
-            support.ok()? == [TableProviderFilterPushDown::Exact]
+            let table = table.downcast_ref::<TskvTable>()?;
+            table.has_index_for(&filter)
+                || table.supports_filters_pushdown(&[&filter]).ok()?
+                    == [TableProviderFilterPushDown::Exact]
         }
     };
     gains.then(|| (LogicalPlan::TableScan(narrow), table.is::<OrdinaryRows>()))

@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr};
+use futures::TryStreamExt;
 use model::ordinary::{ColumnDefault, Index, OrdinaryColumn};
+use model::points::array_bytes;
 use sql::ast::{element_type, literal_text};
 use sql::ast::{of_query, parts, quoted, template};
 use sql::parser::insert::{Overriding, overriding};
@@ -25,6 +28,8 @@ use crate::write::{Context, LOCKED_KEYS_MAX, Outcome, Table};
 
 /// How many expressions of VALUES one query computes.
 const COMPUTED_AT_ONCE: usize = 200;
+/// The rows of a query go into a hypertable each time they take so many bytes.
+const LOADED_BYTES: usize = 16 << 20;
 
 /// An INSERT whose names are resolved.
 pub(super) struct Insert<'a> {
@@ -53,6 +58,9 @@ pub(super) async fn insert<'a>(
     params: &'a [ScalarValue],
 ) -> Result<Outcome> {
     let insert = Insert::of(table, statement)?;
+    if let Some(source) = insert.loaded_query() {
+        return Box::pin(insert.load(ctx, source, params)).await;
+    }
     let (given, count) = Box::pin(insert.source(ctx, params)).await?;
     // Two transactions never draw the same number.
     let is_drawn = |index: &&Index| {
@@ -183,6 +191,48 @@ impl<'a> Insert<'a> {
             return Ok((given, listed.first().map_or(0, Vec::len)));
         }
         let rows = ctx.collect(&of_query(source.clone()), params).await?;
+        Ok((self.assigned(ctx, &rows)?, rows.num_rows()))
+    }
+
+    /// Returns the query that fills a hypertable, if its rows need not be seen together.
+    fn loaded_query(&self) -> Option<&'a ast::Query> {
+        let ast::Insert { source, returning, .. } = self.statement;
+        let is_keyless =
+            self.table.schema.is_series() && self.table.unique_indexes().next().is_none();
+        let is_load = is_keyless && returning.is_none() && self.values().is_none();
+        source.as_deref().filter(|source| is_load && self.unnested(source).is_none())
+    }
+
+    /// Moves the rows of a query into the transaction as they come, which keeps them on disk.
+    async fn load(
+        &self,
+        ctx: &Context<'_>,
+        source: &ast::Query,
+        params: &[ScalarValue],
+    ) -> Result<Outcome> {
+        let query = of_query(Box::new(source.clone()));
+        let mut stream = ctx.host.query(&query, params).await?;
+        let (schema, mut count, mut has_more) = (stream.schema(), 0, true);
+        while has_more {
+            let (memory, mut batches) = (ctx.memory.new_empty(), Vec::new());
+            while has_more && memory.size() < LOADED_BYTES {
+                let batch = stream.try_next().await?;
+                has_more = batch.is_some();
+                memory
+                    .try_grow(batch.iter().flat_map(RecordBatch::columns).map(array_bytes).sum())?;
+                batches.extend(batch);
+            }
+            let rows = concat_batches(&schema, &std::mem::take(&mut batches))?;
+            let rows =
+                ctx.completed(self.table, self.assigned(ctx, &rows)?, rows.num_rows()).await?;
+            count += ctx.append(self.table, rows, Some((self.statement, params))).await?.count;
+        }
+        Ok(Outcome { count, returned: None })
+    }
+
+    /// Returns the values that the rows of a query give each column of the table.
+    fn assigned(&self, ctx: &Context<'_>, rows: &RecordBatch) -> Result<Vec<Option<ArrayRef>>> {
+        let mut given = vec![None; self.table.definition.columns.len()];
         self.check_width(rows.num_columns())?;
         for (values, at) in rows.columns().iter().zip(&self.targets) {
             if self.takes_values(*at)? {
@@ -190,7 +240,7 @@ impl<'a> Insert<'a> {
                     Some(assign(values, &self.table.definition.columns[*at], &ctx.clock.zone)?);
             }
         }
-        Ok((given, rows.num_rows()))
+        Ok(given)
     }
 
     /// Reads VALUES by column. Each expression keeps its own type until it is assigned.

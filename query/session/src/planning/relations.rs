@@ -12,9 +12,11 @@ use datafusion::sql::sqlparser::ast;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meta::View;
+use model::UserId;
 use model::sqlstate::{INVALID_CATALOG_NAME, INVALID_SCHEMA_NAME, UNDEFINED_TABLE};
 use ordinary_tables::read::OrdinaryRows;
 use parking_lot::Mutex;
+use runtime::access::{Identity, Need, Object, check, owner_reading_for};
 use sql::parser::{PG_CATALOG, fold};
 use values::error::{Error, Result, nearest};
 
@@ -23,6 +25,8 @@ use crate::planning::views;
 use crate::state::Session;
 
 type Found = Arc<dyn TableProvider>;
+/// The path of a table, and whose rights it is read with if not those of the session.
+type Key = ([String; 3], Option<UserId>);
 type Lookup = BoxFuture<'static, datafusion::error::Result<Option<Found>>>;
 
 /// What one statement has looked up.
@@ -32,8 +36,27 @@ type Lookup = BoxFuture<'static, datafusion::error::Result<Option<Found>>>;
 pub(super) struct Relations<'a> {
     session: &'a Session,
     state: &'a SessionState,
-    found: Mutex<HashMap<Vec<String>, Found>>,
-    pending: Mutex<Option<(Vec<String>, Lookup)>>,
+    found: Mutex<HashMap<Key, Found>>,
+    pending: Mutex<Option<(Key, Lookup)>>,
+    /// The histories of its materialized views. They need no privilege: the query of each view is checked.
+    histories: Mutex<Vec<[String; 3]>>,
+}
+
+/// Returns whose rights a view reads with below one that has a lender's: no more than its own owner's too.
+/// Who may define in its database gets none, because another view could be put in its place.
+fn rights_passed_on(
+    catalog: &meta::Catalog,
+    who: Identity,
+    lender: UserId,
+    view: &View,
+) -> Option<UserId> {
+    let governs = |user| check(catalog, Identity { user, ..who }, Need::Govern).is_ok();
+    let user = match view.owner {
+        Some(owner) if governs(lender) => owner,
+        Some(owner) if owner != lender && !governs(owner) => return None,
+        _ => lender,
+    };
+    check(catalog, who, Need::Define(Object::database(view.database))).is_err().then_some(user)
 }
 
 fn missing(name: &[String]) -> Error {
@@ -42,14 +65,20 @@ fn missing(name: &[String]) -> Error {
 
 impl<'a> Relations<'a> {
     pub(super) fn new(session: &'a Session, state: &'a SessionState) -> Self {
-        Self { session, state, found: Mutex::default(), pending: Mutex::default() }
+        Self {
+            session,
+            state,
+            found: Mutex::default(),
+            pending: Mutex::default(),
+            histories: Mutex::default(),
+        }
     }
 
     /// Finishes the lookup that has ended an analysis. Returns whether there was one.
     pub(super) async fn wait(&self) -> Result<bool> {
-        let Some((path, lookup)) = self.pending.lock().take() else { return Ok(false) };
-        let table = lookup.await?.ok_or_else(|| missing(&path))?;
-        self.found.lock().insert(path, table);
+        let Some((key, lookup)) = self.pending.lock().take() else { return Ok(false) };
+        let table = lookup.await?.ok_or_else(|| missing(&key.0))?;
+        self.found.lock().insert(key, table);
         Ok(true)
     }
 
@@ -63,11 +92,12 @@ impl<'a> Relations<'a> {
         })
     }
 
-    fn rows(&self, written: &[String], path: &[String; 3]) -> Result<Found> {
-        if let Some(found) = self.found.lock().get(path.as_slice()) {
+    fn rows(&self, written: &[String], key: Key) -> Result<Found> {
+        if let Some(found) = self.found.lock().get(&key) {
             return Ok(Arc::clone(found));
         }
-        let (database, name) = (self.database(&path[0], &path[1])?, path[2].clone());
+        let ([tenant, database, name], reader) = key.clone();
+        let database = catalog::read_by(self.database(&tenant, &database)?, reader);
         if !database.table_exist(&name) {
             let names = database.table_names();
             return Err(match nearest(&name, names.iter().map(String::as_str)) {
@@ -77,15 +107,15 @@ impl<'a> Relations<'a> {
         }
         let mut lookup = async move { database.table(&name).await }.boxed();
         let Some(found) = (&mut lookup).now_or_never() else {
-            *self.pending.lock() = Some((path.to_vec(), lookup));
+            *self.pending.lock() = Some((key, lookup));
             return Err(Error::internal("a table is still being looked up"));
         };
         let found = found?.ok_or_else(|| missing(written))?;
-        self.found.lock().insert(path.to_vec(), Arc::clone(&found));
+        self.found.lock().insert(key, Arc::clone(&found));
         Ok(found)
     }
 
-    fn named(&self, written: &[String]) -> Result<Relation> {
+    fn named(&self, written: &[String], reader: Option<UserId>) -> Result<Relation> {
         let session = self.session;
         let parts = match written {
             [table] if session.temporary.contains(table) => sql::ast::parts(&qualified(table))?,
@@ -109,9 +139,22 @@ impl<'a> Relations<'a> {
             }
         };
         if let Some(view) = session.view_named(&parts) {
-            return Ok(Relation::View(views::analyzed(&view, path.into())?));
+            let (catalog, own) = (session.catalog(), session.identity());
+            let asking = Identity { user: reader.unwrap_or(own.user), ..own };
+            let lent = || reader.and_then(|lender| rights_passed_on(&catalog, own, lender, &view));
+            let reader = owner_reading_for(&catalog, asking, &view).or_else(lent);
+            if let Some(history) = catalog.history_of(&view) {
+                self.histories.lock().push([
+                    path[0].clone(),
+                    path[1].clone(),
+                    history.name.clone(),
+                ]);
+            }
+            return Ok(Relation::View(views::analyzed(&catalog, &view, path.into(), reader)?));
         }
-        let rows = self.rows(written, &path)?;
+        let administrator = || session.catalog().user(meta::FIRST_USER).map(|user| user.id);
+        let reader = if self.histories.lock().contains(&path) { administrator() } else { reader };
+        let rows = self.rows(written, (path.clone(), reader))?;
         let key =
             rows.downcast_ref::<OrdinaryRows>().map(OrdinaryRows::primary_key).unwrap_or_default();
         let ignores_case = path[0] == FILES || session.external(&parts).is_some();
@@ -126,14 +169,14 @@ impl<'a> Relations<'a> {
 
 impl Catalog for Relations<'_> {
     /// Line protocol makes tables whose names keep capital letters beyond ASCII, which our DDL folds.
-    fn relation(&self, name: &[ast::Ident]) -> Result<Relation> {
+    fn relation(&self, name: &[ast::Ident], reader: Option<UserId>) -> Result<Relation> {
         let in_ascii = |part: &ast::Ident| {
             part.quote_style.map_or_else(|| part.value.to_ascii_lowercase(), |_| part.value.clone())
         };
         let (exact, folded): (Vec<_>, Vec<_>) =
             name.iter().map(|part| (in_ascii(part), fold(part))).unzip();
-        match self.named(&exact) {
-            Err(error) if error.names_unknown() && exact != folded => self.named(&folded),
+        match self.named(&exact, reader) {
+            Err(error) if error.names_unknown() && exact != folded => self.named(&folded, reader),
             other => other,
         }
     }

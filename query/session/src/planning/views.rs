@@ -1,31 +1,50 @@
-//! The queries of views, as they are stored. A view reads with the rights of who asks, not of who made it.
+//! The queries of views, and what they read.
 
 use std::sync::Arc;
 
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
-use meta::View;
+use meta::{Catalog, View};
+use model::UserId;
 use model::sqlstate::INVALID_OBJECT_DEFINITION;
 use sql::early_views;
 use sql::locking::skip::skips_locked;
 use sql::parser::parse_one;
 use sql::relations::each_table;
 use sql::statement::Statement;
-use sql::view_dialect;
+use sql::windowed::after_stored;
+use sql::{view_dialect, view_sources};
 use values::error::{Error, Result};
 
 use crate::state::Session;
 
+/// Returns the time before which a history has the windows of its view, if it has any.
+pub(crate) fn stored_until(history: &model::TableSchema) -> Option<&str> {
+    let until = history.hypertable()?.options.get(View::STORED_UNTIL)?;
+    Some(until.as_str()).filter(|until| !until.is_empty())
+}
+
 /// Returns a view as the analyzer reads it.
-pub(super) fn analyzed(view: &View, path: Vec<String>) -> Result<analyzer::View> {
-    let query = query_of(view)?;
+pub(super) fn analyzed(
+    catalog: &Catalog,
+    view: &View,
+    path: Vec<String>,
+    reader: Option<UserId>,
+) -> Result<analyzer::View> {
+    let mut query = query_of(catalog, view)?;
     if skips_locked(&query) {
         let what = format!("SKIP LOCKED in view \"{}\"", view.name);
         return Err(Error::unsupported(what).hint("write it in the query itself"));
     }
-    let columns = view.columns.iter().map(|(name, _)| name.clone()).collect();
+    let columns: Vec<_> = view.columns.iter().map(|(name, _)| name.clone()).collect();
+    if let (Some(history), [.., database, _]) = (catalog.history_of(view), path.as_slice())
+        && let Some(until) = stored_until(history)
+    {
+        let name = [database.clone(), history.name.clone()];
+        query = after_stored(query, &columns, (&name, history.time_name(), until))?;
+    }
     let (dialect, _) = view_dialect::unmarked(&view.definition);
-    Ok(analyzer::View { path, query, columns, dialect })
+    Ok(analyzer::View { path, query, columns, dialect, reader })
 }
 
 impl Session {
@@ -45,7 +64,7 @@ impl Session {
                     ));
                 }
                 seen.push(view.id);
-                left.push(*query_of(&view)?);
+                left.push(*query_of(&self.catalog(), &view)?);
                 Ok(())
             })?;
         }
@@ -60,10 +79,15 @@ impl Session {
     }
 }
 
-/// Reads the query that is kept of a view.
-pub fn query_of(view: &View) -> Result<Box<ast::Query>> {
+/// Returns the query of a view, with the present names of what it reads.
+pub fn query_of(catalog: &Catalog, view: &View) -> Result<Box<ast::Query>> {
+    parsed(view, &view_sources::definition(catalog, view))
+}
+
+/// Reads a text of the query of a view.
+pub fn parsed(view: &View, definition: &str) -> Result<Box<ast::Query>> {
     let broken = || Error::new("XX001", format!("view \"{}\" cannot be read", view.name));
-    let Some(Statement::Query(parsed)) = parse_one(&view.definition)? else {
+    let Some(Statement::Query(parsed)) = parse_one(definition)? else {
         return Err(broken());
     };
     let DfStatement::Statement(parsed) = *parsed else { return Err(broken()) };
@@ -73,22 +97,4 @@ pub fn query_of(view: &View) -> Result<Box<ast::Query>> {
         early_views::restore_replacements(&mut query);
     }
     Ok(query)
-}
-
-impl Session {
-    /// Returns whether a view reads a table, by itself or through other views.
-    pub(crate) fn view_reads(&self, view: &View, table: &model::TableSchema) -> bool {
-        let (mut waiting, mut seen) =
-            (vec![view.definition.clone()], std::collections::HashSet::new());
-        while let Some(definition) = waiting.pop() {
-            for name in sql::relations::tables_of(&definition) {
-                if self.relation_named(&name).is_some_and(|found| found.id == table.id) {
-                    return true;
-                }
-                let view = self.view_named(&name).filter(|view| seen.insert(view.id));
-                waiting.extend(view.map(|view| view.definition.clone()));
-            }
-        }
-        false
-    }
 }

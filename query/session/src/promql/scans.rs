@@ -175,6 +175,7 @@ fn request(selected: &Selected, wants_samples: bool, times: TimeRange) -> ScanRe
         times,
         filter: filter(&selected.matchers),
         values: Vec::new(),
+        lookups: Vec::new(),
         // Only samples are merged by their tags.
         order: selected.tags.iter().filter(|_| wants_samples).map(|(tag, _)| *tag).collect(),
     }

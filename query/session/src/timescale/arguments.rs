@@ -6,15 +6,18 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
+use meta::View;
 use model::{TableSchema, sqlstate};
 use sql::ast::{cast_to, select_values};
+use sql::fragment::Fragment;
 use sql::parser::timescale::table_name;
 use sql::statement::Statement;
-use sql::statement::timescale::Call;
+use sql::statement::timescale::{Call, Function};
 use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
+use crate::timescale::aggregates::create_history;
 
 /// The arguments that were given and are not NULL.
 pub struct Arguments(Vec<(&'static str, String)>);
@@ -40,7 +43,29 @@ impl Arguments {
             let value = ScalarValue::try_from_array(values, 0)?.cast_to(&DataType::Utf8)?;
             all.extend(value.try_as_str().flatten().map(|text| (*name, text.to_owned())));
         }
-        Ok(Self(all))
+        let mut arguments = Self(all);
+        if let Some(view) = arguments.view(session) {
+            if call.function == Function::AddRetention {
+                create_history(session, &view).await?;
+            }
+            arguments.name_history(session, &view);
+        }
+        Ok(arguments)
+    }
+
+    /// Returns the materialized view that the call is about.
+    pub fn view(&self, session: &Session) -> Option<Arc<View>> {
+        session.view_named(&self.name().ok()?).filter(|view| view.materialized.is_some())
+    }
+
+    /// The chunks of a view are those of its history.
+    fn name_history(&mut self, session: &Session, view: &View) {
+        let catalog = session.catalog();
+        let found = catalog.database_by_id(view.database).zip(catalog.history_of(view));
+        let Some((database, history)) = found else { return };
+        for (_, text) in self.0.iter_mut().filter(|(name, _)| *name == "relation") {
+            *text = Fragment::dotted([&database.name, &history.name]).to_string();
+        }
     }
 
     /// Returns an argument, if it was given.
@@ -85,8 +110,9 @@ impl Arguments {
         let name = self.name()?;
         session.relation_named(&name).ok_or_else(|| match session.view_named(&name) {
             Some(view) => {
-                Error::unsupported(format!("this function for the view \"{}\"", view.name))
-                    .hint("a materialized view has no chunks; its option ttl bounds its history")
+                Error::unsupported(format!("this function for the view \"{}\"", view.name)).hint(
+                    "only a materialized view that outlives dropped chunks has chunks of its own",
+                )
             }
             None => Error::new(
                 sqlstate::UNDEFINED_TABLE,

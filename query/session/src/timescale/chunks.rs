@@ -1,7 +1,6 @@
 //! Chunks that are listed and dropped, by a call or by a retention policy.
 //!
-//! Dropping is a DELETE by time. Invariant: it takes no rows that a materialized view sums up, because
-//! the view would lose them too.
+//! Dropping is a DELETE by time. Materialized views store their windows first (`aggregates`).
 
 use std::sync::Arc;
 
@@ -10,9 +9,10 @@ use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::TimestampNanosecondType;
 use datafusion::common::ScalarValue;
 use futures::TryStreamExt;
+use futures::future::BoxFuture;
 use meta::{ScheduleDefinition, ScheduleKind};
 use model::ordinary::ColumnType;
-use model::time::HOUR_NS;
+use model::time::{DAY_NS, HOUR_NS};
 use model::{DatabaseId, TableSchema, sqlstate};
 use ordinary_tables::define::not_hypertable;
 use runtime::access::{Need, Object};
@@ -21,9 +21,10 @@ use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
-use crate::state::notice::Notice;
+use crate::timescale::aggregates::aggregates_of;
 use crate::timescale::arguments::Arguments;
 use crate::write::change::change;
+use crate::write::ordinary::atomically;
 use crate::write::points::time_value;
 
 /// How often the retention policies of a database are applied.
@@ -86,30 +87,62 @@ impl Selection {
         Ok(all.into_iter().filter(is_chosen).map(|chunk| chunk.full_name(&self.table)).collect())
     }
 
-    /// Deletes their rows.
+    /// Deletes their rows, but for those of windows that a materialized view has not ended. Returns their names.
     ///
     /// # Errors
-    /// 22023 without a bound; 0A000 if a materialized view reads the table.
-    pub async fn drop_rows(&self, session: &Arc<Session>) -> Result<()> {
-        check_no_aggregates(session, &self.table)?;
-        let length = self.table.hypertable().map_or(1, |table| table.chunk_ns);
-        let start_of = |time: i64| time.saturating_sub(time.rem_euclid(length));
-        // The days of a column of dates begin at midnight, so a bound within a day means the next one.
-        let is_date = matches!(time_value(&self.table, 0), ScalarValue::Date32(_));
-        let value = |time: i64| {
-            time_value(
-                &self.table,
-                time.saturating_add(i64::from(is_date) * (model::time::DAY_NS - 1)),
-            )
+    /// 22023 without a bound; 0A000 if a materialized view would lose windows.
+    pub async fn drop_rows(mut self, session: &Arc<Session>) -> Result<Vec<String>> {
+        let aggregates = aggregates_of(session, &self.table)?;
+        if !aggregates.is_empty() && self.newer_than.is_some() {
+            let error = Error::unsupported("newer_than for a table with a materialized view");
+            return Err(error.hint("DELETE removes rows from both"));
+        }
+        let Some(asked) = self.older_than.filter(|_| !aggregates.is_empty()) else {
+            let names = self.names(session).await?;
+            return self.delete(session).await.map(|()| names);
         };
+        let has_zone =
+            matches!(time_value(&self.table, 0), ScalarValue::TimestampNanosecond(_, Some(_)));
+        let asked = asked.min(time_of(session, "0 seconds", has_zone).await?);
+        for aggregate in &aggregates {
+            self.older_than =
+                self.older_than.min(Some(aggregate.window_start(session, asked).await?));
+        }
+        let (names, end) =
+            (self.names(session).await?, self.start_of(self.older_than.unwrap_or(asked)));
+        let work = || -> BoxFuture<'_, _> {
+            Box::pin(async {
+                for aggregate in &aggregates {
+                    aggregate.store_until(session, end).await?;
+                }
+                self.delete(session).await
+            })
+        };
+        if !names.is_empty() {
+            atomically(session, self.database.id, work).await?;
+        }
+        Ok(names)
+    }
+
+    fn length(&self) -> i64 {
+        self.table.hypertable().map_or(1, |table| table.chunk_ns)
+    }
+
+    /// Returns the start of the chunk of a time.
+    fn start_of(&self, time: i64) -> i64 {
+        time.saturating_sub(time.rem_euclid(self.length()))
+    }
+
+    async fn delete(&self, session: &Arc<Session>) -> Result<()> {
+        let next_start = |time: i64| self.start_of(time.saturating_add(self.length() - 1));
         let bounds = [
-            ("{0} < {1}", self.older_than.map(start_of)),
-            ("{0} >= {1}", self.newer_than.map(|time| start_of(time.saturating_add(length - 1)))),
+            ("{0} < {1}", self.older_than.map(|time| self.start_of(time))),
+            ("{0} >= {1}", self.newer_than.map(next_start)),
         ];
         let (time, mut terms, mut params) =
             (Fragment::name(self.table.time_name()), Vec::new(), Vec::new());
         for (term, bound) in bounds {
-            params.extend(bound.map(value));
+            params.extend(bound.map(|time| bound_of(&self.table, time)));
             terms.extend(
                 bound.map(|_| Fragment::fill(term, &[&time, &Fragment::parameter(params.len())])),
             );
@@ -126,6 +159,13 @@ impl Selection {
             Fragment::fill("DELETE FROM {0} WHERE {1}", &[&name, &Fragment::join(" AND ", terms)]);
         change(session, &delete.statement()?, &params).await.map(drop)
     }
+}
+
+/// Returns the first value of a time column that is not before a time.
+pub(super) fn bound_of(table: &TableSchema, time: i64) -> ScalarValue {
+    // The days of a column of dates begin at midnight, so a bound within a day means the next one.
+    let is_date = matches!(time_value(table, 0), ScalarValue::Date32(_));
+    time_value(table, time.saturating_add(i64::from(is_date) * (DAY_NS - 1)))
 }
 
 /// Returns a time, or the present less an interval, as the time column stores it.
@@ -149,40 +189,6 @@ async fn time_of(session: &Arc<Session>, bound: &str, has_zone: bool) -> Result<
         row.column(0).as_primitive_opt::<TimestampNanosecondType>()?.iter().next()?
     });
     time.ok_or_else(|| Error::internal("a bound is a time"))
-}
-
-/// Refuses to drop the chunks of a table whose materialized view would lose their windows.
-///
-/// # Errors
-/// 0A000 if it has one.
-pub fn check_no_aggregates(session: &Session, table: &TableSchema) -> Result<()> {
-    let catalog = session.catalog();
-    let tenant = catalog.databases(session.identity().tenant);
-    let views = tenant.flat_map(|database| catalog.views(database.id));
-    let mut views = views.filter(|view| view.materialized.is_some());
-    let Some(view) = views.find(|view| session.view_reads(view, table)) else { return Ok(()) };
-    let what = format!(
-        "dropping chunks of \"{}\", which the materialized view \"{}\" would lose too,",
-        table.name, view.name
-    );
-    Err(Error::unsupported(what)
-        .hint("give the database a TTL and the view a longer ttl; DELETE removes rows from both"))
-}
-
-/// Warns of the retention policies that a new materialized view stops.
-pub fn warn_of_stopped_retention(session: &Session, view: &meta::View) {
-    let catalog = session.catalog();
-    let databases = catalog.databases(session.identity().tenant);
-    for table in databases.flat_map(|database| catalog.tables(database.id)) {
-        let has_policy = table.hypertable().is_some_and(|table| table.drop_after.is_some());
-        if has_policy && session.view_reads(view, table) {
-            let message = format!(
-                "the retention policy of \"{}\" fails from now on, because \"{}\" would lose its times too: remove it, and give the database a TTL",
-                table.name, view.name
-            );
-            session.notice(Notice::warning("01000", message));
-        }
-    }
 }
 
 /// Has the retention policies of a database applied at least so often, by default each hour.
@@ -243,7 +249,7 @@ pub async fn apply_retention(session: &Arc<Session>) -> Result<()> {
                 .drop_rows(session)
                 .await
         };
-        outcome = outcome.and(dropped.await);
+        outcome = outcome.and(dropped.await.map(drop));
     }
     outcome
 }

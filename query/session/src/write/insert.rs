@@ -9,15 +9,16 @@ use datafusion::arrow::array::{
 };
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Int64Type, TimeUnit, TimestampNanosecondType};
+use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::arrow::util::display::FormatOptions;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::stored::to_stored;
 use expressions::rules::checked_arithmetic::round_double;
 use futures::StreamExt;
+use futures::stream::BoxStream;
 use intake::cells::Cell;
 use model::ordinary::{ColumnType, OrdinaryColumn};
-use model::points::array_bytes;
 use model::schema::TIME_ZONE;
 use model::{Column, ColumnKind};
 use ordinary_tables::write::hypertable::assigned;
@@ -30,7 +31,9 @@ use values::types::sql_type;
 use crate::planning;
 use crate::state::Session;
 use crate::state::notice::Notice;
+use crate::state::transaction::held::{LOAD_BYTES_MAX, points_bytes};
 use crate::write::coalesce::coalesce_batches;
+use crate::write::commit::commit;
 use crate::write::conflict::{OnConflict, insert_knowing, on_conflict};
 use crate::write::defaults;
 use crate::write::defaults::Defaults;
@@ -42,10 +45,20 @@ use crate::write::returned::{ChangedRows, NamedRows, rows_of};
 use model::time::DAY_NS;
 use runtime::access::Need;
 
-/// The most rows of one INSERT ... SELECT, as it is checked whole before its first row is stored.
+/// The most rows that a statement gathers before it stores the first.
 pub(crate) const SELECTED_ROWS_MAX: usize = 10_000_000;
 /// The most bytes of them.
 pub(crate) const SELECTED_BYTES_MAX: usize = 1 << 30;
+/// The rows of a large INSERT ... SELECT go into its transaction each time they take so many bytes.
+const PART_BYTES: usize = 4 << 20;
+
+/// The rows of an INSERT that are not stored yet.
+struct NewRows {
+    count: u64,
+    points: Vec<model::Points>,
+    /// Those of a query, if more follow than are worth gathering.
+    rest: Option<BoxStream<'static, datafusion::error::Result<RecordBatch>>>,
+}
 
 /// Runs an INSERT.
 pub async fn insert(
@@ -70,7 +83,21 @@ async fn insert_once(
 ) -> Result<ChangedRows> {
     let target = writable_target(session, insert).await?;
     let on = on_conflict(insert.on.as_ref(), &target)?;
-    let (count, points) = session.new_rows(insert, &target, params).await?;
+    let mut rows = session.new_rows(insert, &target, params).await?;
+    if rows.rest.is_some() {
+        if insert.returning.is_none() && matches!(on, OnConflict::Merge) && can_load(session).await
+        {
+            return Box::pin(load(session, target, rows)).await;
+        }
+        rows.gather(&target, session.now_ns(), SELECTED_BYTES_MAX).await?;
+        if rows.rest.is_some() || rows.count > SELECTED_ROWS_MAX as u64 {
+            let message =
+                format!("this INSERT ... SELECT of more than {SELECTED_ROWS_MAX} rows or 1 GiB");
+            return Err(Error::new("54000", message)
+                .hint("split it by time, or leave out RETURNING and ON CONFLICT"));
+        }
+    }
+    let NewRows { count, points, .. } = rows;
     let is_values = |query: &ast::Query| matches!(*query.body, ast::SetExpr::Values(_));
     if !insert.source.as_deref().is_some_and(is_values) {
         make_buckets(session.database(), &target, &points).await?;
@@ -89,6 +116,72 @@ async fn insert_once(
     };
     store(session.database(), &target, points).await?;
     Ok(ChangedRows { count, returned })
+}
+
+async fn can_load(session: &Session) -> bool {
+    session.database().cluster().has_transactions().await
+}
+
+/// Stores rows as they come, in a transaction, which keeps them on disk.
+async fn load(
+    session: &Arc<Session>,
+    mut target: Target,
+    mut rows: NewRows,
+) -> Result<ChangedRows> {
+    let is_alone = !session.is_in_block();
+    session.begin_implicit();
+    let loaded = async {
+        session.start_holding().await?;
+        target.intake.holder = session.holder();
+        while !rows.points.is_empty() {
+            for points in std::mem::take(&mut rows.points) {
+                make_buckets(session.database(), &target, std::slice::from_ref(&points)).await?;
+                store(session.database(), &target, vec![points]).await?;
+            }
+            rows.gather(&target, session.now_ns(), PART_BYTES).await?;
+        }
+        if is_alone {
+            commit(session).await?;
+            session.end_transaction();
+        }
+        Ok(ChangedRows::counted(rows.count))
+    };
+    let loaded = loaded.await;
+    if is_alone && loaded.is_err() {
+        session.roll_back().await;
+    }
+    loaded
+}
+
+impl NewRows {
+    fn all((count, points): (u64, Vec<model::Points>)) -> Self {
+        Self { count, points, rest: None }
+    }
+
+    /// Reads on until the rows end, or take so many bytes.
+    async fn gather(&mut self, target: &Target, now_ns: i64, bytes_max: usize) -> Result<()> {
+        let mut bytes: usize = self.points.iter().map(points_bytes).sum();
+        while let Some(rest) = self.rest.as_mut().filter(|_| bytes < bytes_max) {
+            let Some(batch) = rest.next().await.transpose()? else {
+                self.rest = None;
+                break;
+            };
+            let arrays = target.columns.iter().enumerate().map(|(at, column)| {
+                match batch.columns().get(at) {
+                    Some(array) => {
+                        convert(array, column, target).map_err(|error| in_column(error, column))
+                    }
+                    // Left out on the right, as in VALUES.
+                    None => target.default_values(column, batch.num_rows()),
+                }
+            });
+            let points = target.new_points(&arrays.collect::<Result<Vec<_>>>()?, now_ns)?;
+            bytes += points.iter().map(points_bytes).sum::<usize>();
+            self.count += batch.num_rows() as u64;
+            self.points.extend(points);
+        }
+        Ok(())
+    }
 }
 
 /// Returns what the statement calls the table.
@@ -146,17 +239,19 @@ pub fn target(session: &Session, insert: &ast::Insert) -> Result<Target> {
 }
 
 impl Session {
-    /// Returns how many rows an INSERT has, and the rows.
+    /// Returns the rows of an INSERT, or the first of a large one.
     async fn new_rows(
         self: &Arc<Self>,
         insert: &ast::Insert,
         target: &Target,
         params: &[ScalarValue],
-    ) -> Result<(u64, Vec<model::Points>)> {
+    ) -> Result<NewRows> {
         let Some(source) = &insert.source else {
             // DEFAULT VALUES.
             let row = self.literal_rows(target, std::iter::once(&[][..]), params)?;
-            return row.ok_or_else(|| Error::internal("a row of defaults has no expressions"));
+            return row
+                .map(NewRows::all)
+                .ok_or_else(|| Error::internal("a row of defaults has no expressions"));
         };
         let literal = match source.body.as_ref() {
             ast::SetExpr::Values(values) if is_plain(source) => {
@@ -166,7 +261,7 @@ impl Session {
             _ => None,
         };
         match literal {
-            Some(found) => Ok(found),
+            Some(found) => Ok(NewRows::all(found)),
             None => self.selected_rows(target, source, params).await,
         }
     }
@@ -232,41 +327,17 @@ impl Session {
         target: &Target,
         source: &ast::Query,
         params: &[ScalarValue],
-    ) -> Result<(u64, Vec<model::Points>)> {
+    ) -> Result<NewRows> {
         let mut source = source.clone();
         without_defaults(&mut source, target)?;
         with_types(&mut source, target);
         let query = sql::ast::of_query(Box::new(source));
         let stream = planning::query(self, &query, params).await?;
         check_width(stream.schema().fields().len(), target)?;
-        let mut stream = coalesce_batches(stream);
-        let mut points = Vec::new();
-        let (mut rows, mut bytes) = (0, 0);
-        while let Some(batch) = stream.next().await {
-            let batch = batch?;
-            rows += batch.num_rows();
-            if rows > SELECTED_ROWS_MAX {
-                let message = format!("INSERT ... SELECT of more than {SELECTED_ROWS_MAX} rows");
-                return Err(Error::new("54000", message).hint("split it by time"));
-            }
-            let arrays = target.columns.iter().enumerate().map(|(at, column)| {
-                match batch.columns().get(at) {
-                    Some(array) => {
-                        convert(array, column, target).map_err(|error| in_column(error, column))
-                    }
-                    // Left out on the right, as in VALUES.
-                    None => target.default_values(column, batch.num_rows()),
-                }
-            });
-            let arrays = arrays.collect::<Result<Vec<_>>>()?;
-            bytes += arrays.iter().map(array_bytes).sum::<usize>();
-            if bytes > SELECTED_BYTES_MAX {
-                let message = "INSERT ... SELECT of more than 1 GiB of rows";
-                return Err(Error::new("54000", message).hint("split it by time"));
-            }
-            points.extend(target.new_points(&arrays, self.now_ns())?);
-        }
-        Ok((rows as u64, points))
+        let mut rows =
+            NewRows { count: 0, points: Vec::new(), rest: Some(coalesce_batches(stream).boxed()) };
+        rows.gather(target, self.now_ns(), LOAD_BYTES_MAX).await?;
+        Ok(rows)
     }
 }
 

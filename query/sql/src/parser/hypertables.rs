@@ -10,8 +10,9 @@ use crate::parser::{Parsed, name, object_name};
 use crate::statement::ordinary::HypertableOptions;
 use crate::statement::timescale::chunk_length;
 
-/// Options that storage has no use for: it compresses all rows, and keeps them in the order of time.
-const WITHOUT_EFFECT: [&str; 11] = [
+/// Options that are kept as they are written. Storage compresses all rows, and keeps them in the order of time.
+const KEPT: [&str; 12] = [
+    meta::View::STORED_UNTIL,
     "associated_schema",
     "associated_table_prefix",
     "columnstore",
@@ -64,7 +65,7 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<Option<Hypertabl
                 options.segment_by = Some(columns.as_deref().map(column_list).transpose()?);
             }
             ("drop_after", age) => options.drop_after = Some(age),
-            (option, value) if WITHOUT_EFFECT.contains(&option) => {
+            (option, value) if KEPT.contains(&option) => {
                 options.others.push((option.to_owned(), value));
             }
             _ => {

@@ -141,6 +141,7 @@ pub struct NewIndex {
     pub if_not_exists: bool,
     pub table: Vec<String>,
     pub is_unique: bool,
+    pub is_concurrent: bool,
     /// Columns or expressions, each with whether DESC follows it.
     pub keys: Vec<(ast::Expr, bool)>,
     pub predicate: Option<Box<ast::Expr>>,

@@ -7,7 +7,7 @@ use meta::View;
 use model::sqlstate;
 use runtime::access::Need;
 use session::Session;
-use session::planning::views::query_of;
+use session::planning::views;
 use session::state::notice::Notice;
 use sql::ast::quoted;
 use sql::relations::each_source;
@@ -81,7 +81,7 @@ impl Source<'_> {
         let database = backup.database(&tenant, old).ok_or_else(lost)?;
         let mut excerpt = backup.database_as(database, new);
         for view in excerpt.views.iter_mut().filter(|view| !view.external && old != new) {
-            view.definition = reading_copy(view, (old, new))?;
+            read_copy(view, (old, new))?;
         }
         let into = Some(self.session.identity().tenant);
         let staged = Restore::stage(&self.job, &backup, excerpt, into).await;
@@ -152,21 +152,26 @@ fn with_remedy(error: Error) -> Error {
     }
 }
 
-/// Returns the query of a view, reading the restored database wherever it read the original.
-fn reading_copy(view: &View, (old, new): (&str, &str)) -> Result<String> {
-    let mut query = query_of(view)?;
+/// Makes a view read the restored database wherever it read the original.
+fn read_copy(view: &mut View, (old, new): (&str, &str)) -> Result<()> {
+    let mut query = views::parsed(view, &view.definition)?;
     let renamed = |database: &str| {
         let policy =
             database.strip_prefix(old).filter(|rest| rest.is_empty() || rest.starts_with('/'));
-        policy.map(|policy| quoted(&format!("{new}{policy}")))
+        policy.map(|policy| format!("{new}{policy}"))
     };
     each_source(query.as_mut(), |found, factor| {
         if let ([database, table], ast::TableFactor::Table { name, .. }) = (found, factor)
             && let Some(database) = renamed(database)
         {
-            *name = ast::ObjectName::from(vec![database, quoted(table)]);
+            *name = ast::ObjectName::from(vec![quoted(&database), quoted(table)]);
         }
         Ok(())
     })?;
-    Ok(view_dialect::marked(&written(&query)?, view_dialect::unmarked(&view.definition).0))
+    for note in &mut view.renamed {
+        note.database = renamed(&note.database).unwrap_or_else(|| note.database.clone());
+    }
+    view.definition =
+        view_dialect::marked(&written(&query)?, view_dialect::unmarked(&view.definition).0);
+    Ok(())
 }

@@ -17,7 +17,8 @@ use runtime::access::{Need, Object};
 use session::Session;
 use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
-use session::timescale::chunks::{check_no_aggregates, schedule_retention};
+use session::timescale::aggregates::aggregates_of;
+use session::timescale::chunks::schedule_retention;
 use session::write::change;
 use session::write::coalesce::coalesce_batches;
 use session::write::ordinary::{Rows, check_foreign_key, copy_rows, redefine};
@@ -32,6 +33,9 @@ use super::undecided::{checked_rows, count_checked, refuse_nanoseconds};
 use crate::statements::materialized;
 use crate::statements::nodes::require_formats;
 
+/// The most rows that get the default of a new column in place.
+const UPDATED_ROWS_MAX: u32 = 500_000;
+
 /// Applies a step that creates, changes or drops a hypertable.
 pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
     let Step { old, new, rows, commands } = step;
@@ -39,7 +43,7 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
     require_formats(session, Formats::HYPERTABLES, "a hypertable").await?;
     let age = |table: &TableSchema| table.hypertable()?.drop_after.clone();
     if age(&new).is_some() && age(&new) != old.as_deref().and_then(age) {
-        check_no_aggregates(session, &new)?;
+        aggregates_of(session, &new)?;
         schedule_retention(session, new.database, None).await?;
     }
     let Some(old) = old else {
@@ -55,7 +59,7 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
         Some(RowsChange::Keep(using)) => using,
         None => Vec::new(),
     };
-    if !(using.is_empty() && keeps_values(&old, &new)) {
+    if !(using.is_empty() && keeps_values(&old, &new)) || fills_many(session, &old, &new).await? {
         return replace(session, &old, &new, &using).await;
     }
     let layout = |table: &TableSchema| table.hypertable().map(|table| table.layout.clone());
@@ -103,6 +107,19 @@ fn keeps_values(old: &TableSchema, new: &TableSchema) -> bool {
         }
     };
     old.time == new.time && new.definition.columns.iter().all(keeps)
+}
+
+/// Returns whether a new column has a default for so many rows that a copy, which is kept on disk, serves better.
+async fn fills_many(session: &Arc<Session>, old: &TableSchema, new: &TableSchema) -> Result<bool> {
+    let is_new = |id| old.columns.iter().all(|column| column.id != id);
+    let fills = new.columns.iter().any(|column| column.default.is_some() && is_new(column.id));
+    if !fills || outlives_rows(session, old) {
+        return Ok(false);
+    }
+    let parts = [&name_of(session, old)?, &Fragment::integer(UPDATED_ROWS_MAX)];
+    let beyond = Fragment::fill("SELECT 1 FROM {0} LIMIT 1 OFFSET {1}", &parts).statement()?;
+    let rows: Vec<_> = session::planning::query(session, &beyond, &[]).await?.try_collect().await?;
+    Ok(rows.iter().any(|batch| batch.num_rows() > 0))
 }
 
 /// Changes the catalog, gives new columns their defaults, and checks new constraints.

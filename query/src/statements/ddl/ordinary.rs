@@ -28,6 +28,7 @@ use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
 use session::state::notice::Notice;
+use session::view_changes::SourceChange;
 use session::write::change;
 use session::write::ordinary::{Rows, atomically, redefine, table_named};
 
@@ -75,7 +76,11 @@ pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result
             Ok(())
         })
     };
+    let old = session.relation_named(ddl.first_name());
     in_transaction(session, ddl.first_name(), work).await?;
+    if let Ddl::CreateIndex(index) = ddl {
+        Box::pin(session::timescale::indexes::build(session, index, old)).await?;
+    }
     Ok(Output::Done(ddl.tag()))
 }
 
@@ -188,7 +193,11 @@ pub(crate) fn apply_ddl<'a>(session: &'a Arc<Session>, ddl: &'a Ddl) -> BoxFutur
         }
         run_probes(session, &planned).await?;
         for step in planned.steps {
+            let for_views = step.old.as_deref().zip(step.new.as_ref()).map(|(old, new)| {
+                session.consequences((old.database, &old.name), &SourceChange::between(old, new))
+            });
             apply_step(session, step, &planned.restarts).await?;
+            for_views.unwrap_or_default().submit(session, Vec::new()).await?;
         }
         planned.notices.into_iter().for_each(|text| session.notice(Notice::plain(text)));
         Ok(())

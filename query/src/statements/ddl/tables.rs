@@ -8,7 +8,7 @@ use cluster::Transaction;
 use execution::storage_error::storage_error;
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use meta::{AlterTable, Command, Formats, NewColumn, View};
+use meta::{AlterTable, Command, Formats, NewColumn, View, ViewChange};
 use model::comments::Commented;
 use model::{Column, ColumnId, ColumnKind, DeclaredType, TableSchema, TimeRange, ValueType};
 use ordinary_tables::define::{like_ordinary, undecided};
@@ -33,6 +33,7 @@ use session::Session;
 use session::planning;
 use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
+use session::view_changes::{self, SourceChange};
 use session::write::change;
 use session::write::defaults::check_default;
 
@@ -328,9 +329,11 @@ async fn submit_changes(
         _ => None,
     };
     let warnings: Vec<_> = changes.iter().filter_map(loss).collect();
-    let commands = changes.into_iter();
-    let commands = commands.map(|change| Command::AlterTable { table: table.id, change });
-    session.submit_all(commands.collect()).await?;
+    let for_views: Vec<_> = changes.iter().filter_map(SourceChange::of).collect();
+    let consequences = session.consequences((table.database, &table.name), &for_views);
+    let commands =
+        changes.into_iter().map(|change| Command::AlterTable { table: table.id, change });
+    consequences.submit(session, commands.collect()).await?;
     warnings.into_iter().for_each(|warning| session.notice(warning));
     Ok(())
 }
@@ -447,6 +450,12 @@ pub(crate) fn stored_view(session: &Session, name: &[String]) -> Result<Option<A
 
 async fn rename_view(session: &Session, view: &View, to: &str) -> Result<Output> {
     session.check(Need::Define(Object::database(view.database)))?;
+    let consequences =
+        session.consequences((view.database, &view.name), &[SourceChange::Rename(to)]);
+    if session.catalog().uses_formats(Formats::VIEW_CHANGES) {
+        let renamed = view_changes::alter(view, ViewChange::Name(to.to_owned()));
+        return consequences.submit(session, vec![renamed]).await.map(|()| Output::Done(ALTER));
+    }
     let made = Command::CreateView {
         database: view.database,
         name: to.to_owned(),
@@ -464,7 +473,7 @@ async fn rename_view(session: &Session, view: &View, to: &str) -> Result<Output>
             materialized,
         });
     }
-    session.submit_all(commands).await?;
+    consequences.submit(session, commands).await?;
     Ok(Output::Done(ALTER))
 }
 

@@ -63,6 +63,7 @@ impl Session {
                 let needed = meta::Formats::RETENTION_POLICIES;
                 self.check_all_read(|reads| reads.catalog >= needed).await?;
             }
+            let warnings = self.warnings_of_views(&commands);
             match commands.as_slice() {
                 [] => Ok(()),
                 _ if self.held().is_none() => {
@@ -72,7 +73,9 @@ impl Session {
                     self.create_now(create).await
                 }
                 _ => self.defer(commands).await,
-            }
+            }?;
+            warnings.into_iter().for_each(|warning| self.notice(warning));
+            Ok(())
         })
     }
 

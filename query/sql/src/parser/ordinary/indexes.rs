@@ -13,7 +13,7 @@ use crate::statement::ordinary::{Ddl, NewIndex};
 
 /// Reads what follows CREATE INDEX or CREATE UNIQUE INDEX.
 pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<Statement> {
-    take(p, "CONCURRENTLY");
+    let is_concurrent = take(p, "CONCURRENTLY");
     let if_not_exists = if_not_exists(p);
     let name = if word(p, 0) == "ON" && !if_not_exists { None } else { Some(name(p)?) };
     expect(p, "ON")?;
@@ -35,6 +35,7 @@ pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<S
         if_not_exists,
         table,
         is_unique,
+        is_concurrent,
         keys,
         predicate,
     }))

@@ -194,7 +194,7 @@ fn reads_series(catalog: &Catalog, database: &Database, view: &Arc<View>) -> boo
     let (mut unread, mut seen, mut found) = (vec![view], BTreeSet::new(), false);
     while let Some(view) = unread.pop() {
         // An external table has no query.
-        let Ok(mut query) = query_of(view) else { continue };
+        let Ok(mut query) = query_of(catalog, view) else { continue };
         let walked = each_source(query.as_mut(), |name, _| {
             if let [.., of, name] = name
                 && *of == database.name

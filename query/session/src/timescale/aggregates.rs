@@ -1,0 +1,237 @@
+//! Materialized views that outlive the chunks of their hypertable.
+//!
+//! Before chunks are dropped, the windows that lose rows go into the view's *history*, a hypertable of its own. The view
+//! is that table, then its query for later windows. Invariant: a row is dropped only in the transaction that stores its
+//! window, or later, and only once that window has ended.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::common::ScalarValue;
+use datafusion::execution::SendableRecordBatchStream;
+use execution::storage_error::storage_error;
+use futures::TryStreamExt;
+use meta::{AlterTable, Catalog, Command, Reply, View};
+use model::hypertable::Hypertable;
+use model::ordinary::{OrdinaryColumn, OrdinaryTable, Relation};
+use model::{ColumnId, ColumnKind, TableSchema};
+use ordinary_tables::define::columns_of_query;
+use runtime::access::{Need, Object};
+use sql::ast::{select_all, select_values};
+use sql::fragment::Fragment;
+use sql::relations::tables_of;
+use sql::view_sources::definition;
+use sql::windowed::{Window, window_of};
+use values::error::{Error, Result};
+
+use crate::planning;
+use crate::planning::views::{query_of, stored_until};
+use crate::state::Session;
+use crate::state::notice::Notice;
+use crate::write::ordinary;
+use crate::write::points::{oldest_kept, time_value};
+
+/// A materialized view whose windows can be stored.
+pub struct Aggregate {
+    view: Arc<View>,
+    database: Arc<meta::Database>,
+    table: Arc<TableSchema>,
+    window: Window,
+}
+
+/// Returns the materialized views that dropping the chunks of a table would take rows from.
+///
+/// # Errors
+/// 0A000 for one whose windows cannot be stored.
+pub fn aggregates_of(session: &Session, table: &TableSchema) -> Result<Vec<Aggregate>> {
+    let (catalog, mut all) = (session.catalog(), Vec::new());
+    let views = catalog.views_of_tenant(session.identity().tenant);
+    for view in views.filter(|view| view.materialized.is_some() && reads(session, view, table)) {
+        let aggregate = Aggregate::of(session, view, table).ok_or_else(|| {
+            let (table, view) = (&table.name, &view.name);
+            let what = format!("dropping chunks of \"{table}\", which the materialized view \"{view}\" would lose too,");
+            Error::unsupported(what).hint(
+                "a view outlives chunks if it has no ttl, reads only tables of its own database, names the table once and groups it by time_bucket, without window functions or LIMIT",
+            )
+        });
+        all.push(aggregate?);
+    }
+    Ok(all)
+}
+
+/// Warns of the retention policies that a new materialized view stops.
+pub fn warn_of_stopped_retention(session: &Session, view: &Arc<View>) {
+    let catalog = session.catalog();
+    let databases = catalog.databases(session.identity().tenant);
+    for table in databases.flat_map(|database| catalog.tables(database.id)) {
+        let has_policy = table.hypertable().is_some_and(|table| table.drop_after.is_some());
+        if has_policy
+            && reads(session, view, table)
+            && Aggregate::of(session, view, table).is_none()
+        {
+            let message = format!(
+                "the retention policy of \"{}\" fails from now on, because \"{}\" would lose its times too",
+                table.name, view.name
+            );
+            session.notice(Notice::warning("01000", message));
+        }
+    }
+}
+
+/// Returns whether a view reads a table, by itself or through other views. Of a materialized one only the history counts.
+fn reads(session: &Session, view: &View, table: &TableSchema) -> bool {
+    let catalog = session.catalog();
+    let (mut waiting, mut seen) = (tables_of(&definition(&catalog, view)), Vec::new());
+    while let Some(name) = waiting.pop() {
+        let inner = session.view_named(&name).filter(|inner| !seen.contains(&inner.id));
+        let history = inner.as_ref().and_then(|inner| catalog.history_of(inner).cloned());
+        if session.relation_named(&name).or(history).is_some_and(|found| found.id == table.id) {
+            return true;
+        }
+        if let Some(inner) = inner.filter(|inner| inner.materialized.is_none()) {
+            seen.push(inner.id);
+            waiting.extend(tables_of(&definition(&catalog, &inner)));
+        }
+    }
+    false
+}
+
+/// Creates the history of a materialized view, if its windows can be stored and it has none.
+pub(super) async fn create_history(session: &Arc<Session>, view: &Arc<View>) -> Result<()> {
+    let names = tables_of(&definition(&session.catalog(), view));
+    let mut tables = names.iter().filter_map(|name| session.relation_named(name));
+    match tables.find_map(|table| Aggregate::of(session, view, &table)) {
+        Some(aggregate) => aggregate.history(session).await.map(drop),
+        None => Ok(()),
+    }
+}
+
+fn name_of(catalog: &Catalog, table: &TableSchema) -> Option<[String; 2]> {
+    Some([catalog.database_by_id(table.database)?.name.clone(), table.name.clone()])
+}
+
+/// Returns the one time of a result, as a time column stores it.
+async fn time_in(rows: SendableRecordBatchStream) -> Result<Option<i64>> {
+    let rows: Vec<_> = rows.try_collect().await?;
+    let row = rows.iter().find(|rows| rows.num_rows() > 0);
+    let row = row.ok_or_else(|| Error::internal("a time was computed"))?;
+    let time = match ScalarValue::try_from_array(row.column(0), 0)? {
+        day @ ScalarValue::Date32(_) => {
+            day.cast_to(&DataType::Timestamp(TimeUnit::Nanosecond, None))?
+        }
+        time => time,
+    };
+    match time {
+        ScalarValue::TimestampNanosecond(time, _) => Ok(time),
+        _ => Err(Error::internal("a window begins at a time")),
+    }
+}
+
+/// Writes a value of a time column so that SQL reads it in any zone, and later ones sort after it.
+fn written(time: &ScalarValue) -> Result<String> {
+    const FORMAT: &str = "%Y-%m-%d %H:%M:%S%.6f";
+    match time {
+        ScalarValue::TimestampNanosecond(Some(ns), zone) => {
+            let wall = chrono::DateTime::from_timestamp_nanos(*ns).format(FORMAT);
+            Ok(format!("{wall}{}", if zone.is_some() { "+00" } else { "" }))
+        }
+        day @ ScalarValue::Date32(Some(_)) => Ok(day.to_string()),
+        _ => Err(Error::internal("a window begins at a time")),
+    }
+}
+
+impl Aggregate {
+    fn of(session: &Session, view: &Arc<View>, table: &TableSchema) -> Option<Self> {
+        let catalog = session.catalog();
+        table
+            .hypertable()
+            .filter(|_| view.materialized.as_ref().is_some_and(|one| one.ttl.is_none()))?;
+        let time = table.columns.iter().position(|column| column.kind == ColumnKind::Time)?;
+        let (query, name) = (query_of(&catalog, view).ok()?, name_of(&catalog, table)?);
+        let window = window_of(&query, &name, (time, table.time_name()))?;
+        let database = Arc::clone(catalog.database_by_id(view.database)?);
+        // A grant on the database opens the history, so it must open what the view reads too.
+        let is_near = |name: &Vec<String>| {
+            name.first() == Some(&database.name) && session.relation_named(name).is_some()
+        };
+        let are_near = tables_of(&definition(&catalog, view)).iter().all(is_near);
+        let (view, table) = (Arc::clone(view), Arc::clone(catalog.table_by_id(table.id)?));
+        are_near.then_some(Self { view, database, table, window })
+    }
+
+    /// Returns the start of the window that a time lies in.
+    pub(super) async fn window_start(&self, session: &Arc<Session>, time: i64) -> Result<i64> {
+        let query = select_values(std::slice::from_ref(&self.window.start));
+        let rows = planning::query(session, &query, &[time_value(&self.table, time)]).await?;
+        time_in(rows).await?.ok_or_else(|| Error::internal("a time has a window"))
+    }
+
+    /// Stores the windows that begin before a time, in the open transaction.
+    pub(super) async fn store_until(&self, session: &Arc<Session>, end: i64) -> Result<()> {
+        let history = self.history(session).await?;
+        let (from, until) =
+            (stored_until(&history), written(&super::chunks::bound_of(&history, end))?);
+        if from.is_some_and(|from| *from >= *until) {
+            return Ok(());
+        }
+        let name = |relation: &str| Fragment::dotted([self.database.name.as_str(), relation]);
+        let window = Fragment::name(history.time_name());
+        let parts =
+            [&name(&history.name), &name(&self.view.name), &window, &Fragment::text(&until)];
+        let mut insert =
+            vec![Fragment::fill("INSERT INTO {0} SELECT * FROM {1} WHERE {2} < {3}", &parts)];
+        insert.extend(
+            from.map(|from| Fragment::fill("{0} >= {1}", &[&window, &Fragment::text(from)])),
+        );
+        // A window that began before the TTL is no longer whole.
+        let expired =
+            Some(oldest_kept(&self.database, session.now_ns())).filter(|time| *time > i64::MIN);
+        insert.extend(expired.map(|_| window.clause("{0} > $1")));
+        let params = Vec::from_iter(expired.map(|time| time_value(&history, time)));
+        ordinary::change(session, &Fragment::join(" AND ", insert).statement()?, &params).await?;
+        let mut later = history
+            .hypertable()
+            .cloned()
+            .ok_or_else(|| Error::internal("a history is a hypertable"))?;
+        later.options.insert(View::STORED_UNTIL.to_owned(), until);
+        let (table, change) =
+            (history.id, AlterTable::Define(Box::new(Relation::Hypertable(later))));
+        // Of two transactions that store the same windows, one must fail.
+        let expected = Command::ExpectTable { table, version: history.version };
+        session.submit_all(vec![expected, Command::AlterTable { table, change }]).await
+    }
+
+    /// Returns the history, which is created when it is first needed.
+    async fn history(&self, session: &Arc<Session>) -> Result<Arc<TableSchema>> {
+        if let Some(history) = session.catalog().history_of(&self.view) {
+            return Ok(Arc::clone(history));
+        }
+        session.check(Need::Define(Object::database(self.database.id)))?;
+        let all = select_all(&[self.database.name.clone(), self.view.name.clone()]);
+        let all = all.ok_or_else(|| Error::internal("a view has a name"))?;
+        let columns = columns_of_query(&planning::query(session, &all, &[]).await?.schema())?;
+        let id = |at: usize| ColumnId(at as u32 + 1);
+        let columns = columns.into_iter().enumerate().map(|(at, column)| OrdinaryColumn {
+            id: id(at),
+            name: column.name,
+            column_type: column.column_type,
+            not_null: at == self.window.column,
+            default: None,
+        });
+        let columns: Vec<_> = columns.collect();
+        let next_column = id(columns.len()).0;
+        let mut table = OrdinaryTable { epoch: 1, next_column, columns, ..Default::default() };
+        table.rows = table.new_space();
+        let mut table = Hypertable::new(table, id(self.window.column));
+        table.options.insert(View::STORED_UNTIL.to_owned(), String::new());
+        table.chunk_ns = self.table.hypertable().map_or(table.chunk_ns, |own| own.chunk_ns);
+        let reserved = session.database().meta().submit(&Command::ReserveIds { count: 1 }).await;
+        let Reply::Table(id) = reserved.map_err(storage_error)? else {
+            return Err(Error::internal("the catalog reserved no id"));
+        };
+        let (database, name) = (self.database.id, self.view.history_name());
+        let relation = Box::new(Relation::Hypertable(table));
+        session.submit_all(vec![Command::CreateRelation { id, database, name, relation }]).await?;
+        session.catalog().table_by_id(id).cloned().ok_or_else(|| Error::internal("it was created"))
+    }
+}

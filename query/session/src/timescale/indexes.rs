@@ -1,0 +1,39 @@
+//! Gives the stored rows of a hypertable a new value index. Later files get it when they are written.
+
+use std::sync::Arc;
+
+use model::TableSchema;
+use sql::statement::ordinary::NewIndex;
+use values::error::Result;
+
+use crate::state::Session;
+use crate::state::notice::Notice;
+use crate::write::first_row::has_rows;
+
+/// Compacts the files of a table that has got an indexed field, or says when that happens. `old` is the table before.
+///
+/// # Errors
+/// What a query of the table says.
+pub async fn build(
+    session: &Arc<Session>,
+    index: &NewIndex,
+    old: Option<Arc<TableSchema>>,
+) -> Result<()> {
+    let fields = |table: &TableSchema| table.hypertable().map(|table| table.indexed_fields());
+    let Some((old, new)) = old.zip(session.relation_named(&index.table)) else { return Ok(()) };
+    if fields(&old) == fields(&new) || !has_rows(session, &index.table).await? {
+        return Ok(());
+    }
+    let mut reason = String::new();
+    if !index.is_concurrent && !session.is_in_block() {
+        match session.database().cluster().compact(new.database, None).await {
+            Ok(()) => return Ok(()),
+            Err(error) => reason = format!(" ({error})"),
+        }
+    }
+    session.notice(Notice::plain(format!(
+        "the stored rows of \"{}\" get the index when they are next compacted{reason}; COMPACT DATABASE does that now",
+        new.name
+    )));
+    Ok(())
+}

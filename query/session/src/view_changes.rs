@@ -1,0 +1,218 @@
+//! What the definitions of relations change for the views that read them, and who owns a view.
+
+use std::sync::Arc;
+
+use meta::{AlterTable, Catalog, Command, Formats, GrantObject, Renamed, View, ViewChange};
+use model::{DatabaseId, TableSchema};
+use runtime::access::Need;
+use sql::view_sources::{mentions, prefers_names, reading};
+use values::error::{Error, Result};
+
+use crate::state::Session;
+use crate::state::notice::Notice;
+
+/// A change of a relation that views may read.
+#[derive(Clone, Copy, Debug)]
+pub enum SourceChange<'a> {
+    Rename(&'a str),
+    RenameColumn(&'a str, &'a str),
+    DropColumn(&'a str),
+}
+
+impl<'a> SourceChange<'a> {
+    /// Returns what a change of a series table means to views.
+    pub fn of(change: &'a AlterTable) -> Option<Self> {
+        match change {
+            AlterTable::Rename(name) => Some(Self::Rename(name)),
+            AlterTable::RenameColumn { from, to } => Some(Self::RenameColumn(from, to)),
+            AlterTable::Drop(column) => Some(Self::DropColumn(column)),
+            _ => None,
+        }
+    }
+
+    /// Returns the changes between two versions of an ordinary table or a hypertable.
+    pub fn between(old: &'a TableSchema, new: &'a TableSchema) -> Vec<Self> {
+        let mut changes = Vec::from_iter((old.name != new.name).then_some(Self::Rename(&new.name)));
+        let Some((old, new)) = old.definition().zip(new.definition()) else { return changes };
+        for column in old.columns.iter().filter(|column| new.column(&column.name).is_none()) {
+            changes.push(match new.position(column.id) {
+                Some(at) => Self::RenameColumn(&column.name, &new.columns[at].name),
+                None => Self::DropColumn(&column.name),
+            });
+        }
+        changes
+    }
+}
+
+/// What must follow a change, once it has succeeded.
+#[derive(Default)]
+#[must_use]
+pub struct Consequences {
+    commands: Vec<Command>,
+    warnings: Vec<String>,
+}
+
+impl Consequences {
+    /// Submits the change with its consequences.
+    pub async fn submit(self, session: &Session, mut change: Vec<Command>) -> Result<()> {
+        // Beside older nodes, views keep the old names.
+        if !self.commands.is_empty() && session.can_change_views().await {
+            change.splice(..0, self.commands);
+        }
+        session.submit_all(change).await?;
+        self.warnings.into_iter().for_each(|text| session.notice(Notice::warning("01000", text)));
+        Ok(())
+    }
+
+    fn add(&mut self, view: &View, mut note: Renamed, changes: &[SourceChange<'_>]) {
+        let before = note.clone();
+        for change in changes {
+            match *change {
+                SourceChange::Rename(name) => name.clone_into(&mut note.new),
+                SourceChange::RenameColumn(from, to) => {
+                    let Some(old) = take_name(view, &mut note, from).filter(|old| old != to) else {
+                        continue;
+                    };
+                    // A view that has the new name may be waiting for it.
+                    if prefers_names(view) && mentions(view, to) {
+                        let view = &view.name;
+                        self.warnings.push(format!("view \"{view}\" has the name \"{to}\" already, so it does not follow the column \"{from}\""));
+                    } else if mentions(view, &old) || mentions(view, to) {
+                        note.columns.push((old, to.to_owned()));
+                    }
+                }
+                SourceChange::DropColumn(column) => {
+                    if take_name(view, &mut note, column).is_some_and(|old| mentions(view, &old)) {
+                        let view = &view.name;
+                        self.warnings.push(format!("view \"{view}\" names the column \"{column}\", and fails if it reads it"));
+                    }
+                }
+            }
+        }
+        if note != before {
+            self.commands.push(alter(view, ViewChange::Follow(note)));
+        }
+    }
+}
+
+/// Returns the name by which a view knows a column, and forgets it; `None` if it means another column by that name.
+fn take_name(view: &View, note: &mut Renamed, column: &str) -> Option<String> {
+    if let Some(at) = note.columns.iter().position(|(_, new)| new == column) {
+        return Some(note.columns.remove(at).0);
+    }
+    if prefers_names(view) {
+        note.columns.retain(|(old, _)| old != column);
+    }
+    note.columns.iter().all(|(old, _)| old != column).then(|| column.to_owned())
+}
+
+/// Returns the command that changes a view.
+pub fn alter(view: &View, change: ViewChange) -> Command {
+    Command::AlterView { database: view.database, name: view.name.clone(), change }
+}
+
+impl Session {
+    /// Returns whether all nodes read the changes of views.
+    pub async fn can_change_views(&self) -> bool {
+        self.database().cluster().enable_formats(Formats::VIEW_CHANGES).await
+    }
+
+    /// Finds what changes of a relation mean to the views that read it. Call it before they are made.
+    pub fn consequences(
+        &self,
+        (database, name): (DatabaseId, &str),
+        changes: &[SourceChange<'_>],
+    ) -> Consequences {
+        let (catalog, mut all) = (self.catalog(), Consequences::default());
+        let Some(database) = catalog.database_by_id(database).filter(|_| !changes.is_empty())
+        else {
+            return all;
+        };
+        for view in self.own_views(&catalog) {
+            for note in reading(&catalog, view, (&database.name, name)) {
+                all.add(view, note, changes);
+            }
+        }
+        all
+    }
+
+    /// Returns the command that makes the user the owner of a view that is being defined.
+    ///
+    /// Who may read the whole tenant need not be noted where that would lock older versions out: the first grantor, who
+    /// then becomes the owner, may read as much.
+    pub async fn ownership(&self, database: DatabaseId, name: &str) -> Option<Command> {
+        let is_noted = self.catalog().uses_formats(Formats::VIEW_CHANGES)
+            || (self.check(Need::Govern).is_err() && self.can_change_views().await);
+        let change = ViewChange::Owner(self.identity().user);
+        is_noted.then(|| Command::AlterView { database, name: name.to_owned(), change })
+    }
+
+    /// Returns the command that makes the user the owner of a view that is granted and has none.
+    pub async fn ownership_for_grant(&self, object: GrantObject) -> Result<Option<Command>> {
+        let (catalog, GrantObject::Table(id)) = (self.catalog(), object) else { return Ok(None) };
+        let has_owner = |view: &View| view.owner.and_then(|id| catalog.user_by_id(id)).is_some();
+        let Some(view) = catalog.view_by_id(id).filter(|view| !view.external && !has_owner(view))
+        else {
+            return Ok(None);
+        };
+        if !self.can_change_views().await {
+            let error = Error::new("55000", "a grant on a view needs all nodes upgraded");
+            return Err(error.hint("look at SHOW NODES, or grant its tables"));
+        }
+        Ok(Some(alter(view, ViewChange::Owner(self.identity().user))))
+    }
+
+    /// Returns a warning for each view that loses its history, and each that goes back to a name that commands give.
+    pub(crate) fn warnings_of_views(&self, commands: &[Command]) -> Vec<Notice> {
+        let catalog = self.catalog();
+        let lost = |command: &Command| {
+            let Command::DropView { view } = command else { return None };
+            let history = catalog.history_of(catalog.view_by_id(*view)?)?;
+            let text =
+                format!("the windows of dropped chunks in \"{}\" go with their view", history.name);
+            Some(Notice::warning("01000", text))
+        };
+        let mut warnings: Vec<_> = commands.iter().filter_map(lost).collect();
+        for (database, name) in commands.iter().filter_map(|one| name_given(&catalog, one)) {
+            let Some(database) = catalog.database_by_id(database) else { continue };
+            for view in self.own_views(&catalog) {
+                let is_left = |one: &&Renamed| {
+                    one.database == database.name && one.old == name && one.new != name
+                };
+                let Some(left) = view.renamed.iter().find(is_left) else { continue };
+                let is_renamed_back = |command: &Command| {
+                    matches!(command, Command::AlterTable { table, .. }
+                        if catalog.table_by_id(*table).is_some_and(|table| table.name == left.new))
+                };
+                if prefers_names(view) && !commands.iter().any(is_renamed_back) {
+                    let (view, left) = (&view.name, &left.new);
+                    let text =
+                        format!("view \"{view}\" now reads \"{name}\" instead of \"{left}\"");
+                    warnings.push(Notice::warning("01000", text));
+                }
+            }
+        }
+        warnings
+    }
+
+    fn own_views<'a>(&self, catalog: &'a Catalog) -> impl Iterator<Item = &'a Arc<View>> {
+        catalog.views_of_tenant(self.identity().tenant).filter(|view| !view.external)
+    }
+}
+
+/// Returns the name of a relation that a command gives, if nothing has it yet.
+fn name_given<'a>(catalog: &Catalog, command: &'a Command) -> Option<(DatabaseId, &'a str)> {
+    let (database, name) = match command {
+        Command::CreateTable { database, name, .. }
+        | Command::CreateRelation { database, name, .. }
+        | Command::CreateView { database, name, .. }
+        | Command::AlterView { database, change: ViewChange::Name(name), .. } => (*database, name),
+        Command::AlterTable { table, change: AlterTable::Rename(name) } => {
+            (catalog.table_by_id(*table)?.database, name)
+        }
+        _ => return None,
+    };
+    let is_free =
+        catalog.relation(database, name).is_none() && catalog.view(database, name).is_none();
+    is_free.then_some((database, name))
+}
