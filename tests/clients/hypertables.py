@@ -275,7 +275,7 @@ class BesidePostgres(unittest.TestCase):
     def test_an_index_changes_no_answer_under_upserts_and_deletes(self):
         chance = random.Random(SEED)
         self.both("CREATE TABLE wanted (n int PRIMARY KEY)", "INSERT INTO wanted VALUES (3), (70), (99999)")
-        for table, key in ("keyed", ", PRIMARY KEY (ts, dev)"), ("keyless", ""):
+        for table, key in ("indexed_keyed", ", PRIMARY KEY (ts, dev)"), ("indexed", ""):
             self.create(table, f"ts timestamptz NOT NULL, dev int NOT NULL, n int, s text, u uuid, p numeric(8, 2){key}")
             for step in range(ROUNDS // 3):
                 first, n = chance.randrange(5) * 100, chance.randrange(100)
