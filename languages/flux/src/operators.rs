@@ -142,7 +142,8 @@ fn equal(ctx: &Context, left: &Value, right: &Value) -> Result<Option<bool>> {
     Ok(Some(true))
 }
 
-fn of_floats(operator: Operator, a: f64, b: f64) -> Option<f64> {
+#[inline]
+pub(crate) fn of_floats(operator: Operator, a: f64, b: f64) -> Option<f64> {
     Some(match operator {
         Operator::Add => a + b,
         Operator::Subtract => a - b,

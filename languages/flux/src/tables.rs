@@ -1,6 +1,7 @@
 //! The functions of tables, by family. Each module lists its functions with their parameters.
 
 pub(crate) mod aggregate;
+mod arithmetic;
 pub(crate) mod averages;
 pub(crate) mod changes;
 pub(crate) mod columns;

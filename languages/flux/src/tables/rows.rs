@@ -4,6 +4,7 @@
 
 use std::rc::Rc;
 
+use super::arithmetic;
 use super::regroup::{assigning, rekeying};
 use crate::arguments::{Arguments, Builtin, FromValue, builtin};
 use crate::column::{Cells, Column, Kind};
@@ -286,6 +287,18 @@ fn compute(ctx: &Rc<Context>, function: &Closure, table: &Table) -> Result<Vec<C
             && let Some(column) = table.find(member)
         {
             columns.push(Column { is_key: false, ..column.renamed(name) });
+            continue;
+        }
+        if let ([(name, expr @ Expr { kind: ExprKind::Binary(..), .. })], []) =
+            (pairs, &*lambda.statements)
+            && let Some(values) = arithmetic::floats(&ctx.meter, expr, table)?
+        {
+            memory.grow(size_of_val(values.as_slice()))?;
+            columns.push(Column::new(
+                Text::clone(name),
+                Kind::Float,
+                Cells::Floats(Rc::new(values)),
+            ));
             continue;
         }
         let exprs: Vec<_> = pairs.iter().map(|(_, expr)| *expr).collect();

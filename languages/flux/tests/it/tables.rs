@@ -69,6 +69,18 @@ fn tables_split_and_merge_when_their_keys_change() {
 }
 
 #[test]
+fn arithmetic_over_whole_columns_equals_that_of_single_rows() {
+    for expression in
+        ["r._value * 1.5 - 2.0 / r._value", "r._value ^ 2.0 % 4.0 > 1.0", "r._value + r.none"]
+    {
+        let map = |body: String| answer(&format!("data |> toFloat() |> map(fn: (r) => {body})"));
+        let by_row = map(format!("{{ v = {expression} return {{r with v: v}} }}"));
+        assert!(by_row.contains("_result"), "{by_row}");
+        assert_eq!(map(format!("({{r with v: {expression}}})")), by_row);
+    }
+}
+
+#[test]
 fn rows_are_related_to_those_before_them() {
     tables(
         "a |> difference(nonNegative: true) → _value: 4 - 4
