@@ -18,12 +18,14 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::expressions::{CastExpr, Column};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::union::UnionExec;
+use expressions::functions::stored::from_stored;
 
 use crate::plan_nodes::{recomputed, time_of_window};
 use crate::run_aggregate::{StretchAggregateExec, is_plain};
@@ -31,6 +33,9 @@ use crate::scan::TskvScanExec;
 use crate::scan::known::KnownRows;
 use crate::statistics_aggregate::exec::RowGroupStatisticsExec;
 use crate::statistics_aggregate::functions::StatisticsFunction;
+use crate::window_states::with_columns;
+
+type Expression = Arc<dyn PhysicalExpr>;
 
 /// Has row groups left out of scans whose statistics tell enough.
 #[derive(Debug)]
@@ -72,6 +77,8 @@ pub fn left_out(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> 
 struct Asked<'a> {
     aggregate: &'a AggregateExec,
     scan: &'a TskvScanExec,
+    /// Its keys, over the columns of the scan.
+    keys: Vec<Expression>,
     /// What each of its functions asks for.
     functions: Vec<StatisticsFunction>,
 }
@@ -79,20 +86,22 @@ struct Asked<'a> {
 impl<'a> Asked<'a> {
     fn of(node: &'a Arc<dyn ExecutionPlan>) -> Option<Self> {
         let aggregate = node.downcast_ref::<AggregateExec>()?;
-        let scan = scan_below(aggregate.input())?;
-        let groups = aggregate.group_expr();
+        let (input, groups) = (aggregate.input(), aggregate.group_expr());
+        let scan = scan_below(input)?;
         let is_asked = scan.may_know_groups()
             && is_plain(node, aggregate)
-            && (groups.is_single() || groups.is_empty())
-            && groups.expr().iter().all(|(key, _)| is_of_groups(key, scan));
+            && (groups.is_single() || groups.is_empty());
         if !is_asked {
             return None;
         }
+        let keys = groups.expr().iter().map(|(key, _)| over_scan(input, key));
+        let keys =
+            keys.map(|key| key.filter(|key| is_of_groups(key, scan))).collect::<Option<_>>()?;
         let functions = aggregate.aggr_expr().iter();
         let functions = functions
-            .map(|function| StatisticsFunction::of(function, scan))
+            .map(|function| StatisticsFunction::of(function, (input, scan)))
             .collect::<Option<_>>()?;
-        Some(Self { aggregate, scan, functions })
+        Some(Self { aggregate, scan, keys, functions })
     }
 
     /// Returns the aggregation without the row groups whose rows it need not read, beside what their statistics
@@ -150,15 +159,17 @@ impl<'a> Asked<'a> {
     fn keys(&self, known: &KnownRows, time: fn((i64, i64)) -> i64) -> Result<Vec<ArrayRef>> {
         let times = known.groups.iter().map(|group| time((group.times.min, group.times.max)));
         let batch = rows_of(known, times.collect(), self.scan)?;
-        let keys = self.aggregate.group_expr().expr().iter();
-        keys.map(|(key, _)| key.evaluate(&batch)?.into_array(batch.num_rows())).collect()
+        self.keys.iter().map(|key| key.evaluate(&batch)?.into_array(batch.num_rows())).collect()
     }
 
     /// Returns the partial results of row groups, one row each.
     fn states(&self, known: &KnownRows, schema: &SchemaRef) -> Result<RecordBatch> {
         let mut columns = self.keys(known, |times| times.0)?;
         for function in &self.functions {
-            columns.extend(function.states(&known.groups, &schema.fields()[columns.len()..])?);
+            let fields = &schema.fields()[columns.len()..];
+            for (stored, field) in function.states(&known.groups, fields)?.iter().zip(fields) {
+                columns.push(from_stored(stored, field.data_type())?);
+            }
         }
         let options = RecordBatchOptions::new().with_row_count(Some(known.groups.len()));
         Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns, &options)?)
@@ -172,6 +183,10 @@ fn is_of_groups(key: &Arc<dyn PhysicalExpr>, scan: &TskvScanExec) -> bool {
         let column = expr.downcast_ref::<Column>();
         column.is_some_and(|column| scan.is_time(column.index()))
     };
+    let typed = key.downcast_ref::<CastExpr>().map(CastExpr::expr);
+    if let Some(column) = typed.and_then(|tag| tag.downcast_ref::<Column>()) {
+        return scan.is_tag(column.index());
+    }
     if let Some(column) = key.downcast_ref::<Column>() {
         return scan.is_tag(column.index()) || is_time(key);
     }
@@ -199,19 +214,34 @@ fn rows_of(known: &KnownRows, times: Vec<i64>, scan: &TskvScanExec) -> Result<Re
     Ok(RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)?)
 }
 
-/// Returns the scan that an aggregation reads: itself, or spread over threads.
+/// Returns the scan that an aggregation reads, also through projections and spread over threads.
 fn scan_below(input: &Arc<dyn ExecutionPlan>) -> Option<&TskvScanExec> {
-    match input.downcast_ref::<RepartitionExec>() {
-        Some(spread) => spread.input().downcast_ref(),
-        None => input.downcast_ref(),
+    match input.is::<RepartitionExec>() || input.is::<ProjectionExec>() {
+        true => scan_below(input.children().pop()?),
+        false => input.downcast_ref(),
+    }
+}
+
+/// Returns an expression over such an input as one over its scan.
+fn over_scan(input: &Arc<dyn ExecutionPlan>, expr: &Expression) -> Option<Expression> {
+    let mut expr = Arc::clone(expr);
+    if let Some(projection) = input.downcast_ref::<ProjectionExec>() {
+        let source =
+            |column: &Column| Some(Arc::clone(&projection.expr().get(column.index())?.expr));
+        expr = with_columns(expr, source).ok()?;
+    }
+    match input.children().pop() {
+        Some(below) => over_scan(below, &expr),
+        None => Some(expr),
     }
 }
 
 /// Puts another scan in the place of the one below.
 fn with_scan(input: &Arc<dyn ExecutionPlan>, scan: TskvScanExec) -> Result<Arc<dyn ExecutionPlan>> {
-    let scan: Arc<dyn ExecutionPlan> = Arc::new(scan);
-    if input.is::<RepartitionExec>() {
-        return Arc::clone(input).replace_children(vec![scan], recomputed());
+    match input.children().pop() {
+        Some(below) => {
+            Arc::clone(input).replace_children(vec![with_scan(below, scan)?], recomputed())
+        }
+        None => Ok(Arc::new(scan)),
     }
-    Ok(scan)
 }

@@ -247,7 +247,7 @@ fn over_states(expr: Expression, rows: &TskvScanExec) -> Result<Expression> {
     })
 }
 
-fn with_columns(
+pub(crate) fn with_columns(
     expr: Expression,
     find: impl Fn(&Column) -> Option<Expression>,
 ) -> Result<Expression> {

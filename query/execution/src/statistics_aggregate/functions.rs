@@ -12,10 +12,13 @@ use datafusion::common::Result;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::{CastExpr, Column, Literal};
+use datafusion::physical_plan::ExecutionPlan;
 use model::ValueType;
 use values::error::Error;
 
+use super::over_scan;
 use crate::scan::TskvScanExec;
+use crate::table::declared::{as_stored, stored_in};
 
 /// A function over rows whose partial result statistics may tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +31,8 @@ pub(super) enum StatisticsFunction {
     Sum(Field),
     /// The mean of a field, of doubles or as such.
     Mean(Field),
+    /// The mean of a `numeric`, whose partial sum is exact.
+    DecimalMean(Field),
     /// The lowest or the highest value of a field.
     Extreme(Field, End),
     /// The first or the last time.
@@ -51,15 +56,25 @@ pub(super) enum End {
 
 impl StatisticsFunction {
     /// Returns what a function asks for; `None` where statistics do not tell it.
-    pub(super) fn of(function: &AggregateFunctionExpr, scan: &TskvScanExec) -> Option<Self> {
+    pub(super) fn of(
+        function: &AggregateFunctionExpr,
+        (input, scan): (&Arc<dyn ExecutionPlan>, &TskvScanExec),
+    ) -> Option<Self> {
         let is_by_order = matches!(function.fun().name(), "first_value" | "last_value");
         if function.ignore_nulls() || function.order_bys().is_empty() == is_by_order {
             return None;
         }
         let [argument] = &*function.expressions() else { return None };
+        let argument = as_stored(over_scan(input, argument)?);
+        // Stored numbers have the order of their values. Only those of a `numeric` add up to its sum.
+        let (argument, declared) =
+            stored_in(&argument).map_or((&argument, None), |(stored, of)| (stored, Some(of)));
+        let is_decimal = declared.is_some_and(DataType::is_decimal);
         let number = |argument| number_of(argument, scan);
         let column = argument.downcast_ref::<Column>();
-        let is_time = column.is_some_and(|column| scan.is_time(column.index()));
+        let is_time =
+            declared.is_none() && column.is_some_and(|column| scan.is_time(column.index()));
+        let begin = || begin(function, (input, scan));
         let told = match function.fun().name() {
             "count" if is_time => Self::Rows,
             "count" => match (argument.downcast_ref::<Literal>(), column) {
@@ -67,6 +82,8 @@ impl StatisticsFunction {
                 (_, Some(column)) => Self::Count(scan.field(column.index())?.0),
                 _ => return None,
             },
+            "sum" | "avg" if declared.is_some() && !is_decimal => return None,
+            "avg" if is_decimal => Self::DecimalMean(number(argument)?),
             "sum" => Self::Sum(number(argument)?),
             "avg" => match argument.downcast_ref::<CastExpr>() {
                 Some(cast) if *cast.cast_type() == DataType::Float64 => {
@@ -79,26 +96,33 @@ impl StatisticsFunction {
             "max" if is_time => Self::Time(End::High),
             "min" => Self::Extreme(number(argument)?, End::Low),
             "max" => Self::Extreme(number(argument)?, End::High),
-            "first_value" => Self::At(field_of(argument, scan)?, begin(function, scan)?),
-            "last_value" => Self::At(field_of(argument, scan)?, begin(function, scan)?.other()),
+            "first_value" => Self::At(field_of(argument, scan)?, begin()?),
+            "last_value" => Self::At(field_of(argument, scan)?, begin()?.other()),
             _ => return None,
         };
         let states = function.state_fields().ok()?;
-        told.are_states(&states).then_some(told)
+        told.are_states(&states, declared).then_some(told)
     }
 
-    /// Returns whether a function keeps its partial results as they are made here.
-    fn are_states(self, states: &[FieldRef]) -> bool {
+    /// Returns whether a function keeps its partial results as they are made here, or in the `declared` type of its field.
+    fn are_states(self, states: &[FieldRef], declared: Option<&DataType>) -> bool {
         let types: Vec<&DataType> = states.iter().map(|field| field.data_type()).collect();
         match (self, &*types) {
             (Self::Rows | Self::Count(_), [DataType::Int64])
             | (Self::Mean(_), [DataType::UInt64, DataType::Float64])
             | (Self::Time(_), [DataType::Timestamp(..)]) => true,
+            (Self::Sum(_), [DataType::Decimal128(_, scale)])
+            | (Self::DecimalMean(_), [DataType::UInt64, DataType::Decimal128(_, scale)])
+                if declared.is_some() =>
+            {
+                matches!(declared, Some(DataType::Decimal128(_, same)) if same == scale)
+            }
+            (Self::Sum(_), _) if declared.is_some() => false,
             (Self::Sum(Field { of: ValueType::F64, .. }), [one]) => **one == DataType::Float64,
             (Self::Sum(_), [one]) => **one == DataType::Decimal128(DECIMAL128_MAX_PRECISION, 0),
             (Self::Extreme(field, _), [one])
             | (Self::At(field, _), [one, DataType::Timestamp(..), DataType::Boolean]) => {
-                Some(*one) == field.data_type().as_ref()
+                Some(*one) == declared.or(field.data_type().as_ref())
             }
             _ => false,
         }
@@ -113,7 +137,7 @@ impl StatisticsFunction {
                 let known = &group.fields[field.at];
                 known.values == 0 || known.ends.is_some()
             }
-            Self::Sum(number) | Self::Mean(number) => {
+            Self::Sum(number) | Self::Mean(number) | Self::DecimalMean(number) => {
                 let field = &group.fields[number.at];
                 let has_sum = || field.numbers.is_some_and(|numbers| numbers.sum.is_some());
                 number.is_known(field) && (field.values == 0 || has_sum())
@@ -132,14 +156,14 @@ impl StatisticsFunction {
             Self::Rows => vec![counts(groups.iter().map(|group| group.rows))],
             Self::Count(at) => vec![counts(field(at).map(|field| field.values))],
             Self::Sum(number) => vec![number.sums(field(number.at))],
+            Self::DecimalMean(number) => {
+                vec![divisors(field(number.at)), number.sums(field(number.at))]
+            }
             Self::Mean(number) => {
-                let counts = field(number.at)
-                    .map(|field| (field.values > 0).then_some(field.values as u64))
-                    .collect::<UInt64Array>();
                 let sums = field(number.at)
                     .map(|field| sum_of(field).map(|bits| number.as_double(bits)))
                     .collect::<Float64Array>();
-                vec![Arc::new(counts), Arc::new(sums)]
+                vec![divisors(field(number.at)), Arc::new(sums)]
             }
             Self::Extreme(number, end) => {
                 let bits = field(number.at)
@@ -167,9 +191,13 @@ fn times(groups: &[RowGroupStatistics], end: End, field: &FieldRef) -> Result<Ar
 }
 
 /// Returns at which end of the times the order of a function begins; `None` where it is another order.
-fn begin(function: &AggregateFunctionExpr, scan: &TskvScanExec) -> Option<End> {
+fn begin(
+    function: &AggregateFunctionExpr,
+    (input, scan): (&Arc<dyn ExecutionPlan>, &TskvScanExec),
+) -> Option<End> {
     let [order] = function.order_bys() else { return None };
-    let column = order.expr.downcast_ref::<Column>()?;
+    let key = over_scan(input, &order.expr)?;
+    let column = key.downcast_ref::<Column>()?;
     let first = if order.options.descending { End::High } else { End::Low };
     scan.is_time(column.index()).then_some(first)
 }
@@ -204,6 +232,12 @@ fn field_of(argument: &Arc<dyn PhysicalExpr>, scan: &TskvScanExec) -> Option<Fie
 
 fn counts(counts: impl Iterator<Item = usize>) -> ArrayRef {
     Arc::new(Int64Array::from_iter_values(counts.map(|count| count as i64)))
+}
+
+/// Returns the counts of a mean, which is NULL without values.
+fn divisors<'a>(fields: impl Iterator<Item = &'a FieldStatistics>) -> ArrayRef {
+    let counts = fields.map(|field| (field.values > 0).then_some(field.values as u64));
+    Arc::new(counts.collect::<UInt64Array>())
 }
 
 fn sum_of(field: &FieldStatistics) -> Option<u64> {

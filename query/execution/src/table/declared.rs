@@ -68,6 +68,24 @@ pub(crate) fn stored_in(expr: &Expression) -> Option<(&Expression, &DataType)> {
     Some((call.args().first()?, call.return_type()))
 }
 
+/// Returns a number that is read from storage and widened again as an expression of the stored one.
+pub(crate) fn as_stored(expr: Expression) -> Expression {
+    let Some(cast) = expr.downcast_ref::<CastExpr>() else { return expr };
+    match (stored_in(cast.expr()), cast.cast_type()) {
+        (Some((stored, DataType::Int16 | DataType::Int32)), DataType::Int64)
+        | (Some((stored, DataType::Float32)), DataType::Float64) => Arc::clone(stored),
+        (Some((stored, DataType::Int16 | DataType::Int32)), DataType::Float64) => {
+            Arc::new(CastExpr::new(Arc::clone(stored), DataType::Float64, None))
+        }
+        (Some((_, DataType::Decimal128(digits, scale))), DataType::Decimal128(more, same))
+            if more >= digits && scale == same =>
+        {
+            Arc::clone(cast.expr())
+        }
+        _ => expr,
+    }
+}
+
 /// Returns whether a node only gives columns their types, under their own names. `time` is not cast.
 pub(crate) fn only_casts(plan: &Arc<dyn ExecutionPlan>, time: &str) -> bool {
     let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return false };

@@ -16,7 +16,7 @@ use model::{ColumnId, ValueType};
 use values::error::Error;
 
 use crate::scan::states::{FieldPart, StateColumn};
-use crate::table::declared::stored_in;
+use crate::table::declared::{as_stored, stored_in};
 use crate::window_states::{Expression, Input, digests};
 
 type Field = (ColumnId, ValueType);
@@ -29,6 +29,8 @@ pub(super) enum StateFunction {
     /// A part that is the partial result as it is: `count`, `sum`, `min`, `max` or a distinct count of a field.
     Part(Field, StatePart),
     Mean(Field),
+    /// The mean of a `numeric`, whose partial sum is exact.
+    DecimalMean(Field),
     /// The value of a field in the first or the last row, or in that which has one.
     Edge {
         field: Field,
@@ -84,6 +86,9 @@ impl StateFunction {
             ("sum", 1, []) => Self::Part(field(&argument)?, StatePart::Sum),
             ("min", 1, []) => Self::Part(stored(true)?, StatePart::Min),
             ("max", 1, []) => Self::Part(stored(true)?, StatePart::Max),
+            ("avg", 1, []) if declared.is_some_and(DataType::is_decimal) => {
+                Self::DecimalMean(stored(true)?)
+            }
             ("avg", 1, []) => Self::Mean(number()?),
             (APPROX_COUNT_DISTINCT, 1, []) => {
                 Self::Part(field(&argument)?, StatePart::Sketch(SketchKind::Distinct))
@@ -108,14 +113,24 @@ impl StateFunction {
                 found.where_not_null(field(filter.downcast_ref::<IsNotNullExpr>()?.arg())?)?
             }
         };
-        let states = function.state_fields().ok()?;
+        found.gives_results_of(function, declared).then_some(found)
+    }
+
+    /// Returns whether states have the partial results of a function over a field with a `declared` type.
+    fn gives_results_of(
+        self,
+        function: &AggregateFunctionExpr,
+        declared: Option<&DataType>,
+    ) -> bool {
+        let Ok(states) = function.state_fields() else { return false };
         let mut types: Vec<&DataType> = states.iter().map(|field| field.data_type()).collect();
-        let kept = types.first().and_then(|result| found.stored_type(declared?, result));
-        if let (Some(kept), Some(result)) = (&kept, types.first_mut()) {
+        let at = usize::from(matches!(self, Self::DecimalMean(_)));
+        let kept = types.get(at).and_then(|result| self.stored_type(declared?, result));
+        if let (Some(kept), Some(result)) = (&kept, types.get_mut(at)) {
             *result = kept;
         }
-        let has_parts = found.parts().iter().all(|(_, of, part)| part.data_type(*of).is_some());
-        (has_parts && found.has_types(&types)).then_some(found)
+        let has_parts = self.parts().iter().all(|(_, of, part)| part.data_type(*of).is_some());
+        has_parts && self.has_types(&types)
     }
 
     /// Returns the type that states hold a result in, if the projection of the states can give it the declared one.
@@ -129,6 +144,7 @@ impl StateFunction {
             Self::Part((_, of), part @ (StatePart::Min | StatePart::Max | StatePart::Sum)) => {
                 part.data_type(of)
             }
+            Self::DecimalMean((_, of)) => StatePart::Sum.data_type(of),
             Self::Edge { field: (_, of), .. } => Some(of.arrow()),
             _ => None,
         }
@@ -143,9 +159,10 @@ impl StateFunction {
             Self::Edge { field, is_last, .. } => {
                 (field == tested).then_some(Self::Edge { field, is_last, skips_nulls: true })
             }
-            Self::Part(field, _) | Self::Mean(field) | Self::Percentile(field) => {
-                (field == tested).then_some(self)
-            }
+            Self::Part(field, _)
+            | Self::Mean(field)
+            | Self::DecimalMean(field)
+            | Self::Percentile(field) => (field == tested).then_some(self),
         }
     }
 
@@ -161,6 +178,9 @@ impl StateFunction {
                 [DataType::Timestamp(..)],
             )
             | (Self::Mean(_), [DataType::UInt64, DataType::Float64]) => true,
+            (Self::DecimalMean((_, of)), [DataType::UInt64, sum]) => {
+                StatePart::Sum.data_type(of).as_ref() == Some(*sum)
+            }
             (Self::Part((_, of), part), [one]) => part.data_type(of).as_ref() == Some(*one),
             (
                 Self::Edge { field: (_, of), .. },
@@ -188,7 +208,9 @@ impl StateFunction {
         let ((id, value_type), parts) = match *self {
             Self::Own(_) => return Vec::new(),
             Self::Part(field, part) => (field, vec![part]),
-            Self::Mean(field) => (field, vec![StatePart::Count, StatePart::Sum]),
+            Self::Mean(field) | Self::DecimalMean(field) => {
+                (field, vec![StatePart::Count, StatePart::Sum])
+            }
             Self::Edge { field, is_last: false, .. } => {
                 (field, vec![StatePart::First, StatePart::FirstTime])
             }
@@ -220,9 +242,13 @@ impl StateFunction {
             (Self::Own(which), []) => vec![own(which)],
             (Self::Part(..), [_]) => found,
             // A count of 0 would make the mean of no values NaN instead of NULL.
-            (Self::Mean(_), [count, sum]) => vec![
+            (Self::Mean(_) | Self::DecimalMean(_), [count, sum]) => vec![
                 only_if(is_not_null(Arc::clone(sum))?, cast(count, DataType::UInt64))?,
-                cast(sum, DataType::Float64),
+                if matches!(self, Self::Mean(_)) {
+                    cast(sum, DataType::Float64)
+                } else {
+                    Arc::clone(sum)
+                },
             ],
             (Self::Edge { skips_nulls: true, .. }, [value, time]) => {
                 vec![Arc::clone(value), Arc::clone(time), is_not_null(Arc::clone(value))?]
@@ -236,24 +262,6 @@ impl StateFunction {
             (Self::Percentile(_), [sketch]) => digests::partial_result(sketch, schema)?,
             _ => return Err(Error::internal("a part of the states was not asked for").into()),
         })
-    }
-}
-
-/// Returns a number that is read from storage and widened again as an expression of the stored one.
-fn as_stored(expr: Expression) -> Expression {
-    let Some(cast) = expr.downcast_ref::<CastExpr>() else { return expr };
-    match (stored_in(cast.expr()), cast.cast_type()) {
-        (Some((stored, DataType::Int16 | DataType::Int32)), DataType::Int64)
-        | (Some((stored, DataType::Float32)), DataType::Float64) => Arc::clone(stored),
-        (Some((stored, DataType::Int16 | DataType::Int32)), DataType::Float64) => {
-            Arc::new(CastExpr::new(Arc::clone(stored), DataType::Float64, None))
-        }
-        (Some((_, DataType::Decimal128(digits, scale))), DataType::Decimal128(more, same))
-            if more >= digits && scale == same =>
-        {
-            Arc::clone(cast.expr())
-        }
-        _ => expr,
     }
 }
 
