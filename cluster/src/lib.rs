@@ -82,7 +82,7 @@ pub use transaction::spill::{SpillFile, SpilledRows};
 pub use transaction::write_set::{RowChange, UncommittedChange};
 pub use tskv::wal::WalTotals;
 pub use tskv::{
-    Comparison, ExactCounts, FieldStatistics, Lookup, Number, RowGroupStatistics, ScanColumn,
+    Comparison, ExactCounts, FieldStatistics, Fill, Lookup, Number, RowGroupStatistics, ScanColumn,
     ScanRequest, SeriesFilter, StatePart, StateRequest, TagTest, ValueHash, ValueTest,
 };
 pub use write::Consistency;

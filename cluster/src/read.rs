@@ -5,6 +5,7 @@
 //! - `read_mark`: whether a table was written since it was read
 //! - `remote_scan`: a scan on another node
 //! - `wire_batch`: its rows on their way
+//! - `written_times`: which times were written since a scan
 //! - `table_snapshot`: reads of ordinary tables, here or on another node
 
 pub(crate) mod moments;
@@ -15,6 +16,7 @@ pub(crate) mod remote_scan;
 pub(crate) mod states;
 pub(crate) mod table_snapshot;
 pub(crate) mod wire_batch;
+mod written_times;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Runs the catalog's schedules on the node of the leading meta member. `meta::Timetable` decides what runs when.
 //!
-//! Without schedules the task waits for a change of the catalog and does nothing else.
+//! The task first removes what a crash has left of rewrites. Without schedules it then only waits for the catalog.
 
 mod inputs;
 mod rules;
@@ -13,6 +13,7 @@ use std::time::Duration;
 use meta::{Catalog, Command, Outcome, Run, Timetable};
 use model::{DatabaseId, ScheduleId};
 use runtime::database::QueryRuntime;
+use session::state::unfinished::drop_abandoned_copies;
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -45,6 +46,7 @@ impl Scheduler {
 }
 
 async fn watch(database: Arc<QueryRuntime>, stop: CancellationToken) {
+    stop.run_until_cancelled(drop_abandoned_copies(database.meta(), database.cluster())).await;
     while let Some(Some(term)) = stop.run_until_cancelled(next_term(&database)).await {
         let mut leader = Leader {
             database: Arc::clone(&database),

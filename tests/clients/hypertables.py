@@ -84,7 +84,7 @@ def notices_of(db):
     return notices
 
 
-class BesidePostgres(unittest.TestCase):
+class Beside(unittest.TestCase):
     """PostgreSQL gets the same statements, without those of TimescaleDB."""
 
     @classmethod
@@ -109,6 +109,8 @@ class BesidePostgres(unittest.TestCase):
         if segment_by:
             self.ours.execute(f"ALTER TABLE {name} SET (timescaledb.compress, timescaledb.compress_segmentby = '{segment_by}')")
 
+
+class BesidePostgres(Beside):
     def fill_with_every_type(self):
         self.both("DROP TABLE IF EXISTS typed")
         self.create("typed", f"ts timestamptz, time integer, {COLUMNS}")
@@ -239,9 +241,19 @@ class BesidePostgres(unittest.TestCase):
         self.create("dense", "ts timestamptz, dev int, n smallint, p numeric(9, 2), seen timestamptz, PRIMARY KEY (ts, dev)")
         self.both("INSERT INTO dense SELECT to_timestamp(g / 2), g % 2, g % 99, (g % 2001 - 1000) * 0.01::numeric(3, 2), to_timestamp(g % 997) FROM generate_series(1, 30000) g")
         self.ours.execute("COMPACT DATABASE public")
-        query = "SELECT dev, date_trunc('hour', ts), min(n), sum(n), max(p), sum(p), max(seen), count(p) FROM dense GROUP BY 1, 2 ORDER BY 1, 2"
+        query = "SELECT dev, date_trunc('hour', ts), min(n), sum(n), max(p), sum(p), round(avg(p), 4), max(seen), count(p) FROM dense GROUP BY 1, 2 ORDER BY 1, 2"
         self.both(query, with_types=False)
         self.assertIn("window_states=", str(self.ours.execute(f"EXPLAIN {query}").fetchall()))
+
+    def test_the_statistics_of_row_groups_answer_for_exact_types(self):
+        self.create("known", "ts timestamptz, dev int, n smallint, r real, p numeric(9, 2), seen date, nothing numeric(5, 1)", segment_by="dev")
+        self.both("""INSERT INTO known SELECT to_timestamp(g), g % 2, nullif(g % 99, 3), g % 64 / 4.0, (g % 2001 - 1500) * 0.01::numeric(3, 2), date '2026-01-01' + g % 9
+            FROM generate_series(1, 140000) g""")
+        self.ours.execute("COMPACT DATABASE public")
+        totals = "min(n), sum(n), avg(n)::float8, max(r), avg(r), min(p), sum(p), round(avg(p), 4), max(seen), count(seen), avg(nothing)"
+        for query in f"SELECT {totals} FROM known", f"SELECT dev, {totals} FROM known GROUP BY 1 ORDER BY 1":
+            self.both(query, with_types=False)
+            self.assertIn("RowGroupStatisticsExec", str(self.ours.execute(f"EXPLAIN {query}").fetchall()))
 
     def test_random_queries_and_changes_agree(self):
         chance = random.Random(SEED)

@@ -290,7 +290,7 @@ def an_alter_table_that_times_out_leaves_no_column(one, other):
     with connect() as hurried:
         hurried.execute("SET statement_timeout = 5")
         with fails("57014"):
-            hurried.execute("ALTER TABLE t ADD COLUMN c bigint DEFAULT 7")
+            hurried.execute("ALTER TABLE t ADD COLUMN c double precision DEFAULT random()")
     with fails("42703"):
         one.execute("SELECT c FROM t")
 

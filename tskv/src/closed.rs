@@ -51,7 +51,11 @@ impl Change {
                 changes.iter().all(|change| change.suits(kept))
             }
             Self::Checksum | Self::End { .. } | Self::Close(_) | Self::Resolve(_) => true,
-            Self::Write(_) | Self::DeleteRows(_) | Self::Move { .. } | Self::Rows(_) => false,
+            Self::Write(_)
+            | Self::DeleteRows(_)
+            | Self::Move { .. }
+            | Self::Rows(_)
+            | Self::Fill { .. } => false,
         }
     }
 }

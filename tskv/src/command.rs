@@ -12,6 +12,7 @@ use model::wire::{Decoded, Reader, Write, malformed};
 use model::{ColumnId, Points, TableId, TimeRange};
 use rowstore::Batch;
 
+use crate::fill::Fill;
 use crate::index::SeriesFilter;
 use crate::sessions::WriteId;
 pub use rows::{RowCommit, encode_rows, row_commit};
@@ -32,6 +33,7 @@ const RESOLVE: u8 = 13;
 const WRITE_KEYLESS: u8 = 14;
 const MOVE_KEYLESS: u8 = 15;
 const ROWS: u8 = 16;
+const FILL: u8 = 17;
 /// Version, kind, session, sequence and time.
 const HEAD_BYTES: usize = 26;
 
@@ -52,6 +54,8 @@ pub(crate) enum Change {
     DeleteRows(Points),
     /// The rows of some series within some times are deleted.
     DeleteMatching { table: TableId, filter: SeriesFilter, times: TimeRange },
+    /// All rows of a table get a value for a new field.
+    Fill { table: TableId, fill: Fill },
     /// Rows are deleted and others written in their stead.
     Move { deleted: Points, written: Points },
     /// Keys of ordinary tables are written, if conditions hold.
@@ -170,6 +174,14 @@ pub fn encode_delete_matching(
     out.into()
 }
 
+/// Encodes the value that the rows of a table get for a new field. Nodes before package version 0.3.0 do not read it.
+pub fn encode_fill(id: WriteId, time_ns: i64, table: TableId, fill: &Fill) -> Bytes {
+    let mut out = begin(FILL, id, time_ns);
+    out.put_u32(table.0);
+    fill.encode(&mut out);
+    out.into()
+}
+
 /// Encodes a move of rows to other series.
 pub fn encode_move(id: WriteId, time_ns: i64, moved: &Move<'_>) -> Bytes {
     assert!(moved.deleted.fields.is_empty(), "a delete names rows, not values");
@@ -273,6 +285,9 @@ impl Command {
                     written: Points { keyless: kind == MOVE_KEYLESS, ..written },
                 }
             }
+            FILL => {
+                Change::Fill { table: TableId(reader.u32()?), fill: Fill::decode(&mut reader)? }
+            }
             ROWS => rows::take_rows(&mut reader)?,
             CHECKSUM => Change::Checksum,
             END => Change::End { until: reader.i64()? },
@@ -320,6 +335,7 @@ impl Change {
             | Self::Rows(_)
             | Self::Resolve(_)
             | Self::DeleteMatching { .. }
+            | Self::Fill { .. }
             | Self::Checksum
             | Self::Close(_)
             | Self::End { .. } => Vec::new(),
@@ -352,6 +368,7 @@ impl Change {
                 changes.iter().flat_map(Self::batches).collect()
             }
             Self::DeleteMatching { .. }
+            | Self::Fill { .. }
             | Self::Rows(_)
             | Self::Checksum
             | Self::Resolve(_)

@@ -242,8 +242,12 @@ impl Vnode {
         }
         let largest_is_outdated = || {
             let largest = version.files.iter().max_by_key(|one| one.file.bytes());
-            largest
-                .is_some_and(|one| self.has_other_states(&one.file) || self.lacks_index(&one.file))
+            largest.is_some_and(|one| {
+                let mut fills = version.masks(&one.entry).filter(|mask| mask.fill().is_some());
+                self.has_other_states(&one.file)
+                    || self.lacks_index(&one.file)
+                    || fills.any(|fill| one.file.touched_by(fill))
+            })
         };
         match wish {
             CompactionRequest::Cold => {
@@ -483,6 +487,8 @@ fn tables(version: &Version) -> Vec<TableId> {
 fn columns(version: &Version, table: TableId) -> Vec<(ColumnId, ValueType)> {
     let mut columns = Vec::new();
     for one in &version.files {
+        let masks = version.masks(&one.entry).filter(|one| one.table == table);
+        columns.extend(masks.filter_map(|one| Some(one.fill()?.field())));
         for group in &one.file.groups()[one.file.groups_of(table)] {
             columns.extend(group.column_types());
         }

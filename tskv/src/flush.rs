@@ -10,6 +10,7 @@ use model::windows::KeptStates;
 use runs::{Columns, Run, merge};
 
 use crate::error::{Context, Error, Result};
+use crate::fill::filled;
 use crate::index::{Segment, segment_path, write_segment};
 use crate::memcache::{Memcache, MemoryRun, TableRows};
 use crate::prepared::Unflushed;
@@ -268,7 +269,7 @@ fn merged(rows: &TableRows, series: &Range<u64>) -> Vec<Run> {
     let mut left: Vec<Arc<Run>> = Vec::with_capacity(rows.runs.len());
     for MemoryRun { order, run, .. } in &rows.runs {
         let masks = rows.masks(*order);
-        let run = of_series(run, series);
+        let run = filled(of_series(run, series), &masks);
         if run.rows() == 0 {
             continue;
         }

@@ -178,6 +178,7 @@ pub fn tombstones(disk: &dyn Disk, path: &Path) -> Result<Table> {
         let (kind, count, times) = match &one.rows {
             Deleted::All(times) => ("all", String::new(), Some(*times)),
             Deleted::Series(series, times) => ("series", series.len().to_string(), Some(*times)),
+            Deleted::Filled(_) => ("fill", String::new(), None),
             Deleted::Rows(rows) => ("rows", rows.len().to_string(), None),
         };
         let time = |of: fn(&model::TimeRange) -> i64| {

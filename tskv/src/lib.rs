@@ -8,6 +8,7 @@
 //! | `vnode`      | one replica: open, apply                                                  |
 //! | `memcache`   | rows not yet in a file                                                    |
 //! | `tombstone`  | recorded deletes                                                          |
+//! | `fill`       | the value of a new field in older rows                                    |
 //! | `index`      | series key to id and back, tag values to ids: its own segments            |
 //! | `sessions`   | which writes were applied already                                         |
 //! | `prepared`   | transactions that wait for their outcome                                  |
@@ -47,6 +48,7 @@ mod compaction;
 mod damage;
 mod decoded;
 mod error;
+mod fill;
 mod flush;
 #[cfg(test)]
 mod fuzz;
@@ -76,14 +78,15 @@ pub use checksum::VnodeChecksum;
 pub use command::{
     CommitStep, Move, Outcome, Prepare, Resolve, RowCommit, adds_rows, commit_step,
     encode_checksum, encode_close, encode_delete_matching, encode_delete_rows, encode_end,
-    encode_move, encode_prepare, encode_resolve, encode_rows, encode_transaction, encode_write,
-    renumber, row_commit, rows_written,
+    encode_fill, encode_move, encode_prepare, encode_resolve, encode_rows, encode_transaction,
+    encode_write, renumber, row_commit, rows_written,
 };
 pub use commit_times::SeenCommits;
 pub use compaction::{CompactionReport, CompactionRequest, CompactionTotals};
 pub use decoded::DecodedCache;
 pub use disk;
 pub use error::{Error, Result};
+pub use fill::Fill;
 pub use image::backup::{PinnedFiles, StagedImage, TableIds, image_files};
 pub use image::{MissingPiece, PIECE_BYTES_MAX};
 pub use index::{SeriesCache, SeriesCacheTotals, SeriesFilter, TagTest};

@@ -79,7 +79,7 @@ pub(crate) struct Unflushed {
 #[derive(Debug, Default)]
 struct Footprint {
     tables: BTreeSet<TableId>,
-    /// Tables with a delete by filter, which may touch any series.
+    /// Tables with a delete by filter or a fill, which may touch any series.
     filtered: BTreeSet<TableId>,
     /// By the hash of a series key: its times, and whether rows are only appended to a table without a key.
     series: HashMap<u64, (TimeRange, bool)>,
@@ -308,7 +308,7 @@ impl Footprint {
             Change::Transaction { changes, .. } | Change::Prepare { changes, .. } => {
                 changes.iter().for_each(|change| self.add(change));
             }
-            Change::DeleteMatching { table, .. } => {
+            Change::DeleteMatching { table, .. } | Change::Fill { table, .. } => {
                 self.tables.insert(*table);
                 self.filtered.insert(*table);
             }

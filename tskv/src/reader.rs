@@ -24,6 +24,7 @@ use self::expected::Estimate;
 use self::recent_groups::RecentGroups;
 use crate::decoded::{DecodedCache, GroupPart};
 use crate::error::Result;
+use crate::fill::{filled, fills, masks_of};
 use crate::memcache::{Extent, MemoryRun};
 use crate::tombstone::{Masks, surviving};
 use crate::tsm::{RowGroup, TsmFile, VECTOR_ROWS};
@@ -209,7 +210,7 @@ impl RowReader {
             let groups: Vec<usize> = of_table.filter(inside).collect();
             if !groups.is_empty() {
                 counts.files += 1;
-                let masks = pinned.file_masks(&one.entry, table);
+                let masks = masks_of(pinned.file_masks(&one.entry, table), &fields);
                 files.push(FileSource { file: Arc::clone(&one.file), groups, masks });
             }
         }
@@ -217,9 +218,10 @@ impl RowReader {
         let runs = runs.map(|MemoryRun { order, run, extent }| RunSource {
             run: Arc::clone(run),
             extent: *extent,
-            masks: pinned.run_masks(*order),
+            masks: masks_of(pinned.run_masks(*order), &fields),
         });
         let runs: Vec<RunSource> = runs.collect();
+        tests.retain(|test| !files.iter().any(|source| fills(&source.masks, test.column)));
         let in_memory =
             (series.len() > SERIES_COUNTED_MAX).then(|| Estimate::mean(&runs, series.len()));
         let keyless = runs.iter().any(|source| source.run.keyless)
@@ -486,8 +488,10 @@ impl RowReader {
         groups.truncate(unit.groups.end);
         groups.drain(..unit.groups.start.min(groups.len()));
         let in_memory = self.runs.iter().filter(|_| with_memory);
-        let in_memory =
-            in_memory.filter_map(|one| self.found(&one.run, &one.masks, &ids, unit.times));
+        let in_memory = in_memory.filter_map(|one| {
+            let found = self.found(&one.run, &one.masks, &ids, unit.times)?;
+            Some(Found { run: filled(found.run, &one.masks), ..found })
+        });
         let in_memory: Vec<Found> = in_memory.collect();
         // Only rows that nothing else may be merged with can be tested by themselves.
         let of_one_file = groups.iter().all(|(file, _)| *file == groups[0].0);
@@ -625,7 +629,9 @@ impl RowReader {
             Wanted::Fields => self.fields.clone(),
             Wanted::Tested => self.fields.iter().filter(is_tested).copied().collect(),
         };
-        self.recent_groups.read((file, &self.files[file].file), part, &fields)
+        let FileSource { file: source, masks, .. } = &self.files[file];
+        let run = self.recent_groups.read((file, source), part, &fields)?;
+        Ok(if matches!(wanted, Wanted::Fields) { filled(run, masks) } else { run })
     }
 
     /// Finds the rows of some series and times in a run.

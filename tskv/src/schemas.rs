@@ -117,6 +117,10 @@ impl TableStatus {
         }
     }
 
+    pub(crate) fn is_hypertable(&self) -> bool {
+        matches!(self, Self::Live(schema) if schema.hypertable().is_some())
+    }
+
     /// Returns the fields that get a value index.
     pub(crate) fn indexed_fields(&self) -> Vec<ColumnId> {
         let Self::Live(schema) = self else { return Vec::new() };

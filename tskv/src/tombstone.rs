@@ -1,4 +1,4 @@
-//! Tombstones: recorded deletes, and the files that keep them.
+//! Tombstones: recorded deletes and fills (`fill`), and the files that keep them.
 //!
 //! Invariant: a tombstone masks only rows older than itself. A file says up to which Raft index
 //! tombstones were applied to its rows; rows in memory are told apart by the order of their arrival.
@@ -12,16 +12,20 @@ use model::{TableId, TimeRange};
 
 use crate::disk::{Disk, read_file, write_new_file};
 use crate::error::{Context, Error, Result};
+use crate::fill::Fill;
 use crate::sealed;
 
 const MAGIC: &[u8; 8] = b"CNOSTMB\0";
-const VERSION: u32 = 1;
+/// The version of a file with a fill, and that of any other.
+const VERSION: u32 = 2;
+const DELETES_VERSION: u32 = 1;
 const ALL: u8 = 0;
 const SERIES: u8 = 1;
 const ROWS: u8 = 2;
+const FILLED: u8 = 3;
 
 /// A recorded delete.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Tombstone {
     /// The Raft index of the command.
     pub(crate) index: u64,
@@ -30,7 +34,7 @@ pub(crate) struct Tombstone {
 }
 
 /// Which rows of a table a tombstone deletes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Deleted {
     /// Those of every series within the times.
     All(TimeRange),
@@ -38,6 +42,8 @@ pub(crate) enum Deleted {
     Series(Vec<u32>, TimeRange),
     /// These, ascending.
     Rows(Vec<(u32, i64)>),
+    /// None: all of them get a value.
+    Filled(Fill),
 }
 
 /// The tombstones that are newer than the rows of one source.
@@ -47,15 +53,16 @@ impl Tombstone {
     /// Returns the bytes it takes in memory.
     pub(crate) fn bytes(&self) -> usize {
         64 + match &self.rows {
-            Deleted::All(_) => 0,
+            Deleted::All(_) | Deleted::Filled(_) => 0,
             Deleted::Series(series, _) => series.len() * 4,
             Deleted::Rows(rows) => rows.len() * 16,
         }
     }
 
-    /// Returns whether it may delete a row of these series within these times.
+    /// Returns whether it may delete or fill a row of these series within these times.
     pub(crate) fn touches(&self, series: (u32, u32), times: &TimeRange) -> bool {
         match &self.rows {
+            Deleted::Filled(_) => true,
             Deleted::All(deleted) => deleted.overlaps(times),
             Deleted::Series(ids, deleted) => {
                 let first = ids.partition_point(|id| *id < series.0);
@@ -70,7 +77,7 @@ impl Tombstone {
         }
     }
 
-    /// Calls `found` with what it deletes of ascending series within some times: the number of a series among them, and
+    /// Calls `found` with what it changes of ascending series within some times: the number of a series among them, and
     /// times.
     pub(crate) fn each_range(
         &self,
@@ -85,6 +92,7 @@ impl Tombstone {
         }
         for (number, id) in ids.iter().enumerate() {
             match &self.rows {
+                Deleted::Filled(_) => found(number, within),
                 Deleted::Series(series, _) if series.binary_search(id).is_err() => {}
                 Deleted::All(times) | Deleted::Series(_, times) => {
                     found(number, times.intersect(&within));
@@ -106,6 +114,7 @@ impl Tombstone {
             kept.get_mut(from..to.max(from)).unwrap_or_default().fill(false);
         };
         match &self.rows {
+            Deleted::Filled(_) => {}
             Deleted::All(range) => clear_range(range),
             Deleted::Series(ids, range) => {
                 if ids.binary_search(&series).is_ok() {
@@ -130,7 +139,8 @@ impl Tombstone {
 pub(crate) fn surviving(masks: &Masks, series: u32, times: &[i64]) -> Option<Vec<bool>> {
     let (first, last) = (*times.first()?, *times.last()?);
     let range = TimeRange { min: first, max: last };
-    let mut touching = masks.iter().filter(|one| one.touches((series, series), &range)).peekable();
+    let deletes = masks.iter().filter(|one| one.fill().is_none());
+    let mut touching = deletes.filter(|one| one.touches((series, series), &range)).peekable();
     touching.peek()?;
     let mut kept = vec![true; times.len()];
     for tombstone in touching {
@@ -163,14 +173,19 @@ pub(crate) fn unite(tombstones: &[Arc<Tombstone>], index: u64) -> Vec<Tombstone>
 }
 
 /// Writes tombstones as one file.
-// FORMAT: docs/formats/tombstone.md, v1
+// FORMAT: docs/formats/tombstone.md, v2
 pub(crate) fn write(disk: &dyn Disk, path: &Path, tombstones: &[Tombstone]) -> Result<()> {
-    let mut bytes = sealed::begin(MAGIC, VERSION);
+    let has_fill = tombstones.iter().any(|one| one.fill().is_some());
+    let mut bytes = sealed::begin(MAGIC, if has_fill { VERSION } else { DELETES_VERSION });
     bytes.put_varint(tombstones.len() as u64);
     for tombstone in tombstones {
         bytes.put_u64(tombstone.index);
         bytes.put_u32(tombstone.table.0);
         match &tombstone.rows {
+            Deleted::Filled(fill) => {
+                bytes.put_u8(FILLED);
+                fill.encode(&mut bytes);
+            }
             Deleted::All(times) => {
                 bytes.put_u8(ALL);
                 put_times(times, &mut bytes);
@@ -201,12 +216,14 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<Arc<Tombstone>>> 
 }
 
 fn decode(bytes: &[u8]) -> Decoded<Vec<Arc<Tombstone>>> {
-    let mut reader = sealed::open(bytes, MAGIC, VERSION)?;
+    let mut reader = sealed::open(bytes, MAGIC, VERSION)
+        .or_else(|_| sealed::open(bytes, MAGIC, DELETES_VERSION))?;
     let count = reader.count(14)?;
     let mut tombstones = Vec::with_capacity(count);
     for _ in 0..count {
         let (index, table) = (reader.u64()?, TableId(reader.u32()?));
         let rows = match reader.u8()? {
+            FILLED => Deleted::Filled(Fill::decode(&mut reader)?),
             ALL => Deleted::All(take_times(&mut reader)?),
             SERIES => {
                 let times = take_times(&mut reader)?;

@@ -374,6 +374,11 @@ impl Vnode {
                 let narrowed = state.closed.as_ref().map(|kept| kept.narrowed(&wanted));
                 state.closed = Some(Arc::new(narrowed.unwrap_or(wanted)));
             }
+            Change::Fill { table, fill } => {
+                let (order, rows) =
+                    (state.arrive(table, index, TimeRange::ALL), Deleted::Filled(fill));
+                state.mutable.delete(order, Arc::new(Tombstone { index, table, rows }));
+            }
             Change::DeleteMatching { table, filter, times } => {
                 let rows = if filter.is_empty() {
                     Deleted::All(times)

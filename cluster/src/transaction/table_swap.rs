@@ -20,7 +20,7 @@ use crate::rpc::client::Response;
 pub(crate) const CATALOG_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns commands that refuse a transaction if the database of such a table, or of one that comes to refuse
-/// NULL, gets a bucket that `locked` has not.
+/// NULL or to have a column with a default, gets a bucket that `locked` has not.
 pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
     let guard = |command: &Command| {
         let replaced = match command {
@@ -30,6 +30,11 @@ pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
             }
             Command::AlterTable { table, change: AlterTable::Define(_) } => {
                 locked.table_by_id(*table).filter(|one| one.is_series())
+            }
+            Command::AlterTable { table, change: AlterTable::Add(new) }
+                if new.default.is_some() =>
+            {
+                locked.table_by_id(*table)
             }
             Command::AlterTable {
                 table,

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use meta::{Bucket, Catalog, ReplicaSet};
 use model::{DatabaseId, Points, ReplicaSetId, TableId, TimeRange};
 use tskv::{
-    Move, ScanRequest, SeriesFilter, WriteId, encode_delete_matching, encode_delete_rows,
-    encode_move, encode_write,
+    Fill, Move, ScanRequest, SeriesFilter, WriteId, encode_delete_matching, encode_delete_rows,
+    encode_fill, encode_move, encode_write,
 };
 
 use crate::Cluster;
@@ -52,6 +52,13 @@ pub enum RowChange {
         filter: SeriesFilter,
         /// The times.
         times: TimeRange,
+    },
+    /// Gives all rows a value for a field that the transaction adds.
+    Fill {
+        /// The table.
+        table: TableId,
+        /// The field and its value.
+        fill: Fill,
     },
 }
 
@@ -104,7 +111,7 @@ impl UncommittedChange {
         match &self.change {
             RowChange::Write(points) | RowChange::DeleteRows(points) => points.table,
             RowChange::Spilled(rows) => rows.table,
-            RowChange::DeleteMatching { table, .. } => *table,
+            RowChange::DeleteMatching { table, .. } | RowChange::Fill { table, .. } => *table,
         }
     }
 
@@ -124,6 +131,7 @@ impl UncommittedChange {
             }
             RowChange::Spilled(rows) => rows.parts.iter().any(|part| part.times.overlaps(&wanted)),
             RowChange::DeleteMatching { times, .. } => times.overlaps(&wanted),
+            RowChange::Fill { .. } => true,
         }
     }
 }
@@ -257,16 +265,24 @@ fn place(catalog: &Catalog, held: &UncommittedChange, placed: &mut Placed) -> Re
         }
         RowChange::DeleteMatching { table, filter, times } => {
             let command = encode_delete_matching(NO_ID, 0, *table, (filter, *times));
-            for bucket in catalog.buckets(held.database, *times) {
-                for set in &bucket.replica_sets {
-                    let changes = changes_of(placed, &bucket, set);
-                    changes.commands.push(Encoded::Memory(command.clone()));
-                    changes.deleted = None;
-                }
-            }
+            place_in_all(&catalog.buckets(held.database, *times), &command, placed);
+        }
+        RowChange::Fill { table, fill } => {
+            let command = encode_fill(NO_ID, 0, *table, fill);
+            place_in_all(&catalog.buckets(held.database, TimeRange::ALL), &command, placed);
         }
     }
     Ok(())
+}
+
+fn place_in_all(buckets: &[Arc<Bucket>], command: &Bytes, placed: &mut Placed) {
+    for bucket in buckets {
+        for set in &bucket.replica_sets {
+            let changes = changes_of(placed, bucket, set);
+            changes.commands.push(Encoded::Memory(command.clone()));
+            changes.deleted = None;
+        }
+    }
 }
 
 pub(crate) fn changes_of<'a>(

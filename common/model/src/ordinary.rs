@@ -67,7 +67,7 @@ pub struct OrdinaryTable {
 /// A column of an ordinary table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrdinaryColumn {
-    /// Stable over renames. A row without a value for it has NULL.
+    /// Stable over renames.
     pub id: ColumnId,
     /// The present name.
     pub name: String,
@@ -77,6 +77,9 @@ pub struct OrdinaryColumn {
     pub not_null: bool,
     /// What fills it where a new row leaves it out; `None`: NULL.
     pub default: Option<ColumnDefault>,
+    /// The cell of the stored rows that are older than the column; `None`: they have NULL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<Vec<u8>>,
 }
 
 /// What fills a column.

@@ -14,7 +14,7 @@ use model::sqlstate;
 use model::{DatabaseId, TableId, TableSchema};
 use values::error::{Error, Result};
 
-use crate::changes::{Changes, Written};
+use crate::changes::{Changes, Written, conflict};
 
 /// Entries that are read at once.
 pub(crate) const PAGE_ENTRIES: usize = 8_192;
@@ -46,6 +46,16 @@ pub fn is_outdated(error: &Error) -> bool {
     error.sqlstate == sqlstate::SERIALIZATION_FAILURE && error.message.ends_with(OUTDATED)
 }
 
+pub(crate) fn outdated(table: &TableSchema) -> Error {
+    let message = format!("table \"{}\" {OUTDATED}", table.name);
+    Error::new("40001", message).hint("run the transaction again")
+}
+
+// FORMAT: docs/formats/ordinary.md, v2
+fn paused_fence(epoch: u32) -> Bytes {
+    [&fence_value(epoch)[..], &[1]].concat().into()
+}
+
 impl Access {
     /// Takes a snapshot that has all acknowledged commits.
     pub async fn open(
@@ -67,26 +77,45 @@ impl Access {
         Self { is_checked: false, ..self.clone() }
     }
 
-    /// Checks that the keys of a table are those of this definition.
+    /// Checks that the keys of a table are those of this definition. Returns whether its writers are paused.
     ///
     /// # Errors
     /// 40001; see [`is_outdated`].
-    pub async fn enter(&self, table: &TableSchema) -> Result<()> {
+    pub async fn enter(&self, table: &TableSchema) -> Result<bool> {
         let key = fence_key(table.id);
         // The transaction's own rows are of the definition that it met first.
         let is_checked =
             self.is_checked || self.changes.depends_on(self.database, &KeyRange::key(&key));
         let is_own = self.changes.written(self.database, &key).is_some();
         let fence = self.unchecked().get(std::slice::from_ref(&key)).await?.pop().flatten();
-        let epoch = table.ordinary().map(|table| fence_value(table.epoch));
-        if fence != epoch {
-            let message = format!("table \"{}\" {OUTDATED}", table.name);
-            return Err(Error::new("40001", message).hint("run the transaction again"));
+        let epoch = table.ordinary().map(|table| table.epoch);
+        let is_paused = fence.is_some() && fence == epoch.map(paused_fence);
+        if !is_paused && fence != epoch.map(fence_value) {
+            return Err(outdated(table));
         }
         if is_checked && !is_own {
             self.changes.depend_on(self.database, Condition::key(&key, fence.as_deref()))?;
         }
-        Ok(())
+        Ok(is_paused)
+    }
+
+    /// Returns whether the writers of this definition are paused. It leaves no condition.
+    pub(crate) async fn is_paused(&self, table: &TableSchema) -> Result<bool> {
+        let fence = self.unchecked().get(&[fence_key(table.id)]).await?.pop().flatten();
+        Ok(fence.is_some() && fence == table.ordinary().map(|table| paused_fence(table.epoch)))
+    }
+
+    /// Writes the epoch of a table, and pauses its writers.
+    pub(crate) fn pause(&self, table: TableId, epoch: u32) -> Result<()> {
+        self.put(fence_key(table), paused_fence(epoch))
+    }
+
+    /// Makes the commit depend on a pause.
+    pub(crate) async fn expect_paused(&self, table: TableId, epoch: u32) -> Result<()> {
+        match self.get(&[fence_key(table)]).await?.pop().flatten() == Some(paused_fence(epoch)) {
+            true => Ok(()),
+            false => Err(conflict()),
+        }
     }
 
     /// Writes the epoch of a table; `None` if it is dropped.
@@ -168,6 +197,11 @@ impl Cursor {
     /// Turns a cursor that has read nothing around, so that it begins at the end.
     pub(crate) fn backward(self) -> Self {
         Self { direction: Direction::Backward, own: self.own.into_iter().rev().collect(), ..self }
+    }
+
+    /// Returns the keys that are still to come.
+    pub(crate) fn rest(&self) -> Option<&KeyRange> {
+        self.rest.as_ref()
     }
 
     pub(crate) fn is_at_end(&self) -> bool {

@@ -81,6 +81,11 @@ impl Changes {
         }
     }
 
+    /// Returns about how much memory they take.
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.lock().bytes
+    }
+
     /// Returns whether a commit would store anything.
     pub fn has_writes(&self) -> bool {
         self.0.lock().databases.values().any(|held| !held.writes.is_empty())
@@ -188,7 +193,7 @@ impl State {
     }
 }
 
-fn conflict() -> Error {
+pub(crate) fn conflict() -> Error {
     Error::new("40001", "could not serialize access due to concurrent update")
         .hint("run the transaction again")
 }

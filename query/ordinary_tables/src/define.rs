@@ -32,9 +32,9 @@ use std::sync::Arc;
 
 use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast;
-use meta::{Catalog, Command};
+use meta::{AlterTable, Catalog, Command};
 use model::{ColumnId, DatabaseId, TableId, TableSchema};
-use sql::statement::ordinary::{Ddl, ObjectKind, TableAction};
+use sql::statement::ordinary::{ColumnAction, Ddl, ObjectKind, TableAction};
 use values::error::{Error, Result};
 
 pub use conversions::columns_of_query;
@@ -95,6 +95,25 @@ impl Plan {
     /// Returns the commands of all steps.
     pub fn commands(&self) -> Vec<Command> {
         self.steps.iter().flat_map(|step| step.commands.iter().cloned()).collect()
+    }
+}
+
+/// Makes the commands of a step store another definition than the planned one.
+pub fn define_as(commands: &mut [Command], table: &TableSchema) {
+    for command in commands {
+        if let (Command::AlterTable { change: AlterTable::Define(relation), .. }, Some(chosen)) =
+            (command, &table.relation)
+        {
+            relation.clone_from(chosen);
+        }
+    }
+}
+
+/// Returns whether an action may spare the rows a rewrite once `Formats::HYPERTABLES` is in use.
+pub fn fills_or_converts(action: &TableAction) -> bool {
+    match action {
+        TableAction::AddColumn { column, .. } => column.default.is_some(),
+        other => matches!(other, TableAction::AlterColumn(_, ColumnAction::Type(..))),
     }
 }
 

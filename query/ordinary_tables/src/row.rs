@@ -1,5 +1,6 @@
 //! Rows as bytes: for each column that is not NULL its id and its value. So columns come and go without a rewrite.
-// FORMAT: docs/formats/ordinary.md, v1
+//! A column with a value for older rows marks its NULL, and a number may be narrower than its column.
+// FORMAT: docs/formats/ordinary.md, v2
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,6 +25,8 @@ pub const STORED: &str = "?stored?";
 /// The most bytes of a stored row.
 const ROW_BYTES_MAX: usize = 4 << 20;
 const ID_BYTES: usize = 12;
+/// Is added to the id of a column to mark its NULL.
+const NULL_MARK: u64 = 1 << 32;
 
 /// Counts the rows that this process has made.
 static NEXT_ROW: AtomicU64 = AtomicU64::new(0);
@@ -88,13 +91,18 @@ pub fn encode_rows(table: &OrdinaryTable, rows: &RecordBatch) -> Result<Vec<Byte
                 values.data_type()
             )));
         }
-        columns.push((column.id, cells_of(&with_one_nan(values))?));
+        columns.push((column, cells_of(&with_one_nan(values))?));
     }
     let (mut all, mut ends) = (Vec::new(), vec![0]);
     for row in 0..rows.num_rows() {
-        for (id, cells) in columns.iter().filter(|(_, cells)| cells.is_valid(row)) {
-            all.put_varint(id.0.into());
-            all.put_bytes(cells.value(row));
+        for (column, cells) in &columns {
+            if cells.is_valid(row) {
+                all.put_varint(column.id.0.into());
+                all.put_bytes(cells.value(row));
+            } else if column.missing.is_some() {
+                all.put_varint(NULL_MARK + u64::from(column.id.0));
+                all.put_bytes(&[]);
+            }
         }
         if all.len() - ends[row] > ROW_BYTES_MAX {
             return Err(Error::new(
@@ -106,6 +114,11 @@ pub fn encode_rows(table: &OrdinaryTable, rows: &RecordBatch) -> Result<Vec<Byte
     }
     let all = Bytes::from(all.into_boxed_slice());
     Ok(ends.windows(2).map(|ends| all.slice(ends[0]..ends[1])).collect())
+}
+
+/// Returns the cell of the first value, unless it is NULL.
+pub(crate) fn cell_of(values: &ArrayRef) -> Result<Option<Vec<u8>>> {
+    Ok(cells_of(&with_one_nan(values))?.iter().next().flatten().map(<[u8]>::to_vec))
 }
 
 /// Returns the bytes of each value. Numbers are little-endian, as they lie in memory.
@@ -165,14 +178,15 @@ pub(crate) fn decode_columns(
     for column in positions.iter().filter_map(|at| table.columns.get(*at)) {
         slots.resize(slots.len().max(column.id.0 as usize + 1), None);
         slots[column.id.0 as usize] = Some(cells.len());
-        cells.push(vec![None; rows.len()]);
+        cells.push(vec![column.missing.as_deref(); rows.len()]);
     }
     for (number, row) in rows.iter().enumerate().filter(|_| !slots.is_empty()) {
         let mut reader = Reader::new(&row.value);
         while reader.remaining() > 0 {
             let (id, cell) = (reader.varint().map_err(damaged)?, reader.bytes().map_err(damaged)?);
+            let (id, cell) = id.checked_sub(NULL_MARK).map_or((id, Some(cell)), |id| (id, None));
             if let Some(Some(slot)) = usize::try_from(id).ok().and_then(|id| slots.get(id)) {
-                cells[*slot][number] = Some(cell);
+                cells[*slot][number] = cell;
             }
         }
     }
@@ -219,18 +233,29 @@ fn array_of(data_type: &DataType, cells: &[Option<&[u8]>]) -> Result<ArrayRef> {
             for cell in cells {
                 match cell {
                     Some(cell) if cell.len() == width => bytes.extend_from_slice(cell),
-                    Some(cell) => {
-                        return Err(damaged(format!(
-                            "{} bytes for a value of {other}",
-                            cell.len()
-                        )));
-                    }
+                    Some(cell) => bytes.extend_from_slice(&widened(cell, other)?[..width]),
                     None => bytes.extend_zeros(width),
                 }
             }
             let data = ArrayData::builder(other.clone()).len(cells.len()).nulls(nulls());
             make_array(data.add_buffer(Buffer::from(bytes)).align_buffers(true).build()?)
         }
+    })
+}
+
+/// Converts a number that was stored before its column became wider.
+fn widened(cell: &[u8], to: &DataType) -> Result<[u8; 8]> {
+    Ok(match (cell, to) {
+        (&[a, b], DataType::Int32 | DataType::Int64) => {
+            i64::from(i16::from_le_bytes([a, b])).to_le_bytes()
+        }
+        (&[a, b, c, d], DataType::Int64) => {
+            i64::from(i32::from_le_bytes([a, b, c, d])).to_le_bytes()
+        }
+        (&[a, b, c, d], DataType::Float64) => {
+            f64::from(f32::from_le_bytes([a, b, c, d])).to_le_bytes()
+        }
+        _ => return Err(damaged(format!("{} bytes for a value of {to}", cell.len()))),
     })
 }
 
@@ -293,6 +318,7 @@ mod tests {
             column_type: column_type.clone(),
             not_null: false,
             default: None,
+            missing: None,
         };
         let defined = (1..).zip(&columns).map(column).collect();
         let table = OrdinaryTable { columns: defined, next_column: 7, ..OrdinaryTable::default() };
@@ -322,6 +348,20 @@ mod tests {
         let decoded = decode_rows(&table, &stored).unwrap();
         assert_eq!(decoded.column(0).null_count(), 3);
         assert_eq!(decoded.columns()[1..], rows.columns()[1..]);
+    }
+
+    #[test]
+    fn version_2_has_values_for_older_rows_marked_nulls_and_narrow_numbers() {
+        let (mut table, _) = sample();
+        table.columns.truncate(1);
+        table.columns[0].column_type = ColumnType::I64;
+        table.columns[0].missing = Some(vec![7, 0, 0, 0]);
+        let values: [&[u8]; 3] = [&[], &[0x81, 0x80, 0x80, 0x80, 0x10, 0], &[1, 2, 0xfe, 0xff]];
+        let rows = values.map(|value| StoredRow { id: RowId([0; ID_BYTES]), value: value.into() });
+        let decoded = decode_rows(&table, &rows).unwrap();
+        let numbers: Vec<_> = decoded.column(0).as_primitive::<Int64Type>().iter().collect();
+        assert_eq!(numbers, [Some(7), None, Some(-2)]);
+        assert_eq!(stored(&table, &decoded)[1], rows[1]);
     }
 
     #[test]

@@ -65,7 +65,8 @@ pub use compiled::Compiled;
 pub use copy::{CopiedRows, Load, ObjectRows};
 pub use describe::{Description, describe};
 pub use postponed::{Postponed, PostponedPosition, check_postponed, set_constraints};
-pub use redefine::{Rows, redefine};
+pub use redefine::parts::Parts;
+pub use redefine::{Rows, keep_default, redefine};
 use values::column_types;
 
 /// Rows are converted and written in parts of so many, between which a statement can be cancelled.

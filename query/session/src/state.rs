@@ -7,6 +7,7 @@ pub(crate) mod connect;
 pub mod notice;
 pub mod prepared;
 pub mod transaction;
+pub mod unfinished;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -299,7 +300,12 @@ impl Session {
 
     /// Returns the database's clock, nanoseconds since the epoch.
     pub fn now_ns(&self) -> i64 {
-        self.fixed_now_ns().unwrap_or_else(|| self.database.now_ns())
+        self.stopped_clock().unwrap_or_else(|| self.database.now_ns())
+    }
+
+    fn stopped_clock(&self) -> Option<i64> {
+        let transaction = self.transaction.lock();
+        transaction.checks.fixed_now_ns().or(transaction.parts_now_ns)
     }
 
     /// Returns the time of a statement that must see the same clock when COMMIT runs it again.
@@ -496,7 +502,7 @@ impl Session {
         state.mark_start_execution();
         // As PostgreSQL's clock: its drivers read no finer.
         let now = &mut state.execution_props_mut().query_execution_start_time;
-        *now = self.fixed_now_ns().map(DateTime::from_timestamp_nanos).or(*now);
+        *now = self.stopped_clock().map(DateTime::from_timestamp_nanos).or(*now);
         *now = now.and_then(|now| DateTime::from_timestamp_micros(now.timestamp_micros()));
         Ok(state)
     }

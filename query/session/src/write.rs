@@ -10,6 +10,7 @@
 //! | `new_buckets` | buckets for statements that load many rows                                   |
 //! | `points`     | where all of these end: columns of rows to points, and points to the cluster |
 //! | `defaults`   | what a new row gets where it leaves a column out                             |
+//! | `fill`       | what the existing rows get for a new column                                  |
 //! | `conflict`   | ON CONFLICT, and rows merged with those they update                          |
 //! | `ordinary`   | all changes of ordinary tables: their transaction, and what they need of it  |
 //! | `hypertable` | rows of hypertables to points; unique keys                                   |
@@ -23,6 +24,7 @@ pub mod commit;
 pub mod conflict;
 pub mod copy;
 pub mod defaults;
+pub mod fill;
 pub mod first_row;
 pub mod hypertable;
 pub mod import;

@@ -1,6 +1,7 @@
 //! What a cluster promises about definitions, snapshots, slow links and stalls (`guarantees.py`),
 //! about healing itself (`healing.py`), encryption (`encryption.py`), regions (`regions.py`),
-//! logins (`logins.py`), capacity (`scale.py`), hypertables (`hypertables.py`) and views (`views.py`).
+//! logins (`logins.py`), capacity (`scale.py`), hypertables (`hypertables.py`), views (`views.py`)
+//! and changes of large tables (`schema_changes.py`).
 
 use tests::binary;
 
@@ -76,6 +77,16 @@ fn views_follow_renames_and_can_be_granted() {
 #[test]
 fn hypertables_keep_their_rows_and_constraints_under_writers() {
     run_script("hypertables.py", &["Writers"]);
+}
+
+#[test]
+fn defaults_and_rewrites_answer_as_postgresql_does() {
+    run_script("schema_changes.py", &["Defaults", "Rewrites"]);
+}
+
+#[test]
+fn large_tables_change_beside_writers_and_survive_a_kill() {
+    run_script("schema_changes.py", &["Writers"]);
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod integers;
 mod keys;
 mod runs;
 mod steps;
+mod uuids;
 mod vectors;
 
 use std::ops::Range;
@@ -38,6 +39,7 @@ pub use decimal::{decimals, from_decimals};
 use decimal::{shifted, take_power};
 use integers::{pack, unpack};
 pub use keys::{decode_keys, encode_keys, even_keys};
+pub use uuids::encode_uuids;
 pub use vectors::{VECTOR_ROWS, vector_rows, vectors};
 
 /// As [`encode_array`] writes it.
@@ -64,6 +66,8 @@ const DECIMAL_VECTORS: u8 = 15;
 const STEPS: u8 = 16;
 /// Exponent, then as steps: value = integer / 10^exponent.
 const DECIMAL_STEPS: u8 = 17;
+/// Validity, then 16 bytes for each value that is not NULL.
+const UUIDS: u8 = 18;
 
 /// The most rows a page may have.
 pub const PAGE_ROWS_MAX: usize = 8_192;
@@ -88,6 +92,7 @@ pub fn name(of_keys: bool, code: u8) -> &'static str {
         DECIMAL_VECTORS => "vectors of decimals",
         STEPS => "steps",
         DECIMAL_STEPS => "steps of decimals",
+        UUIDS => "uuids",
         other => Squeeze::of_code(other).map_or("?", Squeeze::name),
     }
 }
@@ -399,6 +404,7 @@ pub fn decode(bytes: &[u8], value_type: ValueType, rows: usize) -> Decoded<Array
             let values = scatter(gorilla::unpack(&mut reader, count)?, rows, nulls.as_ref());
             Arc::new(Float64Array::new(values.into(), nulls))
         }
+        UUIDS if value_type == ValueType::Str => uuids::read(&mut reader, rows)?,
         DICTIONARY => runs::read_dictionary(&mut reader, value_type, rows)?,
         RUNS => runs::read_lengths(&mut reader, value_type, rows)?,
         other => match Squeeze::of_code(other) {

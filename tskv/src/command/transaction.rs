@@ -6,7 +6,7 @@ use model::wire::{Decoded, Reader, Write, malformed};
 use model::{NodeId, TransactionId};
 
 use super::{
-    Change, Command, DELETE_MATCHING, DELETE_ROWS, HEAD_BYTES, MOVE, MOVE_KEYLESS, PREPARE,
+    Change, Command, DELETE_MATCHING, DELETE_ROWS, FILL, HEAD_BYTES, MOVE, MOVE_KEYLESS, PREPARE,
     RESOLVE, ROWS, TRANSACTION, WRITE, WRITE_KEYLESS, begin,
 };
 use crate::sessions::WriteId;
@@ -95,7 +95,8 @@ fn take_commands<'a>(reader: &mut Reader<'a>) -> Decoded<Vec<&'a [u8]>> {
         let command = reader.bytes()?;
         match command.get(1).copied() {
             Some(
-                WRITE | WRITE_KEYLESS | MOVE | MOVE_KEYLESS | DELETE_ROWS | DELETE_MATCHING | ROWS,
+                WRITE | WRITE_KEYLESS | MOVE | MOVE_KEYLESS | DELETE_ROWS | DELETE_MATCHING | ROWS
+                | FILL,
             ) => Ok(command),
             _ => malformed("a transaction contains only writes and deletes"),
         }

@@ -7,6 +7,7 @@ use runs::{Columns, Run, RunColumn, merge};
 use super::{FileSource, RowReader, UNIT_SERIES_MAX, Wanted, groups_with};
 use crate::decoded::{Cached, GroupPart, Part};
 use crate::error::Result;
+use crate::fill::filled;
 use crate::tombstone::Masks;
 use crate::tsm::RowGroup;
 
@@ -48,7 +49,8 @@ impl RowReader {
             let places = self.places(&source.run, &source.masks, &ids, self.times);
             let of_series = places.chunk_by(|one, next| one.0 == next.0).filter_map(<[_]>::last);
             let last: Vec<_> = of_series.map(|(rank, _, end)| (*rank, end - 1, *end)).collect();
-            parts.extend(self.taken(&source.run, &last));
+            let last = self.taken(&source.run, &last).map(Arc::new);
+            parts.extend(last.map(|run| Arc::unwrap_or_clone(filled(run, &source.masks))));
         }
         let parts: Vec<&Run> = parts.iter().collect();
         Ok(Some(last_rows(merge(&parts, &Columns::These(&self.fields)))))

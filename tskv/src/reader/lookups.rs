@@ -9,6 +9,7 @@ use runs::Place;
 
 use super::RowReader;
 use crate::error::Result;
+use crate::fill::fills;
 use crate::tsm::{Lookup, RowGroup};
 
 /// With more places that may have a value, a table with a key is read whole unless it has one source.
@@ -17,6 +18,9 @@ const WANTED_PLACES_MAX: usize = 1_024;
 impl RowReader {
     /// Restricts a reading that has not begun. Returns the number of rows that are left out.
     pub(crate) fn look_up(&mut self, lookup: &Lookup) -> Result<usize> {
+        if self.files.iter().any(|source| fills(&source.masks, lookup.column)) {
+            return Ok(0);
+        }
         let mut wanted: Vec<HashSet<usize>> = Vec::new();
         for source in &self.files {
             wanted.push(source.file.groups_with_values(&source.groups, lookup)?);

@@ -2,6 +2,7 @@
 //!
 //! The catalog may be ahead of this replica's log, and a replay starts from the files. So keys are dropped only once the
 //! fence *in the files* shows the change that dropped them: no later command can pass its fence and still read them.
+//! That fence must be the catalog's: a later or a paused one may have keys in spaces that the catalog has only reserved.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -106,7 +107,7 @@ impl Vnode {
             TableStatus::Dropped { .. } => fence(space) == Some(None),
             TableStatus::Live(schema) => schema.ordinary().is_some_and(|table| {
                 !table.keeps(space.space)
-                    && fence(space).flatten() >= Some(fence_value(table.epoch))
+                    && fence(space).flatten() == Some(fence_value(table.epoch))
             }),
             TableStatus::Unknown => false,
         });

@@ -16,7 +16,7 @@ pub(super) const MAGIC: &[u8; 8] = b"CNOSTSM\0";
 /// The newest version that is read, and the oldest: its columns have no ends, and no vectors.
 pub(super) const VERSION: u32 = 6;
 pub(super) const VERSION_READ_MIN: u32 = 2;
-/// The version of a file without a value index.
+/// The version of a file without a value index and without pages of UUIDs.
 const STATES_VERSION: u32 = 5;
 /// The version in a file's header, which is written first; the trailer tells what a reader needs.
 pub(super) const PAGES_VERSION: u32 = 4;
@@ -30,6 +30,7 @@ const HAS_EXTREMES: u8 = 2;
 const HAS_ENDS: u8 = 4;
 const HAS_VECTORS: u8 = 8;
 const IS_OF_STEPS: u8 = 16;
+const IS_OF_UUIDS: u8 = 32;
 /// Smaller pages are soon decoded, for each vector again.
 const SMALL_PAGE_BYTES: u32 = 1_536;
 const SMALL_TEXT_BYTES: u32 = 64 << 10;
@@ -81,6 +82,8 @@ pub(super) struct ColumnPages {
     pub(super) has_vectors: bool,
     /// Whether the values have an encoding of version 5.
     pub(super) is_of_steps: bool,
+    /// Whether they have the encoding of version 6.
+    pub(super) is_of_uuids: bool,
     /// Which rows wrote the column; `None` where all did.
     pub(super) written: Option<Page>,
     pub(super) nulls: u32,
@@ -271,7 +274,8 @@ fn extremes_of_doubles(values: impl Iterator<Item = f64> + Clone) -> Option<Extr
 pub(super) fn version_of(groups: &[RowGroup], states: &[TableStates]) -> u32 {
     let is_new =
         |group: &RowGroup| group.keyless || group.columns.iter().any(|one| one.is_of_steps);
-    if groups.iter().any(|group| group.index.is_some()) {
+    let has_uuids = |group: &RowGroup| group.columns.iter().any(|one| one.is_of_uuids);
+    if groups.iter().any(|group| group.index.is_some() || has_uuids(group)) {
         return VERSION;
     }
     if !states.is_empty() || groups.iter().any(is_new) { STATES_VERSION } else { PAGES_VERSION }
@@ -315,7 +319,8 @@ pub(super) fn encode(groups: &[RowGroup], states: &[TableStates]) -> Vec<u8> {
                     | flag(column.extremes.is_some(), HAS_EXTREMES)
                     | flag(column.ends.is_some(), HAS_ENDS)
                     | flag(column.has_vectors, HAS_VECTORS)
-                    | flag(column.is_of_steps, IS_OF_STEPS),
+                    | flag(column.is_of_steps, IS_OF_STEPS)
+                    | flag(column.is_of_uuids, IS_OF_UUIDS),
             );
             put_page(column.values, &mut out);
             if let Some(page) = column.written {
@@ -394,7 +399,7 @@ fn take_column(reader: &mut Reader<'_>, pages_end: u64) -> Decoded<ColumnPages> 
     let nulls = reader.u32()?;
     let text_bytes = reader.u32()?;
     let flags = reader.u8()?;
-    if flags > HAS_WRITTEN | HAS_EXTREMES | HAS_ENDS | HAS_VECTORS | IS_OF_STEPS {
+    if flags > HAS_WRITTEN | HAS_EXTREMES | HAS_ENDS | HAS_VECTORS | IS_OF_STEPS | IS_OF_UUIDS {
         return malformed(format!("column flags {flags}"));
     }
     let has = |flag: u8| flags & flag != 0;
@@ -413,6 +418,7 @@ fn take_column(reader: &mut Reader<'_>, pages_end: u64) -> Decoded<ColumnPages> 
         values,
         has_vectors: has(HAS_VECTORS),
         is_of_steps: has(IS_OF_STEPS),
+        is_of_uuids: has(IS_OF_UUIDS),
         written,
         nulls,
         text_bytes,

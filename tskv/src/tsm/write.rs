@@ -241,6 +241,10 @@ impl TsmWriter {
             Some(encoder) => encoder.encode(&column.values, column.value_type, codec),
             None => encodings::encode(&column.values, column.value_type, self.effort, codec),
         };
+        // Only nodes that read TSM 6 know hypertables.
+        let uuids = self.fate.is_hypertable().then(|| encodings::encode_uuids(&column.values));
+        let uuids = uuids.flatten().filter(|page| page.len() < values.len());
+        let (is_of_uuids, values) = (uuids.is_some(), uuids.unwrap_or(values));
         let (has_vectors, is_of_steps) =
             (encodings::has_vectors(&values), encodings::is_of_steps(&values));
         let values = self.write_page(&values)?;
@@ -259,6 +263,7 @@ impl TsmWriter {
             values,
             has_vectors,
             is_of_steps,
+            is_of_uuids,
             written,
             nulls: column.values.null_count() as u32,
             text_bytes: text_bytes(column),

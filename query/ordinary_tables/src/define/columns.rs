@@ -8,7 +8,7 @@ use sql::written::read_expression;
 use values::error::{Error, Result};
 
 use super::RowsChange;
-use super::conversions::{is_assignable, keeps_values};
+use super::conversions::{is_assignable, is_wider, keeps_values};
 use super::draft::{Draft, Table};
 use super::expressions::{Place, names_column, renamed, sequence_of};
 
@@ -151,10 +151,14 @@ impl Draft<'_> {
         }
         table.definition.columns[at] = column;
         self.recheck_expressions(&table, &old.name)?;
+        // An expression may compute something else in another type.
+        let widens = is_wider(&old.column_type, to)
+            && self.scope.catalog.uses_formats(meta::Formats::HYPERTABLES)
+            && !expressions_of(&mut table).iter().any(|(text, _)| names_column(text, &old.name));
         self.save(table)?;
         self.check_key_types(id)?;
         match using {
-            None if keeps_values(&old.column_type, to) => Ok(()),
+            None if widens || keeps_values(&old.column_type, to) => Ok(()),
             None => self.rewrite(id, RowsChange::Keep(Vec::new())),
             Some(using) => {
                 self.rewrite(id, RowsChange::Keep(vec![(old.id, read_expression(&using)?)]))
@@ -225,7 +229,7 @@ impl Draft<'_> {
 /// Returns a column without its default.
 pub(super) fn bare_column(id: ColumnId, new: &NewColumn) -> OrdinaryColumn {
     let (name, column_type) = (new.name.clone(), new.column_type.clone());
-    OrdinaryColumn { id, name, column_type, not_null: new.not_null, default: None }
+    OrdinaryColumn { id, name, column_type, not_null: new.not_null, default: None, missing: None }
 }
 
 fn check_new_name(table: &Table, name: &str) -> Result<()> {

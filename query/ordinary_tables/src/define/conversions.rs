@@ -93,6 +93,17 @@ pub(super) fn keeps_values(from: &ColumnType, to: &ColumnType) -> bool {
     }
 }
 
+/// Returns whether the cells and index keys of one type of number can be read as those of another.
+pub(super) fn is_wider(from: &ColumnType, to: &ColumnType) -> bool {
+    use ColumnType::{F32, F64, I16, I32, I64, Numeric};
+    match (from, to) {
+        (Numeric(Some((digits, scale))), Numeric(Some((more, same)))) => {
+            digits <= more && scale == same
+        }
+        _ => matches!((from, to), (I16, I32 | I64) | (I32, I64) | (F32, F64)),
+    }
+}
+
 /// Returns whether equal values of two types have equal bytes in an index.
 pub(super) fn have_same_keys(one: &ColumnType, other: &ColumnType) -> bool {
     match (one, other) {

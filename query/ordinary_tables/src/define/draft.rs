@@ -234,6 +234,7 @@ impl<'a> Draft<'a> {
         for at in 0..table.definition.indexes.len() {
             table.definition.indexes[at].space = table.definition.new_space();
         }
+        table.definition.columns.iter_mut().for_each(|column| column.missing = None);
         self.rewritten.insert(id, rows);
         self.save(table)
     }

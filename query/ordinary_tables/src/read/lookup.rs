@@ -318,6 +318,7 @@ mod tests {
             column_type: ColumnType::I64,
             not_null: false,
             default: None,
+            missing: None,
         };
         let index = Index {
             id: TableId(2),

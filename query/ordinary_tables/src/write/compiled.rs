@@ -135,7 +135,7 @@ impl Context<'_> {
     }
 
     /// Returns `None` if only a query can compute the expression.
-    async fn plan(
+    pub(super) async fn plan(
         &self,
         relation: Option<Relation>,
         expression: ast::Expr,

@@ -124,17 +124,20 @@ pub struct Violation {
     pub error: Error,
 }
 
-/// Returns the queries for the NOT NULL, CHECK and unique constraints that a new definition adds.
+/// Returns the queries for the NOT NULL, CHECK and unique constraints that a new definition adds. The `filled` columns
+/// have a value in every row.
 ///
 /// # Errors
 /// A relation that is no table.
 pub fn violations_of(
     name: &Fragment,
-    old: &TableSchema,
-    new: &TableSchema,
+    (old, new): (&TableSchema, &TableSchema),
+    filled: &[ColumnId],
 ) -> Result<Vec<Violation>> {
     let (old, new, mut all) = (Table::of(old)?.definition, Table::of(new)?, Vec::new());
-    for column in new.definition.columns.iter().filter(|column| column.not_null) {
+    for column in
+        new.definition.columns.iter().filter(|one| one.not_null && !filled.contains(&one.id))
+    {
         if old.position(column.id).is_none_or(|at| !old.columns[at].not_null) {
             let parts = [name, &Fragment::name(&column.name)];
             let query = Fragment::fill("SELECT 1 FROM {0} WHERE {1} IS NULL LIMIT 1", &parts);

@@ -3,6 +3,8 @@
 //! Invariant: the scan of the old rows is a condition of the commit, and the fence refuses writers with the old
 //! definition. So no concurrent write is lost, or missing from a new index.
 
+pub(super) mod parts;
+
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -11,22 +13,31 @@ use cluster::KeyRange;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
-use model::ordinary::{Check, ColumnType, ForeignKey, Index, OrdinaryColumn};
+use meta::Formats;
+use model::ordinary::{
+    Check, ColumnDefault, ColumnType, ForeignKey, Index, OrdinaryColumn, OrdinaryTable, Relation,
+};
 use model::sqlstate;
 use model::{ColumnId, TableSchema};
+use sql::written::read_expression;
 use values::error::{Error, Result};
 
 use crate::access::Cursor;
+use crate::define::{Step, define_as};
 use crate::key::{sequence_key, space_prefix};
-use crate::row::{RowId, StoredRow};
+use crate::row::{RowId, StoredRow, cell_of};
 use crate::write::assign::{assign, texts};
 use crate::write::compiled::evaluated;
 use crate::write::violations::{self, Shown};
 use crate::write::writer::{Found, Writer, first_false, first_null};
 use crate::write::{Context, Table};
+
+/// The most bytes of a default that the catalog keeps for older rows.
+const MISSING_BYTES_MAX: usize = 1 << 10;
 
 /// What becomes of the rows of a table whose definition changes.
 #[derive(Clone, Debug)]
@@ -49,6 +60,8 @@ struct Work<'a> {
     foreign_keys: Vec<&'a ForeignKey>,
     /// The entries of unique indexes so far.
     taken: HashSet<Bytes>,
+    /// Whether more of them are committed already.
+    follows_parts: bool,
 }
 
 /// Changes the stored side of a table or sequence. `old` is `None` for CREATE, `new` for DROP.
@@ -81,11 +94,46 @@ pub fn redefine<'a>(
         let (Some(old), Some(new), Rows::Keep(using)) = (old, new, rows) else { return Ok(()) };
         writer.redefined = Some(new.clone());
         let mut work = Work::between(old, new, !using.is_empty());
-        for (column, expression) in using {
-            work.using.push((column, ctx.plan_over(&work.old, expression).await?.expression));
-        }
+        work.plan(ctx, using).await?;
         work.run(&mut writer).await
     })
+}
+
+/// If a step only adds a column with a constant default, it keeps that as the value of older rows, and rewrites none.
+pub async fn keep_default(ctx: &Context<'_>, step: &mut Step) {
+    let (Some(old), Some(new)) = (step.old.as_ref().and_then(|old| old.ordinary()), &mut step.new)
+    else {
+        return;
+    };
+    let Some(planned) = new.ordinary() else { return };
+    let [added] = planned.columns.get(old.columns.len()..).unwrap_or_default() else { return };
+    let constraints =
+        |of: &OrdinaryTable| (of.indexes.len(), of.checks.len(), of.foreign_keys.len());
+    if constraints(old) != constraints(planned) || !ctx.catalog.uses_formats(Formats::HYPERTABLES) {
+        return;
+    }
+    // The rows get their errors from the rewrite, which an empty table passes.
+    let Ok(Some(cell)) = ctx.default_cell(added).await else { return };
+    if cell.len() > MISSING_BYTES_MAX {
+        return;
+    }
+    let mut table =
+        OrdinaryTable { epoch: planned.epoch, next_column: planned.next_column, ..old.clone() };
+    table.columns.push(OrdinaryColumn { missing: Some(cell), ..added.clone() });
+    new.relation = Some(Box::new(Relation::Table(table)));
+    define_as(&mut step.commands, new);
+}
+
+impl Context<'_> {
+    /// Returns the cell that the default of a column gives all rows of this statement, if it is the same for them.
+    async fn default_cell(&self, column: &OrdinaryColumn) -> Result<Option<Vec<u8>>> {
+        let Some(ColumnDefault::Expression(text)) = &column.default else { return Ok(None) };
+        let planned = self.plan(None, read_expression(text)?).await?;
+        if planned.is_none_or(|planned| is_volatile(&planned.expression)) {
+            return Ok(None);
+        }
+        cell_of(&self.defaults(column, 1).await?)
+    }
 }
 
 impl<'a> Work<'a> {
@@ -93,12 +141,14 @@ impl<'a> Work<'a> {
         let (before, after) = (old.definition, new.definition);
         let previous =
             |column: &OrdinaryColumn| before.columns.iter().find(|old| old.id == column.id);
-        let gets_default =
-            |column: &OrdinaryColumn| previous(column).is_none() && column.default.is_some();
+        let gets_default = |column: &OrdinaryColumn| {
+            previous(column).is_none() && column.default.is_some() && column.missing.is_none()
+        };
         // Then any value may have changed.
         let is_moved = before.rows != after.rows || has_using;
         let is_stricter = |column: &OrdinaryColumn| {
-            column.not_null && (is_moved || previous(column).is_none_or(|old| !old.not_null))
+            let had_values = previous(column).map_or(column.missing.is_some(), |old| old.not_null);
+            column.not_null && (is_moved || !had_values)
         };
         let checks = after
             .checks
@@ -122,9 +172,31 @@ impl<'a> Work<'a> {
             indexes: indexes.collect(),
             foreign_keys: keys.collect(),
             taken: HashSet::new(),
+            follows_parts: false,
             old,
             new,
         }
+    }
+
+    async fn plan(&mut self, ctx: &Context<'_>, using: Vec<(ColumnId, ast::Expr)>) -> Result<()> {
+        for (column, expression) in using {
+            self.using.push((column, ctx.plan_over(&self.old, expression).await?.expression));
+        }
+        Ok(())
+    }
+
+    /// Converts, checks and writes some of the old rows.
+    async fn add(&mut self, writer: &mut Writer<'a>, Found { ids, rows }: Found) -> Result<()> {
+        let ctx = writer.ctx;
+        let rows = self.converted(ctx, &rows).await?;
+        self.check(ctx, &rows).await?;
+        match self.rewrites {
+            true => writer.put_rows(&self.new, &ids, &rows).await?,
+            false => ctx.host.account(0, 0).await?,
+        }
+        self.fill_indexes(writer, &ids, &rows).await?;
+        let mut keys = self.foreign_keys.iter();
+        keys.try_for_each(|key| writer.note_children(&self.new, key, None, &rows))
     }
 
     async fn run(&mut self, writer: &mut Writer<'a>) -> Result<()> {
@@ -137,17 +209,8 @@ impl<'a> Work<'a> {
         // A cast that does not exist is an error without rows too.
         self.converted(ctx, &RecordBatch::new_empty(Arc::clone(&self.old.columns))).await?;
         let mut pages = all_rows(writer, &self.old);
-        while let Some(Found { ids, rows }) = next_rows(&mut pages, &self.old).await? {
-            let rows = self.converted(ctx, &rows).await?;
-            self.check(ctx, &rows).await?;
-            match self.rewrites {
-                true => writer.put_rows(&self.new, &ids, &rows).await?,
-                false => ctx.host.account(0, 0).await?,
-            }
-            self.fill_indexes(writer, &ids, &rows).await?;
-            for foreign_key in &self.foreign_keys {
-                writer.note_children(&self.new, foreign_key, None, &rows)?;
-            }
+        while let Some(found) = next_rows(&mut pages, &self.old).await? {
+            self.add(writer, found).await?;
         }
         for (child, foreign_key) in writer.referring(&self.new)? {
             if child.schema.id == self.new.schema.id || !self.changes_parents(foreign_key) {
@@ -239,6 +302,13 @@ impl<'a> Work<'a> {
     ) -> Result<()> {
         for index in &self.indexes {
             let keys = writer.ctx.keys(&self.new, index, rows).await?;
+            if index.is_unique() && self.follows_parts {
+                let new: Vec<_> =
+                    (0..ids.len()).filter_map(|row| keys.unique(row)).cloned().collect();
+                let found = writer.access.unchecked().get(&new).await?;
+                self.taken
+                    .extend(new.into_iter().zip(found).filter_map(|(key, id)| id.map(|_| key)));
+            }
             for (row, id) in ids.iter().enumerate() {
                 if index.is_unique()
                     && keys.unique(row).is_some_and(|key| !self.taken.insert(key.clone()))

@@ -6,13 +6,14 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster::{LockMode, fence_key};
 use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::record_batch::RecordBatch;
 use model::ordinary::{Index, IndexKey};
 use model::{DatabaseId, TableId};
 use values::error::Result;
 
-use crate::access::Access;
+use crate::access::{Access, outdated};
 use crate::key::{IndexPrefix, index_prefixes, row_key};
 use crate::row::{RowId, StoredRow, decode_rows, encode_rows};
 use crate::write::compiled::evaluated;
@@ -150,13 +151,25 @@ impl<'a> Writer<'a> {
         Ok(Self { ctx, access, redefined: None, orphans, depth: 0, references, entered })
     }
 
-    /// Makes the commit depend on the definition of a table.
+    /// Makes the commit depend on the definition of a table. Waits while that is changed in parts.
     pub(super) async fn enter(&mut self, table: &Table<'_>) -> Result<()> {
         // Replica sets check the definition of a hypertable.
-        if !table.schema.is_series() && self.entered.insert(table.schema.id) {
-            self.access.enter(table.schema).await?;
+        let is_new = !table.schema.is_series() && self.entered.insert(table.schema.id);
+        if is_new && self.access.enter(table.schema).await? {
+            Box::pin(self.end_pause(table)).await?;
         }
         Ok(())
+    }
+
+    /// Waits for the statement that has paused a table. That has changed the epoch, unless it failed.
+    async fn end_pause(&self, table: &Table<'_>) -> Result<()> {
+        let (ctx, id) = (self.ctx, table.schema.id);
+        ctx.host.lock(&[fence_key(id)], LockMode::Shared, false).await?;
+        let now = Self::open(ctx, table.schema.database).await?.access;
+        match now.is_paused(table.schema).await? {
+            true => self.access.set_fence(id, Some(table.definition.epoch)),
+            false => Err(outdated(table.schema)),
+        }
     }
 
     pub(super) fn table(&self, id: TableId) -> Result<Table<'a>> {

@@ -31,6 +31,7 @@ use crate::state::prepared::SavedCursors;
 use crate::state::transaction::checks::Checks;
 use crate::state::transaction::definitions::Created;
 use crate::state::transaction::held::{Holder, Position, WriteSet};
+use crate::state::unfinished::Unfinished;
 use catalog::deferred::{Deferred, catalog_conflict};
 use catalog::settings::SavedSettings;
 use catalog::temporary::SavedTables;
@@ -66,6 +67,14 @@ pub struct Transaction {
     pub(crate) postponed: Arc<Postponed>,
     /// Keeps other writers of ordinary tables out until COMMIT.
     pub(crate) tables_lock: Option<ChangeLock>,
+    /// Keeps the writers of a table that is being replaced out until COMMIT.
+    pub(crate) series_lock: Option<ChangeLock>,
+    /// The table that replaces it.
+    pub(crate) unfinished: Option<Unfinished>,
+    /// Whether it belongs to one statement, which commits it.
+    pub(crate) is_alone: bool,
+    /// The time that all parts of that statement see.
+    pub(super) parts_now_ns: Option<i64>,
     /// Set while a query with FOR UPDATE is planned.
     pub(crate) locker: Option<Locker>,
     /// Set while a change of an ordinary table plans its query: a sequence numbers rows in the order of their source.
@@ -198,6 +207,28 @@ impl Session {
         self.held().is_some_and(|held| !held.changes().is_empty())
             || self.deferred().is_some()
             || self.row_changes().is_some_and(|rows| rows.has_writes())
+    }
+
+    /// Returns whether a statement may commit parts of its work: nothing else would be committed with them.
+    pub(crate) fn may_commit_parts(&self) -> bool {
+        let is_alone = self.transaction.lock().is_alone;
+        is_alone && !self.has_changes()
+    }
+
+    /// Forgets the changes so far, and goes on with the statement's transaction.
+    pub(crate) fn forget_changes(&self) {
+        let pool = &self.runtime().memory_pool;
+        self.system.set_deferred(None);
+        let mut transaction = self.transaction.lock();
+        transaction.parts_now_ns.get_or_insert_with(|| self.database.now_ns());
+        transaction.held = Some(Arc::new(WriteSet::new(pool)));
+        transaction.rows = Some(Arc::new(Changes::new(pool)));
+        (transaction.checks, transaction.may_be_committed) = Default::default();
+    }
+
+    /// Lets the writers of a table go on that is to be replaced at COMMIT, which then fails if they have written.
+    pub fn unlock_series(&self) {
+        self.transaction.lock().series_lock = None;
     }
 
     /// Prepares the transaction for a statement that writes.

@@ -9,9 +9,8 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
-use execution::storage_error::storage_error;
 use futures::TryStreamExt;
-use meta::{AlterTable, Catalog, Command, Reply, View};
+use meta::{AlterTable, Catalog, Command, View};
 use model::hypertable::Hypertable;
 use model::ordinary::{OrdinaryColumn, OrdinaryTable, Relation};
 use model::{ColumnId, ColumnKind, TableSchema};
@@ -217,6 +216,7 @@ impl Aggregate {
             column_type: column.column_type,
             not_null: at == self.window.column,
             default: None,
+            missing: None,
         });
         let columns: Vec<_> = columns.collect();
         let next_column = id(columns.len()).0;
@@ -225,10 +225,7 @@ impl Aggregate {
         let mut table = Hypertable::new(table, id(self.window.column));
         table.options.insert(View::STORED_UNTIL.to_owned(), String::new());
         table.chunk_ns = self.table.hypertable().map_or(table.chunk_ns, |own| own.chunk_ns);
-        let reserved = session.database().meta().submit(&Command::ReserveIds { count: 1 }).await;
-        let Reply::Table(id) = reserved.map_err(storage_error)? else {
-            return Err(Error::internal("the catalog reserved no id"));
-        };
+        let id = session.reserve_ids(1).await?;
         let (database, name) = (self.database.id, self.view.history_name());
         let relation = Box::new(Relation::Hypertable(table));
         session.submit_all(vec![Command::CreateRelation { id, database, name, relation }]).await?;

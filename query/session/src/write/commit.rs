@@ -6,6 +6,7 @@ mod recheck;
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster::{ChangeLock, Consistency, RowChange, Transaction, UncommittedChange};
@@ -64,6 +65,14 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
     })
 }
 
+/// Commits what a statement has done so far, as [`Session::may_commit_parts`] allows. It can still be cancelled.
+pub(crate) async fn commit_part(session: &Arc<Session>) -> Result<()> {
+    commit(session).await?;
+    session.forget_changes();
+    session.allow_cancel();
+    Ok(())
+}
+
 impl Session {
     /// Returns whether a statement that commits by itself starts again after an error.
     pub(super) fn may_retry(&self, error: &Error, attempts: usize) -> bool {
@@ -103,10 +112,19 @@ impl Session {
         self.running_now().upgrade().map_or(Ok(()), |running| running.begin_to_apply())
     }
 
+    pub(super) fn allow_cancel(&self) {
+        if let Some(running) = self.running_now().upgrade() {
+            running.applies.store(false, Ordering::Release);
+        }
+    }
+
     async fn checked_transaction(self: &Arc<Self>, held: &WriteSet) -> Result<Transaction> {
-        let read = self.ranges_read();
+        let mut read = self.ranges_read();
         let (mut changes, mut lock) =
             (self.of_live_tables(Vec::clone(&held.changes()), held)?, None);
+        // A fill must reach every bucket that there is when its column comes to be.
+        let fills = changes.iter().filter(|one| matches!(one.change, RowChange::Fill { .. }));
+        read.extend(fills.map(|fill| (fill.database, TimeRange::ALL)));
         // It does not cover series, and waiting for theirs while holding it could deadlock.
         let tables_lock = self
             .transaction
@@ -115,7 +133,12 @@ impl Session {
             .take()
             .filter(|_| read.is_empty() && changes.is_empty());
         if !read.is_empty() {
-            lock = Some(self.lock_sets(&read, &changes).await?);
+            let all = [(read[0].0, TimeRange::ALL)];
+            let taken = self.transaction.lock().series_lock.take();
+            lock = match taken.filter(|_| read == all) {
+                None => Some(self.lock_sets(&read, &changes).await?),
+                taken => taken,
+            };
         }
         // A block may be old. A batch of INSERTs is spared the round trip, like a single one.
         if lock.is_some() || self.transaction_state() == TransactionState::Explicit {

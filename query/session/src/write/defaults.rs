@@ -109,6 +109,35 @@ pub async fn check_default(
     column: &Column,
 ) -> Result<()> {
     let Some(text) = &column.default else { return Ok(()) };
+    let target = target_of(session, database, column);
+    let refused = |what| Error::new("0A000", format!("cannot use {what} in DEFAULT expression"));
+    if visit_expressions(&read_expression(text)?, is_subquery).is_break() {
+        return Err(refused("subquery"));
+    }
+    let value = Box::pin(value(session, text, column, &target)).await;
+    let value = value.map_err(|error| match error.sqlstate {
+        sqlstate::UNDEFINED_COLUMN => refused("column reference"),
+        _ => in_column(error, column),
+    })?;
+    let default = ColumnDefault { column: column.id, value };
+    Defaults(Arc::new([default])).values(column, 1, &target).map(|_| ())
+}
+
+/// Returns the stored value that a default gives all rows of this statement, if it is the same for them.
+pub(super) async fn constant_default(
+    session: &Session,
+    database: &Arc<meta::Database>,
+    column: &Column,
+) -> Option<ScalarValue> {
+    let target = target_of(session, database, column);
+    match Box::pin(value(session, column.default.as_ref()?, column, &target)).await.ok()? {
+        Value::Constant(value) => Some(value),
+        Value::Volatile(_) => None,
+    }
+}
+
+/// Returns the target of a table that has only this column.
+fn target_of(session: &Session, database: &Arc<meta::Database>, column: &Column) -> Target {
     let table = TableSchema {
         id: model::TableId(0),
         database: database.id,
@@ -124,17 +153,7 @@ pub async fn check_default(
     };
     let mut target = Target::whole(Arc::clone(database), Arc::new(table));
     target.intake = WriteContext::of(session);
-    let refused = |what| Error::new("0A000", format!("cannot use {what} in DEFAULT expression"));
-    if visit_expressions(&read_expression(text)?, is_subquery).is_break() {
-        return Err(refused("subquery"));
-    }
-    let value = Box::pin(value(session, text, column, &target)).await;
-    let value = value.map_err(|error| match error.sqlstate {
-        sqlstate::UNDEFINED_COLUMN => refused("column reference"),
-        _ => in_column(error, column),
-    })?;
-    let default = ColumnDefault { column: column.id, value };
-    Defaults(Arc::new([default])).values(column, 1, &target).map(|_| ())
+    target
 }
 
 fn is_subquery(expression: &ast::Expr) -> ControlFlow<()> {

@@ -441,7 +441,8 @@ pub(crate) fn in_column(mut error: Error, column: &Column) -> Error {
 pub fn convert(array: &ArrayRef, column: &Column, target: &Target) -> Result<ArrayRef> {
     if let Some(column_type) = column.exact_type.clone() {
         let (id, name) = (column.id, column.name.clone());
-        let typed = OrdinaryColumn { id, name, column_type, not_null: false, default: None };
+        let typed =
+            OrdinaryColumn { id, name, column_type, not_null: false, default: None, missing: None };
         let values = assigned(array, &typed, &target.intake.zone)?;
         return Ok(to_stored(&values, column.arrow().data_type())?);
     }

@@ -7,7 +7,6 @@ pub mod load;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use analyzer::{Dialect, Parameters};
@@ -26,8 +25,11 @@ use futures::stream::BoxStream;
 use meta::Catalog;
 use model::ordinary::ForeignKey;
 use model::{DatabaseId, TableSchema};
+use ordinary_tables::define::Step;
 pub use ordinary_tables::write::Rows;
-use ordinary_tables::write::{Clock, Context, Host, Outcome, Relation, is_stale, target_name};
+use ordinary_tables::write::{
+    Clock, Context, Host, Outcome, Parts, Relation, is_stale, keep_default, target_name,
+};
 use sql::ast::{parts, select_from_all, table_as};
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -36,7 +38,7 @@ use crate::planning;
 use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::state::transaction::checks::ReadingLeaders;
-use crate::write::commit::commit;
+use crate::write::commit::{commit, commit_part};
 use crate::write::points::WriteContext;
 use crate::write::returned::{ChangedRows, NamedRows};
 use catalog::temporary::table::{Constraints, TemporaryTable};
@@ -147,6 +149,7 @@ pub fn atomically<'a, T: Send + 'a>(
         let (notices, mut attempt) = (session.notices_count(), 1);
         loop {
             session.begin_implicit();
+            session.transaction.lock().is_alone = true;
             let outcome = async {
                 if attempt > UNLOCKED_ATTEMPTS {
                     let lock = session
@@ -170,9 +173,7 @@ pub fn atomically<'a, T: Send + 'a>(
                 return Err(error);
             }
             session.truncate_notices(notices);
-            if let Some(running) = session.running_now().upgrade() {
-                running.applies.store(false, Ordering::Release);
-            }
+            session.allow_cancel();
             let pause_us = RandomState::new().hash_one(attempt) % (PAUSE_US << attempt);
             tokio::time::sleep(Duration::from_micros(pause_us)).await;
             session.database().meta().refresh().await;
@@ -220,6 +221,34 @@ pub fn redefine<'a>(
         let writing = Writing::of(session);
         ordinary_tables::write::redefine(&writing.context()?, old, new, rows).await
     })
+}
+
+/// Takes what need not be done in one commit out of the step of an ordinary table: constant defaults go into the
+/// catalog, and a large table is written in parts.
+pub async fn lighten(session: &Arc<Session>, step: &mut Step) -> Result<()> {
+    keep_default(&Writing::of(session).context()?, step).await;
+    if !session.may_commit_parts() {
+        return Ok(());
+    }
+    let begun = Parts::begin(&Writing::of(session).context()?, step).await?;
+    let Some((mut parts, commands)) = begun else { return Ok(()) };
+    session.submit_all(commands).await?;
+    commit_part(session).await?;
+    let written = async {
+        while !parts.write_next(&Writing::of(session).context()?).await? {
+            commit_part(session).await?;
+        }
+        Ok(())
+    };
+    let written = written.await;
+    if written.is_err() {
+        session.forget_changes();
+        // If this fails too, the next writer does it.
+        if parts.give_up(&Writing::of(session).context()?).await.is_ok() {
+            commit_part(session).await.ok();
+        }
+    }
+    written
 }
 
 /// Checks the deferred foreign keys of a transaction that commits.

@@ -1,7 +1,7 @@
 //! The rows' side of a change of a hypertable's definition: they are checked, filled in, or copied.
 //!
-//! Invariant: no row is lost. All happens in the statement's transaction, whose COMMIT fails if others
-//! have changed the rows that it has read. A write to a replaced table fails (`cluster::table_swap`).
+//! Invariant: no row is lost. The statement's COMMIT fails if others have changed the rows that it has read;
+//! `session::timescale::rewrite` keeps that from happening. A write to a replaced table fails (`cluster::table_swap`).
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use meta::{AlterTable, Command, Formats};
 use model::hypertable::Hypertable;
 use model::ordinary::{ColumnDefault, ColumnType, OrdinaryColumn, Relation};
 use model::{ColumnId, TableId, TableSchema};
-use ordinary_tables::define::{RowsChange, Step};
+use ordinary_tables::define::{RowsChange, Step, define_as};
 use ordinary_tables::write::hypertable::{keys_query, violations_of};
 use runtime::access::{Need, Object};
 use session::Session;
@@ -19,21 +19,21 @@ use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
 use session::timescale::aggregates::aggregates_of;
 use session::timescale::chunks::schedule_retention;
+use session::timescale::rewrite::Rewrite;
 use session::write::change;
 use session::write::coalesce::coalesce_batches;
+use session::write::fill::{fill, fill_of};
 use session::write::ordinary::{Rows, check_foreign_key, copy_rows, redefine};
 use sql::fragment::Fragment;
-use sql::statement::Statement;
 use values::error::{Error, Result};
 
 use super::comments;
-use super::ordinary::reserve_ids;
 use super::primary_key::outlives_rows;
 use super::undecided::{checked_rows, count_checked, refuse_nanoseconds};
 use crate::statements::materialized;
 use crate::statements::nodes::require_formats;
 
-/// The most rows that get the default of a new column in place.
+/// The most rows that are updated with the default of a new column.
 const UPDATED_ROWS_MAX: u32 = 500_000;
 
 /// Applies a step that creates, changes or drops a hypertable.
@@ -59,7 +59,7 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
         Some(RowsChange::Keep(using)) => using,
         None => Vec::new(),
     };
-    if !(using.is_empty() && keeps_values(&old, &new)) || fills_many(session, &old, &new).await? {
+    if !(using.is_empty() && keeps_values(&old, &new)) || updates_many(session, &old, &new).await? {
         return replace(session, &old, &new, &using).await;
     }
     let layout = |table: &TableSchema| table.hypertable().map(|table| table.layout.clone());
@@ -109,11 +109,18 @@ fn keeps_values(old: &TableSchema, new: &TableSchema) -> bool {
     old.time == new.time && new.definition.columns.iter().all(keeps)
 }
 
-/// Returns whether a new column has a default for so many rows that a copy, which is kept on disk, serves better.
-async fn fills_many(session: &Arc<Session>, old: &TableSchema, new: &TableSchema) -> Result<bool> {
+/// Returns whether the default of a new column is to update so many rows that a copy, which is kept on disk, serves better.
+async fn updates_many(
+    session: &Arc<Session>,
+    old: &TableSchema,
+    new: &TableSchema,
+) -> Result<bool> {
     let is_new = |id| old.columns.iter().all(|column| column.id != id);
-    let fills = new.columns.iter().any(|column| column.default.is_some() && is_new(column.id));
-    if !fills || outlives_rows(session, old) {
+    let mut updates = false;
+    for column in new.columns.iter().filter(|one| one.default.is_some() && is_new(one.id)) {
+        updates |= fill_of(session, old, column).await.is_none();
+    }
+    if !updates || outlives_rows(session, old) {
         return Ok(false);
     }
     let parts = [&name_of(session, old)?, &Fragment::integer(UPDATED_ROWS_MAX)];
@@ -129,13 +136,7 @@ async fn alter_in_place(
     new: &TableSchema,
     mut commands: Vec<Command>,
 ) -> Result<()> {
-    for command in &mut commands {
-        if let (Command::AlterTable { change: AlterTable::Define(relation), .. }, Some(chosen)) =
-            (command, &new.relation)
-        {
-            relation.clone_from(chosen);
-        }
-    }
+    define_as(&mut commands, new);
     let is_dropped =
         |column: &&model::Column| new.columns.iter().all(|other| other.id != column.id);
     let losses = old.columns.iter().filter(is_dropped);
@@ -145,8 +146,11 @@ async fn alter_in_place(
     session.submit_all(commands).await?;
     let (name, before) = (name_of(session, new)?, old.definition().cloned().unwrap_or_default());
     let definition = new.definition().ok_or_else(|| Error::internal("a hypertable is defined"))?;
+    let mut filled = Vec::new();
     for column in definition.columns.iter().filter(|column| before.position(column.id).is_none()) {
-        if let Some(ColumnDefault::Expression(_)) = column.default {
+        if fill(session, new, &column.name).await? {
+            filled.push(column.id);
+        } else if let Some(ColumnDefault::Expression(_)) = column.default {
             let parts = [&name, &Fragment::name(&column.name)];
             let update = Fragment::fill("UPDATE {0} SET {1} = DEFAULT WHERE {1} IS NULL", &parts);
             change::backfill(session, &update.statement()?).await?;
@@ -154,7 +158,7 @@ async fn alter_in_place(
     }
     // As for the writers, whose checks must not depend on who they are.
     let _imposed = session.impose(meta::Dialect::Cnosdb);
-    for violation in violations_of(&name, old, new)? {
+    for violation in violations_of(&name, (old, new), &filled)? {
         if count_checked(session, new, &violation.query).await? > 0 {
             return Err(violation.error);
         }
@@ -191,23 +195,47 @@ async fn replace(
     if old.declared().is_some() {
         refuse_nanoseconds(session, old, &name_of(session, old)?, "a hypertable").await?;
     }
-    let (id, database) = (reserve_ids(session, 1).await?, old.database);
+    let (rewrite, _leaders) = (Rewrite { old, new, using }, ReadingLeaders::begin(session));
+    let (id, last) = match rewrite.is_online(session) {
+        true => Box::pin(rewrite.copy(session)).await?,
+        false => (copy_at_once(session, rewrite).await?, Vec::new()),
+    };
+    let mut commands = with_owner(session, old, id);
+    if !last.is_empty() {
+        commands.insert(0, Command::ExpectTable { table: old.id, version: old.version });
+    }
+    commands.extend([
+        Command::CopyGrants { from: old.id, to: id },
+        Command::DropTable { table: old.id },
+    ]);
+    commands.extend(last);
+    let is_left =
+        |(subject, _): &&(_, String)| new.commentable().iter().any(|(own, _)| own == subject);
+    commands
+        .extend(comments::commands((old.database, &new.name), old.comments.iter().filter(is_left)));
+    tell_layout(session, new);
+    session.submit_all(commands).await
+}
+
+/// Puts a table aside, and copies its rows to a new one, all in the open transaction. Returns the new one's id.
+async fn copy_at_once(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<TableId> {
+    let Rewrite { old, new, .. } = rewrite;
+    session.unlock_series();
+    let (id, database) = (session.reserve_ids(1).await?, old.database);
     let aside = TableSchema { name: format!("__replaced_{id}"), ..old.clone() };
     let relation =
         new.relation.clone().ok_or_else(|| Error::internal("a hypertable is defined"))?;
     let mut commands = put_aside(old, &aside.name);
     commands.push(Command::CreateRelation { id, database, name: new.name.clone(), relation });
-    commands.push(Command::CopyGrants { from: old.id, to: id });
     session.submit_all(commands).await?;
     let copy = session
         .catalog()
         .table_by_id(id)
         .cloned()
         .ok_or_else(|| Error::internal("it was created"))?;
-    let _leaders = ReadingLeaders::begin(session);
     let selected = match old.is_series() {
         true => {
-            let query = selection(&name_of(session, &aside)?, old, new, using)?;
+            let query = rewrite.selection(&name_of(session, &aside)?)?;
             let rows = coalesce_batches(checked_rows(session, old, &query).await?);
             Some(rows.map_err(Error::from).boxed())
         }
@@ -217,13 +245,7 @@ async fn replace(
     if !old.is_series() {
         redefine(session, Some(old), None, Rows::Truncate).await?;
     }
-    let mut commands = with_owner(session, old, id);
-    commands.push(Command::DropTable { table: old.id });
-    let is_left =
-        |(subject, _): &&(_, String)| copy.commentable().iter().any(|(own, _)| own == subject);
-    commands.extend(comments::commands((database, &new.name), old.comments.iter().filter(is_left)));
-    tell_layout(session, new);
-    session.submit_all(commands).await
+    Ok(id)
 }
 
 /// Returns the commands that free the name of a table, and those of its indexes.
@@ -249,29 +271,6 @@ fn with_owner(session: &Session, old: &TableSchema, new: TableId) -> Vec<Command
         Some(Command::AlterTable { table: one.id, change })
     };
     session.catalog().relations(old.database).filter_map(handed).collect()
-}
-
-/// Returns the query of what the rows of a series table give the columns of its new definition.
-fn selection(
-    name: &Fragment,
-    old: &TableSchema,
-    new: &TableSchema,
-    using: &[(ColumnId, ast::Expr)],
-) -> Result<Statement> {
-    let columns = new.definition().into_iter().flat_map(|table| &table.columns);
-    let item = |column: &OrdinaryColumn| {
-        let computed =
-            using.iter().find(|(id, _)| *id == column.id).map(|(_, value)| value.clone());
-        let name = sql::ast::quoted(&column.name);
-        let expr = computed
-            .or_else(|| old.column(&column.name).map(|_| ast::Expr::Identifier(name.clone())))?;
-        Some(ast::SelectItem::ExprWithAlias { expr, alias: name })
-    };
-    let mut query = name.clause("SELECT 1 FROM {0}").query()?;
-    if let ast::SetExpr::Select(select) = query.body.as_mut() {
-        select.projection = columns.filter_map(item).collect();
-    }
-    Ok(sql::ast::of_query(query))
 }
 
 /// Tells which columns name the series of a hypertable.

@@ -8,7 +8,6 @@ use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
-use meta::{Command, Reply};
 use model::ordinary::ColumnType;
 use model::{DatabaseId, TableId};
 use ordinary_tables::define::{Plan, RowsChange, Scope, Step, UNRESERVED, plan, undecided};
@@ -30,7 +29,7 @@ use session::planning;
 use session::state::notice::Notice;
 use session::view_changes::SourceChange;
 use session::write::change;
-use session::write::ordinary::{Rows, atomically, redefine, table_named};
+use session::write::ordinary::{Rows, atomically, lighten, redefine, table_named};
 
 /// Returns whether `ordinary_tables::define` plans the DDL of a relation: all but plain series tables.
 pub(super) fn is_defined(session: &Session, name: &[String]) -> bool {
@@ -188,7 +187,7 @@ pub(crate) fn apply_ddl<'a>(session: &'a Arc<Session>, ddl: &'a Ddl) -> BoxFutur
         let catalog = session.catalog();
         let mut planned = plan_ddl(session, &catalog, ddl, UNRESERVED)?;
         if planned.ids_count > 0 {
-            let first = reserve_ids(session, planned.ids_count).await?;
+            let first = session.reserve_ids(planned.ids_count).await?;
             planned = plan_ddl(session, &catalog, ddl, first)?;
         }
         run_probes(session, &planned).await?;
@@ -228,14 +227,6 @@ fn plan_ddl(
     plan(&Scope { catalog, state, resolve: &resolve, allow: &allow }, ddl, first_id)
 }
 
-pub(super) async fn reserve_ids(session: &Session, count: u32) -> Result<TableId> {
-    let reply = session.database().meta().submit(&Command::ReserveIds { count }).await;
-    match reply.map_err(storage_error)? {
-        Reply::Table(first) => Ok(first),
-        _ => Err(Error::internal("the catalog reserved no ids")),
-    }
-}
-
 async fn run_probes(session: &Arc<Session>, planned: &Plan) -> Result<()> {
     if planned.probes.is_empty() {
         return Ok(());
@@ -253,12 +244,13 @@ async fn run_probes(session: &Arc<Session>, planned: &Plan) -> Result<()> {
 
 pub(super) async fn apply_step(
     session: &Arc<Session>,
-    step: Step,
+    mut step: Step,
     restarts: &[(TableId, i64)],
 ) -> Result<()> {
     if step.new.as_ref().or(step.old.as_deref()).is_some_and(|table| table.hypertable().is_some()) {
         return Box::pin(super::hypertable::apply(session, step)).await.map_err(as_conflict);
     }
+    Box::pin(lighten(session, &mut step)).await?;
     let Step { old, new, rows, commands } = step;
     if let Some(rows) = rows {
         let rows = match rows {

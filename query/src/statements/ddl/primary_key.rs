@@ -8,7 +8,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::Int64Type;
 use futures::{StreamExt, TryStreamExt};
-use meta::{AlterTable, Command, MetaClient, NewColumn};
+use meta::{AlterTable, Command, NewColumn};
 use model::time::Span;
 use model::{Codec, Column, ColumnKind, TableSchema, TimeRange, ValueType};
 use sql::fragment::Fragment;
@@ -21,15 +21,10 @@ use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
 use session::state::transaction::checks::ReadingLeaders;
+use session::state::unfinished::Unfinished;
 use session::write::coalesce::coalesce_batches;
 use session::write::insert::convert;
 use session::write::points::{Target, WriteContext, store};
-
-/// Drops the copy after an error or a cancel.
-struct Unfinished {
-    meta: MetaClient,
-    copy: Option<Arc<TableSchema>>,
-}
 
 /// Returns whether a table may have more than a copy of its rows would: window sets, or times past the TTL that are
 /// downsampled or wait for it.
@@ -90,10 +85,7 @@ pub(super) async fn add_primary_key(
     let (_, copy) = session.user_table(&[database.name.clone(), name])?;
     // Outside of a transaction the copy exists at once and its rows are not held, so they may be any number.
     let is_alone = !session.is_in_block();
-    let mut unfinished = Unfinished {
-        meta: session.database().meta().clone(),
-        copy: is_alone.then(|| Arc::clone(&copy)),
-    };
+    let _unfinished = is_alone.then(|| Unfinished::of(session.database().meta(), &copy));
     let context =
         WriteContext { consistency: cluster::Consistency::Quorum, ..WriteContext::of(session) };
     let target = Target::new(database, copy, &[], context)?;
@@ -111,7 +103,6 @@ pub(super) async fn add_primary_key(
     if is_alone {
         transaction::control(session, &Statement::Commit).await?;
     }
-    unfinished.copy = None;
     Ok(())
 }
 
@@ -199,19 +190,6 @@ pub(super) fn swap(table: &TableSchema, copy: &TableSchema) -> Vec<Command> {
     });
     commands.extend(super::comments::commands((table.database, &table.name), &table.comments));
     commands
-}
-
-impl Drop for Unfinished {
-    fn drop(&mut self) {
-        let Some(copy) = self.copy.take() else { return };
-        let meta = self.meta.clone();
-        tokio::spawn(async move {
-            // The swap changes the version: if it was committed after all, this is refused.
-            if let Err(error) = meta.submit(&Command::All(drop_unchanged(&copy))).await {
-                tracing::warn!(%error, table = copy.name, "the copy made by ADD PRIMARY KEY was not dropped");
-            }
-        });
-    }
 }
 
 fn drop_unchanged(table: &TableSchema) -> Vec<Command> {

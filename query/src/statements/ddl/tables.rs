@@ -36,6 +36,8 @@ use session::state::transaction::checks::ReadingLeaders;
 use session::view_changes::{self, SourceChange};
 use session::write::change;
 use session::write::defaults::check_default;
+use session::write::fill::{fill, fill_of};
+use session::write::ordinary::atomically;
 
 /// The tag of ALTER TABLE.
 const ALTER: &str = "ALTER TABLE";
@@ -257,11 +259,21 @@ pub(super) async fn alter_table(
     }
     check_nodes_read(session, &changes).await?;
     let (first, rest): (Vec<_>, Vec<_>) = changes.into_iter().partition(needs_rows);
+    let work = || -> BoxFuture<'_, _> {
+        Box::pin(async {
+            submit_changes(session, &table, first.clone()).await?;
+            fit_rows(session, (&database, &table), &first).await?;
+            submit_changes(session, &table, rest.clone()).await.map(|()| Output::Done(ALTER))
+        })
+    };
     if first.is_empty() || session.held().is_some() {
-        submit_changes(session, &table, first.clone()).await?;
-        fit_rows(session, (&database, &table), &first).await?;
-        submit_changes(session, &table, rest).await?;
-        return Ok(Output::Done(ALTER));
+        return work().await;
+    }
+    if let [AlterTable::Add(column)] = first.as_slice()
+        && fill_of(session, &table, &column_of(column)).await.is_some()
+        && session.database().cluster().has_transactions().await
+    {
+        return atomically(session, database.id, work).await;
     }
     // In a task of its own, which ends or undoes its work even if the client goes away.
     session.refuse_cancel()?;
@@ -394,10 +406,14 @@ async fn fit_rows(
     (database, table): (&meta::Database, &TableSchema),
     changes: &[AlterTable],
 ) -> Result<()> {
-    let name = Fragment::dotted([&database.name, &table.name]);
+    let (name, mut filled) = (Fragment::dotted([&database.name, &table.name]), Vec::new());
     for change in changes {
         let AlterTable::Add(column) = change else { continue };
         if column.default.is_none() {
+            continue;
+        }
+        if fill(session, table, &column.name).await? {
+            filled.push(&column.name);
             continue;
         }
         let parts = [&name, &Fragment::name(&column.name)];
@@ -408,7 +424,7 @@ async fn fit_rows(
     }
     for change in changes {
         let column = match change {
-            AlterTable::Add(column) if column.not_null => &column.name,
+            AlterTable::Add(new) if new.not_null && !filled.contains(&&new.name) => &new.name,
             AlterTable::NotNull { column, not_null: true } => column,
             _ => continue,
         };

@@ -11,7 +11,7 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::Command;
 use model::TableSchema;
-use ordinary_tables::define::{alterations, undecided};
+use ordinary_tables::define::{alterations, fills_or_converts, undecided};
 use sql::fragment::Fragment;
 use sql::statement::Statement;
 use sql::statement::definition::AlterTableAction;
@@ -23,7 +23,6 @@ use crate::statements::ddl::ordinary::apply_ddl;
 use crate::statements::ddl::ordinary::apply_step;
 use crate::statements::ddl::ordinary::in_transaction;
 use crate::statements::ddl::ordinary::is_defined;
-use crate::statements::ddl::ordinary::reserve_ids;
 use crate::statements::ddl::tables;
 use crate::statements::output::Output;
 use crate::statements::{copy, output};
@@ -180,7 +179,7 @@ async fn decide_with_rows(
     check_only_rows(session, table)?;
     let mut step = undecided::decision(table).ok_or_else(|| Error::internal("it is decided"))?;
     let copy = step.new.as_mut().ok_or_else(|| Error::internal("a table was planned"))?;
-    (copy.id, copy.version) = (reserve_ids(session, 1).await?, 1);
+    (copy.id, copy.version) = (session.reserve_ids(1).await?, 1);
     copy.name = format!("__ordinary_{}", copy.id);
     let copy = copy.clone();
     step.commands = Vec::from_iter(copy.relation.clone().map(|relation| {
@@ -241,6 +240,10 @@ pub(super) async fn alter_any_table(
                     }
                     decide_with_rows(session, name, &table).await?;
                 }
+            }
+            if actions.iter().flatten().any(fills_or_converts) {
+                // Beside older nodes the rows are rewritten instead.
+                session.database().cluster().enable_formats(meta::Formats::HYPERTABLES).await;
             }
             for ddl in alterations(name, actions.as_ref().map_err(Error::clone)?)? {
                 apply_ddl(session, &ddl).await?;

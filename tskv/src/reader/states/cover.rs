@@ -14,6 +14,7 @@ use runs::Run;
 use super::{StateQuery, StateReader};
 use crate::decoded::GroupPart;
 use crate::error::{Error, Result};
+use crate::fill::masks_of;
 use crate::reader::expected::share;
 use crate::reader::{UNIT_SERIES_MAX, Wanted, groups_with};
 use crate::tombstone::Masks;
@@ -52,7 +53,7 @@ pub(super) fn stored(
     let kept = pinned.closed.as_ref().map(|kept| kept.of(table));
     let (part, only) = kept.as_ref().and_then(|kept| query.partial_set(kept)).unzip();
     let query = part.as_ref().unwrap_or(query);
-    let fields = query.layout.iter().map(|field| (field.id, field.value_type)).collect();
+    let fields: Vec<_> = query.layout.iter().map(|field| (field.id, field.value_type)).collect();
     let takes = |step, set: Option<&_>| query.takes(step, set) && (only.is_none() || set == only);
     let mut finest = 1;
     if let Some(kept) = &kept {
@@ -83,7 +84,7 @@ pub(super) fn stored(
             layers,
             shared,
             shared_cover: None,
-            masks: pinned.file_masks(&one.entry, table),
+            masks: masks_of(pinned.file_masks(&one.entry, table), &fields),
         })
     });
     (times, stored.collect(), fields)

@@ -5,12 +5,12 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use cluster::UncommittedChange;
+use cluster::{ChangeLock, ReadMark, UncommittedChange};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use execution::table::context::{OpenedScan, ScanObserver, TransactionScans};
-use model::{Points, TableId, TimeRange};
+use model::{Points, TableId, TableSchema, TimeRange};
 use parking_lot::Mutex;
 use sql::statement::Statement;
 use values::error::Result;
@@ -169,6 +169,19 @@ impl ScanObserver for UncheckedQuery {
 }
 
 impl Session {
+    /// Makes COMMIT fail if a table was written after a mark. The lock keeps that from happening.
+    pub(crate) fn rely_on(&self, table: &TableSchema, mark: ReadMark, lock: ChangeLock) {
+        let (database, table, times) = (table.database, table.id, TimeRange::ALL);
+        let mut transaction = self.transaction.lock();
+        transaction.checks.unrepeatable.opened(OpenedScan {
+            database,
+            table,
+            times,
+            mark: Some(mark),
+        });
+        transaction.series_lock = Some(lock);
+    }
+
     /// Returns the transaction's part in the scans of a query that starts now.
     pub(crate) fn transaction_scans(&self) -> Option<TransactionScans> {
         let mut transaction = self.transaction.lock();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::{Catalog, Command, Reply};
-use model::{DatabaseId, TenantId, UserId};
+use model::{DatabaseId, TableId, TenantId, UserId};
 use values::error::{Error, Result};
 
 use crate::state::Session;
@@ -77,6 +77,15 @@ impl Session {
             warnings.into_iter().for_each(|warning| self.notice(warning));
             Ok(())
         })
+    }
+
+    /// Returns the first of so many ids for relations. A rollback does not give them back.
+    pub async fn reserve_ids(&self, count: u32) -> Result<TableId> {
+        let reply = self.database.meta().submit(&Command::ReserveIds { count }).await;
+        match reply.map_err(storage_error)? {
+            Reply::Table(first) => Ok(first),
+            _ => Err(Error::internal("the catalog reserved no ids")),
+        }
     }
 
     /// Creates a schedule; its first run is due after now. The caller checks the rights.

@@ -312,7 +312,7 @@ pub(crate) fn shrunk(points: Points) -> Points {
 pub(crate) fn points_of(change: &UncommittedChange) -> Option<&Points> {
     match &change.change {
         RowChange::Write(points) | RowChange::DeleteRows(points) => Some(points),
-        RowChange::Spilled(_) | RowChange::DeleteMatching { .. } => None,
+        RowChange::Spilled(_) | RowChange::DeleteMatching { .. } | RowChange::Fill { .. } => None,
     }
 }
 

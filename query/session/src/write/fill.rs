@@ -1,0 +1,44 @@
+//! Gives the rows of a series table the default of a new column without reading them.
+//!
+//! Invariant: a fill is committed with its column, under the change locks of the database. So nobody has written that
+//! column before, and writers that do not know it are sent back (`cluster::write::schema_check`).
+
+use std::sync::Arc;
+
+use cluster::{Fill, RowChange, UncommittedChange};
+use meta::Formats;
+use model::points::PointsColumn;
+use model::{Column, ColumnKind, TableSchema};
+use values::error::{Error, Result};
+
+use crate::state::Session;
+use crate::write::defaults::constant_default;
+
+/// The most bytes of a text that is filled in. A flush repeats it for each row in memory.
+const TEXT_BYTES_MAX: usize = 128;
+
+/// Returns the fill for a new column, unless its rows have to be updated one by one.
+pub async fn fill_of(session: &Session, table: &TableSchema, column: &Column) -> Option<Fill> {
+    let ColumnKind::Field(value_type) = column.kind else { return None };
+    let catalog = session.catalog();
+    let database = catalog.database_by_id(table.database)?;
+    let value = constant_default(session, database, column).await?;
+    let is_long = value.try_as_str().flatten().is_some_and(|text| text.len() > TEXT_BYTES_MAX);
+    if value.is_null() || is_long || catalog.has_thin_buckets(database.id) {
+        return None;
+    }
+    let fill = Fill(PointsColumn { id: column.id, value_type, values: value.to_array().ok()? });
+    session.database().cluster().enable_formats(Formats::HYPERTABLES).await.then_some(fill)
+}
+
+/// Gives a column that the session has just added its default in all rows. Returns whether it did.
+pub async fn fill(session: &Arc<Session>, table: &TableSchema, column: &str) -> Result<bool> {
+    let Some(holder) = session.holder() else { return Ok(false) };
+    let catalog = session.catalog();
+    let column = catalog.table_by_id(table.id).and_then(|table| table.column(column));
+    let column = column.ok_or_else(|| Error::internal("the column was added"))?;
+    let Some(fill) = fill_of(session, table, column).await else { return Ok(false) };
+    let change = RowChange::Fill { table: table.id, fill };
+    let change = UncommittedChange { database: table.database, change };
+    holder.add(vec![change], &session.database().catalog(), session.consistency()).map(|_| true)
+}

@@ -1,0 +1,197 @@
+"""Large tables change their definition beside writers, within little memory, and as in PostgreSQL 15.
+
+    schema_changes.py CNOSDB_BINARY [CLASS]…
+"""
+
+import contextlib
+import itertools
+import pathlib
+import shutil
+import sys
+import threading
+
+import node
+from hypertables import TYPES, Beside, outcome
+from pods import PodTest, eventually, main, start
+
+# A backup of a database `stored` with tombstones 2, ordinary rows 2, and a page of UUIDs.
+FIXTURE = pathlib.Path(__file__).parent / "fixtures" / "filled"
+# More than `LARGE_ROWS` of ordinary tables, and more than one part of their rewrite.
+LARGE = 70_000
+
+
+class Defaults(Beside):
+    def test_older_rows_get_a_default_of_every_type(self):
+        self.create("loose", "ts timestamptz, dev int NOT NULL")
+        self.create("keyed", "ts timestamptz, dev int NOT NULL, v int, PRIMARY KEY (ts, dev)")
+        self.both("CREATE TABLE plain (ts timestamptz, dev int PRIMARY KEY)")
+        for table in "loose", "keyed", "plain":
+            rows = f"INSERT INTO {table} (ts, dev) VALUES (to_timestamp({{0}} * 4e7), {{0}})"
+            self.both(rows.format(1))
+            self.ours.execute("COMPACT DATABASE public")
+            self.both(rows.format(2))
+            self.both(*(f"ALTER TABLE {table} ADD c{at} {name} DEFAULT {values[0]}" for at, (name, (values, _)) in enumerate(TYPES.items())))
+            self.both(rows.format(3), f"ALTER TABLE {table} " + ", ".join(f"ALTER c{at} DROP DEFAULT" for at in range(len(TYPES))), rows.format(4))
+            self.both(f"UPDATE {table} SET c1 = NULL, c2 = 5 WHERE dev = 1", f"SELECT * FROM {table} ORDER BY dev")
+            self.ours.execute("COMPACT DATABASE public")
+            self.both(f"SELECT * FROM {table} ORDER BY dev")
+
+    def test_every_way_to_read_sees_a_default(self):
+        self.create("dense", "ts timestamptz, dev int NOT NULL, v int", segment_by="dev")
+        self.both("INSERT INTO dense SELECT to_timestamp(g), g % 2, g FROM generate_series(1, 40000) g")
+        self.ours.execute("COMPACT DATABASE public")
+        self.both("INSERT INTO dense VALUES (to_timestamp(40001), 2, 0)", "SELECT count(*) FROM dense WHERE v > 5")
+        self.both("ALTER TABLE dense ADD n int NOT NULL DEFAULT 7", "CREATE INDEX CONCURRENTLY ON dense (n)", "INSERT INTO dense VALUES (to_timestamp(9), 0, 0, 8)")
+        for _ in "from the fill", "from the rows":
+            self.both(
+                "SELECT count(n), sum(n), min(n), max(n) FROM dense", "SELECT date_trunc('hour', ts), sum(n), max(v) FROM dense GROUP BY 1 ORDER BY 1",
+                "SELECT DISTINCT ON (dev) dev, n FROM dense ORDER BY dev, ts DESC", "SELECT count(*) FROM dense WHERE n = 7",
+                "SELECT count(*) FROM dense WHERE n < 8", "SELECT sum(n) FROM dense WHERE v < 100", with_types=False,
+            )
+            self.ours.execute("COMPACT DATABASE public")
+
+    def test_a_default_is_part_of_its_transaction(self):
+        self.create("late", "ts timestamptz, v int")
+        self.both("CREATE TABLE late_plain (ts timestamptz, v int)")
+        for table, end in itertools.product(("late", "late_plain"), ("ROLLBACK", "COMMIT")):
+            self.both(
+                f"INSERT INTO {table} VALUES (to_timestamp(1), 1)", "BEGIN", f"INSERT INTO {table} VALUES (to_timestamp(9e8), 2)",
+                f"ALTER TABLE {table} ADD s text DEFAULT '{end}'", f"INSERT INTO {table} VALUES (to_timestamp(3), 3, NULL)",
+                f"SELECT * FROM {table} ORDER BY v", end, f"SELECT * FROM {table} ORDER BY v",
+            )
+
+    def test_a_constant_default_reads_no_rows_that_others_could_change(self):
+        self.ours.execute("CREATE TABLE busy (id int PRIMARY KEY); INSERT INTO busy VALUES (1)")
+        with self.ours.transaction(), self.node.connect() as other:
+            self.ours.execute("ALTER TABLE busy ADD n int NOT NULL DEFAULT 7")
+            other.execute("INSERT INTO busy VALUES (2)")
+        self.assertEqual(self.ours.execute("SELECT sum(n) FROM busy").fetchone(), (14,))
+
+    def test_a_volatile_default_differs_from_row_to_row(self):
+        self.create("chance", "ts timestamptz, v int")
+        self.both("CREATE TABLE chance_plain (ts timestamptz, v int)")
+        for table in "chance", "chance_plain":
+            self.both(f"INSERT INTO {table} SELECT to_timestamp(g), g FROM generate_series(1, 50) g")
+            self.both(f"ALTER TABLE {table} ADD id uuid DEFAULT gen_random_uuid(), ADD at timestamptz DEFAULT now()")
+            self.ours.execute("COMPACT DATABASE public")
+            self.both(f"SELECT count(DISTINCT id), count(DISTINCT at) FROM {table}")
+
+    def test_wider_numbers_keep_their_values_and_indexes(self):
+        self.both("CREATE TABLE wide (id smallint PRIMARY KEY, r real UNIQUE, p numeric(4, 2))", "INSERT INTO wide VALUES (-32768, 0.1, -1.25), (7, 'NaN', NULL)")
+        self.both("ALTER TABLE wide ADD n smallint DEFAULT -3")
+        for change in "id TYPE int", "id TYPE bigint", "r TYPE float8", "p TYPE numeric(9, 2)", "n TYPE bigint", "n TYPE text", "id TYPE int":
+            self.both(f"ALTER TABLE wide ALTER {change}", "SELECT * FROM wide ORDER BY id", "SELECT n FROM wide WHERE id = -32768", "INSERT INTO wide VALUES (8, 0.1::real)")
+
+    def test_stored_defaults_and_uuids_open(self):
+        with node.started(sys.argv[1], "[stores.old]\nurl = 'FOLDER/old'") as server, server.connect() as db:
+            shutil.copytree(FIXTURE, server.folder / "old", dirs_exist_ok=True)
+            db.execute("RESTORE DATABASE stored FROM 'old'")
+            series = db.execute("SELECT count(*), sum(n) FROM stored.series WHERE id = md5(extract(epoch FROM ts)::int::text)::uuid")
+            self.assertEqual(series.fetchone(), (100, 700))
+            self.assertEqual(db.execute("SELECT * FROM stored.plain ORDER BY id").fetchall(), [(-1, "old"), (2**40, None)])
+
+
+class Rewrites(Beside):
+    def test_a_large_ordinary_table_is_indexed_and_rewritten_in_parts(self):
+        self.both("CREATE TABLE big (id int PRIMARY KEY, n int, s text)", f"INSERT INTO big SELECT g, g % {LARGE - 1}, 's' || g FROM generate_series(1, {LARGE}) g")
+        for change in "ALTER TABLE big ADD UNIQUE (n)", "ALTER TABLE big ALTER n TYPE smallint", "CREATE UNIQUE INDEX ON big (s)", "ALTER TABLE big ALTER n TYPE text USING now()":
+            self.both(change, "UPDATE big SET s = s || '!' WHERE id = 5", "INSERT INTO big (id, s) VALUES (0, 's69999')", "DELETE FROM big WHERE id = 0")
+        self.ours.execute("COMPACT DATABASE public")
+        self.both("SELECT count(*), count(DISTINCT n) FROM big", "SELECT id, s FROM big WHERE s IN ('s1', 's5!!!!', 's70000') ORDER BY id")
+
+    def test_a_failed_copy_names_its_table_and_leaves_none(self):
+        self.create("narrow", "ts timestamptz, n int CONSTRAINT small CHECK (n < 5)")
+        self.both("INSERT INTO narrow VALUES (to_timestamp(1), 1)")
+        with self.assertRaisesRegex(Exception, 'relation "narrow" violates check constraint "small"'):
+            self.ours.execute("ALTER TABLE narrow ALTER n TYPE bigint USING n + 5")
+        eventually(lambda: not copies(self.ours))
+
+
+def copies(db):
+    return db.execute(r"SELECT relname FROM pg_class WHERE relname LIKE '\_\_rewrite%'").fetchall()
+
+
+class Writers(PodTest):
+    def setUp(self):
+        super().setUp()
+        self.nodes = self.pods(3)
+        start(*self.nodes)
+        self.db = self.nodes[0].connect()
+
+    @contextlib.contextmanager
+    def changing(self, table):
+        """Inserts, updates and deletes through two nodes. Afterwards the table must have what was acknowledged."""
+        rows, failures, stop = {}, [], threading.Event()
+
+        def write(number):
+            own = self.nodes[number].connect()
+            for turn in itertools.takewhile(lambda _: not stop.wait(0.02), itertools.count()):
+                # Some rows come late, in other buckets too.
+                new, old = -2 * turn - number, -2 * (turn - 3) - number
+                changes = [(f"INSERT INTO {table} (ts, id, n) VALUES (to_timestamp({LARGE - new if turn % 4 else new * 86400}), {new}, '1')", new, 1)]
+                if old in rows and turn % 3:
+                    changes.append((f"UPDATE {table} SET n = '2' WHERE id = {old}", old, 2) if turn % 3 == 1 else (f"DELETE FROM {table} WHERE id = {old}", old, None))
+                for statement, key, value in changes:
+                    result = outcome(own, statement)
+                    if result.endswith(" 1"):
+                        rows[key] = value
+                    else:
+                        failures.append((statement, result))
+
+        def go_on():
+            count = len(rows)
+            eventually(lambda: len(rows) > count + 6)
+
+        threads = [threading.Thread(target=write, args=(number,)) for number in (1, 2)]
+        for thread in threads:
+            thread.start()
+        try:
+            go_on()
+            yield go_on
+            go_on()
+        finally:
+            stop.set()
+            for thread in threads:
+                thread.join()
+        self.assertEqual(failures, [])
+        stored = self.db.execute(f"SELECT id, n::int FROM {table} WHERE id < 0 ORDER BY id").fetchall()
+        self.assertEqual(stored, sorted(row for row in rows.items() if row[1]))
+
+    def test_a_hypertable_is_filled_and_copied_without_a_failed_or_lost_write(self):
+        self.db.execute("CREATE TABLE m (ts timestamptz, id int, n int) WITH (tsdb.hypertable)")
+        self.db.execute(f"INSERT INTO m SELECT to_timestamp(g), g, 1 FROM generate_series(1, {LARGE}) g")
+        with self.changing("m") as go_on:
+            for change in "ADD site int DEFAULT 7", "ALTER n TYPE numeric(5, 1)", "SET (tsdb.segmentby = 'site')":
+                self.db.execute(f"ALTER TABLE m {change}")
+                go_on()
+        self.assertEqual(self.db.execute("SELECT count(*) FILTER (WHERE id > 0), bool_and(site IS NOT DISTINCT FROM 7) FROM m").fetchone(), (LARGE, True))
+        self.assertEqual(copies(self.db), [])
+
+    def test_an_ordinary_table_is_rewritten_without_a_failed_or_lost_write(self):
+        self.db.execute("CREATE TABLE t (id int PRIMARY KEY, ts timestamptz, n int)")
+        self.db.execute(f"INSERT INTO t SELECT g, NULL, 1 FROM generate_series(1, {LARGE}) g")
+        with self.changing("t"):
+            self.db.execute("ALTER TABLE t ALTER n TYPE text")
+
+    def test_a_kill_leaves_the_tables_as_they_were(self):
+        self.db.execute("CREATE TABLE m (ts timestamptz, n int) WITH (tsdb.hypertable); CREATE TABLE t (id int PRIMARY KEY, n int)")
+        self.db.execute(f"INSERT INTO m SELECT to_timestamp(g), g FROM generate_series(1, {LARGE}) g; INSERT INTO t SELECT g, g FROM generate_series(1, {LARGE}) g")
+        other = self.nodes[1].connect()
+        other.execute("SET lock_timeout = '10ms'")
+        # Each takes minutes.
+        slow = "TYPE text USING " + " || ".join(f"md5(repeat(n::text, {1000 + more}))" for more in range(40))
+        threads = [threading.Thread(target=outcome, args=(self.nodes[0].connect(), f"ALTER TABLE {table} ALTER n {slow}")) for table in "mt"]
+        for thread in threads:
+            thread.start()
+        eventually(lambda: copies(other) and outcome(other, "UPDATE t SET n = 1 WHERE id = 1") == "55P03")
+        self.nodes[0].process.kill()
+        self.nodes[0].process.wait()
+        for thread in threads:
+            thread.join()
+        self.nodes[0].start()
+        eventually(lambda: not copies(other) and outcome(other, "UPDATE t SET n = 2 WHERE id = 1") == "UPDATE 1")
+        self.assertEqual(other.execute("SELECT (SELECT count(n + 1) FROM m), (SELECT count(DISTINCT n + 1) FROM t)").fetchone(), (LARGE, LARGE - 1))
+
+
+if __name__ == "__main__":
+    main()
