@@ -64,7 +64,7 @@ impl SortedWindowExec {
 
 fn kernels(window: &BoundedWindowAggExec) -> Option<Vec<Box<dyn Kernel>>> {
     let input = window.input().schema();
-    window.window_expr().iter().map(|call| kernel(call.as_ref(), &input)).collect()
+    window.window_expr().iter().map(|call| kernel(call, &input)).collect()
 }
 
 impl DisplayAs for SortedWindowExec {
@@ -186,7 +186,7 @@ impl WindowStream {
                 Some(batch) => self.push(batch)?,
                 None => {
                     self.input = None;
-                    self.kernels.iter_mut().for_each(|kernel| kernel.finish());
+                    self.kernels.iter_mut().try_for_each(|kernel| kernel.finish())?;
                 }
             }
         }

@@ -47,6 +47,8 @@ pub(crate) struct FrameBounds {
 
 enum Distance {
     Fixed(i128),
+    /// UNBOUNDED FOLLOWING.
+    Endless,
     /// Months or days by the clocks of a zone. A position is `sign` times a timestamp.
     Calendar {
         step: IntervalMonthDayNano,
@@ -62,7 +64,7 @@ enum Unit {
 }
 
 impl FrameBounds {
-    /// Returns `None` if an offset is neither an integer nor an interval, or the frame has no end.
+    /// Returns `None` if an offset is neither an integer nor an interval.
     pub(crate) fn of(call: &dyn WindowExpr, input: &Schema) -> Option<Self> {
         let frame = call.get_window_frame();
         let is_offset = |bound: &WindowFrameBound| {
@@ -86,6 +88,33 @@ impl FrameBounds {
         Some(Self { unit, start, end: distance(&frame.end_bound)? })
     }
 
+    /// Appends the positions of rows, if they are those of a key.
+    pub(crate) fn add_keys(&self, batch: &RecordBatch, positions: &mut Vec<i128>) -> Result<()> {
+        let Unit::Key(key) = &self.unit else { return Ok(()) };
+        let null = if key.options.nulls_first { -NULL_DISTANCE } else { NULL_DISTANCE };
+        let sign = if key.options.descending { -1 } else { 1 };
+        let keys = cast(&column(&key.expr, batch)?, &DataType::Int64)?;
+        let keys = keys.as_primitive::<Int64Type>().iter();
+        positions.extend(keys.map(|key| key.map_or(null, |key| sign * i128::from(key))));
+        Ok(())
+    }
+
+    /// Returns the first and the last position in the frame of a row.
+    pub(crate) fn around(&self, position: i128) -> (i128, i128) {
+        let first = self.start.as_ref().map_or(i128::MIN, |start| start.added_to(position));
+        (first, self.end.added_to(position))
+    }
+
+    /// Returns whether a bound lies days or months away in a zone other than UTC.
+    pub(crate) fn follows_clocks(&self) -> bool {
+        let mut bounds = self.start.iter().chain([&self.end]);
+        bounds.any(|one| matches!(one, Distance::Calendar { zone, .. } if !is_utc(zone.arrow())))
+    }
+
+    pub(crate) fn has_end(&self) -> bool {
+        !matches!(self.end, Distance::Endless)
+    }
+
     /// Returns whether rows leave the frame.
     pub(crate) fn slides(&self) -> bool {
         self.start.is_some()
@@ -97,6 +126,7 @@ impl Distance {
         let (direction, offset) = match bound {
             WindowFrameBound::CurrentRow => return Some(Self::Fixed(0)),
             WindowFrameBound::Preceding(offset) => (-1, offset),
+            WindowFrameBound::Following(offset) if offset.is_null() => return Some(Self::Endless),
             WindowFrameBound::Following(offset) => (1, offset),
         };
         let length = match (offset, key_type) {
@@ -125,6 +155,7 @@ impl Distance {
     #[inline]
     fn added_to(&self, position: i128) -> i128 {
         match self {
+            Self::Endless => i128::MAX,
             _ if position.abs() == NULL_DISTANCE => position,
             Self::Fixed(length) => position + length,
             Self::Calendar { step, zone, sign } => {
@@ -172,19 +203,14 @@ impl<A: FrameAggregate> Frames<A> {
     }
 
     fn add_positions(&mut self, batch: &RecordBatch, marks: &[Boundary]) -> Result<()> {
-        let Unit::Key(key) = &self.bounds.unit else {
-            let counts_rows = matches!(self.bounds.unit, Unit::Rows);
-            self.positions.extend(marks.iter().map(|mark| {
-                self.counted += i128::from(counts_rows || *mark != Boundary::None);
-                self.counted
-            }));
-            return Ok(());
-        };
-        let null = if key.options.nulls_first { -NULL_DISTANCE } else { NULL_DISTANCE };
-        let sign = if key.options.descending { -1 } else { 1 };
-        let keys = cast(&column(&key.expr, batch)?, &DataType::Int64)?;
-        let keys = keys.as_primitive::<Int64Type>().iter();
-        self.positions.extend(keys.map(|key| key.map_or(null, |key| sign * i128::from(key))));
+        if matches!(self.bounds.unit, Unit::Key(_)) {
+            return self.bounds.add_keys(batch, &mut self.positions);
+        }
+        let counts_rows = matches!(self.bounds.unit, Unit::Rows);
+        self.positions.extend(marks.iter().map(|mark| {
+            self.counted += i128::from(counts_rows || *mark != Boundary::None);
+            self.counted
+        }));
         Ok(())
     }
 
@@ -259,8 +285,9 @@ impl<A: FrameAggregate> Kernel for Frames<A> {
         Ok(())
     }
 
-    fn finish(&mut self) {
+    fn finish(&mut self) -> Result<()> {
         self.end_partition(self.positions.len());
+        Ok(())
     }
 
     fn ready(&self) -> usize {

@@ -7,6 +7,7 @@ use datafusion::arrow::datatypes::Schema;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::window::{
     PlainAggregateWindowExpr, SlidingAggregateWindowExpr, StandardWindowExpr, WindowExpr,
 };
@@ -14,6 +15,7 @@ use datafusion::physical_plan::windows::WindowUDFExpr;
 
 use crate::aggregates;
 use crate::boundaries::Boundary;
+use crate::calendar::CalendarFrames;
 use crate::frames::FrameBounds;
 use crate::ranks::{Ranking, Ranks};
 use crate::shifts::Shift;
@@ -28,7 +30,9 @@ pub(crate) trait Kernel: Send {
     fn push(&mut self, batch: &RecordBatch, marks: &[Boundary]) -> Result<()>;
 
     /// Notes that no more rows come, so that all results are ready.
-    fn finish(&mut self) {}
+    fn finish(&mut self) -> Result<()> {
+        Ok(())
+    }
 
     /// Returns how many results can be taken.
     fn ready(&self) -> usize;
@@ -41,18 +45,27 @@ pub(crate) trait Kernel: Send {
 }
 
 /// Returns the kernel of a function over rows of this schema, if it has one.
-pub(crate) fn kernel(call: &dyn WindowExpr, input: &Schema) -> Option<Box<dyn Kernel>> {
+pub(crate) fn kernel(call: &Arc<dyn WindowExpr>, input: &Schema) -> Option<Box<dyn Kernel>> {
+    by_columns(call.as_ref(), input).or_else(|| Some(Box::new(CalendarFrames::of(call, input)?)))
+}
+
+fn by_columns(call: &dyn WindowExpr, input: &Schema) -> Option<Box<dyn Kernel>> {
     if let Some(ranking) = Ranking::of(call) {
         return Some(Box::new(Ranks::new(ranking)));
     }
     if let Some(function) = window_function(call) {
         return Some(Box::new(Shift::of(function)?));
     }
-    let function = match call.as_any().downcast_ref::<PlainAggregateWindowExpr>() {
+    let bounds = FrameBounds::of(call, input).filter(FrameBounds::has_end)?;
+    aggregates::kernel(aggregate_function(call)?, bounds, input)
+}
+
+/// Returns the function of a call, if that is an aggregate.
+pub(crate) fn aggregate_function(call: &dyn WindowExpr) -> Option<&AggregateFunctionExpr> {
+    Some(match call.as_any().downcast_ref::<PlainAggregateWindowExpr>() {
         Some(growing) => growing.get_aggregate_expr(),
         None => call.as_any().downcast_ref::<SlidingAggregateWindowExpr>()?.get_aggregate_expr(),
-    };
-    aggregates::kernel(function, FrameBounds::of(call, input)?, input)
+    })
 }
 
 /// Returns the function of a call, unless that is an aggregate.

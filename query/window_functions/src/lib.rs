@@ -12,10 +12,12 @@
 //! | `shifts`      | `lag`, `lead`                                                   |
 //! | `frames`      | the rows in the frame of each row                               |
 //! | `aggregates`  | what those rows add up to                                       |
+//! | `calendar`    | any other function over days of a zone whose clocks change      |
 //! | `rank_filter` | dropping rows before the sort, if their rank must be too high   |
 
 mod aggregates;
 mod boundaries;
+mod calendar;
 mod exec;
 mod frames;
 mod kernel;
@@ -31,6 +33,7 @@ use datafusion::config::ConfigOptions;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 
+pub use calendar::FiltersAsArguments;
 pub use exec::SortedWindowExec;
 pub use rank_filter::{RankFilterExec, with_rank_filters};
 
@@ -44,7 +47,9 @@ impl PhysicalOptimizerRule for UseWindowKernels {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
         let replace = |node: Plan| match SortedWindowExec::of(&node) {
             Some(own) => Ok(Transformed::yes(Arc::new(own) as Plan)),
-            None => Ok(Transformed::no(node)),
+            None => {
+                Ok(calendar::one_by_one(&node)?.map_or(Transformed::no(node), Transformed::yes))
+            }
         };
         with_rank_filters(plan.transform_up(replace).data()?)
     }

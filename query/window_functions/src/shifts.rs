@@ -111,9 +111,10 @@ impl Kernel for Shift {
         Ok(())
     }
 
-    fn finish(&mut self) {
+    fn finish(&mut self) -> Result<()> {
         self.values.push_back(Arc::clone(&self.padding));
         self.partitions.extend(std::iter::repeat_n(NO_PARTITION, self.ahead));
+        Ok(())
     }
 
     fn ready(&self) -> usize {
