@@ -87,11 +87,46 @@ class Operators(Beside):
     def test_days_of_a_frame_follow_the_zone_and_bounds_of_ranks_keep_ties(self):
         self.fill("days", 12_000)
         for frame in "RANGE '1 day' PRECEDING", "DESC RANGE '1 day' PRECEDING", "RANGE BETWEEN '1 month' PRECEDING AND '1 day' FOLLOWING":
-            self.both(checksums([f"count(*) OVER (PARTITION BY host ORDER BY time {frame})"], "days"))
+            self.both(checksums([f"{call} OVER (PARTITION BY host ORDER BY time {frame})" for call in ("count(*)", "first_value(id)")], "days"))
         for call, order, bound in [("rank", "n DESC", "= 1"), ("row_number", "s, id", "< 40"), ("dense_rank", "v", "<= 2"), ("row_number", "time DESC", "= 2")]:
             self.both(f"SELECT id, r FROM (SELECT id, {call}() OVER (PARTITION BY host ORDER BY {order}) AS r FROM days) t WHERE r {bound} ORDER BY id")
         overflowing = "SELECT sum(9223372036854775807 - id) OVER (ORDER BY time ROWS 1 PRECEDING) FROM days"
         self.assertEqual(outcome(self.ours, overflowing), "22003")
+
+    def test_every_function_has_the_right_frame_when_clocks_change(self):
+        self.both("CREATE TABLE hours AS SELECT to_timestamp(day + i * 1300) AS t, i, i % 2 AS part FROM generate_series(1, 300) i, (VALUES (1774560000), (1792700000)) d (day)")
+        self.both("INSERT INTO hours VALUES (NULL, 0, 0)")
+        calls = "first_value(i) OVER w, last_value(i) OVER w, nth_value(i, 2) OVER w, count(*) OVER w, bit_xor(i) OVER w, ntile(3) OVER w, array_agg(i) FILTER (WHERE i % 3 = 0) OVER w"
+        for frame in "'1 day' PRECEDING AND CURRENT ROW", "'1 day' PRECEDING AND UNBOUNDED FOLLOWING", "UNBOUNDED PRECEDING AND '1 day' FOLLOWING", "'1 day' FOLLOWING AND '2 days' FOLLOWING":
+            for order in "t", "t DESC":
+                self.both(f"SELECT {calls} FROM hours WINDOW w AS (PARTITION BY part ORDER BY {order} RANGE BETWEEN {frame}) ORDER BY t", with_types=False)
+
+    def test_joins_give_the_same_rows_in_any_written_order_and_begin_with_small_results(self):
+        self.fill("events", 1_200)
+        self.both("CREATE TABLE hosts AS SELECT 'h' || g AS host, g::bigint AS id, (g % 60)::bigint AS n FROM generate_series(1, 96) g")
+        self.both("CREATE TABLE many (time timestamptz, host text, id bigint, PRIMARY KEY (time, host))")
+        self.both("INSERT INTO many SELECT to_timestamp(1774600000 + g), 'h' || g % 3, nullif(g, 7) FROM generate_series(1, 1500) g")
+        crowded = "SELECT a.id, b.id, e.s FROM many a JOIN many b ON a.host = b.host JOIN events e ON e.id = a.id AND e.n = b.id WHERE e.v > 9 ORDER BY 1"
+        self.both(*[crowded] * 3)
+        joins = [line for line in plan(self.ours, crowded).splitlines() if "HashJoinExec" in line]
+        self.assertNotIn("(host@", joins[-1])
+        rng = random.Random(SEED)
+        for _ in range(ROUNDS // 3):
+            rest = rng.sample(["events e", "hosts h"], 2)
+            equal = ["a.host = b.host", f"a.id = e.{rng.choice(['id', 'n'])}", f"b.id = h.{rng.choice(['id', 'n'])}"]
+            equal += rng.sample(["e.n = h.n", "h.n = b.id", "a.id = e.n", "h.host = a.host", "e.id > 20"], 2)
+            self.both(f"SELECT count(*), sum(a.id * b.id + h.id)::bigint, max(e.s) FROM many a, many b, {', '.join(rest)} WHERE {' AND '.join(equal)}")
+
+    def test_lookups_of_several_values_find_all_their_rows(self):
+        self.both("CREATE TABLE sought (time timestamptz PRIMARY KEY, id int, name text)")
+        self.ours.execute("SELECT create_hypertable('sought', 'time', if_not_exists => true)")
+        self.both("CREATE INDEX ON sought (id)", "CREATE INDEX ON sought (name)")
+        self.both("INSERT INTO sought SELECT to_timestamp(1774600000 + g), nullif(g / 3, 1), nullif('n' || g / 5, 'n1') FROM generate_series(1, 42000) g")
+        self.ours.execute("COMPACT DATABASE public")
+        for change in "UPDATE sought SET id = 13000, name = 'n0' WHERE id = 5000", "DELETE FROM sought WHERE id = 0", "SELECT 1":
+            for condition in "id IN (0, 2, 5000, 13000)", "id = 13000", "name IN ('', 'n0', 'n3000')", "name = 'n0' AND id > 2", "id = -1":
+                self.both(f"SELECT * FROM sought WHERE {condition} ORDER BY time")
+            self.both(change)
 
     def test_series_stay_in_their_partitions_only_while_the_keys_tell_them_apart(self):
         self.fill("large", SPLIT, disk="0")

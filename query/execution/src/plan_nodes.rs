@@ -5,7 +5,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::Expr;
-use datafusion::physical_expr::expressions::Literal;
+use datafusion::physical_expr::expressions::{Column, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
@@ -55,6 +55,11 @@ pub(crate) fn time_of_window(key: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn Phy
     let mut variables = window.args().iter().filter(|argument| !argument.is::<Literal>());
     let time = window.args().get(1)?;
     (is_window && variables.all(|argument| Arc::ptr_eq(argument, time))).then_some(time)
+}
+
+/// Returns the place of the column that an expression is.
+pub(crate) fn index_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
+    expr.downcast_ref::<Column>().map(Column::index)
 }
 
 /// Returns the places of the columns that expressions name; `None` where one is not there.

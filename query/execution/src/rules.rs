@@ -4,6 +4,7 @@ pub mod false_orders;
 pub mod far_pages;
 pub mod first_tag_order;
 pub mod float_keys;
+pub mod join_order;
 pub mod last_rows;
 pub mod retained_batches;
 pub mod same_names;

@@ -13,7 +13,6 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{LexOrdering, PhysicalExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
@@ -29,7 +28,7 @@ use datafusion::physical_plan::{
 use futures::{StreamExt, TryStreamExt, stream};
 use model::TimeRange;
 
-use crate::plan_nodes::{only, passes_all_rows, recomputed, time_of_window};
+use crate::plan_nodes::{index_of, only, passes_all_rows, recomputed, time_of_window};
 use crate::plan_template::filled;
 use crate::run_aggregate::StretchAggregateExec;
 use crate::scan::TskvScanExec;
@@ -136,10 +135,6 @@ fn order_of(node: &Arc<dyn ExecutionPlan>) -> Option<&LexOrdering> {
     let merge =
         || node.downcast_ref::<SortPreservingMergeExec>().map(SortPreservingMergeExec::expr);
     node.downcast_ref::<SortExec>().map(SortExec::expr).or_else(merge)
-}
-
-fn index_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
-    expr.downcast_ref::<Column>().map(Column::index)
 }
 
 /// Returns the column of a node's input that its column `at` comes from. `None` where rows beyond a range could change what

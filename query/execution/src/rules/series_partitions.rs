@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::config::ConfigOptions;
-use datafusion::physical_expr::expressions::Column;
-use datafusion::physical_expr::{Partitioning, PhysicalExpr};
+use datafusion::physical_expr::Partitioning;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -22,6 +21,7 @@ use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMerge
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 
+use crate::plan_nodes::index_of;
 use crate::scan::TskvScanExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -92,12 +92,8 @@ fn needless_input(node: &Plan) -> Option<&Plan> {
     scan.separating_tags()?.iter().all(is_key).then(|| repartition.input())
 }
 
-fn index_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
-    expr.downcast_ref::<Column>().map(Column::index)
-}
-
 /// Returns the column of a scan that reaches a node unchanged, and in the same partition.
-fn origin(node: &Plan, at: usize) -> Option<(&TskvScanExec, usize)> {
+pub(super) fn origin(node: &Plan, at: usize) -> Option<(&TskvScanExec, usize)> {
     if let Some(scan) = node.downcast_ref::<TskvScanExec>() {
         return Some((scan, at));
     }

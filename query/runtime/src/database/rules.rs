@@ -37,6 +37,7 @@ pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
         Arc::new(rules::checked_arithmetic::CheckedArithmetic),
         Arc::new(rules::text_casts::TextCasts),
         Arc::new(expressions::functions::time_window::SlidingWindows),
+        Arc::new(window_functions::FiltersAsArguments),
         Arc::new(execution::gap_fill::GapFilling),
         Arc::new(execution::first_rows::NewestRows),
         Arc::new(execution::asof_join::AsOfJoins),
@@ -102,6 +103,7 @@ fn datafusion_physical_rules() -> Vec<PhysicalRule> {
     let selection = rules.iter().position(|rule| rule.name() == JOIN_SELECTION);
     let false_orders = Arc::new(execution::rules::false_orders::FalseOrders);
     rules.insert(selection.map_or(0, |place| place + 1), false_orders);
+    rules.insert(selection.unwrap_or(0), Arc::new(execution::rules::join_order::JoinOrder));
     let last_projections = rules.iter().rposition(|rule| rule.name() == PUSHES_PROJECTIONS);
     for (place, rule) in rules.iter_mut().enumerate() {
         if rule.name().starts_with(PUSHES_FILTERS) || Some(place) == last_projections {
