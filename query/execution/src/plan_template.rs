@@ -3,6 +3,7 @@
 //! Invariant: slots are in filters and scans alone, and no node of a kept plan has a state of its own that a
 //! filled one would share.
 
+mod few_rows;
 pub mod lists;
 
 use std::sync::Arc;
@@ -37,6 +38,7 @@ use values::parameter::placeholder;
 
 use crate::apply::Apply;
 use crate::first_rows::exec::FirstRowsExec;
+use crate::plan_template::few_rows::FewRowsFilterExec;
 use crate::rules::false_orders::AnyOrderExec;
 use crate::run_aggregate::StretchAggregateExec;
 use crate::scan::{ScanLayout, TskvScanExec};
@@ -224,15 +226,29 @@ pub fn filled(
     scans: &mut impl Iterator<Item = TskvScanExec>,
     constants: Option<&[ScalarValue]>,
 ) -> Result<Arc<dyn ExecutionPlan>> {
+    filled_by_size(plan, scans, constants, false)
+}
+
+/// Like [`filled`]. If the plan `is_small`, its filters are made for few rows, and no rule knows them any more.
+pub fn filled_by_size(
+    plan: &Arc<dyn ExecutionPlan>,
+    scans: &mut impl Iterator<Item = TskvScanExec>,
+    constants: Option<&[ScalarValue]>,
+    is_small: bool,
+) -> Result<Arc<dyn ExecutionPlan>> {
     if plan.is::<TskvScanExec>() {
         let scan = scans.next().ok_or_else(|| Error::internal("a scan for each"))?;
         return Ok(Arc::new(scan));
     }
-    let children = plan.children().into_iter().map(|child| filled(child, scans, constants));
+    let children =
+        plan.children().into_iter().map(|child| filled_by_size(child, scans, constants, is_small));
     let mut children = children.collect::<Result<Vec<_>>>()?;
     if let (Some(filter), Some(constants)) = (plan.downcast_ref::<FilterExec>(), constants) {
         let predicate = with_constants(filter.predicate(), &filter.input().schema(), constants)?;
         let input = children.pop().ok_or_else(|| Error::internal("a filter has an input"))?;
+        if is_small && filter.fetch().is_none() {
+            return Ok(Arc::new(FewRowsFilterExec::new(filter, input, predicate)));
+        }
         let builder = FilterExecBuilder::from(filter).with_input(input).with_predicate(predicate);
         return Ok(Arc::new(builder.build()?));
     }

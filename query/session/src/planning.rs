@@ -57,10 +57,12 @@ use crate::planning::relations::Relations;
 use crate::state::Session;
 use crate::state::notice::Notice;
 use catalog::settings::{SHUFFLE_ROWS, STAGE_ROWS};
-use runtime::database::threads::{leave_connection_thread, run_inline_first};
+use runtime::database::threads::{begin_here, caught, leave_connection_thread};
 
 /// Batches a query may be ahead of its client.
 const BATCHES_AHEAD: usize = 2;
+/// An answer of no more rows needs no task of its own, which would wait behind long queries.
+const ANSWER_ROWS_FEW: usize = 8_192;
 
 /// Gives a session its own dialect back when it is dropped.
 pub struct Imposed<'a>(&'a Session);
@@ -141,21 +143,28 @@ async fn run_query(
     let Statement::Query(query) = query else {
         return Err(Error::internal("a query was expected"));
     };
-    let threads = session.database().query_threads();
+    let (threads, is_brief) = (session.database().query_threads(), session.names_one_row(query));
     let (session, query, params) = (Arc::clone(session), query.clone(), params.to_vec());
     let interrupt = CancellationToken::new();
     let stopped_unread = interrupt.clone().drop_guard();
     let run = async move {
         let mut rows = session.start_query(&query, params, &interrupt).await?;
-        // Most answers are one batch, and need no task of their own to come through.
-        let mut first: Vec<_> = rows.next().await.into_iter().collect();
-        let over = first.last().is_none_or(|batch| batch.is_err());
-        let second = if over { Some(None) } else { rows.next().now_or_never() };
-        let ended = matches!(second, Some(None));
-        first.extend(second.flatten());
+        let (mut first, mut count, mut next) = (Vec::new(), 0, Some(rows.next().await));
+        let ended = loop {
+            let Some(ready) = next else { break false };
+            let Some(batch) = ready else { break true };
+            let added = batch.as_ref().ok().map(RecordBatch::num_rows);
+            first.push(batch);
+            let Some(added) = added else { break true };
+            count += added;
+            if count > ANSWER_ROWS_FEW || first.len() > 2 * BATCHES_AHEAD {
+                break false;
+            }
+            next = rows.next().now_or_never();
+        };
         Ok((first, rows, ended))
     };
-    let (first, mut rows, ended) = run_inline_first(threads, run).await?;
+    let (first, mut rows, ended) = begin_here(threads, Box::pin(caught(run)), is_brief).await?;
     let schema = rows.schema();
     let first = stream::iter(first);
     if ended {
@@ -193,6 +202,26 @@ pub async fn physical_plan(
 }
 
 impl Session {
+    /// Returns whether a query seems to fetch a row of an ordinary table by a unique key.
+    fn names_one_row(&self, query: &DfStatement) -> bool {
+        let has_key = || {
+            let (name, compared) = sql::point_query::compared_columns(query)?;
+            let (mut parts, catalog) = (sql::ast::parts(name).ok()?, self.catalog());
+            let (name, schema) =
+                (parts.pop()?, parts.pop().unwrap_or_else(|| self.database_name()));
+            let database = catalog.database(self.identity().tenant, &schema)?;
+            let table = catalog.relation(database.id, &name)?.ordinary()?;
+            let is_compared = |at: &usize| {
+                compared.iter().any(|one| one.value.eq_ignore_ascii_case(&table.columns[*at].name))
+            };
+            Some(table.indexes.iter().filter(|index| index.is_unique()).any(|index| {
+                let columns = index.leading_columns().filter_map(|id| table.position(id));
+                index.predicate.is_none() && columns.filter(is_compared).count() == index.keys.len()
+            }))
+        };
+        has_key() == Some(true)
+    }
+
     async fn start_query(
         self: &Arc<Self>,
         query: &DfStatement,
@@ -358,7 +387,7 @@ impl Session {
     /// Returns the dialect in which its queries are analyzed.
     pub fn dialect(&self) -> Dialect {
         let imposed = self.imposed_dialects.lock().last().copied();
-        let chosen = || Dialect::named(&self.settings.lock().get(Dialect::SETTING).ok()?);
+        let chosen = || self.settings.lock().dialect();
         imposed.or_else(chosen).unwrap_or_default()
     }
 
@@ -407,7 +436,7 @@ impl Session {
         };
         let (state, query) =
             opened.as_ref().map_or((state, query), |opened| (&opened.state, &opened.query));
-        let relations = Relations::new(self, state);
+        let relations = Relations::new(self, state.catalog_list().as_ref());
         // Each round finds one more table, and their number has a limit.
         loop {
             let error = match analyzer::analyze(query, (state, &relations), dialect, parameters) {

@@ -10,6 +10,7 @@
 //! | `time_bounds`  | where a parameter may be `infinity`                                       |
 //! | `column_names` | the names that PostgreSQL gives to columns of a result                    |
 //! | `normalize`    | queries without their constants: one plan serves all that differ in these |
+//! | `point_query`  | queries that only fetch rows by equal values                              |
 //! | `relations`    | the tables that a statement names, and what WITH hides of them            |
 //! | `ast`, `visit` | parts of syntax trees, and one walk over them for all visitors            |
 //! | `position`     | where in a text the name is that an error is about                        |
@@ -31,6 +32,7 @@ pub mod locking;
 pub mod normalize;
 pub mod parameters;
 pub mod parser;
+pub mod point_query;
 pub mod position;
 pub mod relations;
 pub mod statement;

@@ -114,6 +114,14 @@ impl VisitorMut for Taking {
     type Break = ();
 
     fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<()> {
+        for join in select.from.iter_mut().flat_map(|table| &mut table.joins) {
+            if let ast::JoinOperator::Join(on) | ast::JoinOperator::Inner(on) =
+                &mut join.join_operator
+                && let ast::JoinConstraint::On(condition) = on
+            {
+                self.condition(condition);
+            }
+        }
         if let Some(condition) = &mut select.selection {
             self.condition(condition);
         }

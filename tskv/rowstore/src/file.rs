@@ -1,13 +1,14 @@
 //! A sorted file: compressed blocks of entries, a directory, a footer. Checksums cover every byte.
 //!
 //! The directory, with the filter, stays in memory. Blocks are small and are not cached: the page cache has them.
+//! Only the first one stays if it has fences, which every statement reads.
 // FORMAT: docs/formats/rows.md, v1
 
 pub(crate) mod write;
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use disk::{Disk, DiskFile};
@@ -36,6 +37,7 @@ pub struct RowFile {
     file: Arc<dyn DiskFile>,
     bytes: u64,
     directory: Directory,
+    first_block: OnceLock<Entries>,
 }
 
 /// What a file holds of one space.
@@ -84,7 +86,14 @@ impl RowFile {
         let directory = read_checked(&*file, path, offset..end, crc)?;
         let directory = Directory::decode(&directory, offset)
             .map_err(|error| Error::corrupt(path, offset, error))?;
-        Ok(Self { id: SourceId::fresh(), path: path.to_path_buf(), file, bytes, directory })
+        Ok(Self {
+            id: SourceId::fresh(),
+            path: path.to_path_buf(),
+            file,
+            bytes,
+            directory,
+            first_block: OnceLock::new(),
+        })
     }
 
     /// Returns where it was opened.
@@ -133,6 +142,14 @@ impl RowFile {
 
     pub(crate) fn bytes_of(&self, range: &KeyRange) -> u64 {
         self.blocks_of(range).map(|at| u64::from(self.directory.blocks[at].len)).sum()
+    }
+
+    /// Returns the first block, and keeps it.
+    pub(crate) fn first_block(&self) -> Result<&Entries> {
+        match self.first_block.get() {
+            Some(entries) => Ok(entries),
+            None => self.read_block(0).map(|entries| self.first_block.get_or_init(|| entries)),
+        }
     }
 
     /// Returns the entries of a block; there is at least one.

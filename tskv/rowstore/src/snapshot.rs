@@ -16,7 +16,7 @@ use crate::entries::Entries;
 use crate::file::RowFile;
 use crate::file::write::FileWriter;
 use crate::filter::KeyHash;
-use crate::layout::{KeySpace, renumbered_key};
+use crate::layout::{CONTROL_TABLE, KeySpace, renumbered_key};
 use crate::memtable::{Memtable, Run};
 use crate::merge::{Cursor, Merge};
 use crate::range::{Direction, KeyRange};
@@ -275,9 +275,12 @@ impl<'a> Lookup<'a> {
         }
         for (file, kept) in self.snapshot.files.iter().zip(&mut self.blocks).rev() {
             let Some(block) = file.block_of(key, hash) else { continue };
-            let (_, entries) = match kept {
-                Some(kept) if kept.0 == block => &*kept,
-                _ => &*kept.insert((block, file.read_block(block)?)),
+            let entries = match kept {
+                _ if block == 0 && KeySpace::of(key).table == CONTROL_TABLE => {
+                    file.first_block()?
+                }
+                Some(kept) if kept.0 == block => &kept.1,
+                _ => &kept.insert((block, file.read_block(block)?)).1,
             };
             if let Some(value) = entries.find(key) {
                 return Ok(value.map(map));

@@ -56,15 +56,17 @@ fn told(plan: Arc<dyn ExecutionPlan>, is_held: bool) -> Result<Arc<dyn Execution
         }
         None => is_held || holds(&plan),
     };
-    let children = plan.children().into_iter().map(|child| told(Arc::clone(child), is_held));
+    // A hash join holds on to its first input alone.
+    let is_built = |side: usize| side == 0 && plan.is::<HashJoinExec>();
+    let children = plan.children().into_iter().enumerate();
+    let children = children.map(|(side, child)| told(Arc::clone(child), is_held || is_built(side)));
     let children = children.collect::<Result<_>>()?;
     replace_children_if_necessary(plan, children)
 }
 
-/// Returns whether a node holds on to rows of its inputs.
+/// Returns whether a node holds on to rows of all its inputs.
 fn holds(plan: &Arc<dyn ExecutionPlan>) -> bool {
     plan.downcast_ref::<SortExec>().is_some_and(|sort| sort.fetch().is_none())
-        || plan.is::<HashJoinExec>()
         || plan.is::<NestedLoopJoinExec>()
         || plan.is::<CrossJoinExec>()
         || plan.is::<SortMergeJoinExec>()

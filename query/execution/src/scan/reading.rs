@@ -134,6 +134,8 @@ impl Iterator for Reading {
     type Item = Result<RecordBatch>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        let elapsed = self.metrics.elapsed_compute().clone();
+        let _timer = elapsed.timer();
         let batch = self.read().transpose();
         if !matches!(batch, Some(Ok(_))) {
             // What failed or is over stays so.

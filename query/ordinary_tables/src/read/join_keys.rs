@@ -18,7 +18,7 @@ use datafusion::logical_expr::{
     Cast, Expr, ExprSchemable, Join, JoinType, LogicalPlan, LogicalPlanBuilder, TableScan,
 };
 use datafusion::physical_plan::{ExecutionPlan, collect};
-use execution::plan_template::{filled, with_slots};
+use execution::plan_template::{filled_by_size, with_slots};
 use execution::table::TskvTable;
 use execution::table::key_filter::KeyFilter;
 use futures::future::BoxFuture;
@@ -92,7 +92,9 @@ pub async fn read_keys(
     constants: Option<&[ScalarValue]>,
     context: Arc<TaskContext>,
 ) -> Result<Option<ArrayRef>> {
-    let rows = collect(filled(query, &mut std::iter::empty(), constants)?, context).await?;
+    let is_small = RowScanExec::all_in(query).into_iter().all(RowScanExec::reads_little);
+    let filled = filled_by_size(query, &mut std::iter::empty(), constants, is_small)?;
+    let rows = collect(filled, context).await?;
     let rows = concat_batches(&query.schema(), &rows)?;
     Ok((rows.num_rows() <= KEYS_MAX).then(|| Arc::clone(rows.column(0))))
 }

@@ -237,12 +237,12 @@ impl PlanScans {
         constants: &[ScalarValue],
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let is_one = self.count() == 1;
+        let is_small = self.series.iter().all(TskvScanExec::is_small)
+            && self.rows.iter().all(RowScanExec::reads_little);
         let plan = RowScanExec::replace_all(Arc::clone(plan), self.rows)?;
-        let plan = with_rank_filters(plan_template::filled(
-            &plan,
-            &mut self.series.into_iter(),
-            Some(constants),
-        )?)?;
+        let series = &mut self.series.into_iter();
+        let plan = plan_template::filled_by_size(&plan, series, Some(constants), is_small)?;
+        let plan = with_rank_filters(plan)?;
         // It adds a partition, which a join or a union above is not made for.
         if is_one { statistics_aggregate::left_out(plan) } else { Ok(plan) }
     }

@@ -3,6 +3,7 @@
 use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 use values::error::{Error, Result};
@@ -40,11 +41,21 @@ pub async fn run_inline_first<T: Send + 'static>(
     threads: &Handle,
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T> {
-    let mut work = Box::pin(caught(work));
-    let done = beside_the_network(|| {
+    begin_here(threads, Box::pin(caught(work)), false).await
+}
+
+/// Like [`run_inline_first`]. Work that `is_brief` until it first waits takes less time than to hand the other tasks of
+/// this thread to another one, so they wait for it.
+pub async fn begin_here<T: Send + 'static>(
+    threads: &Handle,
+    mut work: BoxFuture<'static, Result<T>>,
+    is_brief: bool,
+) -> Result<T> {
+    let mut begin = || {
         let _its_tasks_are_theirs = threads.enter();
         (&mut work).now_or_never()
-    });
+    };
+    let done = if is_brief { begin() } else { beside_the_network(begin) };
     match done {
         Some(done) => done,
         None => AbortOnDrop(threads.spawn(work)).finish().await,
