@@ -35,7 +35,7 @@ impl RowReader {
     pub(crate) fn rows_expected(&self) -> usize {
         let series = &self.series[self.next_series..self.end_series];
         if series.len() > SERIES_EXPECTED_MAX {
-            return self.rows_of_all();
+            return self.sought.share_of(self.rows_of_all());
         }
         let of_one = |group: &RowGroup| self.within(group) / f64::from(group.series_count.max(1));
         let in_files = series.iter().map(|id| self.groups_of(*id).map(of_one).sum::<f64>().ceil());
@@ -48,7 +48,7 @@ impl RowReader {
             let asked = series.iter().filter(|id| (lowest..=highest).contains(id)).count();
             self.within_run(source) * asked.min(series_count) as f64 / series_count as f64
         });
-        in_files.chain(in_memory).sum::<f64>() as usize
+        self.sought.share_of(in_files.chain(in_memory).sum::<f64>() as usize)
     }
 
     /// Returns about how many rows all series of the table have within the times.

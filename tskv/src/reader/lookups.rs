@@ -1,19 +1,68 @@
-//! Leaves out the row groups that the value index rules out.
+//! Leaves out the row groups that the value index rules out, and then the rows with other values.
 //!
 //! Invariant: a row with a wanted value is merged from all its parts. So in a table with a key, a row group without
 //! such a value stays if it overlaps a place that may have one.
 
 use std::collections::HashSet;
 
-use runs::Place;
+use arrow::array::AsArray;
+use arrow::buffer::BooleanBuffer;
+use arrow::datatypes::Int64Type;
+use model::{ColumnId, ValueType};
+use runs::{Comparison, Place, Run};
 
 use super::RowReader;
 use crate::error::Result;
 use crate::fill::fills;
-use crate::tsm::{Lookup, RowGroup};
+use crate::tsm::{Lookup, RowGroup, ValueHash};
 
 /// With more places that may have a value, a table with a key is read whole unless it has one source.
 const WANTED_PLACES_MAX: usize = 1_024;
+/// An index is taken to find one in so many rows of the row groups that it leaves.
+const ROWS_FOR_MATCH: usize = 16;
+/// Reading a page of the index takes as long as testing so many row groups.
+const GROUPS_FOR_PAGE: usize = 2;
+
+/// What a reading knows of the values that it looks for.
+#[derive(Clone, Default)]
+pub(super) struct Sought {
+    /// The lookup by which rows are tested, with its hashes in order.
+    lookup: Option<Lookup>,
+    /// Whether some row groups have none of the values.
+    is_rare: bool,
+}
+
+impl Sought {
+    pub(super) fn column(&self) -> Option<ColumnId> {
+        self.lookup.as_ref().map(|lookup| lookup.column)
+    }
+
+    /// Returns about how many of some rows have the values.
+    pub(super) fn share_of(&self, rows: usize) -> usize {
+        if self.is_rare { rows.div_ceil(ROWS_FOR_MATCH) } else { rows }
+    }
+
+    /// Returns those of some rows of a run that may have one of the values.
+    pub(super) fn among(&self, run: &Run, rows: BooleanBuffer) -> BooleanBuffer {
+        let Some(Lookup { column, hashes }) = &self.lookup else { return rows };
+        let Some(column) = run.column(*column) else { return rows };
+        let passing = |hash: &dyn Fn(usize) -> ValueHash| {
+            let passes = |row| rows.value(row) && hashes.binary_search(&hash(row)).is_ok();
+            BooleanBuffer::collect_bool(rows.len(), passes)
+        };
+        match column.value_type {
+            ValueType::I64 => {
+                let values = column.values.as_primitive::<Int64Type>();
+                passing(&|row| ValueHash::of_integer(values.value(row)))
+            }
+            ValueType::Str => {
+                let values = column.values.as_string::<i32>();
+                passing(&|row| ValueHash::of_text(values.value(row)))
+            }
+            ValueType::U64 | ValueType::F64 | ValueType::Bool => rows,
+        }
+    }
+}
 
 impl RowReader {
     /// Restricts a reading that has not begun. Returns the number of rows that are left out.
@@ -21,10 +70,18 @@ impl RowReader {
         if self.files.iter().any(|source| fills(&source.masks, lookup.column)) {
             return Ok(0);
         }
+        let tests = || self.tests.iter().filter(|test| test.column == lookup.column);
         let mut wanted: Vec<HashSet<usize>> = Vec::new();
         for source in &self.files {
-            wanted.push(source.file.groups_with_values(&source.groups, lookup)?);
+            // Of values that grow with time, the extremes of row groups tell as much as the index.
+            let mut groups = source.groups.clone();
+            groups.retain(|number| !tests().any(|test| source.file.groups()[*number].fails(test)));
+            wanted.push(match groups.len() <= GROUPS_FOR_PAGE.min(source.groups.len() / 2) {
+                true => groups.into_iter().collect(),
+                false => source.file.groups_with_values(&groups, lookup)?,
+            });
         }
+        let is_tested = tests().any(|test| test.comparison == Comparison::Eq);
         // Each with the number of its file.
         let mut places: Vec<(Option<usize>, Place)> = Vec::new();
         if !self.keyless && self.files.len() + self.runs.len() > 1 {
@@ -52,6 +109,10 @@ impl RowReader {
             });
         }
         self.files.retain(|source| !source.groups.is_empty());
+        self.sought.is_rare |= left_out > 0;
+        if left_out > 0 && !is_tested && self.fields.iter().any(|(id, _)| *id == lookup.column) {
+            self.sought.lookup.insert(lookup.clone()).hashes.sort_unstable();
+        }
         Ok(left_out)
     }
 }
