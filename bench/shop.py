@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""The schema and the queries of RTABench on generated rows, beside PostgreSQL: compares all answers, and the times.
+"""The schema and the queries of RTABench on generated rows, beside PostgreSQL and DuckDB.
 
     bench/shop.py CNOSDB_BINARY RTABENCH_FOLDER [EVENTS] [SEED]
 
 The folder is a checkout of https://github.com/timescale/rtabench. CnosDB gets the statements for TimescaleDB as they
 are written there. PostgreSQL gets its indexes, and a `time_bucket` in SQL. Both servers are started here.
+All answers are compared with PostgreSQL's. The ratios are to PostgreSQL's time, and to that of the faster peer.
 """
 
 import datetime
@@ -15,10 +16,12 @@ import random
 import re
 import statistics
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from typing import Any, TypeAlias
 
+import duckdb
 import psycopg
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "tests/clients"))
@@ -31,7 +34,7 @@ START = datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC)
 YEAR = datetime.timedelta(days=366)
 EVENTS_OF_ORDER = 16
 ROWS_OF_COPY = 200_000
-RUNS = 3
+RUNS = 5
 CITIES = ["Berlin", "Hamburg", "Munich", "London", "Paris", "Rome", "Zürich", "Oslo"]
 COUNTRIES = ["Switzerland", "Germany", "France", "Italy", "Norway"]
 CATEGORIES = ["Electronics", "Books", "Garden", "Toys", "Food", "Tools"]
@@ -113,6 +116,18 @@ def copy(db: Connection, table: str, lines: bytes) -> None:
         rows.write(lines)
 
 
+def copy_to_duckdb(table: str, lines: bytes) -> None:
+    with tempfile.NamedTemporaryFile(buffering=0) as file:
+        file.write(lines)
+        duckdb.execute(rf"COPY {table} FROM ? (delimiter '\t', nullstr '\N', quote '', escape '', header false, auto_detect false)", [file.name])
+
+
+def duckdb_seconds(file: pathlib.Path) -> float:
+    """Returns the best time of DuckDB's spelling of a query, or infinity if there is none."""
+    queries = [one.read_text() for one in file.parents[2].glob(f"duckdb/queries/{file.name[:4]}*")]
+    return min((seconds(lambda text: duckdb.execute(text).fetchall(), query) for query in queries * RUNS), default=float("inf"))
+
+
 def statements(script: pathlib.Path, pattern: str) -> list[str]:
     """Returns the statements that a shell script passes to psql, and that match a pattern."""
     return [one for one in re.findall(r'-c "([^"]+)"', script.read_text()) if re.search(pattern, one)]
@@ -124,11 +139,13 @@ def load(ours: Connection, judge: Connection, folder: pathlib.Path, shop: Shop) 
     for statement in statements(folder / "timescaledb/benchmark.sh", "EXTENSION|hypertable\\(|chunk_skipping\\(|compress"):
         run(ours, statement)
     run(judge, TIME_BUCKET)
+    duckdb.execute((folder / "duckdb/create.sql").read_text())
     own = other = 0.0
     for table in "customers", "products", "orders", "order_items", "order_events":
         for lines in copies(getattr(shop, table)()):
             own += seconds(copy, ours, table, lines)
             other += seconds(copy, judge, table, lines)
+            copy_to_duckdb(table, lines)
     own += seconds(run, ours, "COMPACT DATABASE public")
     other += sum(seconds(run, judge, one) for one in [*statements(folder / "postgres/benchmark.sh", "CREATE INDEX"), "VACUUM ANALYZE"])
     print(f"{'load':56} {own:9.1f} s  {other:9.1f} s  {own / other:6.2f}")
@@ -163,9 +180,11 @@ def compare(ours: Connection, judge: Connection, files: list[pathlib.Path]) -> i
         is_equal = agree(ours, judge, query)
         wrong += not is_equal
         own, other = (1e3 * min(seconds(run, db, query) for _ in range(RUNS)) for db in (ours, judge))
-        ratios.append(own / other)
-        print(f"{file.stem:56} {own:9.1f} ms {other:9.1f} ms {own / other:6.2f}{'' if is_equal else '  DIFFERENT'}", flush=True)
-    print(f"geometric mean of {len(ratios)} queries: {statistics.geometric_mean(ratios):.2f}")
+        third = 1e3 * duckdb_seconds(file)
+        ratios.append((own / other, own / min(other, third)))
+        times = f"{own:9.1f} ms {other:9.1f} ms {third:9.1f} ms {ratios[-1][0]:6.2f} {ratios[-1][1]:6.2f}"
+        print(f"{file.stem:56} {times}{'' if is_equal else '  DIFFERENT'}", flush=True)
+    print(f"geometric means of {len(ratios)} queries:", *(f"{statistics.geometric_mean(one):.2f}" for one in zip(*ratios, strict=True)))
     return wrong
 
 
@@ -188,7 +207,7 @@ def main() -> int:
         psycopg.connect(judge_url, autocommit=True) as judge,
     ):
         run(judge, "SET TIME ZONE 'UTC'; SET work_mem = '50MB'")
-        print(f"{events:,} events{'CnosDB':>51}{'PostgreSQL':>13}")
+        print(f"{events:,} events{'CnosDB':>51}{'PostgreSQL':>13}{'DuckDB':>13}")
         load(ours, judge, pathlib.Path(folder), Shop(events, seed))
         wrong = compare(ours, judge, [file for file in queries if file.name.startswith("0")])
         create_aggregates(ours, judge, pathlib.Path(folder))
