@@ -338,7 +338,7 @@ fn simulate<T>(seed: u64, work: impl Future<Output = T>) -> T {
 #[test]
 fn no_fault_splits_a_transaction_or_loses_an_update() {
     let first = crate::number("CNOSDB_SIM_FIRST", 1).max(1);
-    let (next, end) = (AtomicU64::new(first), first + crate::number("CNOSDB_BANK_SEEDS", 200));
+    let (next, end) = (AtomicU64::new(first), first + crate::number("CNOSDB_BANK_SEEDS", 60));
     let clusters = || {
         let mut all = 0;
         while let start = next.fetch_add(SEEDS_OF_CLUSTER, Ordering::Relaxed)

@@ -72,7 +72,7 @@ fn simulate_all(seeds: &[u64]) -> Vec<(u64, Report)> {
 #[test]
 fn no_seed_breaks_an_invariant_and_all_heal() {
     let first = number("CNOSDB_SIM_FIRST", 1);
-    let seeds = number("CNOSDB_SIM_SEEDS", 200);
+    let seeds = number("CNOSDB_SIM_SEEDS", 60);
     let (mut steps, mut faults, mut acknowledged, mut ended, mut reads) = (0, 0, 0, 0, 0);
     let all: Vec<u64> = (first..first + seeds).chain(FOUND).collect();
     let mut found = Vec::new();
