@@ -32,6 +32,6 @@ mod templates;
 mod typed;
 
 pub use catalog::{Catalog, Relation, TimeSteps, View};
-pub use output::{Analyzed, analyze, answer_form};
+pub use output::{Analyzed, analyze, answer_form, literal_value};
 pub use parameters::{Parameter, Parameters};
 pub use typing::Dialect;

@@ -189,3 +189,14 @@ fn explain(
         show_statistics,
     }))
 }
+
+/// Computes arithmetic on numbers that are written out, without a plan. `None` if it takes one.
+pub fn literal_value(
+    tree: &ast::Expr,
+    (state, catalog): (&SessionState, &dyn Catalog),
+    dialect: Dialect,
+) -> Option<datafusion::common::ScalarValue> {
+    let mut analyzer = Analyzer::new(state, catalog, dialect, Parameters::Values(&[]).into());
+    analyzer.context.levels.push(crate::scope::Level::empty(crate::scope::Clause::Function));
+    analyzer.expr(tree).ok()?.expr.as_literal().cloned()
+}

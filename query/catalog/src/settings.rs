@@ -422,6 +422,12 @@ impl Settings {
         self.changed.get(TIMESTAMP_PRECISION).is_some_and(|digits| digits == "9")
     }
 
+    /// Returns the dialect that is set. Each statement asks, so the definition of the setting is not looked up.
+    pub fn dialect(&self) -> Option<Dialect> {
+        let name = Dialect::SETTING;
+        Dialect::named(self.changed.get(name).or_else(|| self.facts.get(name))?)
+    }
+
     /// Returns the encoding that the client reads and writes.
     pub fn client_encoding(&self) -> Encoding {
         let named = self.changed.get("client_encoding");

@@ -46,7 +46,7 @@ pub(crate) struct Formula {
 }
 
 /// The only tables that a formula can name. Types of the catalog may change, so it knows none.
-struct Relations<'a>(&'a [(ast::Ident, RecordBatch)]);
+pub(crate) struct Relations<'a>(pub(crate) &'a [(ast::Ident, RecordBatch)]);
 
 impl Formula {
     /// Returns `None` if only a query can compute the expression, or tell what is wrong with it.

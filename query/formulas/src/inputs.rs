@@ -15,6 +15,7 @@ use sql::visit::{visit_expressions, visit_mut};
 use values::parameter::placeholder;
 
 use crate::Scope;
+use crate::formula::Relations;
 
 /// The most nodes of an expression. It is compiled on the thread of its connection.
 const NODES_MAX: usize = 64;
@@ -49,9 +50,22 @@ impl Parameterized {
         Some(Self { tree, inputs: extraction.inputs })
     }
 
-    /// Returns the input that is the whole expression.
-    pub(crate) fn as_input(&self) -> Option<&ScalarValue> {
-        self.inputs.first().filter(|_| matches!(self.tree, Expr::Value(_)))
+    /// Returns the value of an expression that is not worth a formula. Arithmetic on literals would
+    /// need a new one in each statement.
+    pub(crate) fn value(&self, scope: &Scope<'_>) -> Option<ScalarValue> {
+        match &self.tree {
+            Expr::Value(_) => self.inputs.first().cloned(),
+            Expr::Function(call) if is_named(call, "now") && sql::ast::call(call)?.1.is_empty() => {
+                Some(ScalarValue::TimestampNanosecond(
+                    Some(scope.now_ns / 1_000 * 1_000),
+                    Some(scope.zone.arrow().into()),
+                ))
+            }
+            tree if self.inputs.is_empty() && self.is_arithmetic() => {
+                analyzer::literal_value(tree, (scope.template, &Relations(&[])), scope.dialect)
+            }
+            _ => None,
+        }
     }
 
     /// Returns whether it has only numbers and operators, on which no setting has an effect.

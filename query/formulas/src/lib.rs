@@ -83,7 +83,7 @@ impl Formulas {
         let mut columns = Vec::with_capacity(expressions.len());
         for expression in expressions {
             let expression = Parameterized::of(expression, scope)?;
-            if let Some(value) = expression.as_input() {
+            if let Some(value) = expression.value(scope) {
                 columns.push(value.to_array_of_size(scope.rows_count()).ok()?);
                 continue;
             }

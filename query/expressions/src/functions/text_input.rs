@@ -104,7 +104,7 @@ impl ScalarUDFImpl for ValueOf {
 /// # Errors
 /// A text that is no value of the type.
 pub fn read(texts: &StringArray, wanted: &DataType, zone: &Zone) -> Result<ArrayRef> {
-    let now_ns = || chrono::Utc::now().timestamp_nanos_opt().unwrap_or_default();
+    let now_ns = chrono::Utc::now().timestamp_nanos_opt().unwrap_or_default();
     Ok(match wanted {
         DataType::Float32 => Arc::new(each::<Float32Type>(texts, |text| {
             let number = text.trim().parse::<f32>().map(|number| (number, f64::from(number)));
@@ -115,23 +115,23 @@ pub fn read(texts: &StringArray, wanted: &DataType, zone: &Zone) -> Result<Array
             checked(text, number.ok(), "double precision")
         })?),
         DataType::Date32 => Arc::new(each::<Date32Type>(texts, |text| {
-            parse_date(text, zone, now_ns()).map_err(|fault| match infinity(text) {
+            parse_date(text, zone, now_ns).map_err(|fault| match infinity(text) {
                 Some(_) => misplaced_bound(),
                 None => fault.error(text, "date"),
             })
         })?),
         DataType::Time64(_) => Arc::new(each::<Time64NanosecondType>(texts, |text| {
-            parse_time_of_day(text, zone, now_ns()).map_err(|fault| fault.error(text, "time"))
+            parse_time_of_day(text, zone, now_ns).map_err(|fault| fault.error(text, "time"))
         })?),
         DataType::Timestamp(_, Some(of)) => {
             let times = each::<TimestampNanosecondType>(texts, |text| {
-                let found = parse_zoned_timestamp(text, zone, now_ns());
+                let found = parse_zoned_timestamp(text, zone, now_ns);
                 found.ok_or_else(|| no_time(text, zone, "timestamp with time zone"))
             })?;
             Arc::new(times.with_timezone(Arc::clone(of)))
         }
         DataType::Timestamp(_, None) => Arc::new(each::<TimestampNanosecondType>(texts, |text| {
-            parse_wall(text, zone, now_ns()).ok_or_else(|| no_time(text, zone, "timestamp"))
+            parse_wall(text, zone, now_ns).ok_or_else(|| no_time(text, zone, "timestamp"))
         })?),
         DataType::Binary => {
             let bytes = texts.iter().map(|text| text.map(parse_bytes).transpose());
