@@ -50,7 +50,9 @@ def types(db: Connection) -> None:
         db.execute(f"CREATE TABLE typed (ts timestamptz, v {name}) WITH (tsdb.hypertable)".encode())
         seconds(db, SQL("INSERT INTO typed SELECT to_timestamp(1767225600 + g), {} FROM generate_series(1, %s) g").format(value), TYPED_ROWS)
         line = f"{name}: {size(db, 'typed') / TYPED_ROWS:.2f} bytes a row"
-        queries = {"all rows": "", "by day": "GROUP BY time_bucket('1 day', ts)", "filtered": "WHERE v > 100"}
+        # Half of the rows pass, in each type.
+        half = "WHERE v > 10000" if "int" in name else "WHERE v > 100"
+        queries = {"all rows": "", "by day": "GROUP BY time_bucket('1 day', ts)", "filtered": half}
         for kind, rest in queries.items() if name != "uuid" else ():
             query = SQL("SELECT sum(v), avg(v), max(v) FROM typed {}").format(SQL(rest))
             line += f"; {kind} {1e3 * statistics.median(seconds(db, query) for _ in range(15)):.1f} ms"

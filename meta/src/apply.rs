@@ -12,6 +12,7 @@ mod policies;
 mod relations;
 mod restore;
 mod roles;
+mod routines;
 mod schedules;
 mod tables;
 mod tenants;
@@ -140,6 +141,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::ReserveIds { count } => return relations::reserve_ids(count, changes),
         Command::ReserveForRestore { tables, vnodes } => return reserve(tables, vnodes, changes),
         Command::DefineEnum { .. }
+        | Command::DefineRoutine { .. }
         | Command::CreateTable { .. }
         | Command::CreateRelation { .. }
         | Command::MarkUndecided { .. }
@@ -199,6 +201,9 @@ fn define_relation(catalog: &Catalog, command: Command, changes: &mut Changes) -
         Command::DropTable { table } => drop_table(catalog, table, changes)?,
         Command::CreateTableSet { database, nodes } => {
             create_table_set(catalog, database, &nodes, changes)?;
+        }
+        Command::DefineRoutine { database, old, new } => {
+            routines::define_routine(catalog, database, old.as_deref(), new, changes)?;
         }
         Command::DefineEnum { database, name, old, new } => {
             enums::define_enum(catalog, (database, name), (old, new), changes)?;

@@ -70,6 +70,9 @@ pub struct Tenant {
     /// Whether `CREATE EXTENSION timescaledb` was run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_timescale: bool,
+    /// The other extensions that were created.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extensions: Vec<String>,
 }
 
 /// What a member of a tenant may do.
@@ -290,6 +293,9 @@ pub struct Database {
     /// The types that CREATE TYPE has defined.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub enums: Vec<model::ordinary::EnumType>,
+    /// Its users' functions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routines: Vec<model::routine::Routine>,
     /// The longer TTL by which buckets still expire for a while.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_grace: Option<TtlGrace>,

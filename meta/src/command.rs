@@ -273,6 +273,15 @@ pub enum Command {
         #[serde(default)]
         external: bool,
     },
+    /// Creates, replaces or drops a function.
+    DefineRoutine {
+        /// Its database.
+        database: DatabaseId,
+        /// What it must be now; `None` if it must not exist.
+        old: Option<Box<model::routine::Routine>>,
+        /// What it becomes; `None` drops it.
+        new: Option<Box<model::routine::Routine>>,
+    },
     /// Creates, extends or drops an enum.
     DefineEnum {
         /// Its database.
@@ -556,6 +565,8 @@ impl Formats {
     pub const VIEW_CHANGES: u32 = 5;
     /// The first version with alerts.
     pub const ALERTS: u32 = 5;
+    /// The first version with sources.
+    pub const SOURCES: u32 = 5;
     /// The first version with Iceberg schedules, changed times in summaries, and cold storage.
     pub const LAKE: u32 = 5;
 }
@@ -593,6 +604,8 @@ pub enum TenantChange {
     Dialect(Option<Dialect>),
     /// Whether it has the extension `timescaledb`.
     Timescale(bool),
+    /// Lists another extension, or no longer does.
+    Extension(String, bool),
 }
 
 /// A change of what a role may do with an object.

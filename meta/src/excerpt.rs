@@ -260,7 +260,7 @@ fn ids_named_by(relation: &mut Relation) -> Vec<&mut TableId> {
             ColumnDefault::Serial(sequence) | ColumnDefault::Identity { sequence, .. } => {
                 Some(sequence)
             }
-            ColumnDefault::Expression(_) => None,
+            ColumnDefault::Expression(_) | ColumnDefault::Generated(_) => None,
         });
     let indexes = table.indexes.iter_mut().map(|index| &mut index.id);
     let checks = table.checks.iter_mut().map(|check| &mut check.id);

@@ -112,6 +112,65 @@ class Rewrites(Beside):
         self.ours.execute("COMPACT DATABASE public")
         self.both("SELECT count(*), count(DISTINCT n) FROM big", "SELECT id, s FROM big WHERE s IN ('s1', 's5!!!!', 's70000') ORDER BY id")
 
+    def test_a_large_table_changes_within_a_transaction_that_has_written_it(self):
+        self.both("CREATE TABLE kinds (id int PRIMARY KEY)", "INSERT INTO kinds VALUES (0), (1)", "CREATE TABLE items (id int, kind int)")
+        self.both(f"INSERT INTO items (id, kind) SELECT g, g % 3 FROM generate_series(1, {LARGE}) g")
+        self.both("BEGIN", "INSERT INTO items VALUES (-1, 1)", "ALTER TABLE items ADD FOREIGN KEY (kind) REFERENCES kinds", "ROLLBACK")
+        self.both(
+            "BEGIN", "ALTER TABLE items ADD note text", "INSERT INTO kinds VALUES (2)", "INSERT INTO items VALUES (0, 1, 'own')", "CREATE UNIQUE INDEX ON items (id)",
+            "ALTER TABLE items ADD FOREIGN KEY (kind) REFERENCES kinds", "DELETE FROM items WHERE id = 2", "COMMIT",
+        )
+        self.ours.execute("COMPACT DATABASE public")
+        self.both("SELECT * FROM items WHERE id IN (-1, 0, 1, 2) ORDER BY id", "INSERT INTO items VALUES (9, 1)", "INSERT INTO kinds VALUES (3)", "DELETE FROM kinds WHERE id = 2")
+
+    def test_a_hypertable_is_copied_twice_in_a_transaction_that_has_written_it(self):
+        self.create("twice", "ts timestamptz, a int, b int")
+        self.both("INSERT INTO twice VALUES (to_timestamp(1), 1, 1)")
+        for end in "ROLLBACK", "COMMIT":
+            self.both(
+                "BEGIN", "INSERT INTO twice VALUES (to_timestamp(2), 2, 2)", "ALTER TABLE twice ADD c int DEFAULT 3", "ALTER TABLE twice ALTER a TYPE text, ALTER b TYPE float8",
+                "UPDATE twice SET a = a || '!'", end, "SELECT * FROM twice ORDER BY ts",
+            )
+        self.both("ALTER TABLE twice ADD id serial", "SELECT count(DISTINCT id) FROM twice")
+        eventually(lambda: not copies(self.ours))
+
+    def test_a_table_with_tags_becomes_a_hypertable_that_may_upsert(self):
+        self.ours.execute("CREATE TABLE tagged (v double, n bigint unsigned, TAGS(host)); INSERT INTO tagged (time, host, v, n) VALUES ('2026-01-01', 'a', 1, 2)")
+        self.ours.execute("SELECT create_hypertable('tagged', 'time', migrate_data => true)")
+        self.ours.execute("ALTER TABLE tagged RENAME time TO ts")
+        self.assertEqual(self.ours.execute("SELECT host, v, n FROM tagged").fetchall(), [("a", 1, 2)])
+        for option, expected in ("SET (upsert = true)", "INSERT 0 1"), ("RESET (upsert)", "23505"):
+            self.ours.execute(f"ALTER TABLE tagged {option}")
+            self.assertEqual(outcome(self.ours, "INSERT INTO tagged (ts, host, v) VALUES ('2026-01-01', 'a', 5)"), expected)
+        self.assertEqual(self.ours.execute("SELECT host, v, n FROM tagged").fetchall(), [("a", 5, None)])
+
+    def test_the_first_row_of_a_copy_decides_the_kind_of_its_table(self):
+        for at, (options, text, width) in enumerate([("", "1\t2\n", 2), ("CSV HEADER", "a,b\n1,2", 2), ("", "2026-01-01\t1\t2\n", 3)]):
+            self.ours.execute(f"CREATE TABLE bare{at} (a int, b int)")
+            with self.ours.cursor().copy(f"COPY bare{at} FROM STDIN {options}") as copy:
+                copy.write(text)
+            (row,) = self.enterContext(self.node.connect()).execute(f"SELECT * FROM bare{at}")
+            self.assertEqual((len(row), row[-2:]), (width, (1, 2)))
+
+    def test_a_constraint_that_is_not_valid_holds_only_for_new_rows(self):
+        self.both("CREATE TABLE owners (id int PRIMARY KEY)", "INSERT INTO owners VALUES (1)", "CREATE TABLE lax (ts timestamptz NOT NULL, n int)")
+        self.create("lax_series", "ts timestamptz, n int")
+        for table, rule in itertools.product(("lax", "lax_series"), ("CHECK (n > 0)", "FOREIGN KEY (n) REFERENCES owners")):
+            bad, validate = f"INSERT INTO {table} VALUES (now(), 0)", f"ALTER TABLE {table} VALIDATE CONSTRAINT late"
+            shown = "SELECT convalidated, pg_get_constraintdef(oid) FROM pg_constraint WHERE conname = 'late'"
+            self.both(bad, f"ALTER TABLE {table} ADD CONSTRAINT late {rule} NOT VALID", bad, shown, validate, f"UPDATE {table} SET n = 1", validate, shown)
+            self.both(f"ALTER TABLE {table} DROP CONSTRAINT late", validate)
+
+    def test_a_generated_column_follows_every_change(self):
+        self.both("CREATE TABLE made (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (n * 2) STORED UNIQUE, n int)")
+        for change in (
+            "INSERT INTO made VALUES (1, DEFAULT, 1), (2, DEFAULT, NULL) RETURNING *", "INSERT INTO made VALUES (3, 3, 3)", "UPDATE made SET twice = 1", "UPDATE made SET n = 1",
+            "INSERT INTO made (id, n) VALUES (1, 7) ON CONFLICT (id) DO UPDATE SET n = excluded.twice", "ALTER TABLE made RENAME n TO m", "UPDATE made SET m = id + 4",
+            "ALTER TABLE made ADD s text GENERATED ALWAYS AS (m::text || '!') STORED", "ALTER TABLE made ADD r float8 GENERATED ALWAYS AS (random()) STORED",
+            "ALTER TABLE made ADD r int GENERATED ALWAYS AS (twice) STORED", "ALTER TABLE made ALTER m TYPE bigint", "ALTER TABLE made DROP m", "ALTER TABLE made DROP m CASCADE",
+        ):
+            self.both(change, "SELECT * FROM made ORDER BY id")
+
     def test_a_failed_copy_names_its_table_and_leaves_none(self):
         self.create("narrow", "ts timestamptz, n int CONSTRAINT small CHECK (n < 5)")
         self.both("INSERT INTO narrow VALUES (to_timestamp(1), 1)")
@@ -174,7 +233,7 @@ class Writers(PodTest):
         self.db.execute("CREATE TABLE m (ts timestamptz, id int, n int) WITH (tsdb.hypertable)")
         self.db.execute(f"INSERT INTO m SELECT to_timestamp(g), g, 1 FROM generate_series(1, {LARGE}) g")
         with self.changing("m") as go_on:
-            for change in "ADD site int DEFAULT 7", "ALTER n TYPE numeric(5, 1)", "SET (tsdb.segmentby = 'site')":
+            for change in "ADD site int DEFAULT 7", "ALTER n TYPE numeric(5, 1)", "SET (tsdb.segmentby = 'site'); SELECT 1":
                 self.db.execute(f"ALTER TABLE m {change}")
                 go_on()
         self.assertEqual(self.db.execute("SELECT count(*) FILTER (WHERE id > 0), bool_and(site IS NOT DISTINCT FROM 7) FROM m").fetchone(), (LARGE, True))
@@ -182,9 +241,10 @@ class Writers(PodTest):
 
     def test_an_ordinary_table_is_rewritten_without_a_failed_or_lost_write(self):
         self.db.execute("CREATE TABLE t (id int PRIMARY KEY, ts timestamptz, n int)")
-        self.db.execute(f"INSERT INTO t SELECT g, NULL, 1 FROM generate_series(1, {LARGE}) g")
+        self.db.execute(f"INSERT INTO t SELECT g, to_timestamp(g), 1 FROM generate_series(1, {LARGE}) g")
         with self.changing("t"):
-            self.db.execute("ALTER TABLE t ALTER n TYPE text")
+            self.db.execute("BEGIN; ALTER TABLE t DROP CONSTRAINT t_pkey; ALTER TABLE t ALTER n TYPE text; COMMIT")
+            self.db.execute("SELECT create_hypertable('t', 'ts', migrate_data => true)")
 
     def test_a_kill_leaves_the_tables_as_they_were(self):
         self.db.execute("CREATE TABLE m (ts timestamptz, n int) WITH (tsdb.hypertable); CREATE TABLE t (id int PRIMARY KEY, n int)")

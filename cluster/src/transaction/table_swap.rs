@@ -25,8 +25,13 @@ pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
     let guard = |command: &Command| {
         let replaced = match command {
             Command::DropTable { table } => {
-                let is_copied = |one: &&Arc<TableSchema>| one.is_series() && one.relation.is_some();
-                locked.table_by_id(*table).filter(|one| one.keyless || is_copied(one))
+                // A key alone spares the check unless a hypertable takes the table's place.
+                let is_copied = |one: &&Arc<TableSchema>| {
+                    one.relation.is_some() || ddl.iter().any(defines_hypertable)
+                };
+                locked
+                    .table_by_id(*table)
+                    .filter(|one| one.is_series() && (one.keyless || is_copied(one)))
             }
             Command::AlterTable { table, change: AlterTable::Define(_) } => {
                 locked.table_by_id(*table).filter(|one| one.is_series())
@@ -51,6 +56,11 @@ pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
         Some(Command::ExpectBuckets { database, newest })
     };
     ddl.iter().filter_map(guard).collect()
+}
+
+fn defines_hypertable(command: &Command) -> bool {
+    matches!(command, Command::CreateRelation { relation, .. } | Command::AlterTable { change: AlterTable::Define(relation), .. }
+        if matches!(**relation, model::ordinary::Relation::Hypertable(_)))
 }
 
 /// Returns whether a table is gone as a series table.

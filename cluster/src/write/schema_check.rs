@@ -43,6 +43,17 @@ fn check(
     is_violated: impl Fn(&TableSchema, &Column) -> bool,
 ) -> Result<()> {
     for old in made_for {
+        // A table with TAGS has become a hypertable. `table_swap` sees to the other tables that are replaced.
+        if old.relation.is_none()
+            && !old.keyless
+            && catalog.table_was_dropped(old.id)
+            && catalog.table(old.database, &old.name).is_some_and(|new| new.hypertable().is_some())
+        {
+            return Err(Error::Altered {
+                table: old.name.clone(),
+                column: old.time_name().to_owned(),
+            });
+        }
         if let Some(new) = catalog.table_by_id(old.id)
             && let Some(column) = new.stricter_than(old).find(|column| is_violated(new, column))
         {

@@ -17,6 +17,9 @@ use crate::time::DAY_NS;
 /// The length of a chunk unless another is given, as in TimescaleDB.
 pub const DEFAULT_CHUNK_NS: i64 = 7 * DAY_NS;
 
+/// The option by which a new row replaces the one with its key.
+pub const UPSERT: &str = "upsert";
+
 /// A hypertable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hypertable {
@@ -34,7 +37,7 @@ pub struct Hypertable {
     pub chunk_ns: i64,
     /// The interval after which its retention policy drops a chunk.
     pub drop_after: Option<String>,
-    /// TimescaleDB's other options, kept for dumps. Only `orderby` has an effect.
+    /// Its other options, kept for dumps. Only `orderby` and [`UPSERT`] have an effect.
     pub options: BTreeMap<String, String>,
 }
 
@@ -95,6 +98,16 @@ impl Hypertable {
             exact_type: Some(column.column_type.clone()),
             default,
         }
+    }
+
+    /// Returns whether a new row replaces the one with its key.
+    pub fn upserts(&self) -> bool {
+        self.options.contains_key(UPSERT)
+    }
+
+    /// Returns whether it has a key, and no other than the time and the tags.
+    pub fn has_only_stored_key(&self) -> bool {
+        self.layout.is_keyed && self.unique_indexes().all(|key| self.is_key_of(key, &self.layout))
     }
 
     /// Returns the indexes that refuse duplicates.
@@ -208,7 +221,7 @@ fn repeats(column: &OrdinaryColumn) -> bool {
     let is_generated = match &column.default {
         None => false,
         Some(ColumnDefault::Expression(text)) => text.contains('('),
-        Some(ColumnDefault::Serial(_) | ColumnDefault::Identity { .. }) => true,
+        Some(_) => true,
     };
     column.not_null && !is_generated && column.column_type.fits_tag()
 }

@@ -46,6 +46,7 @@ pub mod lossy;
 pub mod ordinary;
 pub mod placement;
 pub mod points;
+pub mod routine;
 pub mod row_batch;
 pub mod schema;
 pub mod series_key;

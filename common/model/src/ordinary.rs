@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::hypertable::Hypertable;
 use crate::ids::{ColumnId, TableId};
+use crate::routine::Trigger;
 use crate::schema::ValueType;
 
 /// The most digits of a `numeric` that a series table stores as an integer.
@@ -62,6 +63,9 @@ pub struct OrdinaryTable {
     pub checks: Vec<Check>,
     /// Its references to tables of the same database.
     pub foreign_keys: Vec<ForeignKey>,
+    /// Its triggers, in the order of their names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub triggers: Vec<Trigger>,
 }
 
 /// A column of an ordinary table.
@@ -86,6 +90,14 @@ pub struct OrdinaryColumn {
 }
 
 impl OrdinaryColumn {
+    /// Returns the expression of a generated column.
+    pub fn generated(&self) -> Option<&str> {
+        match &self.default {
+            Some(ColumnDefault::Generated(text)) => Some(text),
+            _ => None,
+        }
+    }
+
     /// Returns its type as SQL, with the digits of a second.
     pub fn type_sql(&self) -> String {
         let name = self.column_type.sql();
@@ -109,6 +121,8 @@ pub const SECOND_DIGITS_MAX: u8 = 6;
 pub enum ColumnDefault {
     /// An SQL expression.
     Expression(String),
+    /// `GENERATED ALWAYS AS (…) STORED`: an SQL expression of the other columns.
+    Generated(String),
     /// `serial`, or `DEFAULT nextval(…)`.
     Serial(TableId),
     /// `GENERATED … AS IDENTITY`.
@@ -165,6 +179,8 @@ pub enum ColumnType {
     Array(Box<ColumnType>),
     /// An enum of the table's database, as the catalog has it now. Values are stored as their labels.
     Enum(Box<EnumType>),
+    /// `numeric` whose values have their own scale, or digits that [`Self::Numeric`] cannot have.
+    FreeNumeric(Option<(u16, i16)>),
 }
 
 /// What `CREATE TYPE … AS ENUM` has defined.
@@ -228,6 +244,9 @@ pub struct Check {
     pub name: String,
     /// An SQL expression of the table's columns.
     pub condition: String,
+    /// Whether older rows may violate it: `NOT VALID`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unvalidated: bool,
 }
 
 /// A foreign key. Its table always has an index that begins with its columns.
@@ -249,6 +268,9 @@ pub struct ForeignKey {
     pub on_update: Action,
     /// When it is checked.
     pub timing: Timing,
+    /// Whether older rows may violate it: `NOT VALID`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unvalidated: bool,
 }
 
 /// What happens to the rows that refer to a key which goes.
@@ -333,6 +355,26 @@ impl OrdinaryTable {
             .find(|column| matches!(&column.column_type, ColumnType::Enum(own) if own.name == name))
     }
 
+    /// Returns the ids of the checks and foreign keys that all its rows satisfy.
+    pub fn validated(&self) -> impl Iterator<Item = TableId> {
+        let checks = self.checks.iter().filter(|one| !one.is_unvalidated).map(|one| one.id);
+        checks.chain(self.foreign_keys.iter().filter(|one| !one.is_unvalidated).map(|one| one.id))
+    }
+
+    /// Returns whether rows have to be checked against a constraint, when this definition follows another.
+    pub fn validates(&self, old: &Self, constraint: TableId) -> bool {
+        self.validated().any(|id| id == constraint) && old.validated().all(|id| id != constraint)
+    }
+
+    /// Gives the rows and all indexes new spaces.
+    pub fn leave_spaces(&mut self) {
+        self.rows = self.new_space();
+        for at in 0..self.indexes.len() {
+            self.indexes[at].space = self.new_space();
+        }
+        self.columns.iter_mut().for_each(|column| column.missing = None);
+    }
+
     /// Hands out a space.
     pub fn new_space(&mut self) -> SpaceId {
         self.next_space += 1;
@@ -366,7 +408,7 @@ impl ColumnDefault {
     /// Returns the sequence that gives the values.
     pub fn sequence(&self) -> Option<TableId> {
         match self {
-            Self::Expression(_) => None,
+            Self::Expression(_) | Self::Generated(_) => None,
             Self::Serial(sequence) | Self::Identity { sequence, .. } => Some(*sequence),
         }
     }
@@ -391,6 +433,15 @@ impl ColumnType {
         matches!(self, Self::I16 | Self::I32 | Self::I64)
     }
 
+    /// Returns the precision and the scale of a `numeric` that was declared with them.
+    pub fn digits(&self) -> Option<(i32, i32)> {
+        match *self {
+            Self::Numeric(Some((precision, scale))) => Some((precision.into(), scale.into())),
+            Self::FreeNumeric(Some((precision, scale))) => Some((precision.into(), scale.into())),
+            _ => None,
+        }
+    }
+
     /// Returns whether a tag of a hypertable can have it.
     pub fn fits_tag(&self) -> bool {
         self.is_integer()
@@ -409,7 +460,10 @@ impl ColumnType {
             Self::I64 => "bigint",
             Self::F32 => "real",
             Self::F64 => "double precision",
-            Self::Numeric(None) => "numeric",
+            Self::Numeric(None) | Self::FreeNumeric(None) => "numeric",
+            Self::FreeNumeric(Some((precision, scale))) => {
+                return format!("numeric({precision},{scale})");
+            }
             Self::Numeric(Some((precision, scale))) => {
                 return format!("numeric({precision},{scale})");
             }

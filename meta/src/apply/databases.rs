@@ -200,6 +200,7 @@ pub(super) fn new_database(
         drop_at: None,
         comment: None,
         enums: Vec::new(),
+        routines: Vec::new(),
         retention,
         ttl_grace: None,
         cold: Default::default(),

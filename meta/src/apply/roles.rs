@@ -27,6 +27,7 @@ pub(super) fn change_roles(tenant: &mut Tenant, change: TenantChange) -> Result<
         | TenantChange::Options { .. }
         | TenantChange::Dialect(_)
         | TenantChange::Timescale(_)
+        | TenantChange::Extension(..)
         | TenantChange::AddMember(..)
         | TenantChange::RemoveMember(_) => Ok(()),
     }

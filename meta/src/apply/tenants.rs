@@ -72,6 +72,7 @@ pub(super) fn new_tenant(
         drop_at: None,
         dialect: None,
         has_timescale: false,
+        extensions: Vec::new(),
     }));
     id
 }
@@ -90,6 +91,10 @@ fn alter_tenant(
     let mut tenant = tenant_of(catalog, id)?.clone();
     match change {
         TenantChange::Comment(comment) => tenant.comment = comment,
+        TenantChange::Extension(name, is_created) => {
+            tenant.extensions.retain(|other| *other != name);
+            tenant.extensions.extend(is_created.then_some(name));
+        }
         TenantChange::Timescale(is_created) => tenant.has_timescale = is_created,
         TenantChange::Dialect(dialect) => tenant.dialect = dialect,
         TenantChange::Options { comment, drop_after_ns, unset_drop_after, limits, rates } => {

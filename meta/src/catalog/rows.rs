@@ -12,6 +12,7 @@ use crate::commits::SessionCommits;
 
 /// One stored row of the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(clippy::large_enum_variant, reason = "entities only pass between the catalog and its rows")]
 pub(crate) enum Entity {
     Tenant(Tenant),
     User(User),

@@ -14,7 +14,8 @@ use model::sqlstate;
 use model::{DatabaseId, TableId, TableSchema};
 use values::error::{Error, Result};
 
-use crate::changes::{Changes, Written, conflict};
+use crate::changes::{Changes, Written};
+use crate::row::RowId;
 
 /// Entries that are read at once.
 pub(crate) const PAGE_ENTRIES: usize = 8_192;
@@ -52,8 +53,21 @@ pub(crate) fn outdated(table: &TableSchema) -> Error {
 }
 
 // FORMAT: docs/formats/ordinary.md, v2
-fn paused_fence(epoch: u32) -> Bytes {
-    [&fence_value(epoch)[..], &[1]].concat().into()
+/// Returns a fence of the same epoch that pauses writers. No two pauses have the same `token`.
+pub(crate) fn paused_fence(fence: &[u8], token: RowId) -> Bytes {
+    let epoch = fence.iter().take(fence_value(0).len());
+    epoch.chain(token.bytes()).copied().collect()
+}
+
+/// Returns whether a fence pauses writers; `None` if it is not that of this definition.
+fn pauses(fence: Option<&[u8]>, table: &TableSchema) -> Option<bool> {
+    match (fence, table.ordinary()) {
+        (Some(fence), Some(table)) => {
+            Some(!fence.strip_prefix(&fence_value(table.epoch)[..])?.is_empty())
+        }
+        (None, None) => Some(false),
+        _ => None,
+    }
 }
 
 impl Access {
@@ -88,11 +102,7 @@ impl Access {
             self.is_checked || self.changes.depends_on(self.database, &KeyRange::key(&key));
         let is_own = self.changes.written(self.database, &key).is_some();
         let fence = self.unchecked().get(std::slice::from_ref(&key)).await?.pop().flatten();
-        let epoch = table.ordinary().map(|table| table.epoch);
-        let is_paused = fence.is_some() && fence == epoch.map(paused_fence);
-        if !is_paused && fence != epoch.map(fence_value) {
-            return Err(outdated(table));
-        }
+        let is_paused = pauses(fence.as_deref(), table).ok_or_else(|| outdated(table))?;
         if is_checked && !is_own {
             self.changes.depend_on(self.database, Condition::key(&key, fence.as_deref()))?;
         }
@@ -102,20 +112,7 @@ impl Access {
     /// Returns whether the writers of this definition are paused. It leaves no condition.
     pub(crate) async fn is_paused(&self, table: &TableSchema) -> Result<bool> {
         let fence = self.unchecked().get(&[fence_key(table.id)]).await?.pop().flatten();
-        Ok(fence.is_some() && fence == table.ordinary().map(|table| paused_fence(table.epoch)))
-    }
-
-    /// Writes the epoch of a table, and pauses its writers.
-    pub(crate) fn pause(&self, table: TableId, epoch: u32) -> Result<()> {
-        self.put(fence_key(table), paused_fence(epoch))
-    }
-
-    /// Makes the commit depend on a pause.
-    pub(crate) async fn expect_paused(&self, table: TableId, epoch: u32) -> Result<()> {
-        match self.get(&[fence_key(table)]).await?.pop().flatten() == Some(paused_fence(epoch)) {
-            true => Ok(()),
-            false => Err(conflict()),
-        }
+        Ok(pauses(fence.as_deref(), table) == Some(true))
     }
 
     /// Writes the epoch of a table; `None` if it is dropped.

@@ -53,8 +53,16 @@ enum Undo {
 impl Changes {
     /// Starts without changes. They will take memory of `pool`.
     pub fn new(pool: &Arc<dyn MemoryPool>) -> Self {
-        let memory = MemoryConsumer::new("transaction rows").register(pool);
+        Self::within(MemoryConsumer::new("transaction rows").register(pool))
+    }
+
+    pub(crate) fn within(memory: MemoryReservation) -> Self {
         Self(Mutex::new(State { databases: BTreeMap::new(), undo: None, bytes: 0, memory }))
+    }
+
+    /// Replaces a condition on keys that the transaction has changed by a commit of its own.
+    pub(crate) fn renew(&self, database: DatabaseId, Condition { range, digest }: Condition) {
+        self.0.lock().databases.entry(database).or_default().conditions.insert(range, digest);
     }
 
     /// Returns the present state, for [`Self::truncate`]. 0 is the empty one.
@@ -135,6 +143,7 @@ impl Changes {
         Condition { range, digest }: Condition,
     ) -> Result<()> {
         let state = &mut *self.0.lock();
+
         let free = match state.databases.entry(database).or_default().conditions.entry(range) {
             Entry::Occupied(known) if *known.get() == digest => return Ok(()),
             Entry::Occupied(_) => return Err(conflict()),

@@ -33,11 +33,12 @@ use std::sync::Arc;
 use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast;
 use meta::{AlterTable, Catalog, Command};
+use model::ordinary::Relation;
 use model::{ColumnId, DatabaseId, TableId, TableSchema};
 use sql::statement::ordinary::{ColumnAction, Ddl, ObjectKind, TableAction};
 use values::error::{Error, Result};
 
-pub use conversions::columns_of_query;
+pub use conversions::{columns_of_query, keeps_fields};
 use draft::Draft;
 pub use expressions::Probe;
 use expressions::names_column;
@@ -55,6 +56,8 @@ pub struct Scope<'a> {
     pub catalog: &'a Catalog,
     /// Has the functions.
     pub state: &'a SessionState,
+    /// Decides what a `numeric` without digits is.
+    pub dialect: meta::Dialect,
     pub resolve: &'a Resolve<'a>,
     /// Refuses a change of a relation, or a new one in a database.
     pub allow: &'a dyn Fn(DatabaseId, Option<TableId>) -> Result<()>,
@@ -105,6 +108,21 @@ pub fn define_as(commands: &mut [Command], table: &TableSchema) {
             (command, &table.relation)
         {
             relation.clone_from(chosen);
+        }
+    }
+}
+
+/// Adapts commands to a reservation of spaces that has come before them, and has raised the version of their table.
+pub fn follow_reservation(commands: &mut [Command], id: TableId, next_space: u32) {
+    for command in commands {
+        match command {
+            Command::ExpectTable { table, version } if *table == id => *version += 1,
+            Command::AlterTable { table, change: AlterTable::Define(relation) } if *table == id => {
+                if let Relation::Table(table) = relation.as_mut() {
+                    table.next_space = table.next_space.max(next_space);
+                }
+            }
+            _ => {}
         }
     }
 }
@@ -169,18 +187,15 @@ fn alter_table(draft: &mut Draft<'_>, name: &[String], action: &TableAction) -> 
         }
         TableAction::AddColumn { column, constraints, .. } => {
             draft.add_column(id, column)?;
-            if column.default.is_some() {
-                draft.rewrite(id, RowsChange::Keep(Vec::new()))?;
-            }
+
             draft.add_constraints(id, constraints)
         }
         TableAction::DropColumn { name, if_exists, cascade } => {
             draft.drop_column(id, name, (*if_exists, *cascade))
         }
         TableAction::AlterColumn(column, action) => draft.alter_column(id, column, action),
-        TableAction::AddConstraint(constraint) => {
-            draft.add_constraints(id, std::slice::from_ref(constraint))
-        }
+        TableAction::AddConstraint(constraint) => draft.add_constraint(id, constraint),
+        TableAction::ValidateConstraint(name) => draft.validate_constraint(id, name),
         TableAction::DropConstraint { name, if_exists, cascade } => {
             draft.drop_constraint(id, name, (*if_exists, *cascade))
         }

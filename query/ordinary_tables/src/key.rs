@@ -3,16 +3,21 @@
 //! Invariant: index keys sort as their values do, NULL last, and values that are equal in SQL have equal bytes.
 // FORMAT: docs/formats/ordinary.md, v1
 
+use std::collections::HashSet;
+use std::hash::BuildHasher;
+
 use bytes::Bytes;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, LargeBinaryArray, LargeBinaryBuilder};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{
     DataType, Decimal128Type, Float64Type, Int64Type, IntervalMonthDayNanoType, IntervalUnit,
 };
+use foldhash::fast::RandomState;
 use model::TableId;
 use model::ordinary::{Index, SpaceId};
 use model::time::DAY_NS;
 use values::error::{Error, Result};
+use values::numeric::arrays::{is_free, keys};
 
 use crate::row::RowId;
 
@@ -100,6 +105,28 @@ pub fn key_bytes(values: &[ArrayRef]) -> Result<LargeBinaryArray> {
     Ok(keys.finish())
 }
 
+/// Returns whether the hashes of some keys prove that no two are equal. It is several times as fast as [`key_bytes`].
+pub fn surely_differ(values: &[ArrayRef]) -> bool {
+    let state = RandomState::default();
+    let mut hashes = vec![0_u64; values.first().map_or(0, |column| column.len())];
+    // Keys that differ in some columns differ, so other types can be left out.
+    for column in values.iter().filter_map(|column| widened(column).ok()) {
+        if let Some(numbers) = column.as_primitive_opt::<Int64Type>() {
+            hashes
+                .iter_mut()
+                .zip(numbers.values())
+                .for_each(|(hash, value)| *hash = state.hash_one((*hash, value)));
+        } else if let Some(strings) = column.as_binary_opt::<i32>() {
+            hashes
+                .iter_mut()
+                .zip(strings)
+                .for_each(|(hash, value)| *hash = state.hash_one((*hash, value)));
+        }
+    }
+    let mut seen = HashSet::with_capacity_and_hasher(hashes.len(), state);
+    hashes.into_iter().all(|hash| seen.insert(hash))
+}
+
 /// Appends the [`widened`] values of a row. Returns whether one of them is NULL.
 fn put_row(values: &[ArrayRef], row: usize, out: &mut Vec<u8>) -> Result<bool> {
     values.iter().try_for_each(|column| put(column, row, out))?;
@@ -117,6 +144,7 @@ fn widened(values: &ArrayRef) -> Result<ArrayRef> {
             DataType::Binary
         }
         DataType::Float32 => DataType::Float64,
+        form if is_free(form) => return keys(values),
         DataType::Boolean | DataType::Date32 | DataType::Time64(_) | DataType::Timestamp(..) => {
             DataType::Int64
         }

@@ -41,7 +41,7 @@ mod writer;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{Cluster, LockMode};
+use cluster::{Cluster, LockMode, RowChanges};
 use datafusion::arrow::array::{ArrayRef, BooleanArray, UInt32Array};
 use datafusion::arrow::compute::{cast, concat_batches, take_record_batch};
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
@@ -57,18 +57,17 @@ use meta::Catalog;
 use model::ordinary::OrdinaryTable;
 use model::points::array_bytes;
 use model::schema::TIME_ZONE;
-use model::{ColumnId, TableId, TableSchema};
+use model::{ColumnId, DatabaseId, TableId, TableSchema};
 use sql::statement::Statement;
 use values::error::{Error, Result, nearest};
 
 use crate::changes::Changes;
-pub use assign::Clock;
+pub use assign::{Clock, texts};
 pub use compiled::Compiled;
 pub use copy::{CopiedRows, Load, ObjectRows};
 pub use describe::{Description, describe};
 pub use postponed::{Postponed, PostponedPosition, check_postponed, set_constraints};
-pub use redefine::parts::Parts;
-pub use redefine::{Rows, keep_default, redefine};
+pub use redefine::redefine;
 use values::column_types;
 
 /// Rows are converted and written in parts of so many, between which a statement can be cancelled.
@@ -152,6 +151,20 @@ pub trait Host: Send + Sync {
         keys: &'a [Bytes],
         mode: LockMode,
         is_alone: bool,
+    ) -> BoxFuture<'a, Result<()>>;
+
+    /// Locks the fence of a table until the transaction ends, before it commits anything ahead.
+    fn lock_fence<'a>(&'a self, fence: &'a Bytes) -> BoxFuture<'a, Result<()>>;
+
+    /// Commits writes at once that no query sees before the transaction commits.
+    fn commit_ahead(&self, rows: Vec<(DatabaseId, RowChanges)>) -> BoxFuture<'_, Result<()>>;
+
+    /// Keeps the spaces before `next_space` from being handed out again, even after a rollback. The
+    /// version of the table grows by one.
+    fn reserve_spaces<'a>(
+        &'a self,
+        table: &'a TableSchema,
+        next_space: u32,
     ) -> BoxFuture<'a, Result<()>>;
 
     /// Counts written rows against the tenant's limits, and lets other tasks run.

@@ -5,10 +5,13 @@ mod expression;
 
 use model::ColumnId;
 use model::ordinary::{
-    Action, ColumnDefault, ColumnType, ForeignKey, Index, IndexKey, IndexKind, OrdinaryTable,
-    Timing,
+    Action, Check, ColumnDefault, ColumnType, ForeignKey, Index, IndexKey, IndexKind,
+    OrdinaryTable, Timing,
 };
 use values::quoting;
+
+/// Ends a constraint that older rows may violate.
+pub const NOT_VALID: &str = " NOT VALID";
 
 /// Writes the parts of one table.
 #[derive(Clone, Copy, Debug)]
@@ -65,8 +68,12 @@ impl Writer<'_> {
     }
 
     /// Writes a CHECK constraint.
-    pub fn check(&self, condition: &str) -> String {
-        format!("CHECK ({})", self.expression(condition))
+    pub fn check(&self, check: &Check) -> String {
+        format!(
+            "CHECK ({}){}",
+            self.expression(&check.condition),
+            if check.is_unvalidated { NOT_VALID } else { "" }
+        )
     }
 
     /// Writes a foreign key in two halves. The name of the parent table goes between them.
@@ -83,6 +90,9 @@ impl Writer<'_> {
             Timing::Immediate => " DEFERRABLE",
             Timing::Deferred => " DEFERRABLE INITIALLY DEFERRED",
         };
+        if key.is_unvalidated {
+            rest += NOT_VALID;
+        }
         [format!("FOREIGN KEY ({}) REFERENCES ", self.columns(key.columns.iter().copied())), rest]
     }
 
@@ -124,7 +134,9 @@ pub fn generation(default: &ColumnDefault) -> Option<&'static str> {
     match default {
         ColumnDefault::Identity { is_always: true, .. } => Some("ALWAYS"),
         ColumnDefault::Identity { is_always: false, .. } => Some("BY DEFAULT"),
-        ColumnDefault::Expression(_) | ColumnDefault::Serial(_) => None,
+        ColumnDefault::Expression(_) | ColumnDefault::Serial(_) | ColumnDefault::Generated(_) => {
+            None
+        }
     }
 }
 

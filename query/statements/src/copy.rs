@@ -1,5 +1,7 @@
 //! COPY, both ways: its options, and what is copied.
 
+mod first_row;
+
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
@@ -85,7 +87,11 @@ pub(crate) async fn copy(
     let defaults = Defaults::of(session, &target.database, &target.table).await?;
     let target = target.with_defaults(defaults)?;
     let decoder = options.decoder(session, target.columns.clone(), target.calendar())?;
+    let is_undecided =
+        names.is_empty() && ordinary_tables::define::undecided::lacks_time(&target.table);
+    let undecided = is_undecided.then(|| (Vec::new(), first_row::redirect(session, copy, &target)));
     let mut rows = SeriesCopy::new(Arc::clone(session.database()), target, decoder);
+    rows.undecided = undecided;
     rows.tell(Remarks::new(session));
     rows.count_in(session.begin_copy(("COPY FROM", "PIPE"), 0));
     Ok(Output::CopyIn(Box::new(CopyIn(Destination::Series(Box::new(rows))))))

@@ -198,8 +198,13 @@ async fn run(
         return undecided::write_undecided(session, &name, statement, params).await;
     }
     if write::ordinary::target(session, statement).is_some() {
-        let changed = write::ordinary::change(session, statement, params).await?;
-        return Ok(output::changed(output::tag_of(statement), changed));
+        let changed = write::ordinary::change(session, statement, params).await;
+        // The table may have become a hypertable while the statement waited.
+        if !changed.as_ref().is_err_and(|error| error.names_unknown())
+            || write::ordinary::target(session, statement).is_some()
+        {
+            return Ok(output::changed(output::tag_of(statement), changed?));
+        }
     }
     run_by_kind(session, statement, params).await
 }

@@ -39,7 +39,7 @@ pub use decimal::{decimals, from_decimals};
 use decimal::{shifted, take_power};
 use integers::{pack, unpack};
 pub use keys::{decode_keys, encode_keys, even_keys};
-pub use uuids::encode_uuids;
+pub use uuids::{are_random_uuids, encode_uuids};
 pub use vectors::{VECTOR_ROWS, vector_rows, vectors};
 
 /// As [`encode_array`] writes it.

@@ -38,6 +38,17 @@ pub(crate) fn read(reader: &mut Reader<'_>, rows: usize) -> Decoded<ArrayRef> {
     Ok(Arc::new(texts.finish()))
 }
 
+/// Returns whether UUIDs look so random that no page of strings would be smaller than their own.
+pub fn are_random_uuids(values: &ArrayRef) -> bool {
+    let Some(texts) = values.as_string_opt::<i32>() else { return false };
+    // Counters and clocks repeat one of the ends.
+    [0..8, 28..36].into_iter().all(|end| {
+        let ends: std::collections::HashSet<_> =
+            texts.iter().flatten().map(|text| text.get(end.clone())).collect();
+        ends.len() * 16 > (values.len() - values.null_count()) * 15
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use arrow::array::StringArray;

@@ -14,6 +14,7 @@ use model::{ColumnId, TableId, ValueType};
 use runs::{Columns, Run, RunColumn, merge};
 use window_states::States;
 
+use super::column_list::ColumnList;
 use super::footer::{self, ColumnPages, HEADER_BYTES, MAGIC, PAGES_VERSION, Page, RowGroup};
 use super::last_rows;
 use super::layers::{StateGroup, TableStates};
@@ -198,7 +199,7 @@ impl TsmWriter {
             times,
             series_page,
             time_page,
-            columns,
+            columns: ColumnList::InMemory(columns.into()),
             last_rows,
             keyless: run.keyless,
             index: None,
@@ -237,14 +238,20 @@ impl TsmWriter {
 
     fn write_column(&mut self, column: &RunColumn, series: usize) -> Result<ColumnPages> {
         let codec = self.fate.codec(column.id);
-        let values = match self.encoders.as_mut().map(|all| all.entry(column.id).or_default()) {
-            Some(encoder) => encoder.encode(&column.values, column.value_type, codec),
-            None => encodings::encode(&column.values, column.value_type, self.effort, codec),
-        };
+        let mut encode =
+            || match self.encoders.as_mut().map(|all| all.entry(column.id).or_default()) {
+                Some(encoder) => encoder.encode(&column.values, column.value_type, codec),
+                None => encodings::encode(&column.values, column.value_type, self.effort, codec),
+            };
         // Only nodes that read TSM 6 know hypertables.
         let uuids = self.fate.is_hypertable().then(|| encodings::encode_uuids(&column.values));
-        let uuids = uuids.flatten().filter(|page| page.len() < values.len());
-        let (is_of_uuids, values) = (uuids.is_some(), uuids.unwrap_or(values));
+        let (is_of_uuids, values) = match uuids.flatten() {
+            Some(uuids) if encodings::are_random_uuids(&column.values) => (true, uuids),
+            Some(uuids) => {
+                std::cmp::min_by_key((false, encode()), (true, uuids), |(_, page)| page.len())
+            }
+            None => (false, encode()),
+        };
         let (has_vectors, is_of_steps) =
             (encodings::has_vectors(&values), encodings::is_of_steps(&values));
         let values = self.write_page(&values)?;

@@ -166,7 +166,7 @@ impl Source<'_> {
         }
     }
 
-    fn column<'a>(&'a self, at: usize, column: &'a Attribute) -> [Named<'a>; 20] {
+    fn column<'a>(&'a self, at: usize, column: &'a Attribute) -> [Named<'a>; 21] {
         let found = self.exported.type_by_oid(column.type_oid);
         let own = self.objects.enum_by_oid(column.type_oid);
         let data_type = match found {
@@ -197,7 +197,10 @@ impl Source<'_> {
         [
             ("column_name", (&column.name).into()),
             ("ordinal_position", (at + 1).into()),
-            ("column_default", serial.or_else(|| column.default.clone()).into()),
+            (
+                "column_default",
+                serial.or_else(|| column.default.clone()).filter(|_| !column.is_generated).into(),
+            ),
             ("is_nullable", if column.not_null { "NO" } else { "YES" }.into()),
             ("data_type", data_type.into()),
             ("character_maximum_length", length.into()),
@@ -217,7 +220,11 @@ impl Source<'_> {
             ("is_identity", yes_or_no(column.generation.is_some())),
             ("identity_generation", column.generation.into()),
             ("identity_cycle", "NO".into()),
-            ("is_generated", "NEVER".into()),
+            ("is_generated", if column.is_generated { "ALWAYS" } else { "NEVER" }.into()),
+            (
+                "generation_expression",
+                column.default.clone().filter(|_| column.is_generated).into(),
+            ),
         ]
     }
 

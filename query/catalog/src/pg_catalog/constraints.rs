@@ -65,12 +65,13 @@ pub(super) fn constraints(rows: &mut Rows<'_>, one: &Relation) {
             ConstraintKind::Check(_) => "c",
             ConstraintKind::ForeignKey(_) => "f",
         };
+        let end = constraint.reference().map_or(&constraint.text.full, |key| &key.rest);
         let common = [
             ("oid", constraint.oid.into()),
             ("conname", (&constraint.name).into()),
             ("connamespace", one.schema.into()),
             ("contype", letter.into()),
-            ("convalidated", true.into()),
+            ("convalidated", (!end.ends_with(ordinary_tables::written::NOT_VALID)).into()),
             ("conrelid", one.oid.into()),
             ("conindid", constraint.index.into()),
             ("confupdtype", " ".into()),

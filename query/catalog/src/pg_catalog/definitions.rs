@@ -74,7 +74,7 @@ pub(super) fn type_oid(column_type: &ColumnType) -> i32 {
         ColumnType::I64 => pg::INT8,
         ColumnType::F32 => pg::FLOAT4,
         ColumnType::F64 => pg::FLOAT8,
-        ColumnType::Numeric(_) => pg::NUMERIC,
+        ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => pg::NUMERIC,
         ColumnType::Text | ColumnType::Enum(_) => pg::TEXT,
         ColumnType::Varchar(_) => pg::VARCHAR,
         ColumnType::Char(_) => BPCHAR,
@@ -114,12 +114,7 @@ fn attribute(
             ColumnType::Enum(own) => enum_oid(database.id, own),
             other => type_oid(other),
         },
-        digits: match element {
-            ColumnType::Numeric(Some((precision, scale))) => {
-                Some(((*precision).into(), (*scale).into()))
-            }
-            _ => None,
-        },
+        digits: element.digits(),
         length: match element {
             ColumnType::Varchar(Some(length)) | ColumnType::Char(length) => {
                 i32::try_from(*length).ok()
@@ -128,7 +123,9 @@ fn attribute(
         },
         second_digits: column.second_digits.map(i32::from),
         not_null: column.not_null,
+        is_generated: column.generated().is_some(),
         default: match default {
+            Some(ColumnDefault::Generated(text)) => Some(writer.expression(text)),
             Some(ColumnDefault::Expression(text)) => {
                 Some(writer.default(text, &column.column_type))
             }
@@ -171,7 +168,7 @@ fn parts(catalog: &Catalog, table: &OrdinaryTable) -> Parts {
         kind: ConstraintKind::Check(text(table, |writer| writer.expression(&check.condition))),
         places: places(table, columns_in(table, &check.condition)),
         index: 0,
-        text: text(table, |writer| writer.check(&check.condition)),
+        text: text(table, |writer| writer.check(check)),
     });
     let foreign_keys = table.foreign_keys.iter().filter_map(|key| {
         let parent = catalog.table_by_id(key.parent)?.definition()?;

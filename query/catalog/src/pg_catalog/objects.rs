@@ -104,6 +104,8 @@ pub struct Relation {
 /// A column of a relation.
 #[derive(Debug, Default)]
 pub struct Attribute {
+    /// Whether its default is the expression of a generated column.
+    pub is_generated: bool,
     pub name: String,
     pub type_oid: i32,
     /// The precision and scale of a numeric.
@@ -331,8 +333,10 @@ fn of_table(
                 .exact_type
                 .as_ref()
                 .map_or_else(|| type_oid(&field), definitions::type_oid),
-            digits: digits(field.data_type())
-                .filter(|_| column.exact_type != Some(model::ordinary::ColumnType::Numeric(None))),
+            digits: column
+                .exact_type
+                .as_ref()
+                .map_or_else(|| digits(field.data_type()), |exact| exact.digits()),
             not_null: column.not_null || column.kind == ColumnKind::Time,
             default: column.default.clone(),
             own: (kind, column.codec.to_string()),

@@ -182,6 +182,7 @@ fn attributes(rows: &mut Rows<'_>, one: &Relation, layouts: &Layouts) {
             ("attnotnull", (column.not_null && is_own).into()),
             ("atthasdef", (has_default && is_own).into()),
             ("attidentity", identity.unwrap_or_default().into()),
+            ("attgenerated", if column.is_generated && is_own { "s" } else { "" }.into()),
             ("attislocal", true.into()),
             ("attcollation", collation(column.type_oid).into()),
         ]);

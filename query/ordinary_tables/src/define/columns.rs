@@ -21,9 +21,11 @@ impl Draft<'_> {
         for new in columns {
             check_new_name(&table, &new.name)?;
             let mut column = bare_column(ColumnId(table.definition.next_column), new);
+            column.column_type = self.in_dialect(&new.column_type)?;
             column.second_digits = self.known_to_all(new.second_digits);
             column.default = match &new.default {
                 None => None,
+                Some(NewDefault::Generated(_)) => Some(ColumnDefault::Generated(String::new())),
                 Some(NewDefault::Expression(text)) => Some(self.default(&table, &column, text)?),
                 Some(NewDefault::Serial) => {
                     let options = SequenceOptions::default();
@@ -37,15 +39,51 @@ impl Draft<'_> {
             table.definition.next_column += 1;
             table.definition.columns.push(column);
         }
+        // An expression may name later columns.
+        for new in columns {
+            let Some(NewDefault::Generated(expression)) = &new.default else { continue };
+            let text = self.expression(&table, expression, Place::Generated)?;
+            let mut generated =
+                table.definition.columns.iter().filter(|one| one.generated().is_some());
+            if let Some(other) = generated.find(|one| names_column(&text, &one.name)) {
+                let message = format!(
+                    "cannot use generated column \"{}\" in column generation expression",
+                    other.name
+                );
+                return Err(Error::new(model::sqlstate::INVALID_OBJECT_DEFINITION, message));
+            }
+            let (at, _) = table.column(&new.name)?;
+            table.definition.columns[at].default = Some(ColumnDefault::Generated(text));
+        }
         self.save(table)
     }
 
     /// Drops the digits of a second while a node runs that would not round to them.
     fn known_to_all(&self, digits: Option<u8>) -> Option<u8> {
+        digits.filter(|_| self.is_upgraded())
+    }
+
+    fn is_upgraded(&self) -> bool {
         let (catalog, needed) = (self.scope.catalog, meta::Formats::HYPERTABLES);
-        digits.filter(|_| {
-            catalog.uses_formats(needed) || catalog.nodes().all(|node| node.reads.catalog >= needed)
-        })
+        catalog.uses_formats(needed) || catalog.nodes().all(|node| node.reads.catalog >= needed)
+    }
+
+    /// Returns the type that a written one means: under `postgresql`, `numeric` keeps every digit.
+    fn in_dialect(&self, written: &ColumnType) -> Result<ColumnType> {
+        match written {
+            ColumnType::Array(element) => {
+                Ok(ColumnType::Array(Box::new(self.in_dialect(element)?)))
+            }
+            ColumnType::Numeric(None) if self.scope.dialect == meta::Dialect::Postgresql => {
+                self.in_dialect(&ColumnType::FreeNumeric(None))
+            }
+            ColumnType::FreeNumeric(_) if !self.is_upgraded() => {
+                let what = format!("type {} while some nodes run an older version", written.sql());
+                Err(Error::unsupported(what)
+                    .hint("upgrade all nodes, or declare at most 38 digits"))
+            }
+            other => Ok(other.clone()),
+        }
     }
 
     fn default(
@@ -90,6 +128,9 @@ impl Draft<'_> {
             (ColumnAction::Default(_) | ColumnAction::NotNull(false), Some(_)) => {
                 return Err(error("42601", "is an identity column").hint("DROP IDENTITY first"));
             }
+            (ColumnAction::Default(_), _) if column.generated().is_some() => {
+                return Err(error("42601", "is a generated column"));
+            }
             (ColumnAction::Default(text), None) => {
                 let default = text.as_ref().map(|text| self.default(&table, &column, text));
                 column.default = default.transpose()?;
@@ -130,8 +171,13 @@ impl Draft<'_> {
     }
 
     fn change_type(&mut self, mut table: Table, at: usize, change: &TypeChange) -> Result<()> {
-        let (to, using) = (&change.column_type, change.using.as_deref());
+        let (to, using) = (&self.in_dialect(&change.column_type)?, change.using.as_deref());
         let (id, old) = (table.id, table.definition.columns[at].clone());
+        if let Some(other) = generated_from(&table, &old.name) {
+            return Err(Error::unsupported(format!(
+                "another type for a column that the generated column \"{other}\" uses"
+            )));
+        }
         let using = using.map(|using| self.expression(&table, using, Place::Using)).transpose()?;
         if using.is_none() && !is_assignable(&old.column_type, to) {
             let (name, to) = (&old.name, to.sql());
@@ -153,7 +199,7 @@ impl Draft<'_> {
             Some(ColumnDefault::Serial(_)) if !is_assignable(&ColumnType::I64, to) => {
                 return Err(super::expressions::default_mismatch(&column, &ColumnType::I64));
             }
-            Some(ColumnDefault::Serial(_)) | None => {}
+            Some(ColumnDefault::Serial(_) | ColumnDefault::Generated(_)) | None => {}
         }
         table.definition.columns[at] = column;
         self.recheck_expressions(&table, &old.name)?;
@@ -204,6 +250,16 @@ impl Draft<'_> {
             self.notice(format!("column \"{name}\" does not exist, skipping"));
             return Ok(());
         }
+        while let Some(other) = generated_from(&table, name) {
+            if !cascade {
+                return Err(super::draft::has_dependents(
+                    &format!("column {name} of table {}", table.name),
+                    &format!("column {other}"),
+                ));
+            }
+            self.drop_column(id, &other, (false, cascade))?;
+            table = self.table(id)?;
+        }
         let (at, _) = table.column(name)?;
         if table.definition.columns.len() == 1 {
             return Err(Error::unsupported("a table without columns").hint("drop the table"));
@@ -246,6 +302,12 @@ pub(super) fn bare_column(id: ColumnId, new: &NewColumn) -> OrdinaryColumn {
     }
 }
 
+/// Returns a generated column that is computed from another.
+fn generated_from(table: &Table, name: &str) -> Option<String> {
+    let uses = |one: &&OrdinaryColumn| one.generated().is_some_and(|text| names_column(text, name));
+    table.definition.columns.iter().find(uses).map(|one| one.name.clone())
+}
+
 fn check_new_name(table: &Table, name: &str) -> Result<()> {
     if table.definition.column(name).is_some() || name == crate::row::STORED {
         let message = format!("column \"{name}\" of relation \"{}\" already exists", table.name);
@@ -258,6 +320,11 @@ fn check_new_name(table: &Table, name: &str) -> Result<()> {
 fn expressions_of(table: &mut Table) -> Vec<(&mut String, Place)> {
     let checks = table.definition.checks.iter_mut();
     let mut all: Vec<_> = checks.map(|check| (&mut check.condition, Place::Check)).collect();
+    for column in &mut table.definition.columns {
+        if let Some(ColumnDefault::Generated(text)) = &mut column.default {
+            all.push((text, Place::Generated));
+        }
+    }
     for index in &mut table.definition.indexes {
         all.extend(index.predicate.as_mut().map(|text| (text, Place::Predicate)));
         for key in &mut index.keys {

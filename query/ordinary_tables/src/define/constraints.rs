@@ -22,7 +22,7 @@ impl Draft<'_> {
             Rule::Unique(_) => 2,
             Rule::ForeignKey(_) => 3,
         });
-        for Constraint { name, rule } in without_repeated_keys(all) {
+        for Constraint { name, rule, .. } in without_repeated_keys(all) {
             let table = self.table(id)?;
             if let Some(name) = &name {
                 if rule.key().is_some() {
@@ -54,6 +54,41 @@ impl Draft<'_> {
         })
     }
 
+    /// Adds a constraint to a table that may have rows.
+    pub(super) fn add_constraint(&mut self, id: TableId, constraint: &Constraint) -> Result<()> {
+        self.add_constraints(id, std::slice::from_ref(constraint))?;
+        let mut table = self.table(id)?;
+        let added = match constraint.rule {
+            Rule::Check(_) => table.definition.checks.last_mut().map(|one| &mut one.is_unvalidated),
+            Rule::ForeignKey(_) => {
+                table.definition.foreign_keys.last_mut().map(|one| &mut one.is_unvalidated)
+            }
+            Rule::PrimaryKey(_) | Rule::Unique(_) => None,
+        };
+        if let Some(added) = added {
+            *added = constraint.is_unvalidated;
+        }
+        self.save(table)
+    }
+
+    pub(super) fn validate_constraint(&mut self, id: TableId, name: &str) -> Result<()> {
+        let mut table = self.table(id)?;
+        let checks =
+            table.definition.checks.iter_mut().map(|one| (&one.name, &mut one.is_unvalidated));
+        let keys = table
+            .definition
+            .foreign_keys
+            .iter_mut()
+            .map(|one| (&one.name, &mut one.is_unvalidated));
+        let Some((_, is_unvalidated)) = checks.chain(keys).find(|(own, _)| *own == name) else {
+            let message =
+                format!("relation \"{}\" has no check or foreign key \"{name}\"", table.name);
+            return Err(Error::new(sqlstate::UNDEFINED_OBJECT, message));
+        };
+        *is_unvalidated = false;
+        self.save(table)
+    }
+
     fn add_check(
         &mut self,
         mut table: Table,
@@ -66,7 +101,12 @@ impl Draft<'_> {
             columns.clear();
         }
         let name = name.unwrap_or_else(|| self.constraint_name(&table, &columns, "check"));
-        table.definition.checks.push(Check { id: self.new_id(), name, condition });
+        table.definition.checks.push(Check {
+            id: self.new_id(),
+            name,
+            condition,
+            is_unvalidated: false,
+        });
         self.save(table)
     }
 
@@ -122,6 +162,7 @@ impl Draft<'_> {
         let own_column = |id| referenced.iter().position(|other| *other == id).map(|at| own[at]);
         let name = name.unwrap_or_else(|| self.constraint_name(&table, &reference.columns, "fkey"));
         let key = ForeignKey {
+            is_unvalidated: false,
             id: self.new_id(),
             name,
             columns: index.leading_columns().filter_map(own_column).collect(),

@@ -4,6 +4,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use model::ordinary::ColumnType;
 use sql::statement::ordinary::NewColumn;
 use values::error::{Error, Result};
+use values::numeric::arrays::is_free;
 use values::pg_type::{self, type_oid};
 
 use values::column_types::arrow_type;
@@ -30,6 +31,7 @@ pub(super) fn type_of(field: &Field) -> Result<ColumnType> {
             ColumnType::Array(_) => return unsupported(),
             element => ColumnType::Array(Box::new(element)),
         },
+        (form, _) if is_free(form) => ColumnType::FreeNumeric(None),
         (other, _) if other.is_nested() => return unsupported(),
         (digits, _) if *digits == arrow_type(&ColumnType::Numeric(None)) => {
             ColumnType::Numeric(None)
@@ -63,7 +65,11 @@ fn is_integer(of: &ColumnType) -> bool {
 }
 
 fn is_number(of: &ColumnType) -> bool {
-    is_integer(of) || matches!(of, ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_))
+    is_integer(of)
+        || matches!(
+            of,
+            ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_) | ColumnType::FreeNumeric(_)
+        )
 }
 
 fn is_text(of: &ColumnType) -> bool {
@@ -104,9 +110,15 @@ pub(super) fn is_wider(from: &ColumnType, to: &ColumnType) -> bool {
     }
 }
 
+/// Returns whether what a hypertable stores for one type can be read as another.
+pub fn keeps_fields(from: &ColumnType, to: &ColumnType) -> bool {
+    (keeps_values(from, to) || is_wider(from, to)) && from.stored() == to.stored()
+}
+
 /// Returns whether equal values of two types have equal bytes in an index.
 pub(super) fn have_same_keys(one: &ColumnType, other: &ColumnType) -> bool {
     match (one, other) {
+        (ColumnType::FreeNumeric(_), ColumnType::FreeNumeric(_)) => true,
         (ColumnType::Numeric(_), ColumnType::Numeric(_)) => arrow_type(one) == arrow_type(other),
         _ => {
             one == other

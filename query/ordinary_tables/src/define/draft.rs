@@ -230,11 +230,7 @@ impl<'a> Draft<'a> {
     /// Gives the rows and all indexes of a table new spaces.
     pub(super) fn rewrite(&mut self, id: TableId, rows: RowsChange) -> Result<()> {
         let mut table = self.table(id)?;
-        table.definition.rows = table.definition.new_space();
-        for at in 0..table.definition.indexes.len() {
-            table.definition.indexes[at].space = table.definition.new_space();
-        }
-        table.definition.columns.iter_mut().for_each(|column| column.missing = None);
+        table.definition.leave_spaces();
         self.rewritten.insert(id, rows);
         self.save(table)
     }

@@ -29,6 +29,7 @@ pub(super) enum Place {
     Check,
     IndexKey,
     Predicate,
+    Generated,
     /// Within a key or the predicate of an index.
     IndexPart,
     Using,
@@ -95,12 +96,13 @@ impl Place {
             Self::Check => "check constraint",
             Self::IndexKey | Self::IndexPart => "index expression",
             Self::Predicate => "index predicate",
+            Self::Generated => "column generation expression",
             Self::Using => "transform expression",
         }
     }
 
-    fn is_of_index(&self) -> bool {
-        matches!(self, Self::IndexKey | Self::Predicate)
+    fn is_stored(&self) -> bool {
+        matches!(self, Self::IndexKey | Self::Predicate | Self::Generated)
     }
 }
 
@@ -128,7 +130,7 @@ impl Draft<'_> {
                 .map_or_else(ControlFlow::Break, ControlFlow::Continue)
         });
         checked.break_value().map_or(Ok(()), Err)?;
-        if place.is_of_index() {
+        if place.is_stored() {
             if depends_on_zone(table, &expression) || depends_on_clock(table, &expression) {
                 return Err(depends_on_session(&place));
             }
@@ -204,7 +206,7 @@ impl Draft<'_> {
                     refused("42803", "aggregate functions")
                 } else if ["unnest", "generate_series"].contains(&name.as_str()) {
                     refused("0A000", "set-returning functions")
-                } else if varies && place.is_of_index() {
+                } else if varies && place.is_stored() {
                     Err(not_immutable(place))
                 } else {
                     Ok(())

@@ -1,9 +1,13 @@
 //! Makes hypertables, changes their settings, and checks what their definitions may contain.
 
-use model::hypertable::Hypertable;
-use model::ordinary::{ColumnType, IndexKey, IndexKind, OrdinaryColumn, Relation};
-use model::{ColumnKind, TableId, TableSchema, sqlstate};
-use sql::statement::ordinary::{Constraint, HypertableOptions, NewTable, ObjectKind, Rule};
+use model::hypertable::{Hypertable, UPSERT};
+use model::ordinary::{
+    ColumnDefault, ColumnType, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable, Relation,
+};
+use model::{ColumnId, ColumnKind, DeclaredType, TableId, TableSchema, ValueType, sqlstate};
+use sql::statement::ordinary::{
+    Constraint, HypertableOptions, NewColumn, NewTable, ObjectKind, Rule,
+};
 use values::error::{Error, Result};
 
 use super::draft::{Draft, Table};
@@ -20,7 +24,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Converts an ordinary table, or a series table whose declared types are known.
+    /// Converts a table of either kind.
     pub(super) fn make_hypertable(
         &mut self,
         name: &[String],
@@ -30,11 +34,8 @@ impl Draft<'_> {
         (self.scope.allow)(found.database, None)?;
         if found.definition().is_none() {
             let declared = found.declared().filter(|table| table.column("time").is_some());
-            let declared = declared.ok_or_else(|| {
-                let what = format!("converting \"{}\", whose types in PostgreSQL are not known,", found.name);
-                Error::unsupported(what).hint("it is a series table already; or create a table WITH (tsdb.hypertable), and copy the rows")
-            })?;
-            self.define(found.id, Relation::Table(declared.clone()))?;
+            let declared = declared.cloned().map_or_else(|| definition_of(&found), Ok)?;
+            self.define(found.id, Relation::Table(declared))?;
             self.add_constraints(found.id, &Vec::from_iter(key_of(&found)))?;
         }
         self.convert(found.id, options)
@@ -75,7 +76,8 @@ impl Draft<'_> {
                 None => hypertable.options.remove(name),
             };
         }
-        let names = options.others.iter().map(|(name, _)| name.as_str());
+        let names =
+            options.others.iter().map(|(name, _)| name.as_str()).filter(|name| *name != UPSERT);
         let (orders, names): (Vec<_>, Vec<_>) = names.partition(|name| name.ends_with("orderby"));
         if let Some(name) = orders.first() {
             self.notice(format!(
@@ -120,6 +122,11 @@ impl Draft<'_> {
         {
             hypertable.layout = best;
         }
+        if hypertable.upserts() && !hypertable.has_only_stored_key() {
+            let what = format!("upsert for the keys of \"{}\"", table.name);
+            return Err(Error::unsupported(what)
+                .hint("it needs a single key that is the time and the tags"));
+        }
         self.define(id, Relation::Hypertable(hypertable))
     }
 }
@@ -143,11 +150,53 @@ fn check_age(text: &str) -> Result<()> {
         .hint("write it as INTERVAL '30 days'"))
 }
 
+/// Returns the columns of a series table with the types that hold all its values.
+fn definition_of(series: &TableSchema) -> Result<OrdinaryTable> {
+    let mut table = super::tables::empty_table();
+    for column in &series.columns {
+        if column.shape.is_some() {
+            let what = format!("the geometry column \"{}\" in a hypertable", column.name);
+            return Err(Error::unsupported(what).hint("keep the series table"));
+        }
+        let widest = match (column.kind, column.declared) {
+            (ColumnKind::Time, _) => ColumnType::TimestampTz,
+            (_, Some(DeclaredType::Date)) => ColumnType::Date,
+            (_, Some(DeclaredType::Uuid)) => ColumnType::Uuid,
+            (ColumnKind::Field(ValueType::I64), _) | (_, Some(DeclaredType::Integer)) => {
+                ColumnType::I64
+            }
+            (ColumnKind::Field(ValueType::U64), _) => ColumnType::Numeric(Some((20, 0))),
+            (ColumnKind::Field(ValueType::F64), _) => ColumnType::F64,
+            (ColumnKind::Field(ValueType::Bool), _) => ColumnType::Bool,
+            (ColumnKind::Field(ValueType::Str) | ColumnKind::Tag, None) => ColumnType::Text,
+        };
+        let column_type = column.exact_type.clone().unwrap_or(widest);
+        let new = NewColumn {
+            name: column.name.clone(),
+            column_type,
+            second_digits: None,
+            not_null: column.not_null,
+            default: None,
+        };
+        let default = column.default.clone().map(ColumnDefault::Expression);
+        table.columns.push(OrdinaryColumn {
+            default,
+            ..super::columns::bare_column(ColumnId(table.next_column), &new)
+        });
+        table.next_column += 1;
+    }
+    Ok(table)
+}
+
 /// Returns the primary key of a series table.
 fn key_of(table: &TableSchema) -> Option<Constraint> {
     let key = table.columns.iter().filter(|column| !matches!(column.kind, ColumnKind::Field(_)));
     let rule = Rule::PrimaryKey(key.map(|column| column.name.clone()).collect());
-    (!table.keyless).then(|| Constraint { name: table.key_name.clone(), rule })
+    (!table.keyless).then(|| Constraint {
+        name: table.key_name.clone(),
+        rule,
+        is_unvalidated: false,
+    })
 }
 
 fn is_time(column: &OrdinaryColumn) -> bool {
@@ -179,6 +228,13 @@ fn check_definition(table: &Table, hypertable: &Hypertable) -> Result<()> {
     if !is_time(time) {
         let what = format!("the time column \"{}\" of type {}", time.name, time.column_type.sql());
         return Err(Error::unsupported(what).hint("use timestamptz, timestamp or date"));
+    }
+    let definition = &hypertable.definition;
+    if !definition.triggers.is_empty()
+        || definition.columns.iter().any(|one| one.generated().is_some())
+    {
+        let what = format!("a trigger or a generated column of the hypertable \"{}\"", table.name);
+        return Err(Error::unsupported(what).hint("use a view, or an ordinary table (USING heap)"));
     }
     if hypertable.definition.columns.len() < 2 {
         return Err(invalid(format!(

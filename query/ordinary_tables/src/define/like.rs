@@ -38,7 +38,11 @@ pub fn like_ordinary(
     let (mut constraints, mut indexes) = (Vec::new(), Vec::new());
     for check in table.checks.iter().filter(|_| like.checks) {
         let rule = Rule::Check(Box::new(read_expression(&check.condition)?));
-        constraints.push(Constraint { name: Some(check.name.clone()), rule });
+        constraints.push(Constraint {
+            is_unvalidated: false,
+            name: Some(check.name.clone()),
+            rule,
+        });
     }
     for index in table.indexes.iter().filter(|_| like.key) {
         let columns = || index.leading_columns().map(name_of).collect();
@@ -50,12 +54,16 @@ pub fn like_ordinary(
         };
         match index.kind {
             IndexKind::Hidden => {}
-            IndexKind::PrimaryKey => {
-                constraints.push(Constraint { name: None, rule: Rule::PrimaryKey(columns()) })
-            }
-            IndexKind::UniqueConstraint => {
-                constraints.push(Constraint { name: None, rule: Rule::Unique(columns()) })
-            }
+            IndexKind::PrimaryKey => constraints.push(Constraint {
+                is_unvalidated: false,
+                name: None,
+                rule: Rule::PrimaryKey(columns()),
+            }),
+            IndexKind::UniqueConstraint => constraints.push(Constraint {
+                is_unvalidated: false,
+                name: None,
+                rule: Rule::Unique(columns()),
+            }),
             IndexKind::Plain | IndexKind::Unique => indexes.push(Ddl::CreateIndex(NewIndex {
                 is_concurrent: false,
                 method: None,
@@ -84,6 +92,9 @@ fn default(catalog: &Catalog, own: &ColumnDefault, like: &TableLike) -> Option<N
             Some(NewDefault::Expression(text.clone()))
         }
         // Both tables draw from it.
+        ColumnDefault::Generated(text) if like.defaults && like.identity => {
+            Some(NewDefault::Generated(Box::new(read_expression(text).ok()?)))
+        }
         ColumnDefault::Serial(sequence) if like.defaults => {
             let sequence = catalog.table_by_id(*sequence)?;
             let name =

@@ -25,6 +25,8 @@ use values::array::parse_nested;
 use values::declared::uuid;
 use values::error::{Error, Result};
 use values::json;
+use values::numeric::Numeric;
+use values::numeric::arrays::{self as numerics, is_free};
 use values::text::typed_column;
 use values::time_zone::Zone;
 use values::types::pg_name;
@@ -89,7 +91,9 @@ pub(super) fn assign_numbers(
     let to = &column.column_type;
     match to {
         ColumnType::I16 | ColumnType::I32 | ColumnType::I64 => rounded_integers(digits, to),
-        ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_) => read(digits, to, zone),
+        ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => {
+            read(digits, to, zone)
+        }
         _ if is_text(to) => read(digits, to, zone),
         _ => {
             let is_whole = digits.iter().flatten().all(|digits| digits.parse::<i64>().is_ok());
@@ -99,7 +103,7 @@ pub(super) fn assign_numbers(
 }
 
 /// Returns values as clients are sent them.
-pub(super) fn texts(values: &ArrayRef, zone: &Zone) -> Result<StringArray> {
+pub fn texts(values: &ArrayRef, zone: &Zone) -> Result<StringArray> {
     let column = typed_column(values, zone)?;
     let (mut texts, mut text) = (StringBuilder::new(), BytesMut::new());
     for row in 0..values.len() {
@@ -113,7 +117,7 @@ pub(super) fn texts(values: &ArrayRef, zone: &Zone) -> Result<StringArray> {
 /// Returns the name of a type without its length or digits.
 pub(super) fn bare_name(column_type: &ColumnType) -> String {
     match column_type {
-        ColumnType::Numeric(_) => "numeric".to_owned(),
+        ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => "numeric".to_owned(),
         ColumnType::Varchar(_) => "character varying".to_owned(),
         ColumnType::Char(_) => "character".to_owned(),
         ColumnType::Array(element) => format!("{}[]", bare_name(element)),
@@ -154,6 +158,10 @@ fn convert(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<Arr
             read(cast(values, &From::Utf8)?.as_string(), to, zone)?
         }
         _ if is_text(to) => read(&texts(values, zone)?, to, zone)?,
+        (from, To::FreeNumeric(digits)) if from.is_numeric() || is_free(from) => {
+            free_numerics(values, *digits)?
+        }
+        (from, _) if is_free(from) && wanted.is_numeric() => numerics::cast(values, &wanted)?,
         (from, To::I16 | To::I32 | To::I64) if from.is_numeric() => integers(values, to, zone)?,
         (from, To::F32 | To::F64) if from.is_numeric() => floats(values, to, zone)?,
         (from, To::Numeric(_)) if from.is_numeric() => {
@@ -213,6 +221,7 @@ fn read(texts: &StringArray, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
             let numbers: Int64Array = each(texts, |text| integer(text, to))?;
             Ok(cast(&numbers, &arrow_type(to))?)
         }
+        ColumnType::FreeNumeric(digits) => free_numerics(&(Arc::new(texts.clone()) as _), *digits),
         ColumnType::Numeric(Some(_)) => decimals(texts, to, |_| Ok(())),
         // PostgreSQL would keep every digit.
         ColumnType::Numeric(None) => decimals(texts, to, |text| {
@@ -344,6 +353,13 @@ fn digits(values: &ArrayRef, zone: &Zone) -> Result<StringArray> {
     let doubles = cast(values, &DataType::Float64)?;
     let doubles = doubles.as_primitive::<Float64Type>().iter();
     Ok(doubles.map(|double| double.map(|double| format!("{double:.behind$e}"))).collect())
+}
+
+fn free_numerics(values: &ArrayRef, digits: Option<(u16, i16)>) -> Result<ArrayRef> {
+    let values = numerics::cast(values, &numerics::free_form())?;
+    let Some((precision, scale)) = digits else { return Ok(values) };
+    let fit = |value: Numeric| value.fitted(precision.into(), scale.into());
+    numerics::collect(numerics::read(&values)?.map(|value| value?.map(fit).transpose()))
 }
 
 /// Reads numerics. `if_rounded` may refuse one that loses digits.

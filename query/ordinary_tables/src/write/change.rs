@@ -86,8 +86,13 @@ impl Assignments {
                         column.name
                     )));
                 }
-                if matches!(column.default, Some(ColumnDefault::Identity { is_always: true, .. }))
-                    && !is_default(&value)
+                if matches!(
+                    column.default,
+                    Some(
+                        ColumnDefault::Identity { is_always: true, .. }
+                            | ColumnDefault::Generated(_)
+                    )
+                ) && !is_default(&value)
                 {
                     let message =
                         format!("column \"{}\" can only be updated to DEFAULT", column.name);
@@ -175,7 +180,7 @@ impl<'a> Change<'a> {
         for (at, value) in &constants {
             columns[*at] = ctx.filled(value, &table.definition.columns[*at], count).await?;
         }
-        let new = table.batch(columns, count)?;
+        let new = ctx.generated(table, table.batch(columns, count)?).await?;
         let kept = self.assignments.is_some().then_some(&new);
         if count > 0 {
             let keys = table.row_keys(&old.ids);

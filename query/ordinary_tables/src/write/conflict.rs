@@ -225,7 +225,7 @@ impl<'a> OnConflict<'a> {
         {
             columns[at] = assign(&values, &table.definition.columns[at], &ctx.clock.zone)?;
         }
-        table.batch(columns, count)
+        ctx.generated(table, table.batch(columns, count)?).await
     }
 }
 

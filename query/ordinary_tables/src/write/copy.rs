@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::future::BoxFuture;
@@ -24,6 +25,8 @@ use crate::write::{Context, PART_ROWS, Table};
 
 /// A part ends when its texts take so many bytes.
 const PART_BYTES: usize = 4 << 20;
+/// So many parts go into a hypertable together.
+const APPENDED_PARTS: usize = 4;
 
 /// Converted rows that are not stored yet.
 pub struct Load {
@@ -115,9 +118,13 @@ impl Load {
                 return Err(Error::new("40001", message).hint("run it again"));
             };
             if table.schema.is_series() {
-                for (given, count) in &self.parts {
-                    let rows = ctx.completed(&table, given.clone(), *count).await?;
-                    ctx.append(&table, rows, None).await?;
+                // Each append looks for its keys and its parents once.
+                for parts in self.parts.chunks(APPENDED_PARTS) {
+                    let mut rows = Vec::with_capacity(parts.len());
+                    for (given, count) in parts {
+                        rows.push(ctx.completed(&table, given.clone(), *count).await?);
+                    }
+                    ctx.append(&table, concat_batches(&table.columns, &rows)?, None).await?;
                 }
                 return Ok(self.count);
             }
@@ -186,7 +193,18 @@ impl CopiedRows {
             // Readers ask only whether there is one.
             default: table.definition.columns[at].default.as_ref().map(|_| String::new()),
         };
-        Ok(table.listed(names)?.into_iter().map(column).collect())
+        let mut listed = table.listed(names)?;
+        let generated: Vec<usize> = listed
+            .extract_if(.., |at| table.definition.columns[*at].generated().is_some())
+            .collect();
+        if let Some(at) = generated.first().filter(|_| !names.is_empty()) {
+            let message =
+                format!("column \"{}\" is a generated column", table.definition.columns[*at].name);
+            return Err(
+                Error::new("42P10", message).detail("Generated columns cannot be used in COPY.")
+            );
+        }
+        Ok(listed.into_iter().map(column).collect())
     }
 
     /// Begins a COPY whose decoder has [`Self::columns`].

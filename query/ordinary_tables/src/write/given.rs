@@ -7,6 +7,7 @@ use datafusion::arrow::array::{
     Array, ArrayRef, Int64Array, StringBuilder, new_empty_array, new_null_array,
 };
 use datafusion::arrow::compute::{interleave, take};
+use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use model::ordinary::{ColumnDefault, ColumnType, OrdinaryColumn};
@@ -18,7 +19,8 @@ use values::parameter::placeholder;
 use values::types::short_name;
 
 use crate::write::assign::{assign, assign_numbers, bare_name, is_text};
-use crate::write::{Context, indices, stale};
+use crate::write::compiled::evaluated;
+use crate::write::{Context, Table, indices, stale};
 use values::column_types::arrow_type;
 
 /// One value.
@@ -100,6 +102,9 @@ impl Context<'_> {
         values: &[Given<'_>],
         column: &OrdinaryColumn,
     ) -> Result<ArrayRef> {
+        if let [Given::Typed(only)] = values {
+            return assign(only, column, &self.clock.zone);
+        }
         let count = values.iter().filter(|value| matches!(value, Given::Default)).count();
         let defaults = self.defaults(column, count).await?;
         self.gathered(values, column, defaults)
@@ -121,7 +126,9 @@ impl Context<'_> {
     /// Returns the default of a column for so many rows.
     pub(super) async fn defaults(&self, column: &OrdinaryColumn, count: usize) -> Result<ArrayRef> {
         let values: ArrayRef = match column.default.as_ref().filter(|_| count > 0) {
-            None => return Ok(new_null_array(&arrow_type(&column.column_type), count)),
+            None | Some(ColumnDefault::Generated(_)) => {
+                return Ok(new_null_array(&arrow_type(&column.column_type), count));
+            }
             Some(ColumnDefault::Serial(sequence) | ColumnDefault::Identity { sequence, .. }) => {
                 let sequence = self.catalog.table_by_id(*sequence).ok_or_else(stale)?;
                 Arc::new(Int64Array::from(self.host.numbers(sequence, count).await?))
@@ -137,6 +144,24 @@ impl Context<'_> {
             }
         };
         assign(&values, column, &self.clock.zone)
+    }
+
+    /// Computes the generated columns of rows.
+    pub(super) async fn generated(
+        &self,
+        table: &Table<'_>,
+        rows: RecordBatch,
+    ) -> Result<RecordBatch> {
+        let mut columns = None;
+        for (at, column) in table.definition.columns.iter().enumerate() {
+            let Some(text) = column.generated() else { continue };
+            let values =
+                evaluated(&Box::pin(self.expression(table, text)).await?, &self.in_zone(&rows)?)?;
+            columns.get_or_insert_with(|| rows.columns().to_vec())[at] =
+                assign(&values, column, &self.clock.zone)?;
+        }
+        let count = rows.num_rows();
+        columns.map_or(Ok(rows), |columns| table.batch(columns, count))
     }
 
     fn constant(

@@ -5,15 +5,21 @@
 //! statement that removes a key depends on its mark, and looks for children afterwards. So one of two
 //! such transactions that overlap fails.
 
+pub mod written_times;
+
+use std::hash::Hash;
+use std::sync::Arc;
+
 use bytes::Bytes;
-use datafusion::arrow::array::{Array, ArrayRef};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::datatypes::{DataType, Int32Type, Int64Type};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use foldhash::HashSet;
-use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt, stream};
 use model::ordinary::{Action, ForeignKey, Index, OrdinaryColumn, SpaceId};
 use model::{ColumnId, TableSchema, sqlstate};
 use sql::fragment::Fragment;
@@ -25,6 +31,7 @@ use values::time_zone::Zone;
 use crate::key::{index_prefixes, key_bytes};
 use crate::row::RowId;
 use crate::write::assign::assign;
+use crate::write::redefine::pause::Pause;
 use crate::write::redefine::{all_rows, next_rows};
 use crate::write::references::taken;
 use crate::write::violations::{self, Shown};
@@ -63,9 +70,16 @@ pub fn duplicate(
 /// # Errors
 /// A key that is too long.
 pub fn distinct_rows(key: &[ArrayRef]) -> Result<Vec<usize>> {
-    let keys = key_bytes(key)?;
-    let mut seen = HashSet::default();
-    Ok(keys.iter().enumerate().filter_map(|(row, key)| seen.insert(key?).then_some(row)).collect())
+    fn firsts<T: Eq + Hash>(keys: impl Iterator<Item = Option<T>>) -> Vec<usize> {
+        let mut seen = HashSet::default();
+        keys.enumerate().filter_map(|(row, key)| seen.insert(key?).then_some(row)).collect()
+    }
+    Ok(match (key, key.first().map(Array::data_type)) {
+        ([only], Some(DataType::Int32)) => firsts(only.as_primitive::<Int32Type>().iter()),
+        ([only], Some(DataType::Int64)) => firsts(only.as_primitive::<Int64Type>().iter()),
+        ([only], Some(DataType::Utf8)) => firsts(only.as_string::<i32>().iter()),
+        _ => firsts(key_bytes(key)?.iter()),
+    })
 }
 
 /// Checks NOT NULL, CHECK and the foreign keys of whole rows that a hypertable is to get.
@@ -116,6 +130,29 @@ pub fn copy_rows<'a>(
     })
 }
 
+/// Pauses the writers of an ordinary table until the transaction ends, and returns its rows; `None`
+/// if it is small.
+///
+/// # Errors
+/// 40001 if it was altered meanwhile.
+pub async fn paused_rows(
+    ctx: &Context<'_>,
+    schema: &TableSchema,
+) -> Result<Option<BoxStream<'static, Result<RecordBatch>>>> {
+    let table = Table::of(schema)?;
+    Writer::open(ctx, schema.database).await?.enter(&table).await?;
+    if Pause::if_large(ctx, &table).await?.is_none() {
+        return Ok(None);
+    }
+    let pages = all_rows(&Writer::open(ctx, schema.database).await?.unchecked(), &table);
+    let rows =
+        stream::try_unfold((pages, Arc::new(schema.clone())), |(mut pages, schema)| async move {
+            let found = next_rows(&mut pages, &Table::of(&schema)?).await?;
+            Ok(found.map(|found| (found.rows, (pages, schema))))
+        });
+    Ok(Some(rows.boxed()))
+}
+
 /// A query that finds the rows which a new constraint of a hypertable refuses.
 pub struct Violation {
     /// It has no rows if the constraint holds.
@@ -148,7 +185,7 @@ pub fn violations_of(
         }
     }
     for check in
-        new.definition.checks.iter().filter(|new| old.checks.iter().all(|old| old.id != new.id))
+        new.definition.checks.iter().filter(|check| new.definition.validates(old, check.id))
     {
         let mut query = name.clause("SELECT 1 FROM {0} LIMIT 1").query()?;
         if let ast::SetExpr::Select(select) = query.body.as_mut() {

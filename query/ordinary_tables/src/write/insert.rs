@@ -110,7 +110,7 @@ impl Context<'_> {
                 None => self.defaults(column, count).await?,
             });
         }
-        table.batch(columns, count)
+        self.generated(table, table.batch(columns, count)?).await
     }
 
     /// Waits for the transactions that insert the same keys.
@@ -349,6 +349,12 @@ impl<'a> Insert<'a> {
     /// Returns whether a column takes the values that it is given, rather than its default.
     fn takes_values(&self, at: usize) -> Result<bool> {
         let column = &self.table.definition.columns[at];
+        if column.generated().is_some() {
+            return Err(generated_always(
+                column,
+                format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name),
+            ));
+        }
         let Some(ColumnDefault::Identity { is_always, .. }) = column.default else {
             return Ok(true);
         };

@@ -1,9 +1,10 @@
 //! The rows' side of a change of definition: the fence, rewritten rows, new indexes, checks of new constraints.
 //!
-//! Invariant: the scan of the old rows is a condition of the commit, and the fence refuses writers with the old
-//! definition. So no concurrent write is lost, or missing from a new index.
+//! Invariant: the scan of the old rows is a condition of the commit, or their writers are paused.
+//! The fence refuses writers with the old definition. So no concurrent write is lost, or missing
+//! from a new index.
 
-pub(super) mod parts;
+pub(super) mod pause;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -18,20 +19,21 @@ use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use meta::Formats;
+use model::ColumnId;
 use model::ordinary::{
     Check, ColumnDefault, ColumnType, ForeignKey, Index, OrdinaryColumn, OrdinaryTable, Relation,
 };
 use model::sqlstate;
-use model::{ColumnId, TableSchema};
 use sql::written::read_expression;
 use values::error::{Error, Result};
 
-use crate::access::Cursor;
-use crate::define::{Step, define_as};
+use crate::access::{Access, Cursor};
+use crate::define::{RowsChange, Step, define_as, follow_reservation};
 use crate::key::{sequence_key, space_prefix};
 use crate::row::{RowId, StoredRow, cell_of};
 use crate::write::assign::{assign, texts};
 use crate::write::compiled::evaluated;
+use crate::write::redefine::pause::Pause;
 use crate::write::violations::{self, Shown};
 use crate::write::writer::{Found, Writer, first_false, first_null};
 use crate::write::{Context, Table};
@@ -39,14 +41,8 @@ use crate::write::{Context, Table};
 /// The most bytes of a default that the catalog keeps for older rows.
 const MISSING_BYTES_MAX: usize = 1 << 10;
 
-/// What becomes of the rows of a table whose definition changes.
-#[derive(Clone, Debug)]
-pub enum Rows {
-    /// They are left behind in the old space.
-    Truncate,
-    /// They stay. These columns are computed from the old row; other old columns are cast, new ones take their default.
-    Keep(Vec<(ColumnId, ast::Expr)>),
-}
+/// The writes of one part of a large table take about this much memory.
+const PART_BYTES: usize = 16 << 20;
 
 /// What existing rows have to go through.
 struct Work<'a> {
@@ -57,25 +53,22 @@ struct Work<'a> {
     not_null: Vec<usize>,
     checks: Vec<&'a Check>,
     indexes: Vec<&'a Index>,
-    foreign_keys: Vec<&'a ForeignKey>,
+
     /// The entries of unique indexes so far.
     taken: HashSet<Bytes>,
     /// Whether more of them are committed already.
     follows_parts: bool,
 }
 
-/// Changes the stored side of a table or sequence. `old` is `None` for CREATE, `new` for DROP.
+/// Changes the stored side of a table or sequence. The step's commands must be submitted afterwards.
 ///
 /// # Errors
 /// Rows that the new definition does not allow.
-pub fn redefine<'a>(
-    ctx: &'a Context<'a>,
-    old: Option<&'a TableSchema>,
-    new: Option<&'a TableSchema>,
-    rows: Rows,
-) -> BoxFuture<'a, Result<()>> {
+pub fn redefine<'a>(ctx: &'a Context<'a>, step: &'a mut Step) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        let Some(either) = new.or(old) else { return Ok(()) };
+        place_default(ctx, step).await;
+        let (old, new) = (step.old.as_deref(), step.new.as_ref());
+        let (Some(either), Some(rows)) = (new.or(old), &step.rows) else { return Ok(()) };
         let mut writer = Writer::open(ctx, either.database).await?;
         if either.sequence().is_some() {
             return if new.is_none() {
@@ -91,36 +84,51 @@ pub fn redefine<'a>(
             writer.enter(old).await?;
         }
         writer.access.set_fence(either.id, new.as_ref().map(|new| new.definition.epoch))?;
-        let (Some(old), Some(new), Rows::Keep(using)) = (old, new, rows) else { return Ok(()) };
+        let (Some(old), Some(new), RowsChange::Keep(using)) = (old, new, rows) else {
+            return Ok(());
+        };
         writer.redefined = Some(new.clone());
         let mut work = Work::between(old, new, !using.is_empty());
-        work.plan(ctx, using).await?;
-        work.run(&mut writer).await
+        work.plan(ctx, using.clone()).await?;
+        let (id, next_space) = (either.id, work.new.definition.next_space);
+        if next_space > work.old.definition.next_space
+            && let Some(pause) = Pause::if_large(ctx, &work.old).await?
+        {
+            let written = Box::pin(work.run_in_parts(ctx, &pause)).await;
+            if written.is_err() {
+                // If this fails too, the next writer does it.
+                pause.give_up(ctx).await.ok();
+            }
+            written?;
+            follow_reservation(&mut step.commands, id, next_space);
+        } else {
+            work.run(&mut writer).await?;
+        }
+        Box::pin(work.check_references(&mut writer)).await
     })
 }
 
-/// If a step only adds a column with a constant default, it keeps that as the value of older rows, and rewrites none.
-pub async fn keep_default(ctx: &Context<'_>, step: &mut Step) {
+/// Decides how older rows get the default of a new column: from the catalog if it is constant, else by a rewrite.
+async fn place_default(ctx: &Context<'_>, step: &mut Step) {
     let (Some(old), Some(new)) = (step.old.as_ref().and_then(|old| old.ordinary()), &mut step.new)
     else {
         return;
     };
-    let Some(planned) = new.ordinary() else { return };
-    let [added] = planned.columns.get(old.columns.len()..).unwrap_or_default() else { return };
+    let Some(Relation::Table(table)) = new.relation.as_deref_mut() else { return };
     let constraints =
         |of: &OrdinaryTable| (of.indexes.len(), of.checks.len(), of.foreign_keys.len());
-    if constraints(old) != constraints(planned) || !ctx.catalog.uses_formats(Formats::HYPERTABLES) {
+    let may_keep =
+        constraints(old) == constraints(table) && ctx.catalog.uses_formats(Formats::HYPERTABLES);
+    let Some(added) = table.columns.get_mut(old.columns.len()).filter(|one| one.default.is_some())
+    else {
         return;
-    }
+    };
     // The rows get their errors from the rewrite, which an empty table passes.
-    let Ok(Some(cell)) = ctx.default_cell(added).await else { return };
-    if cell.len() > MISSING_BYTES_MAX {
-        return;
+    let cell = if may_keep { ctx.default_cell(added).await.ok().flatten() } else { None };
+    added.missing = cell.filter(|cell| cell.len() <= MISSING_BYTES_MAX);
+    if added.missing.is_none() {
+        table.leave_spaces();
     }
-    let mut table =
-        OrdinaryTable { epoch: planned.epoch, next_column: planned.next_column, ..old.clone() };
-    table.columns.push(OrdinaryColumn { missing: Some(cell), ..added.clone() });
-    new.relation = Some(Box::new(Relation::Table(table)));
     define_as(&mut step.commands, new);
 }
 
@@ -141,9 +149,7 @@ impl<'a> Work<'a> {
         let (before, after) = (old.definition, new.definition);
         let previous =
             |column: &OrdinaryColumn| before.columns.iter().find(|old| old.id == column.id);
-        let gets_default = |column: &OrdinaryColumn| {
-            previous(column).is_none() && column.default.is_some() && column.missing.is_none()
-        };
+
         // Then any value may have changed.
         let is_moved = before.rows != after.rows || has_using;
         let is_stricter = |column: &OrdinaryColumn| {
@@ -153,24 +159,21 @@ impl<'a> Work<'a> {
         let checks = after
             .checks
             .iter()
-            .filter(|new| is_moved || before.checks.iter().all(|old| old.id != new.id));
+            .filter(|new| (is_moved && !new.is_unvalidated) || after.validates(before, new.id));
         let indexes = after
             .indexes
             .iter()
             .filter(|new| before.indexes.iter().all(|old| old.space != new.space));
-        let keys = after
-            .foreign_keys
-            .iter()
-            .filter(|new| is_moved || before.foreign_keys.iter().all(|old| old.id != new.id));
+
         Self {
             using: Vec::new(),
-            rewrites: is_moved || after.columns.iter().any(gets_default),
+            rewrites: is_moved,
             not_null: (0..after.columns.len())
                 .filter(|at| is_stricter(&after.columns[*at]))
                 .collect(),
             checks: checks.collect(),
             indexes: indexes.collect(),
-            foreign_keys: keys.collect(),
+
             taken: HashSet::new(),
             follows_parts: false,
             old,
@@ -186,7 +189,7 @@ impl<'a> Work<'a> {
     }
 
     /// Converts, checks and writes some of the old rows.
-    async fn add(&mut self, writer: &mut Writer<'a>, Found { ids, rows }: Found) -> Result<()> {
+    async fn add(&mut self, writer: &Writer<'_>, Found { ids, rows }: Found) -> Result<()> {
         let ctx = writer.ctx;
         let rows = self.converted(ctx, &rows).await?;
         self.check(ctx, &rows).await?;
@@ -194,14 +197,11 @@ impl<'a> Work<'a> {
             true => writer.put_rows(&self.new, &ids, &rows).await?,
             false => ctx.host.account(0, 0).await?,
         }
-        self.fill_indexes(writer, &ids, &rows).await?;
-        let mut keys = self.foreign_keys.iter();
-        keys.try_for_each(|key| writer.note_children(&self.new, key, None, &rows))
+        self.fill_indexes(writer, &ids, &rows).await
     }
 
     async fn run(&mut self, writer: &mut Writer<'a>) -> Result<()> {
-        let checks_nothing =
-            self.not_null.is_empty() && self.checks.is_empty() && self.foreign_keys.is_empty();
+        let checks_nothing = self.not_null.is_empty() && self.checks.is_empty();
         if !self.rewrites && checks_nothing && self.indexes.is_empty() {
             return Ok(());
         }
@@ -211,6 +211,40 @@ impl<'a> Work<'a> {
         let mut pages = all_rows(writer, &self.old);
         while let Some(found) = next_rows(&mut pages, &self.old).await? {
             self.add(writer, found).await?;
+        }
+        Ok(())
+    }
+
+    /// Fills the new spaces of a large table by many commits.
+    async fn run_in_parts(&mut self, ctx: &'a Context<'a>, pause: &Pause) -> Result<()> {
+        let (database, id) = (self.old.schema.database, self.old.schema.id);
+        ctx.host.reserve_spaces(self.old.schema, self.new.definition.next_space).await?;
+        let mut rest = Some(KeyRange::prefix(&space_prefix(id, self.old.definition.rows)));
+        while let Some(range) = rest {
+            let (mut writer, part) = (Writer::open(ctx, database).await?, pause.part(ctx)?);
+            let mut pages = writer.access.unchecked().cursor(&range);
+            writer.access = Access::open(ctx.cluster, database, Arc::clone(&part)).await?;
+            while part.bytes() < PART_BYTES
+                && let Some(found) = next_rows(&mut pages, &self.old).await?
+            {
+                self.add(&writer, found).await?;
+            }
+            ctx.host.commit_ahead(part.to_commit()).await?;
+            (rest, self.taken, self.follows_parts) = (pages.rest().cloned(), HashSet::new(), true);
+        }
+        Ok(())
+    }
+
+    /// Checks the foreign keys from and to the table that are new, or whose values may have changed.
+    async fn check_references(&self, writer: &mut Writer<'a>) -> Result<()> {
+        let (before, after) = (self.old.definition, self.new.definition);
+        for key in after.foreign_keys.iter().filter(|key| !key.is_unvalidated) {
+            if after.validates(before, key.id)
+                || key.columns.iter().any(|id| self.changes(*id))
+                || self.changes_parents(key)
+            {
+                check_children(writer, &self.new, key).await?;
+            }
         }
         for (child, foreign_key) in writer.referring(&self.new)? {
             if child.schema.id == self.new.schema.id || !self.changes_parents(foreign_key) {
@@ -224,27 +258,26 @@ impl<'a> Work<'a> {
                 return Err(Error::unsupported(what)
                     .hint("drop the foreign key, and add it again afterwards"));
             }
-            writer.enter(&child).await?;
-            let mut pages = all_rows(writer, &child);
-            while let Some(found) = next_rows(&mut pages, &child).await? {
-                writer.note_children(&child, foreign_key, None, &found.rows)?;
-            }
+            check_children(writer, &child, foreign_key).await?;
         }
-        let references = std::mem::take(&mut writer.references);
-        writer.check(&references).await
+        Ok(())
     }
 
     /// Returns whether the keys that a foreign key refers to may have other values now.
     fn changes_parents(&self, foreign_key: &ForeignKey) -> bool {
-        let type_in = |table: &Table<'a>, id| {
-            table.definition.position(id).map(|at| &table.definition.columns[at].column_type)
-        };
         let indexes =
             self.new.definition.indexes.iter().filter(|index| index.id == foreign_key.parent_index);
-        indexes.flat_map(Index::leading_columns).any(|id| {
-            self.using.iter().any(|(column, _)| *column == id)
-                || type_in(&self.old, id) != type_in(&self.new, id)
-        })
+        indexes.flat_map(Index::leading_columns).any(|id| self.changes(id))
+    }
+
+    /// Returns whether a column may have other values now.
+    fn changes(&self, id: ColumnId) -> bool {
+        let type_in = |table: &Table<'a>| {
+            let column = &table.definition.columns[table.definition.position(id)?];
+            Some((&column.column_type, column.second_digits))
+        };
+        self.using.iter().any(|(column, _)| *column == id)
+            || (self.rewrites && type_in(&self.old) != type_in(&self.new))
     }
 
     async fn converted(&self, ctx: &Context<'_>, rows: &RecordBatch) -> Result<RecordBatch> {
@@ -265,7 +298,8 @@ impl<'a> Work<'a> {
                 // As texts they are refused if they would lose digits.
                 (None, Some(at))
                     if column.column_type == ColumnType::Numeric(None)
-                        && matches!(rows.column(at).data_type(), DataType::Decimal128(..)) =>
+                        && (matches!(rows.column(at).data_type(), DataType::Decimal128(..))
+                            || values::numeric::arrays::is_free(rows.column(at).data_type())) =>
                 {
                     let digits: ArrayRef = Arc::new(texts(rows.column(at), &ctx.clock.zone)?);
                     assign(&digits, column, &ctx.clock.zone)
@@ -280,7 +314,7 @@ impl<'a> Work<'a> {
                 }
             })?);
         }
-        self.new.batch(columns, rows.num_rows())
+        ctx.generated(&self.new, self.new.batch(columns, rows.num_rows())?).await
     }
 
     async fn check(&self, ctx: &Context<'_>, rows: &RecordBatch) -> Result<()> {
@@ -324,6 +358,32 @@ impl<'a> Work<'a> {
         }
         Ok(())
     }
+}
+
+/// Checks that all rows of a table have their parents. If it is large, both tables are paused.
+async fn check_children<'a>(
+    writer: &mut Writer<'a>,
+    child: &Table<'a>,
+    key: &ForeignKey,
+) -> Result<()> {
+    let (ctx, parent) = (writer.ctx, writer.table(key.parent)?);
+    writer.enter(child).await?;
+    writer.enter(&parent).await?;
+    let is_paused = Pause::if_large(ctx, child).await?.is_some();
+    if is_paused {
+        Pause::begin(ctx, &parent).await?;
+    }
+    let reader = Writer::open(ctx, child.schema.database).await?;
+    let mut reader = if is_paused { reader.unchecked() } else { reader };
+    reader.redefined.clone_from(&writer.redefined);
+    let mut pages = all_rows(&reader, child);
+    while let Some(found) = next_rows(&mut pages, child).await? {
+        reader.note_children(child, key, None, &found.rows)?;
+        let references = std::mem::take(&mut reader.references);
+        reader.check(&references).await?;
+        ctx.host.account(0, 0).await?;
+    }
+    Ok(())
 }
 
 fn needs_cast(column: &OrdinaryColumn) -> Error {

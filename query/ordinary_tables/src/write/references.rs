@@ -354,7 +354,8 @@ impl<'a> Writer<'a> {
                 _ => new_null_array(columns[at].data_type(), count),
             };
         }
-        self.replace(&child, &old, Some(&child.batch(columns, count)?)).await
+        let new = self.ctx.generated(&child, child.batch(columns, count)?).await?;
+        self.replace(&child, &old, Some(&new)).await
     }
 
     /// Finds the rows that refer to distinct keys, each with the position of its key.

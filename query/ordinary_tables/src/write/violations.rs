@@ -113,8 +113,12 @@ pub(super) fn still_referenced(
 
 /// Returns the error of a value for a column that is GENERATED ALWAYS.
 pub(super) fn generated_always(column: &OrdinaryColumn, message: String) -> Error {
-    let detail =
-        format!("Column \"{}\" is an identity column defined as GENERATED ALWAYS.", column.name);
+    let kind = if column.generated().is_some() {
+        "a generated column"
+    } else {
+        "an identity column defined as GENERATED ALWAYS"
+    };
+    let detail = format!("Column \"{}\" is {kind}.", column.name);
     Error::new("428C9", message).detail(detail)
 }
 

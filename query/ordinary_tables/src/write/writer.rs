@@ -6,14 +6,14 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{LockMode, fence_key};
+
 use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::record_batch::RecordBatch;
 use model::ordinary::{Index, IndexKey};
 use model::{DatabaseId, TableId};
 use values::error::Result;
 
-use crate::access::{Access, outdated};
+use crate::access::Access;
 use crate::key::{IndexPrefix, index_prefixes, row_key};
 use crate::row::{RowId, StoredRow, decode_rows, encode_rows};
 use crate::write::compiled::evaluated;
@@ -161,15 +161,9 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Waits for the statement that has paused a table. That has changed the epoch, unless it failed.
-    async fn end_pause(&self, table: &Table<'_>) -> Result<()> {
-        let (ctx, id) = (self.ctx, table.schema.id);
-        ctx.host.lock(&[fence_key(id)], LockMode::Shared, false).await?;
-        let now = Self::open(ctx, table.schema.database).await?.access;
-        match now.is_paused(table.schema).await? {
-            true => self.access.set_fence(id, Some(table.definition.epoch)),
-            false => Err(outdated(table.schema)),
-        }
+    /// Returns a writer whose reads leave no conditions.
+    pub(super) fn unchecked(self) -> Self {
+        Self { access: self.access.unchecked(), ..self }
     }
 
     pub(super) fn table(&self, id: TableId) -> Result<Table<'a>> {

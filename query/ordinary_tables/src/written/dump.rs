@@ -54,7 +54,7 @@ pub fn statements(catalog: &Catalog, database: DatabaseId, numbers: &Numbers) ->
         }
     }
     for (one, table) in tables() {
-        foreign_keys(catalog, one.id, table, &mut lines);
+        later_parts(catalog, one.id, table, &mut lines);
     }
     lines
 }
@@ -63,7 +63,7 @@ pub fn statements(catalog: &Catalog, database: DatabaseId, numbers: &Numbers) ->
 pub fn statements_of_table(catalog: &Catalog, id: TableId, table: &OrdinaryTable) -> Vec<String> {
     let mut lines = Vec::new();
     table_statements(catalog, id, table, &mut lines);
-    foreign_keys(catalog, id, table, &mut lines);
+    later_parts(catalog, id, table, &mut lines);
     lines
 }
 
@@ -124,6 +124,9 @@ fn options(sequence: &Sequence) -> String {
 fn column_type(catalog: &Catalog, table: &OrdinaryTable, column: &OrdinaryColumn) -> String {
     let default = column.default.as_ref().map(|default| match default {
         ColumnDefault::Expression(text) => format!(" DEFAULT {}", writer(table).expression(text)),
+        ColumnDefault::Generated(text) => {
+            format!(" GENERATED ALWAYS AS ({}) STORED", writer(table).expression(text))
+        }
         ColumnDefault::Serial(id) => format!(" DEFAULT {}", next_value(&full_name(catalog, *id))),
         ColumnDefault::Identity { .. } => {
             format!(" GENERATED {} AS IDENTITY", generation(default).unwrap_or_default())
@@ -155,7 +158,11 @@ fn table_statements(
     };
     let keys =
         table.indexes.iter().filter_map(|one| Some((&one.name, writer.key_constraint(one)?)));
-    let checks = table.checks.iter().map(|check| (&check.name, writer.check(&check.condition)));
+    let checks = table
+        .checks
+        .iter()
+        .filter(|check| !check.is_unvalidated)
+        .map(|check| (&check.name, writer.check(check)));
     let constraints =
         keys.chain(checks).map(|(name, text)| format!("CONSTRAINT {} {text}", writer.name(name)));
     let parts: Vec<String> = table.columns.iter().map(column).chain(constraints).collect();
@@ -181,12 +188,19 @@ fn table_statements(
     }
 }
 
-fn foreign_keys(catalog: &Catalog, id: TableId, table: &OrdinaryTable, lines: &mut Vec<String>) {
+fn later_parts(catalog: &Catalog, id: TableId, table: &OrdinaryTable, lines: &mut Vec<String>) {
     let (name, writer) = (full_name(catalog, id), writer(table));
-    for key in &table.foreign_keys {
-        let Some(parent) = ordinary(catalog, key.parent) else { continue };
-        let (own, text) = (writer.name(&key.name), writer.foreign_key(key, parent));
-        let text = text.join(&full_name(catalog, key.parent));
+    let checks = table
+        .checks
+        .iter()
+        .filter(|check| check.is_unvalidated)
+        .map(|check| (&check.name, writer.check(check)));
+    let keys = table.foreign_keys.iter().filter_map(|key| {
+        let halves = writer.foreign_key(key, ordinary(catalog, key.parent)?);
+        Some((&key.name, halves.join(&full_name(catalog, key.parent))))
+    });
+    for (own, text) in checks.chain(keys) {
+        let own = writer.name(own);
         lines.push(format!(
             "ALTER TABLE {name} DROP CONSTRAINT IF EXISTS {own}, ADD CONSTRAINT {own} {text}"
         ));

@@ -68,12 +68,10 @@ pub struct Transaction {
     /// Keeps other writers of ordinary tables out until COMMIT.
     pub(crate) tables_lock: Option<ChangeLock>,
     /// Keeps the writers of a table that is being replaced out until COMMIT.
-    pub(crate) series_lock: Option<ChangeLock>,
-    /// The table that replaces it.
-    pub(crate) unfinished: Option<Unfinished>,
-    /// Whether it belongs to one statement, which commits it.
-    pub(crate) is_alone: bool,
-    /// The time that all parts of that statement see.
+    pub(crate) series_lock: Option<Arc<parking_lot::Mutex<Option<ChangeLock>>>>,
+    /// The copies that replace tables.
+    pub(crate) unfinished: Vec<Unfinished>,
+    /// The time that all parts of such a copy see.
     pub(super) parts_now_ns: Option<i64>,
     /// Set while a query with FOR UPDATE is planned.
     pub(crate) locker: Option<Locker>,
@@ -89,6 +87,18 @@ pub struct Transaction {
     needs: HashSet<Need>,
     /// The users that it alters, as they were committed then.
     altered_users: Vec<Arc<meta::User>>,
+}
+
+/// While it lives, the session writes in another transaction, and its own waits.
+pub(crate) struct Aside<'a> {
+    session: &'a Session,
+    waiting: Transaction,
+}
+
+impl Drop for Aside<'_> {
+    fn drop(&mut self) {
+        std::mem::swap(&mut *self.session.transaction.lock(), &mut self.waiting);
+    }
 }
 
 /// What gives a statement its meaning, apart from stored rows.
@@ -209,26 +219,38 @@ impl Session {
             || self.row_changes().is_some_and(|rows| rows.has_writes())
     }
 
-    /// Returns whether a statement may commit parts of its work: nothing else would be committed with them.
-    pub(crate) fn may_commit_parts(&self) -> bool {
-        let is_alone = self.transaction.lock().is_alone;
-        is_alone && !self.has_changes()
+    /// Begins a transaction for rows that no query reads before the open one commits.
+    pub(crate) fn aside(&self) -> Aside<'_> {
+        let mut own = self.transaction.lock();
+        let other = Transaction {
+            state: TransactionState::Implicit,
+            parts_now_ns: own.parts_now_ns,
+            ..Transaction::default()
+        };
+        let waiting = std::mem::replace(&mut *own, other);
+        drop(own);
+        self.forget_changes();
+        Aside { session: self, waiting }
+    }
+
+    /// Stops `now()` for the rest of the transaction.
+    pub(crate) fn stop_clock(&self) {
+        self.transaction.lock().parts_now_ns.get_or_insert_with(|| self.database.now_ns());
     }
 
     /// Forgets the changes so far, and goes on with the statement's transaction.
     pub(crate) fn forget_changes(&self) {
         let pool = &self.runtime().memory_pool;
-        self.system.set_deferred(None);
         let mut transaction = self.transaction.lock();
-        transaction.parts_now_ns.get_or_insert_with(|| self.database.now_ns());
         transaction.held = Some(Arc::new(WriteSet::new(pool)));
         transaction.rows = Some(Arc::new(Changes::new(pool)));
         (transaction.checks, transaction.may_be_committed) = Default::default();
     }
 
-    /// Lets the writers of a table go on that is to be replaced at COMMIT, which then fails if they have written.
-    pub fn unlock_series(&self) {
-        self.transaction.lock().series_lock = None;
+    /// Lets other writers go on. COMMIT fails if they change what the transaction relies on.
+    pub fn release_change_locks(&self) {
+        let mut transaction = self.transaction.lock();
+        (transaction.series_lock, transaction.tables_lock) = (None, None);
     }
 
     /// Prepares the transaction for a statement that writes.

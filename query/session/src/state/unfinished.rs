@@ -37,9 +37,14 @@ impl Drop for Unfinished {
     }
 }
 
+/// Returns the commands that drop a table unless it has been altered.
+pub fn drop_at_version(table: TableId, version: u32) -> Vec<Command> {
+    vec![Command::ExpectTable { table, version }, Command::DropTable { table }]
+}
+
 /// If the table was put to use after all, the catalog refuses this.
 async fn drop_unchanged(meta: &MetaClient, table: TableId, version: u32) {
-    let commands = vec![Command::ExpectTable { table, version }, Command::DropTable { table }];
+    let commands = drop_at_version(table, version);
     if let Err(error) = meta.submit(&Command::All(commands)).await {
         tracing::warn!(%error, %table, "the unfinished copy of a table was not dropped");
     }

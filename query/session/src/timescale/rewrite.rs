@@ -1,4 +1,4 @@
-//! Copies the rows of a hypertable into its new definition while others write to it.
+//! Copies the rows of a table into a hypertable while others write to it. Those of an ordinary table wait.
 //!
 //! The copy is a table of its own, and is filled by many commits. Then the times that were written meanwhile are copied
 //! again, in rounds. Only the last round holds the change locks; it is committed with the swap of the tables.
@@ -8,15 +8,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{ReadMark, RowChange, SeriesFilter, UncommittedChange};
+use cluster::{RowChange, SeriesFilter, UncommittedChange};
+use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
+use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use meta::{AlterTable, Command};
-use model::hypertable::Hypertable;
-use model::ordinary::{OrdinaryColumn, Relation};
+use model::hypertable::{Hypertable, UPSERT};
+use model::ordinary::{ColumnType, OrdinaryColumn, Relation};
 use model::{ColumnId, TableId, TableSchema, TimeRange};
+use ordinary_tables::write::hypertable::written_times::WrittenTimes;
 use sql::fragment::Fragment;
 use sql::statement::Statement;
 use tokio::time::Instant;
@@ -27,8 +30,8 @@ use crate::state::Session;
 use crate::state::unfinished::{Unfinished, copy_name};
 use crate::timescale::chunks::bound_of;
 use crate::write::coalesce::coalesce_batches;
-use crate::write::commit::commit_part;
-use crate::write::ordinary::copy_rows;
+use crate::write::commit::commit;
+use crate::write::ordinary::{copy_rows, paused_rows};
 
 /// The rows of one commit take about this much memory.
 const PART_BYTES: usize = 8 << 20;
@@ -64,57 +67,70 @@ impl Rewrite<'_> {
         Ok(sql::ast::of_query(query))
     }
 
-    /// Returns whether the rows can be copied beside writers: the statement may commit parts, and each row keeps its
-    /// time and its parents.
-    pub fn is_online(&self, session: &Session) -> bool {
-        let Some((old, new)) = self.old.hypertable().zip(self.new.hypertable()) else {
-            return false;
+    /// Returns whether each row of a series table keeps its time and its parents.
+    fn keeps_places(&self, new: &Hypertable) -> bool {
+        let type_in = |table: &Hypertable, id| {
+            table.column(id).map(|one| (one.column_type.clone(), one.second_digits))
         };
-        let type_in = |table: &Hypertable, id| table.column(id).map(|one| one.column_type.clone());
+        let Some(old) = self.old.hypertable() else {
+            return self.new.time_name() == self.old.time_name()
+                && type_in(new, new.time) == Some((ColumnType::TimestampTz, None));
+        };
         let stays = |id: &ColumnId| {
             type_in(old, *id) == type_in(new, *id)
                 && self.using.iter().all(|(other, _)| other != id)
         };
         let keys = &new.definition.foreign_keys;
-        session.may_commit_parts()
-            && old.time == new.time
+        old.time == new.time
             && *keys == old.definition.foreign_keys
             && keys.iter().flat_map(|key| &key.columns).chain([&new.time]).all(stays)
     }
 
     /// Makes the copy, and leaves its last round in the open transaction. Returns its id, and the commands that give it
-    /// its definition and its name once the old table is dropped.
-    pub async fn copy(&self, session: &Arc<Session>) -> Result<(TableId, Vec<Command>)> {
+    /// its definition and its name once the old table is dropped; `None` if it has to be made within the transaction.
+    pub async fn copy(&self, session: &Arc<Session>) -> Result<Option<(TableId, Vec<Command>)>> {
+        let new = self.new.hypertable().ok_or_else(|| Error::internal("a hypertable"))?;
+        let is_committed = session.database().catalog().table_by_id(self.old.id).is_some();
+        let paused =
+            if self.old.is_series() { None } else { paused_rows(session, self.old).await? };
+        if paused.is_none() && !(self.old.is_series() && is_committed && self.keeps_places(new)) {
+            return Ok(None);
+        }
         let id = session.reserve_ids(1).await?;
         let (database, name) = (self.old.database, copy_name(session.database().cluster(), id));
-        let mut hidden =
-            self.new.hypertable().cloned().ok_or_else(|| Error::internal("a hypertable"))?;
-        let relation = Box::new(Relation::Hypertable(hidden.clone()));
-        // The old table sees to these until the swap.
+        let mut hidden = Hypertable { drop_after: None, ..new.clone() };
+        // The old table sees to its foreign keys until the swap.
         hidden.definition.foreign_keys.clear();
-        hidden.drop_after = None;
-        hidden
-            .definition
-            .indexes
-            .iter_mut()
-            .for_each(|index| index.name = format!("{name}_{}_", index.id));
-        let names = self.new.definition().into_iter().flat_map(|table| &table.indexes);
-        let names = hidden
-            .definition
-            .indexes
-            .iter()
-            .zip(names)
-            .map(|(own, real)| (own.name.clone(), real.name.clone()));
-        let names: Vec<_> = names.chain([(name.clone(), self.new.name.clone())]).collect();
+        hidden.options.remove(UPSERT);
+        let renamed = hidden.definition.indexes.iter_mut().map(|index| {
+            let own = format!("{name}_{}_", index.id);
+            (own.clone(), std::mem::replace(&mut index.name, own))
+        });
+        let names: Vec<_> = renamed.chain([(name.clone(), self.new.name.clone())]).collect();
+        let create = Command::CreateRelation {
+            id,
+            database,
+            name,
+            relation: Box::new(Relation::Hypertable(hidden)),
+        };
+        // It may need a type that the transaction has created.
+        if session.database().catalog().with(&create).is_err() {
+            return Ok(None);
+        }
         let unfinished = Unfinished::new(session.database().meta(), id);
-        let hidden = Box::new(Relation::Hypertable(hidden));
-        session
-            .submit_all(vec![Command::CreateRelation { id, database, name, relation: hidden }])
-            .await?;
-        commit_part(session).await?;
-        let copy = session.catalog().table_by_id(id).cloned();
-        let copy = copy.ok_or_else(|| Error::internal("it was created"))?;
-        self.copy_in_rounds(session, &copy).await.map_err(|mut error| {
+        session.release_change_locks();
+        session.stop_clock();
+        session.submit_now(vec![create]).await.map_err(storage_error)?;
+        let copy = session
+            .catalog()
+            .table_by_id(id)
+            .cloned()
+            .ok_or_else(|| Error::internal("it was created"))?;
+        let copied = match paused {
+            Some(rows) => self.copy_ahead(session, &copy, None, rows).await,
+            None => self.copy_in_rounds(session, &copy).await,
+        };
+        copied.map_err(|mut error| {
             let named =
                 error.details.iter_mut().flat_map(|all| [&mut all.table, &mut all.constraint]);
             for text in named.flatten().chain([&mut error.message]) {
@@ -122,68 +138,89 @@ impl Rewrite<'_> {
             }
             error
         })?;
-        session.transaction.lock().unfinished = Some(unfinished);
-        let changes = [AlterTable::Define(relation), AlterTable::Rename(self.new.name.clone())];
-        let changes = changes.map(|change| Command::AlterTable { table: id, change });
-        Ok((
-            id,
-            [Command::ExpectTable { table: id, version: copy.version }]
-                .into_iter()
-                .chain(changes)
-                .collect(),
-        ))
+        session.transaction.lock().unfinished.push(unfinished);
+        let changes = [
+            AlterTable::Define(Box::new(Relation::Hypertable(new.clone()))),
+            AlterTable::Rename(self.new.name.clone()),
+        ];
+        let mut commands = vec![Command::ExpectTable { table: id, version: copy.version }];
+        commands.extend(changes.map(|change| Command::AlterTable { table: id, change }));
+        Ok(Some((id, commands)))
+    }
+
+    /// Commits rows to the copy in parts, in the place of those that it has at the `replaced` times.
+    async fn copy_ahead(
+        &self,
+        session: &Arc<Session>,
+        copy: &TableSchema,
+        mut replaced: Option<TimeRange>,
+        mut rows: BoxStream<'static, Result<RecordBatch>>,
+    ) -> Result<()> {
+        let mut has_more = true;
+        while has_more {
+            let (_aside, mut bytes) = (session.aside(), 0);
+            delete(session, copy, replaced.take())?;
+            while bytes < PART_BYTES
+                && let Some(batch) = rows.try_next().await?
+            {
+                bytes += batch.get_array_memory_size();
+                copy_rows(session, self.old, copy, Some(stream::iter([Ok(batch)]).boxed())).await?;
+            }
+            has_more = bytes >= PART_BYTES;
+            let _shared = session.without_deferred();
+            commit(session).await?;
+            session.allow_cancel();
+        }
+        Ok(())
     }
 
     async fn copy_in_rounds(&self, session: &Arc<Session>, copy: &TableSchema) -> Result<()> {
-        let mut mark = None;
-        for _ in 0..ROUNDS_MAX {
+        let (cluster, database) = (session.database().cluster(), self.old.database);
+        let mut written =
+            WrittenTimes::begin(cluster, database, self.old.id).await.map_err(storage_error)?;
+        for round in 0..ROUNDS_MAX {
             let begun = Instant::now();
-            mark = Some(self.copy_round(session, copy, mark.as_ref(), true).await?);
-            commit_part(session).await?;
+            let ranges = if round == 0 {
+                vec![TimeRange::ALL]
+            } else {
+                written.take().await.map_err(storage_error)?
+            };
+            let copied = async {
+                for times in ranges {
+                    self.copy_ahead(
+                        session,
+                        copy,
+                        (round > 0).then_some(times),
+                        self.rows(session, times).await?,
+                    )
+                    .await?;
+                }
+                Ok::<_, Error>(())
+            };
+            tokio::select! {
+            copied = copied => copied?,
+            error = written.follow() => return Err(storage_error(error)),
+            }
             if begun.elapsed() < SHORT_ROUND {
                 break;
             }
         }
-        let lock = session.lock_sets(&[(self.old.database, TimeRange::ALL)], &[]).await?;
-        let mark = self.copy_round(session, copy, mark.as_ref(), false).await?;
-        session.rely_on(self.old, mark, lock);
+        let lock = session.lock_sets(&[(database, TimeRange::ALL)], &[]).await?;
+        for times in written.take().await.map_err(storage_error)? {
+            delete(session, copy, Some(times))?;
+            copy_rows(session, self.old, copy, Some(self.rows(session, times).await?)).await?;
+        }
+        session.rely_on(self.old, written.into_mark(), lock);
         Ok(())
     }
 
-    /// Copies what was written since a mark, or all. Returns the mark for the next round.
-    async fn copy_round(
+    async fn rows(
         &self,
         session: &Arc<Session>,
-        copy: &TableSchema,
-        since: Option<&ReadMark>,
-        commits_parts: bool,
-    ) -> Result<ReadMark> {
-        let (cluster, database) = (session.database().cluster(), self.old.database);
-        let mark = cluster.mark(database, self.old.id).await.map_err(storage_error)?;
-        let written = match since {
-            Some(since) => cluster.written_times(since).await.map_err(storage_error)?,
-            None => vec![TimeRange::ALL],
-        };
-        for times in written {
-            if let Some(holder) = session.holder().filter(|_| since.is_some()) {
-                let filter = SeriesFilter::default();
-                let change = RowChange::DeleteMatching { table: copy.id, filter, times };
-                let delete = vec![UncommittedChange { database, change }];
-                holder.add(delete, &session.database().catalog(), session.consistency())?;
-            }
-            let (query, params) = self.rows_within(session, times)?;
-            let mut rows = coalesce_batches(planning::query(session, &query, &params).await?);
-            let mut bytes = 0;
-            while let Some(batch) = rows.try_next().await? {
-                bytes += batch.get_array_memory_size();
-                copy_rows(session, self.old, copy, Some(stream::iter([Ok(batch)]).boxed())).await?;
-                if commits_parts && bytes >= PART_BYTES {
-                    commit_part(session).await?;
-                    bytes = 0;
-                }
-            }
-        }
-        Ok(mark)
+        times: TimeRange,
+    ) -> Result<BoxStream<'static, Result<RecordBatch>>> {
+        let (query, params) = self.rows_within(session, times)?;
+        Ok(coalesce_batches(planning::query(session, &query, &params).await?).err_into().boxed())
     }
 
     fn rows_within(
@@ -209,4 +246,12 @@ impl Rewrite<'_> {
         let from = Fragment::fill("{0} WHERE {1}", &[&name, &Fragment::join(" AND ", terms)]);
         Ok((self.selection(&from)?, params))
     }
+}
+
+fn delete(session: &Session, copy: &TableSchema, times: Option<TimeRange>) -> Result<()> {
+    let Some((holder, times)) = session.holder().zip(times) else { return Ok(()) };
+    let change =
+        RowChange::DeleteMatching { table: copy.id, filter: SeriesFilter::default(), times };
+    let delete = vec![UncommittedChange { database: copy.database, change }];
+    holder.add(delete, &session.database().catalog(), session.consistency()).map(drop)
 }

@@ -65,14 +65,6 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
     })
 }
 
-/// Commits what a statement has done so far, as [`Session::may_commit_parts`] allows. It can still be cancelled.
-pub(crate) async fn commit_part(session: &Arc<Session>) -> Result<()> {
-    commit(session).await?;
-    session.forget_changes();
-    session.allow_cancel();
-    Ok(())
-}
-
 impl Session {
     /// Returns whether a statement that commits by itself starts again after an error.
     pub(super) fn may_retry(&self, error: &Error, attempts: usize) -> bool {
@@ -112,7 +104,7 @@ impl Session {
         self.running_now().upgrade().map_or(Ok(()), |running| running.begin_to_apply())
     }
 
-    pub(super) fn allow_cancel(&self) {
+    pub(crate) fn allow_cancel(&self) {
         if let Some(running) = self.running_now().upgrade() {
             running.applies.store(false, Ordering::Release);
         }
@@ -134,7 +126,8 @@ impl Session {
             .filter(|_| read.is_empty() && changes.is_empty());
         if !read.is_empty() {
             let all = [(read[0].0, TimeRange::ALL)];
-            let taken = self.transaction.lock().series_lock.take();
+            let taken =
+                self.transaction.lock().series_lock.take().and_then(|lock| lock.lock().take());
             lock = match taken.filter(|_| read == all) {
                 None => Some(self.lock_sets(&read, &changes).await?),
                 taken => taken,

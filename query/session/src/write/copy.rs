@@ -31,6 +31,9 @@ const COMMIT_BYTES: usize = 4 << 20;
 /// The same within the hour that clocks repeat, whose rows are told apart only within one batch.
 const REPEATED_HOUR_BYTES: usize = 32 << 20;
 
+/// So many bytes are held back to find the first row.
+const FIRST_BYTES: usize = 1 << 20;
+
 /// The format of a COPY.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CopyFormat {
@@ -68,8 +71,14 @@ pub enum Destination {
     Ordinary(Box<OrdinaryCopy>),
 }
 
+/// Looks at the first bytes of a COPY, and may return another one that takes them.
+pub type Redirect =
+    Box<dyn for<'a> FnOnce(&'a [u8]) -> BoxFuture<'a, Result<Option<CopyIn>>> + Send + Sync>;
+
 /// Rows on their way into a series table.
 pub struct SeriesCopy {
+    /// Set while the first bytes are held back, which decide the kind of the table.
+    pub undecided: Option<(Vec<u8>, Redirect)>,
     database: Arc<QueryRuntime>,
     decoder: Decoder,
     /// `None` for a file, whose statement reports on all its files.
@@ -129,18 +138,39 @@ impl CopyIn {
     /// # Errors
     /// A bad row, with its line and column and the line up to which rows are kept.
     pub fn push<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
+        if let Destination::Series(copy) = &mut self.0
+            && let Some((first, _)) = &mut copy.undecided
+        {
+            first.extend_from_slice(bytes);
+            let is_due = first.len() >= FIRST_BYTES;
+            return Box::pin(async move { if is_due { self.decide().await } else { Ok(()) } });
+        }
         match &mut self.0 {
             Destination::Series(copy) => copy.push(bytes),
             Destination::Ordinary(copy) => Box::pin(copy.push(bytes)),
         }
     }
 
+    async fn decide(&mut self) -> Result<()> {
+        let Destination::Series(copy) = &mut self.0 else { return Ok(()) };
+        let Some((first, redirect)) = copy.undecided.take() else { return Ok(()) };
+        if let Some(mut other) = redirect(&first).await? {
+            copy.running.take().into_iter().for_each(|running| other.keep_running(running));
+            *self = other;
+        }
+        self.push(&first).await
+    }
+
     /// Ends the rows: all are stored when this returns. Returns their number.
     ///
     /// # Errors
     /// As [`CopyIn::push`]; an unfinished last row.
-    pub fn finish(self) -> BoxFuture<'static, Result<u64>> {
+    pub fn finish(mut self) -> BoxFuture<'static, Result<u64>> {
         match self.0 {
+            Destination::Series(ref copy) if copy.undecided.is_some() => Box::pin(async move {
+                self.decide().await?;
+                self.finish().await
+            }),
             Destination::Series(copy) => copy.finish(),
             Destination::Ordinary(copy) => Box::pin(copy.finish()),
         }
@@ -157,6 +187,7 @@ impl SeriesCopy {
         Self {
             database,
             decoder,
+            undecided: None,
             remarks: None,
             builder: RowsBuilder::new(target),
             replaced: Arc::default(),

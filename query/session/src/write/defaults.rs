@@ -127,9 +127,12 @@ pub async fn check_default(
 pub(super) async fn constant_default(
     session: &Session,
     database: &Arc<meta::Database>,
+    table: &TableSchema,
     column: &Column,
 ) -> Option<ScalarValue> {
-    let target = target_of(session, database, column);
+    let mut target = target_of(session, database, column);
+    // The definition says to which digits a time is rounded.
+    Arc::make_mut(&mut target.table).relation.clone_from(&table.relation);
     match Box::pin(value(session, column.default.as_ref()?, column, &target)).await.ok()? {
         Value::Constant(value) => Some(value),
         Value::Volatile(_) => None,

@@ -13,7 +13,6 @@ use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::write::defaults::constant_default;
-use crate::write::insert::second_digits;
 
 /// The most bytes of a text that is filled in. A flush repeats it for each row in memory.
 const TEXT_BYTES_MAX: usize = 128;
@@ -23,10 +22,10 @@ pub async fn fill_of(session: &Session, table: &TableSchema, column: &Column) ->
     let ColumnKind::Field(value_type) = column.kind else { return None };
     let catalog = session.catalog();
     let database = catalog.database_by_id(table.database)?;
-    let value = constant_default(session, database, column).await?;
+    let value = constant_default(session, database, table, column).await?;
     let is_long = value.try_as_str().flatten().is_some_and(|text| text.len() > TEXT_BYTES_MAX);
-    let is_rounded = second_digits(table, column).is_some();
-    if value.is_null() || is_long || is_rounded || catalog.has_thin_buckets(database.id) {
+
+    if value.is_null() || is_long || catalog.has_thin_buckets(database.id) {
         return None;
     }
     let fill = Fill(PointsColumn { id: column.id, value_type, values: value.to_array().ok()? });
@@ -35,11 +34,16 @@ pub async fn fill_of(session: &Session, table: &TableSchema, column: &Column) ->
 
 /// Gives a column that the session has just added its default in all rows. Returns whether it did.
 pub async fn fill(session: &Arc<Session>, table: &TableSchema, column: &str) -> Result<bool> {
-    let Some(holder) = session.holder() else { return Ok(false) };
     let catalog = session.catalog();
     let added = catalog.table_by_id(table.id).and_then(|new| Some((new, new.column(column)?)));
     let (table, column) = added.ok_or_else(|| Error::internal("the column was added"))?;
     let Some(fill) = fill_of(session, table, column).await else { return Ok(false) };
+    hold(session, table, fill)
+}
+
+/// Adds a fill to the open transaction. Returns whether there is one.
+pub fn hold(session: &Session, table: &TableSchema, fill: Fill) -> Result<bool> {
+    let Some(holder) = session.holder() else { return Ok(false) };
     let change = RowChange::Fill { table: table.id, fill };
     let change = UncommittedChange { database: table.database, change };
     holder.add(vec![change], &session.database().catalog(), session.consistency()).map(|_| true)

@@ -3,21 +3,25 @@
 //! A writer looks for its keys among the stored rows. COMMIT looks again, under the change locks, if
 //! those times were written meanwhile.
 
+use std::pin::Pin;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, BooleanArray, LargeBinaryArray};
-use datafusion::arrow::compute::filter_record_batch;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, LargeBinaryArray};
+use datafusion::arrow::buffer::BooleanBuffer;
+use datafusion::arrow::compute::{cast, filter_record_batch, max, min};
+use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::stored::to_stored;
 use foldhash::HashSet;
-use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use model::hypertable::Hypertable;
 use model::ordinary::{ColumnDefault, Index};
 use model::{Points, TableSchema, sqlstate};
-use ordinary_tables::key::key_bytes;
+use ordinary_tables::key::{key_bytes, surely_differ};
 use ordinary_tables::write::hypertable::{distinct_rows, duplicate};
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
@@ -51,9 +55,9 @@ pub(super) fn append<'a>(
         let on = insert.and_then(|(insert, _)| insert.on.as_ref()).filter(|_| rows.num_rows() > 0);
         let skips = matches!(on_conflict(on, &target)?, OnConflict::Nothing);
         let keys: Vec<&Index> = hypertable.unique_indexes().collect();
-        let is_stored_key = |key: &&Index| hypertable.is_key_of(key, &hypertable.layout);
+
         match insert.filter(|_| on.is_some() && !keys.is_empty()) {
-            Some(insert) if keys.iter().all(is_stored_key) => {
+            Some(insert) if hypertable.has_only_stored_key() => {
                 let points = points_of(session, &target, &rows).await?;
                 return insert_knowing(session, insert, &target, points).await;
             }
@@ -65,7 +69,7 @@ pub(super) fn append<'a>(
         if skips && keys.len() > 1 {
             rows = free_in_all_keys(session, &target, &keys, &rows).await?;
         }
-        for key in keys {
+        for key in keys.into_iter().filter(|_| !hypertable.upserts()) {
             rows = with_free_keys(session, &target, key, rows, skips).await?;
         }
         let mut changed = ChangedRows::counted(rows.num_rows() as u64);
@@ -101,11 +105,10 @@ pub(super) async fn commit_grouped(
     rows: &RecordBatch,
     insert: (&ast::Insert, &[ScalarValue]),
 ) -> Result<Option<ChangedRows>> {
-    let has_only_stored_key = table.hypertable().is_some_and(|table| {
-        let mut keys = table.unique_indexes().peekable();
-        keys.peek().is_some() && keys.all(|key| table.is_key_of(key, &table.layout))
-    });
-    if !has_only_stored_key || rows.num_rows() > ROWS_FEW {
+    let reads_key = |table: &Hypertable| {
+        table.has_only_stored_key() && (insert.0.on.is_some() || !table.upserts())
+    };
+    if !table.hypertable().is_some_and(reads_key) || rows.num_rows() > ROWS_FEW {
         return Ok(None);
     }
     let target = whole_target(session, table)?;
@@ -150,7 +153,7 @@ async fn free_in_all_keys(
     }
     let mut all = Vec::new();
     for (keys, new) in &written {
-        all.push((new.unstored(session, keys).await?, keys));
+        all.push((unstored(keys, new.stored(session).await?).await?, keys));
     }
     let stays = |row: usize| {
         let is_free =
@@ -230,26 +233,37 @@ impl NewKeys {
 
     /// Tells for each key whether neither a stored row nor an earlier key has it.
     pub(crate) async fn are_free(&self, session: &Arc<Session>) -> Result<BooleanArray> {
+        let mut stored = self.stored(session).await?.peekable();
+        // Rows that come in the order of time meet no others.
+        if Pin::new(&mut stored).peek().await.is_none() && surely_differ(&self.columns) {
+            return Ok(BooleanBuffer::new_set(self.columns[0].len()).into());
+        }
         let keys = key_bytes(&self.columns)?;
-        let mut free = self.unstored(session, &keys).await?;
+        let mut free = unstored(&keys, stored.boxed()).await?;
         Ok(keys.iter().map(|key| Some(key.is_none_or(|key| free.remove(key)))).collect())
     }
 
-    /// Returns those of its keys that no stored row has.
-    async fn unstored<'k>(
+    /// Reads the stored keys that may be among its own.
+    async fn stored(
         &self,
         session: &Arc<Session>,
-        keys: &'k LargeBinaryArray,
-    ) -> Result<HashSet<&'k [u8]>> {
-        let mut free = HashSet::default();
-        free.reserve(keys.len());
-        free.extend(keys.iter().flatten());
-        let mut stored = planning::query(session, &self.query, &self.params).await?;
-        while let Some(rows) = stored.try_next().await? {
-            key_bytes(rows.columns())?.iter().flatten().for_each(|key| _ = free.remove(key));
-        }
-        Ok(free)
+    ) -> Result<BoxStream<'static, Result<RecordBatch>>> {
+        Ok(planning::query(session, &self.query, &self.params).await?.err_into().boxed())
     }
+}
+
+/// Returns those keys that are not among the stored ones.
+async fn unstored<'k>(
+    keys: &'k LargeBinaryArray,
+    mut stored: BoxStream<'static, Result<RecordBatch>>,
+) -> Result<HashSet<&'k [u8]>> {
+    let mut free = HashSet::default();
+    free.reserve(keys.len());
+    free.extend(keys.iter().flatten());
+    while let Some(rows) = stored.try_next().await? {
+        key_bytes(rows.columns())?.iter().flatten().for_each(|key| _ = free.remove(key));
+    }
+    Ok(free)
 }
 
 /// Returns a row for each distinct value, unless they are many.
@@ -260,10 +274,10 @@ fn few_distinct(values: &ArrayRef) -> Result<Option<Vec<usize>>> {
 
 /// Returns the rows with the least and the greatest value.
 fn extremes(values: &ArrayRef) -> Result<Option<(usize, usize)>> {
-    let order = datafusion::arrow::array::make_comparator(values, values, Default::default())?;
-    let rows = || (0..values.len()).filter(|row| values.is_valid(*row));
-    let compare = |one: &usize, other: &usize| order(*one, *other);
-    Ok(rows().min_by(compare).zip(rows().max_by(compare)))
+    let numbers = cast(values, &DataType::Int64)?;
+    let numbers = numbers.as_primitive::<Int64Type>();
+    let row_of = |number: i64| numbers.iter().position(|other| other == Some(number));
+    Ok(min(numbers).and_then(row_of).zip(max(numbers).and_then(row_of)))
 }
 
 /// Refuses an UPDATE of a column whose uniqueness storage does not see to.

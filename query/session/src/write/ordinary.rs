@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use analyzer::{Dialect, Parameters};
 use bytes::Bytes;
-use cluster::LockMode;
+use cluster::{LockMode, RowChanges, Transaction};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
@@ -27,10 +27,8 @@ use meta::Catalog;
 use model::ordinary::ForeignKey;
 use model::{DatabaseId, TableSchema};
 use ordinary_tables::define::Step;
-pub use ordinary_tables::write::Rows;
-use ordinary_tables::write::{
-    Clock, Context, Host, Outcome, Parts, Relation, is_stale, keep_default, target_name,
-};
+
+use ordinary_tables::write::{Clock, Context, Host, Outcome, Relation, is_stale, target_name};
 use sql::ast::{parts, select_from_all, table_as};
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -39,7 +37,7 @@ use crate::planning;
 use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::state::transaction::checks::ReadingLeaders;
-use crate::write::commit::{commit, commit_part};
+use crate::write::commit::commit;
 use crate::write::hypertable::commit_grouped;
 use crate::write::points::WriteContext;
 use crate::write::returned::{ChangedRows, NamedRows, by_formulas};
@@ -153,7 +151,7 @@ pub fn atomically<'a, T: Send + 'a>(
         let (notices, mut attempt) = (session.notices_count(), 1);
         loop {
             session.begin_implicit();
-            session.transaction.lock().is_alone = true;
+
             let outcome = async {
                 if attempt > UNLOCKED_ATTEMPTS {
                     let lock = session
@@ -214,45 +212,17 @@ async fn until_current<'a, T>(
     }
 }
 
-/// The rows' side of a change of definition. It is called inside [`atomically`], before the catalog command is submitted.
-pub fn redefine<'a>(
-    session: &'a Arc<Session>,
-    old: Option<&'a TableSchema>,
-    new: Option<&'a TableSchema>,
-    rows: Rows,
-) -> BoxFuture<'a, Result<()>> {
-    Box::pin(async move {
-        let writing = Writing::of(session);
-        ordinary_tables::write::redefine(&writing.context()?, old, new, rows).await
-    })
+/// The rows' side of a change of definition. It is called inside [`atomically`], before the step's commands are submitted.
+pub async fn redefine(session: &Arc<Session>, step: &mut Step) -> Result<()> {
+    ordinary_tables::write::redefine(&Writing::of(session).context()?, step).await
 }
 
-/// Takes what need not be done in one commit out of the step of an ordinary table: constant defaults go into the
-/// catalog, and a large table is written in parts.
-pub async fn lighten(session: &Arc<Session>, step: &mut Step) -> Result<()> {
-    keep_default(&Writing::of(session).context()?, step).await;
-    if !session.may_commit_parts() {
-        return Ok(());
-    }
-    let begun = Parts::begin(&Writing::of(session).context()?, step).await?;
-    let Some((mut parts, commands)) = begun else { return Ok(()) };
-    session.submit_all(commands).await?;
-    commit_part(session).await?;
-    let written = async {
-        while !parts.write_next(&Writing::of(session).context()?).await? {
-            commit_part(session).await?;
-        }
-        Ok(())
-    };
-    let written = written.await;
-    if written.is_err() {
-        session.forget_changes();
-        // If this fails too, the next writer does it.
-        if parts.give_up(&Writing::of(session).context()?).await.is_ok() {
-            commit_part(session).await.ok();
-        }
-    }
-    written
+/// Pauses the writers of a large ordinary table, and returns its rows.
+pub(crate) async fn paused_rows(
+    session: &Arc<Session>,
+    table: &TableSchema,
+) -> Result<Option<BoxStream<'static, Result<RecordBatch>>>> {
+    ordinary_tables::write::hypertable::paused_rows(&Writing::of(session).context()?, table).await
 }
 
 /// Checks the deferred foreign keys of a transaction that commits.
@@ -442,6 +412,28 @@ impl Host for Writing<'_> {
         is_alone: bool,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(self.session.lock_rows(keys, mode, is_alone))
+    }
+
+    fn lock_fence<'a>(&'a self, fence: &'a Bytes) -> BoxFuture<'a, Result<()>> {
+        self.session.release_change_locks();
+        self.lock(std::slice::from_ref(fence), LockMode::Exclusive, false)
+    }
+
+    fn commit_ahead(&self, rows: Vec<(DatabaseId, RowChanges)>) -> BoxFuture<'_, Result<()>> {
+        let committed = self
+            .session
+            .database()
+            .cluster()
+            .commit(Transaction { rows, ..Transaction::default() });
+        Box::pin(async move { committed.await.map_err(storage_error) })
+    }
+
+    fn reserve_spaces<'a>(
+        &'a self,
+        table: &'a TableSchema,
+        next_space: u32,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(self.session.reserve_spaces(table, next_space))
     }
 
     fn account(&self, rows: usize, bytes: usize) -> BoxFuture<'_, Result<()>> {

@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
+use model::hypertable::UPSERT;
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use values::error::Error;
 
@@ -38,7 +39,7 @@ pub(super) enum Verb {
 pub(super) fn follow_next_word(p: &Parser<'_>) -> bool {
     let is_prefixed = |name: &str| {
         let prefix = name.split('.').next().unwrap_or_default();
-        ["timescaledb", "tsdb"].iter().any(|known| known.eq_ignore_ascii_case(prefix))
+        ["timescaledb", "tsdb", UPSERT].iter().any(|known| known.eq_ignore_ascii_case(prefix))
     };
     p.peek_nth_token_ref(1).token == Token::LParen
         && matches!(&p.peek_nth_token_ref(2).token, Token::Word(word) if is_prefixed(&word.value))
@@ -53,9 +54,13 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<Option<Hypertabl
         let whole = object_name(p)?.join(".");
         let option = ["timescaledb.", "tsdb."].iter().find_map(|prefix| whole.strip_prefix(prefix));
         let value = if verb == Verb::Reset { None } else { Some(value(p)?) };
-        match (option.unwrap_or_default(), value) {
+        match (option.unwrap_or(if whole == UPSERT { UPSERT } else { "" }), value) {
+            (UPSERT, value) => {
+                let is_set = value.as_deref().map_or(Ok(false), is_true)?;
+                options.others.push((UPSERT.to_owned(), is_set.then(|| "true".to_owned())));
+            }
             ("hypertable", Some(value)) if verb == Verb::With => {
-                is_hypertable = !["false", "off", "0"].contains(&value.to_lowercase().as_str());
+                is_hypertable = is_true(&value)?;
             }
             ("partition_column", Some(column)) if verb == Verb::With => options.time = Some(column),
             ("chunk_interval" | "chunk_time_interval", Some(length)) => {
@@ -108,4 +113,16 @@ fn column_list(text: &str) -> Parsed<Vec<String>> {
         columns.push(name(&mut p)?);
     }
     Ok(columns)
+}
+
+fn is_true(value: &str) -> Parsed<bool> {
+    match value.to_lowercase().as_str() {
+        "true" | "t" | "on" | "yes" | "1" => Ok(true),
+        "false" | "f" | "off" | "no" | "0" => Ok(false),
+        _ => Err(Error::new(
+            INVALID_PARAMETER_VALUE,
+            format!("invalid value for a boolean option: {value}"),
+        )
+        .into()),
+    }
 }

@@ -72,10 +72,11 @@ fn table_constraint(p: &mut Parser<'_>) -> Parsed<Option<Constraint>> {
     } else {
         return Ok(None);
     };
-    if take_all(p, &["NOT", "VALID"]) {
-        return Err(refused("NOT VALID", "leave it out: existing rows are checked"));
+    let is_unvalidated = take_all(p, &["NOT", "VALID"]);
+    if is_unvalidated && rule.key().is_some() {
+        return Err(refused("NOT VALID for a key", "leave it out: existing rows are checked"));
     }
-    Ok(Some(Constraint { name, rule }))
+    Ok(Some(Constraint { name, rule, is_unvalidated }))
 }
 
 /// Reads what follows PRIMARY KEY or UNIQUE. Behind a column there is no list of columns.
@@ -179,12 +180,15 @@ fn column(p: &mut Parser<'_>, constraints: &mut Vec<Constraint>) -> Parsed<NewCo
             nullable.push(may_be_null);
         } else if word(p, 0) == "DEFAULT" {
             defaults.push(default_value(p)?.map(NewDefault::Expression));
+        } else if is_at_parenthesis(p, 3) && take_all(p, &["GENERATED", "ALWAYS", "AS"]) {
+            defaults.push(Some(NewDefault::Generated(Box::new(p.parse_expr()?))));
+            expect(p, "STORED")?;
         } else if take(p, "GENERATED") {
             let (is_always, options) = identity(p)?;
             defaults.push(Some(NewDefault::Identity { is_always, options }));
             nullable.push(false);
         } else if let Some(rule) = column_rule(p, &column)? {
-            constraints.push(Constraint { name, rule });
+            constraints.push(Constraint { name, rule, is_unvalidated: false });
         } else if name.is_some() {
             return Err(expected(p, "a constraint"));
         } else if !collation(p)? {
@@ -226,9 +230,7 @@ fn column_rule(p: &mut Parser<'_>, column: &str) -> Parsed<Option<Rule>> {
 fn identity(p: &mut Parser<'_>) -> Parsed<(bool, SequenceOptions)> {
     let is_always = is_always(p)?;
     expect(p, "AS")?;
-    if !take(p, "IDENTITY") {
-        return Err(refused("a generated column", "compute it in a view"));
-    }
+    expect(p, "IDENTITY")?;
     let mut options = SequenceOptions::default();
     if p.consume_token(&Token::LParen) {
         options = sequences::options(p)?;
@@ -285,6 +287,9 @@ fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
         let (if_exists, name) = (if_exists(p), name(p)?);
         return Ok(TableAction::DropColumn { name, if_exists, cascade: cascade(p) });
     }
+    if take_all(p, &["VALIDATE", "CONSTRAINT"]) {
+        return name(p).map(TableAction::ValidateConstraint);
+    }
     if take_all(p, &["RENAME", "TO"]) {
         return Ok(TableAction::Rename(name(p)?));
     }
@@ -309,7 +314,7 @@ fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
         return Ok(TableAction::AlterColumn(name(p)?, column_action(p)?));
     }
     const OTHERS: &str =
-        "ALTER ATTACH CLUSTER DETACH DISABLE ENABLE FORCE INHERIT NO REPLICA RESET SET VALIDATE";
+        "ALTER ATTACH CLUSTER DETACH DISABLE ENABLE FORCE INHERIT NO REPLICA RESET SET";
     let first = word(p, 0);
     if OTHERS.split(' ').any(|other| other == first) {
         p.advance_token();

@@ -107,6 +107,8 @@ pub enum NewDefault {
     /// An SQL expression.
     Expression(String),
     Serial,
+    /// `GENERATED ALWAYS AS (…) STORED`.
+    Generated(Box<ast::Expr>),
     Identity {
         is_always: bool,
         options: SequenceOptions,
@@ -118,6 +120,8 @@ pub enum NewDefault {
 pub struct Constraint {
     pub name: Option<String>,
     pub rule: Rule,
+    /// NOT VALID, which only ALTER TABLE heeds.
+    pub is_unvalidated: bool,
 }
 
 /// What a constraint demands.
@@ -189,6 +193,7 @@ pub enum TableAction {
     },
     AlterColumn(String, ColumnAction),
     AddConstraint(Constraint),
+    ValidateConstraint(String),
     DropConstraint {
         name: String,
         if_exists: bool,
@@ -330,7 +335,8 @@ impl fmt::Display for TableAction {
             Self::Options(_) => f.write_str("SET (timescaledb.…)"),
             Self::DropColumn { name, .. } => write!(f, "DROP {}", quoted(name)),
             Self::AlterColumn(name, action) => write!(f, "ALTER {} {action}", quoted(name)),
-            Self::AddConstraint(Constraint { name, rule }) => {
+            Self::ValidateConstraint(name) => write!(f, "VALIDATE CONSTRAINT {}", quoted(name)),
+            Self::AddConstraint(Constraint { name, rule, .. }) => {
                 f.write_str("ADD ")?;
                 name.iter().try_for_each(|name| write!(f, "CONSTRAINT {} ", quoted(name)))?;
                 match rule {

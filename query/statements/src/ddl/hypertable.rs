@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
+use cluster::Fill;
 use datafusion::sql::sqlparser::ast;
 use futures::{StreamExt, TryStreamExt};
 use meta::{AlterTable, Command, Formats};
-use model::hypertable::Hypertable;
-use model::ordinary::{ColumnDefault, ColumnType, OrdinaryColumn, Relation};
+use model::hypertable::{Hypertable, UPSERT};
+use model::ordinary::{ColumnDefault, OrdinaryColumn, Relation};
 use model::{ColumnId, TableId, TableSchema};
-use ordinary_tables::define::{RowsChange, Step, define_as};
+use ordinary_tables::define::{RowsChange, Step, define_as, keeps_fields};
 use ordinary_tables::write::hypertable::{keys_query, violations_of};
 use runtime::access::{Need, Object};
 use session::Session;
@@ -22,8 +23,9 @@ use session::timescale::chunks::schedule_retention;
 use session::timescale::rewrite::Rewrite;
 use session::write::change;
 use session::write::coalesce::coalesce_batches;
-use session::write::fill::{fill, fill_of};
-use session::write::ordinary::{Rows, check_foreign_key, copy_rows, redefine};
+use session::write::fill::{self, fill_of};
+use session::write::first_row::has_rows;
+use session::write::ordinary::{check_foreign_key, copy_rows, redefine};
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
 
@@ -59,7 +61,16 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
         Some(RowsChange::Keep(using)) => using,
         None => Vec::new(),
     };
-    if !(using.is_empty() && keeps_values(&old, &new)) || updates_many(session, &old, &new).await? {
+    if !(using.is_empty() && keeps_values(&old, &new)) {
+        return replace(session, &old, &new, &using).await;
+    }
+    // A step adds one column at most.
+    let added = new.columns.get(old.columns.len()).filter(|column| column.default.is_some());
+    let fill = match added {
+        Some(added) => fill_of(session, &new, added).await,
+        None => None,
+    };
+    if added.is_some() && fill.is_none() && updates_many(session, &old).await? {
         return replace(session, &old, &new, &using).await;
     }
     let layout = |table: &TableSchema| table.hypertable().map(|table| table.layout.clone());
@@ -74,7 +85,7 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
         )));
         new.define(Relation::Hypertable(Hypertable { layout, ..hypertable.clone() }));
     }
-    alter_in_place(session, &old, &new, commands).await
+    alter_in_place(session, &old, &new, fill, commands).await
 }
 
 fn name_of(session: &Session, table: &TableSchema) -> Result<Fragment> {
@@ -88,39 +99,19 @@ fn database_name(session: &Session, table: &TableSchema) -> Result<String> {
 
 /// Returns whether the stored values of a hypertable are those of its new definition too.
 fn keeps_values(old: &TableSchema, new: &TableSchema) -> bool {
-    use ColumnType::{F32, F64, I16, I32, I64, Numeric, Text, Varchar};
     let Some((old, new)) = old.hypertable().zip(new.hypertable()) else { return false };
     let keeps = |column: &OrdinaryColumn| {
         let Some(before) = old.column(column.id) else {
             return column.default.as_ref().is_none_or(|default| default.sequence().is_none());
         };
-        match (&before.column_type, &column.column_type) {
-            (I16, I32 | I64)
-            | (I32, I64)
-            | (F32, F64)
-            | (Text | Varchar(_), Text | Varchar(None)) => true,
-            (Varchar(Some(from)), Varchar(Some(to))) => from <= to,
-            (from @ Numeric(Some((digits, scale))), to @ Numeric(Some((more, same)))) => {
-                digits <= more && scale == same && from.stored() == to.stored()
-            }
-            (from, to) => from == to && !column.rounds(before),
-        }
+        keeps_fields(&before.column_type, &column.column_type) && !column.rounds(before)
     };
     old.time == new.time && new.definition.columns.iter().all(keeps)
 }
 
 /// Returns whether the default of a new column is to update so many rows that a copy, which is kept on disk, serves better.
-async fn updates_many(
-    session: &Arc<Session>,
-    old: &TableSchema,
-    new: &TableSchema,
-) -> Result<bool> {
-    let is_new = |id| old.columns.iter().all(|column| column.id != id);
-    let mut updates = false;
-    for column in new.columns.iter().filter(|one| one.default.is_some() && is_new(one.id)) {
-        updates |= fill_of(session, new, column).await.is_none();
-    }
-    if !updates || outlives_rows(session, old) {
+async fn updates_many(session: &Arc<Session>, old: &TableSchema) -> Result<bool> {
+    if outlives_rows(session, old) {
         return Ok(false);
     }
     let parts = [&name_of(session, old)?, &Fragment::integer(UPDATED_ROWS_MAX)];
@@ -134,6 +125,7 @@ async fn alter_in_place(
     session: &Arc<Session>,
     old: &TableSchema,
     new: &TableSchema,
+    mut fill: Option<Fill>,
     mut commands: Vec<Command>,
 ) -> Result<()> {
     define_as(&mut commands, new);
@@ -148,7 +140,9 @@ async fn alter_in_place(
     let definition = new.definition().ok_or_else(|| Error::internal("a hypertable is defined"))?;
     let mut filled = Vec::new();
     for column in definition.columns.iter().filter(|column| before.position(column.id).is_none()) {
-        if fill(session, new, &column.name).await? {
+        if let Some(fill) = fill.take()
+            && fill::hold(session, new, fill)?
+        {
             filled.push(column.id);
         } else if let Some(ColumnDefault::Expression(_)) = column.default {
             let parts = [&name, &Fragment::name(&column.name)];
@@ -163,11 +157,7 @@ async fn alter_in_place(
             return Err(violation.error);
         }
     }
-    for key in definition
-        .foreign_keys
-        .iter()
-        .filter(|new| before.foreign_keys.iter().all(|old| old.id != new.id))
-    {
+    for key in definition.foreign_keys.iter().filter(|key| definition.validates(&before, key.id)) {
         let _leaders = ReadingLeaders::begin(session);
         let keys = checked_rows(session, new, &keys_query(&name, new, key)?).await?;
         check_foreign_key(session, new, key, keys).await?;
@@ -192,14 +182,23 @@ async fn replace(
             "create another table WITH (tsdb.hypertable), and fill it with INSERT … SELECT",
         ));
     }
-    if old.declared().is_some() {
+    if old.definition().is_none() {
         refuse_nanoseconds(session, old, &name_of(session, old)?, "a hypertable").await?;
     }
     let (rewrite, _leaders) = (Rewrite { old, new, using }, ReadingLeaders::begin(session));
-    let (id, last) = match rewrite.is_online(session) {
-        true => Box::pin(rewrite.copy(session)).await?,
-        false => (copy_at_once(session, rewrite).await?, Vec::new()),
+    // An empty table is not worth the commits of a copy beside writers.
+    let is_empty = old.definition().is_none()
+        && !has_rows(session, &[database_name(session, old)?, old.name.clone()]).await?;
+    let copied = if is_empty { None } else { Box::pin(rewrite.copy(session)).await? };
+    let (id, last) = match copied {
+        Some(copied) => copied,
+        None => (copy_at_once(session, rewrite).await?, Vec::new()),
     };
+    if !old.is_series() {
+        let old = Some(Arc::new(old.clone()));
+        redefine(session, &mut Step { old, rows: Some(RowsChange::Truncate), ..Step::default() })
+            .await?;
+    }
     let mut commands = with_owner(session, old, id);
     if !last.is_empty() {
         commands.insert(0, Command::ExpectTable { table: old.id, version: old.version });
@@ -220,11 +219,14 @@ async fn replace(
 /// Puts a table aside, and copies its rows to a new one, all in the open transaction. Returns the new one's id.
 async fn copy_at_once(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<TableId> {
     let Rewrite { old, new, .. } = rewrite;
-    session.unlock_series();
+    session.release_change_locks();
     let (id, database) = (session.reserve_ids(1).await?, old.database);
     let aside = TableSchema { name: format!("__replaced_{id}"), ..old.clone() };
-    let relation =
-        new.relation.clone().ok_or_else(|| Error::internal("a hypertable is defined"))?;
+    let defined = new.hypertable().ok_or_else(|| Error::internal("a hypertable is defined"))?;
+    // Rows whose keys become equal must not replace each other.
+    let mut strict = defined.clone();
+    strict.options.remove(UPSERT);
+    let relation = Box::new(Relation::Hypertable(strict));
     let mut commands = put_aside(old, &aside.name);
     commands.push(Command::CreateRelation { id, database, name: new.name.clone(), relation });
     session.submit_all(commands).await?;
@@ -242,8 +244,9 @@ async fn copy_at_once(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<Ta
         false => None,
     };
     copy_rows(session, old, &copy, selected).await?;
-    if !old.is_series() {
-        redefine(session, Some(old), None, Rows::Truncate).await?;
+    if defined.upserts() {
+        let change = AlterTable::Define(Box::new(Relation::Hypertable(defined.clone())));
+        session.submit_all(vec![Command::AlterTable { table: id, change }]).await?;
     }
     Ok(id)
 }

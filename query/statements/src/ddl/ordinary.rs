@@ -10,7 +10,7 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use model::ordinary::ColumnType;
 use model::{DatabaseId, TableId};
-use ordinary_tables::define::{Plan, RowsChange, Scope, Step, UNRESERVED, plan, undecided};
+use ordinary_tables::define::{Plan, Scope, Step, UNRESERVED, plan, undecided};
 use sql::ast::parts;
 use sql::parser::fold;
 use sql::statement::Statement;
@@ -29,7 +29,7 @@ use session::planning;
 use session::state::notice::Notice;
 use session::view_changes::SourceChange;
 use session::write::change;
-use session::write::ordinary::{Rows, atomically, lighten, redefine, table_named};
+use session::write::ordinary::{atomically, redefine, table_named};
 
 /// Returns whether `ordinary_tables::define` plans the DDL of a relation: all but plain series tables.
 pub(super) fn is_defined(session: &Session, name: &[String]) -> bool {
@@ -234,7 +234,11 @@ fn plan_ddl(
     };
     let allow = |database, table| session.check(need(Object { database, table }));
     let state = &session.state()?;
-    plan(&Scope { catalog, state, resolve: &resolve, allow: &allow }, ddl, first_id)
+    plan(
+        &Scope { catalog, state, dialect: session.dialect(), resolve: &resolve, allow: &allow },
+        ddl,
+        first_id,
+    )
 }
 
 async fn run_probes(session: &Arc<Session>, planned: &Plan) -> Result<()> {
@@ -257,18 +261,22 @@ pub(super) async fn apply_step(
     mut step: Step,
     restarts: &[(TableId, i64)],
 ) -> Result<()> {
+    if let Some(table) = step.new.as_ref().and_then(|new| new.definition())
+        && (table.validated().count() < table.checks.len() + table.foreign_keys.len()
+            || table.columns.iter().any(|column| column.generated().is_some()))
+    {
+        crate::nodes::require_formats(
+            session,
+            meta::Formats::HYPERTABLES,
+            "NOT VALID or a generated column",
+        )
+        .await?;
+    }
     if step.new.as_ref().or(step.old.as_deref()).is_some_and(|table| table.hypertable().is_some()) {
         return Box::pin(super::hypertable::apply(session, step)).await.map_err(as_conflict);
     }
-    Box::pin(lighten(session, &mut step)).await?;
-    let Step { old, new, rows, commands } = step;
-    if let Some(rows) = rows {
-        let rows = match rows {
-            RowsChange::Keep(using) => Rows::Keep(using),
-            RowsChange::Truncate => Rows::Truncate,
-        };
-        redefine(session, old.as_deref(), new.as_ref(), rows).await?;
-    }
+    redefine(session, &mut step).await?;
+    let Step { new, commands, .. } = step;
     session.submit_all(commands).await.map_err(as_conflict)?;
     let Some(new) = new else { return Ok(()) };
     for (_, first) in restarts.iter().filter(|(id, _)| *id == new.id) {

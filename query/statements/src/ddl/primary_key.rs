@@ -21,7 +21,7 @@ use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
 use session::state::transaction::checks::ReadingLeaders;
-use session::state::unfinished::Unfinished;
+use session::state::unfinished::{Unfinished, drop_at_version};
 use session::write::coalesce::coalesce_batches;
 use session::write::insert::convert;
 use session::write::points::{Target, WriteContext, store};
@@ -66,7 +66,7 @@ pub(super) async fn add_primary_key(
     let mut commands = session
         .catalog()
         .table(database.id, &name)
-        .map(|left| drop_unchanged(left))
+        .map(|left| drop_at_version(left.id, left.version))
         .unwrap_or_default();
     commands.push(Command::CreateTable {
         database: database.id,
@@ -182,7 +182,7 @@ async fn refuse_duplicates(
 /// Returns the commands that give the copy the name, the grants and the comments of the table.
 pub(super) fn swap(table: &TableSchema, copy: &TableSchema) -> Vec<Command> {
     let mut commands = vec![Command::CopyGrants { from: table.id, to: copy.id }];
-    commands.extend(drop_unchanged(table));
+    commands.extend(drop_at_version(table.id, table.version));
     commands.push(Command::ExpectTable { table: copy.id, version: copy.version });
     commands.push(Command::AlterTable {
         table: copy.id,
@@ -190,13 +190,6 @@ pub(super) fn swap(table: &TableSchema, copy: &TableSchema) -> Vec<Command> {
     });
     commands.extend(super::comments::commands((table.database, &table.name), &table.comments));
     commands
-}
-
-fn drop_unchanged(table: &TableSchema) -> Vec<Command> {
-    vec![
-        Command::ExpectTable { table: table.id, version: table.version },
-        Command::DropTable { table: table.id },
-    ]
 }
 
 /// Returns a statement with a table in the place of `{0}` and `part` in that of `{1}`.

@@ -20,6 +20,8 @@ use crate::state::transaction::digest::Digest;
 use crate::state::transaction::held::{points_bytes, reserve};
 use crate::state::transaction::{Scope, TransactionState};
 
+/// How long the writers of a database wait for the COMMIT of a transaction that has copied a table.
+const COMMIT_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(1);
 /// More scans of one table are noted as one, which counts as written since.
 const SCANS_OF_TABLE_MAX: usize = 16;
 /// About the memory of a check, and of a syntax tree for each byte of its text.
@@ -169,7 +171,7 @@ impl ScanObserver for UncheckedQuery {
 }
 
 impl Session {
-    /// Makes COMMIT fail if a table was written after a mark. The lock keeps that from happening.
+    /// Makes COMMIT fail if a table was written after a mark. The lock keeps that from happening if COMMIT comes soon.
     pub(crate) fn rely_on(&self, table: &TableSchema, mark: ReadMark, lock: ChangeLock) {
         let (database, table, times) = (table.database, table.id, TimeRange::ALL);
         let mut transaction = self.transaction.lock();
@@ -179,7 +181,13 @@ impl Session {
             times,
             mark: Some(mark),
         });
+        let lock = Arc::new(Mutex::new(Some(lock)));
+        let expiring = Arc::downgrade(&lock);
         transaction.series_lock = Some(lock);
+        tokio::spawn(async move {
+            tokio::time::sleep(COMMIT_WAIT_MAX).await;
+            expiring.upgrade().map(|lock| lock.lock().take().is_some())
+        });
     }
 
     /// Returns the transaction's part in the scans of a query that starts now.

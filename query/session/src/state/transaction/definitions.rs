@@ -9,12 +9,13 @@ use std::sync::Arc;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::{Catalog, Command, Reply};
-use model::{DatabaseId, TableId, TenantId, UserId};
+use model::ordinary::{OrdinaryTable, Relation};
+use model::{DatabaseId, TableId, TableSchema, TenantId, UserId};
 use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::state::notice::Notice;
-use catalog::deferred::Deferred;
+use catalog::deferred::{Deferred, catalog_conflict};
 
 /// An object that a transaction has created at once.
 #[derive(Clone, Copy, Debug)]
@@ -86,6 +87,46 @@ impl Session {
             Reply::Table(first) => Ok(first),
             _ => Err(Error::internal("the catalog reserved no ids")),
         }
+    }
+
+    /// Reserves spaces of an ordinary table at once, ahead of the transaction's deferred commands.
+    pub(crate) async fn reserve_spaces(&self, table: &TableSchema, next_space: u32) -> Result<()> {
+        let (shared, deferred, id) = (self.database.catalog(), self.deferred(), table.id);
+        let own = deferred
+            .as_ref()
+            .map_or_else(|| Ok(Arc::clone(&shared)), |one| one.applied_to(&shared))?;
+        let is_current = own.table_by_id(id).is_some_and(|own| own.version == table.version);
+        let found = shared
+            .table_by_id(id)
+            .filter(|_| is_current)
+            .and_then(|one| Some((one.version, one.ordinary()?.clone())));
+        let (version, committed) = found
+            .ok_or_else(|| catalog_conflict(format!("table \"{}\" was altered", table.name)))?;
+        let change = meta::AlterTable::Define(Box::new(Relation::Table(OrdinaryTable {
+            next_space,
+            ..committed
+        })));
+        let commands = vec![
+            Command::ExpectTable { table: id, version },
+            Command::AlterTable { table: id, change },
+        ];
+        self.submit_now(commands).await.map_err(catalog_conflict)?;
+        if let Some(mut commands) = deferred.map(|deferred| deferred.commands()) {
+            ordinary_tables::define::follow_reservation(&mut commands, id, next_space);
+            self.system.set_deferred(Some(Arc::new(Deferred::extended(
+                None,
+                &self.database.catalog(),
+                commands,
+            )?)));
+        }
+        Ok(())
+    }
+
+    /// Shows the session the shared catalog alone.
+    pub(crate) fn without_deferred(&self) -> Preview<'_> {
+        let before = self.deferred();
+        self.system.set_deferred(None);
+        Preview { session: self, before }
     }
 
     /// Creates a schedule; its first run is due after now. The caller checks the rights.
