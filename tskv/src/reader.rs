@@ -135,6 +135,7 @@ pub(crate) struct RowReader {
     times: TimeRange,
     fields: Vec<(ColumnId, ValueType)>,
     tests: Vec<ValueTest>,
+    sought: lookups::Sought,
     files: Vec<FileSource>,
     runs: Vec<RunSource>,
     series: Arc<Vec<u32>>,
@@ -233,6 +234,7 @@ impl RowReader {
             times,
             fields,
             tests,
+            sought: lookups::Sought::default(),
             files,
             runs,
             in_memory,
@@ -285,6 +287,13 @@ impl RowReader {
         counts.columns.resize(self.fields.len(), (0, None));
         let mut boxes: Vec<(usize, Place)> = Vec::new();
         for (file, source) in self.files.iter().enumerate() {
+            let by_totals = source.file.has_totals()
+                && source.groups.len() == source.file.groups_of(self.table).len();
+            let (of_file, of_groups) =
+                self.fields.split_at(if by_totals { self.fields.len() } else { 0 });
+            for (column, field) in counts.columns.iter_mut().zip(of_file) {
+                *column = source.file.fold_total(self.table, *field, *column)?;
+            }
             for number in &source.groups {
                 let group = &source.file.groups()[*number];
                 let masked = source.masks.iter().any(|one| one.touches(group.series, &group.times));
@@ -293,7 +302,7 @@ impl RowReader {
                 }
                 boxes.push((file, Place { times: group.times, series: group.series }));
                 counts.add(group.rows as usize, group.times);
-                for (column, (id, _)) in counts.columns.iter_mut().zip(&self.fields) {
+                for (column, (id, _)) in counts.columns.iter_mut().zip(of_groups) {
                     *column = group.fold_column(*id, *column)?;
                 }
             }
@@ -495,7 +504,8 @@ impl RowReader {
         let in_memory: Vec<Found> = in_memory.collect();
         // Only rows that nothing else may be merged with can be tested by themselves.
         let of_one_file = groups.iter().all(|(file, _)| *file == groups[0].0);
-        let are_tested = !self.tests.is_empty() && of_one_file && in_memory.is_empty();
+        let has_tests = !self.tests.is_empty() || self.sought.column().is_some();
+        let are_tested = has_tests && of_one_file && in_memory.is_empty();
         for (file, number) in groups {
             let group = &self.files[file].file.groups()[number];
             if are_tested && self.tests.iter().any(|test| group.fails(test)) {
@@ -561,9 +571,8 @@ impl RowReader {
         (file, number): (usize, usize),
     ) -> Vec<GroupPart> {
         let group = &self.files[file].file.groups()[number];
-        let is_decoded = |(id, _): &(ColumnId, ValueType)| {
-            run.column(*id).is_some() || group.statistics(*id).is_none()
-        };
+        let is_decoded =
+            |(id, _): &(ColumnId, ValueType)| run.column(*id).is_some() || !group.has_column(*id);
         let part = |vector| GroupPart { group: number, vector };
         if !group.has_vectors(&self.fields) || self.fields.iter().all(is_decoded) {
             return vec![part(None)];
@@ -591,7 +600,7 @@ impl RowReader {
         let run = self.rows_of((file, part), Wanted::Tested)?;
         let places = self.places(&run, &self.files[file].masks, ids, times);
         let Some(tested) = self.taken(&run, &places) else { return Ok(()) };
-        let passing = tested.passing(&self.tests);
+        let passing = self.sought.among(&tested, tested.passing(&self.tests));
         let count = passing.count_set_bits();
         if count == 0 {
             return Ok(());
@@ -622,8 +631,9 @@ impl RowReader {
 
     /// Returns a part of a file's row group with the fields wanted, and maybe others.
     fn rows_of(&mut self, (file, part): (usize, GroupPart), wanted: Wanted) -> Result<Arc<Run>> {
-        let is_tested =
-            |(id, _): &&(ColumnId, ValueType)| self.tests.iter().any(|test| test.column == *id);
+        let is_tested = |(id, _): &&(ColumnId, ValueType)| {
+            self.sought.column() == Some(*id) || self.tests.iter().any(|test| test.column == *id)
+        };
         let fields = match wanted {
             Wanted::Keys => Vec::new(),
             Wanted::Fields => self.fields.clone(),

@@ -4,6 +4,7 @@
 //! The crate `encodings` packs values; `footer` is the map of a file, `layers` its part about window states;
 //! `value_index` finds row groups by values; `write` makes one, `read` reads it.
 
+mod column_list;
 mod footer;
 pub(crate) mod last_rows;
 mod layers;

@@ -135,7 +135,11 @@ impl RowGroup {
         let Some(ColumnStatistics { value_type: of_type, nulls, extremes, ends }) =
             self.statistics(id)
         else {
-            return Some(FieldStatistics { values: 0, numbers: None, ends: None });
+            return (!self.has_column(id)).then_some(FieldStatistics {
+                values: 0,
+                numbers: None,
+                ends: None,
+            });
         };
         let values = self.rows as usize - nulls;
         let ends = ends.map(|Ends { first, last }| (first, last));

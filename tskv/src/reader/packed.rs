@@ -48,7 +48,7 @@ impl RowReader {
         let mut places = keys.places(ids, times);
         places.iter_mut().for_each(|(series, ..)| *series = self.rank(*series));
         let packed = Packed { reader: self, file, group, keys };
-        if are_tested {
+        if are_tested && !self.tests.is_empty() {
             places = packed.passing(places)?;
         }
         let parts = packed.parts(&places, &self.fields)?;
@@ -120,7 +120,7 @@ impl Packed<'_> {
                 ))
             })
         };
-        let columns = fields.iter().filter(|(id, _)| group.statistics(*id).is_some()).map(column);
+        let columns = fields.iter().filter(|(id, _)| group.has_column(*id)).map(column);
         Some(PackedRows { columns: columns.collect::<Option<_>>()?, places: places.to_vec() })
     }
 }

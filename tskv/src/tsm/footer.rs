@@ -8,6 +8,7 @@ use model::wire::{Decoded, Reader, Write, malformed};
 use model::{ColumnId, TableId, TimeRange, ValueType};
 use runs::ValueTest;
 
+use super::column_list::{ColumnList, ListUnloader};
 use super::layers::{self, TableStates};
 use super::value_index::Section;
 
@@ -106,7 +107,7 @@ pub(crate) struct RowGroup {
     pub(crate) times: TimeRange,
     pub(super) series_page: Page,
     pub(super) time_page: Page,
-    pub(super) columns: Vec<ColumnPages>,
+    pub(super) columns: ColumnList,
     /// The last row of each series, where that is much less than all rows.
     pub(super) last_rows: Option<Page>,
     /// Whether the table has no key, so that each row is kept.
@@ -115,21 +116,42 @@ pub(crate) struct RowGroup {
     pub(super) index: Option<Box<Section>>,
 }
 
+impl ColumnPages {
+    /// Returns whether one of its `rows` may be a NaN, which has no order.
+    pub(super) fn has_nan(&self, rows: u32) -> bool {
+        // Text and booleans have no extremes; neither have pages without a number.
+        let has_order = !matches!(self.value_type, ValueType::Bool | ValueType::Str);
+        self.extremes.is_none() && has_order && self.nulls != rows
+    }
+
+    /// Returns the lowest and highest of its values and of a range, as bits.
+    pub(super) fn widen(&self, range: Option<(u64, u64)>) -> Option<(u64, u64)> {
+        hull(self.value_type, range, self.extremes.map(|found| (found.min, found.max)))
+    }
+}
+
+/// If the columns of a stub cannot be read, these methods know nothing. Reading the rows then reports the error.
 impl RowGroup {
     /// Returns the bytes of its pages.
     pub(crate) fn bytes(&self) -> u64 {
-        let of_columns = self.columns.iter().flat_map(|one| [Some(one.values), one.written]);
-        let pages =
-            of_columns.chain([Some(self.series_page), Some(self.time_page), self.last_rows]);
+        let pages = [self.series_page, self.time_page].into_iter().chain(self.last_rows);
         let of_index = self.index.iter().flat_map(|section| section.pages()).map(|one| one.page);
-        pages.flatten().chain(of_index).map(|page| u64::from(page.len)).sum()
+        self.columns.pages_bytes()
+            + pages.chain(of_index).map(|page| u64::from(page.len)).sum::<u64>()
     }
 
     /// Returns about how many bytes the named columns take once decoded.
     pub(crate) fn value_bytes(&self, columns: &[(ColumnId, ValueType)]) -> usize {
-        let wanted = |column: &&ColumnPages| columns.iter().any(|(id, _)| *id == column.id);
-        let texts = self.columns.iter().filter(wanted).map(|column| column.text_bytes as usize);
-        self.rows as usize * 8 * columns.len() + texts.sum::<usize>()
+        let mut bytes = self.rows as usize * 8 * columns.len();
+        let is_number =
+            |value_type| matches!(value_type, ValueType::I64 | ValueType::U64 | ValueType::F64);
+        if !columns.iter().all(|(_, value_type)| is_number(*value_type))
+            && let Ok(own) = self.columns.decoded()
+        {
+            let wanted = own.iter().filter(|column| columns.iter().any(|(id, _)| *id == column.id));
+            bytes += wanted.map(|column| column.text_bytes as usize).sum::<usize>();
+        }
+        bytes
     }
 
     /// Adds what is known of a column: its NULLs, lowest and highest value, as bits. `None` where a
@@ -139,38 +161,29 @@ impl RowGroup {
         id: ColumnId,
         (nulls, range): (usize, Option<(u64, u64)>),
     ) -> Option<(usize, Option<(u64, u64)>)> {
-        let Some(column) = self.columns.iter().find(|column| column.id == id) else {
-            return Some((nulls + self.rows as usize, range));
-        };
-        let nulls = nulls + column.nulls as usize;
-        let Some(extremes) = column.extremes else {
-            // Text and booleans have none; neither have pages without a number.
-            let is_empty = column.nulls == self.rows;
-            let has_order = !matches!(column.value_type, ValueType::Bool | ValueType::Str);
-            return (is_empty || !has_order).then_some((nulls, range));
-        };
-        let (low, high) = match range {
-            Some((low, high)) => (
-                least(column.value_type, low, extremes.min),
-                greatest(column.value_type, high, extremes.max),
-            ),
-            None => (extremes.min, extremes.max),
-        };
-        Some((nulls, Some((low, high))))
+        match self.columns.decoded().ok()?.find(id) {
+            None => Some((nulls + self.rows as usize, range)),
+            Some(column) if column.has_nan(self.rows) => None,
+            Some(column) => Some((nulls + column.nulls as usize, column.widen(range))),
+        }
     }
 
-    /// Returns what is known of a column; `None` where no row has it.
+    /// Returns whether any row has a column.
+    pub(crate) fn has_column(&self, id: ColumnId) -> bool {
+        self.columns.types().any(|(own, _)| own == id)
+    }
+
+    /// Returns what is known of a column.
     pub(crate) fn statistics(&self, id: ColumnId) -> Option<ColumnStatistics> {
-        let column = self.columns.iter().find(|column| column.id == id)?;
-        let &ColumnPages { value_type, nulls, extremes, ends, .. } = column;
+        let &ColumnPages { value_type, nulls, extremes, ends, .. } =
+            self.columns.decoded().ok()?.find(id)?;
         Some(ColumnStatistics { value_type, nulls: nulls as usize, extremes, ends })
     }
 
     /// Returns whether no row can pass a test.
     pub(crate) fn fails(&self, test: &ValueTest) -> bool {
-        let Some(column) = self.columns.iter().find(|column| column.id == test.column) else {
-            return true;
-        };
+        let Ok(columns) = self.columns.decoded() else { return false };
+        let Some(column) = columns.find(test.column) else { return true };
         if column.value_type != test.number.value_type() {
             return false;
         }
@@ -186,7 +199,8 @@ impl RowGroup {
     /// Returns whether a vector of the named columns takes much less to decode than all of them.
     pub(crate) fn has_vectors(&self, columns: &[(ColumnId, ValueType)]) -> bool {
         let wanted = |column: &&ColumnPages| columns.iter().any(|(id, _)| *id == column.id);
-        let mut wanted = self.columns.iter().filter(wanted);
+        let Ok(own) = self.columns.decoded() else { return false };
+        let mut wanted = own.iter().filter(wanted);
         let is_small = |column: &ColumnPages| {
             column.values.len <= SMALL_PAGE_BYTES && column.text_bytes <= SMALL_TEXT_BYTES
         };
@@ -197,8 +211,19 @@ impl RowGroup {
 
     /// Returns every column the group has.
     pub(crate) fn column_types(&self) -> impl Iterator<Item = (ColumnId, ValueType)> {
-        self.columns.iter().map(|column| (column.id, column.value_type))
+        self.columns.types()
     }
+}
+
+/// Returns the range that includes two ranges of values, as bits.
+pub(super) fn hull(
+    value_type: ValueType,
+    a: Option<(u64, u64)>,
+    b: Option<(u64, u64)>,
+) -> Option<(u64, u64)> {
+    a.into_iter()
+        .chain(b)
+        .reduce(|a, b| (least(value_type, a.0, b.0), greatest(value_type, a.1, b.1)))
 }
 
 fn least(value_type: ValueType, a: u64, b: u64) -> u64 {
@@ -272,9 +297,10 @@ fn extremes_of_doubles(values: impl Iterator<Item = f64> + Clone) -> Option<Extr
 
 /// Returns the version of a map: the oldest that can say what it has to, so that older programs read what they can.
 pub(super) fn version_of(groups: &[RowGroup], states: &[TableStates]) -> u32 {
-    let is_new =
-        |group: &RowGroup| group.keyless || group.columns.iter().any(|one| one.is_of_steps);
-    let has_uuids = |group: &RowGroup| group.columns.iter().any(|one| one.is_of_uuids);
+    let is_new = |group: &RowGroup| {
+        group.keyless || group.columns.written().iter().any(|one| one.is_of_steps)
+    };
+    let has_uuids = |group: &RowGroup| group.columns.written().iter().any(|one| one.is_of_uuids);
     if groups.iter().any(|group| group.index.is_some() || has_uuids(group)) {
         return VERSION;
     }
@@ -308,8 +334,8 @@ pub(super) fn encode(groups: &[RowGroup], states: &[TableStates]) -> Vec<u8> {
         if let Some(section) = &group.index {
             section.encode(&mut out);
         }
-        out.put_varint(group.columns.len() as u64);
-        for column in &group.columns {
+        out.put_varint(group.columns.written().len() as u64);
+        for column in group.columns.written() {
             out.put_u32(column.id.0);
             out.put_u8(column.value_type.code());
             out.put_u32(column.nulls);
@@ -344,7 +370,11 @@ pub(super) fn encode(groups: &[RowGroup], states: &[TableStates]) -> Vec<u8> {
 }
 
 /// Decodes the map of a file whose pages end at `pages_end`.
-pub(super) fn decode(bytes: &[u8], pages_end: u64) -> Decoded<(Vec<RowGroup>, Vec<TableStates>)> {
+pub(super) fn decode(
+    bytes: &[u8],
+    pages_end: u64,
+    mut unloader: Option<&mut ListUnloader>,
+) -> Decoded<(Vec<RowGroup>, Vec<TableStates>)> {
     let mut reader = Reader::new(bytes);
     let count = reader.count(70)?;
     let mut groups = Vec::with_capacity(count);
@@ -367,10 +397,9 @@ pub(super) fn decode(bytes: &[u8], pages_end: u64) -> Decoded<(Vec<RowGroup>, Ve
         let last_rows = if has_last_rows { Some(take_page(&mut reader, pages_end)?) } else { None };
         let index = (flags & HAS_INDEX != 0).then(|| Section::decode(&mut reader, pages_end));
         let index = index.transpose()?.map(Box::new);
-        let columns = reader.count(30)?;
-        let columns =
-            (0..columns).map(|_| take_column(&mut reader, pages_end)).collect::<Decoded<_>>()?;
-        groups.push(RowGroup {
+        let start = bytes.len() - reader.remaining();
+        let columns = ColumnList::InMemory(take_columns(&mut reader, pages_end)?);
+        let mut group = RowGroup {
             table,
             rows,
             series_count,
@@ -382,12 +411,26 @@ pub(super) fn decode(bytes: &[u8], pages_end: u64) -> Decoded<(Vec<RowGroup>, Ve
             last_rows,
             keyless: flags & IS_KEYLESS != 0,
             index,
-        });
+        };
+        if let Some(unloader) = &mut unloader {
+            let encoded = bytes.get(start..bytes.len() - reader.remaining()).unwrap_or_default();
+            unloader.unload(&mut group, start, encoded);
+        }
+        groups.push(group);
     }
     let states =
         if reader.remaining() > 0 { layers::decode(&mut reader, pages_end)? } else { Vec::new() };
     reader.finish()?;
     Ok((groups, states))
+}
+
+pub(super) fn take_columns(reader: &mut Reader<'_>, pages_end: u64) -> Decoded<Box<[ColumnPages]>> {
+    let count = reader.count(30)?;
+    let mut columns = Vec::with_capacity(count);
+    for _ in 0..count {
+        columns.push(take_column(reader, pages_end)?);
+    }
+    Ok(columns.into())
 }
 
 fn take_column(reader: &mut Reader<'_>, pages_end: u64) -> Decoded<ColumnPages> {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use arrow::array::{Array, AsArray};
 use model::points::decode_array;
@@ -12,6 +13,7 @@ use model::{ColumnId, TableId, ValueType};
 use runs::{PackedKeys, Run, RunColumn};
 use window_states::{FieldLayout, States};
 
+use super::column_list::{ColumnTotals, ListUnloader};
 use super::footer::{
     self, HEADER_BYTES, MAGIC, Page, RowGroup, TRAILER_BYTES, VERSION, VERSION_READ_MIN,
 };
@@ -27,12 +29,16 @@ use crate::tombstone::Tombstone;
 
 /// A stub holds at least so much of the end of its base. Backups recognize a file by these bytes.
 const STUB_TAIL_BYTES: u64 = 16 << 10;
+/// A stub holds the keys of a row group if they are at most this part of it, as evenly spaced times are.
+const STUB_KEYS_SHARE: u64 = 64;
 
 /// An open file.
 #[derive(Debug)]
 pub(crate) struct TsmFile {
     path: PathBuf,
-    pub(crate) content: Content,
+    pub(crate) content: Arc<Content>,
+    /// Only a stub has them.
+    totals: Option<ColumnTotals>,
     groups: Vec<RowGroup>,
     states: Vec<TableStates>,
     mark: FileMark,
@@ -57,7 +63,7 @@ impl TsmFile {
 
     /// Opens a file that may be a stub whose rows will be read.
     pub(crate) fn open_with(disk: &dyn Disk, path: &Path, bases: &Bases) -> Result<Self> {
-        let content = Content::open(disk, path, bases)?;
+        let content = Arc::new(Content::open(disk, path, bases)?);
         let (bytes, read) =
             (content.whole_bytes, |at, len| content.read(path, at, len, Check::ByCaller));
         if bytes < HEADER_BYTES + TRAILER_BYTES {
@@ -73,10 +79,11 @@ impl TsmFile {
         if crc32fast::hash(&footer) != crc {
             return Err(Error::corrupt(path, offset, "footer checksum"));
         }
-        let (groups, states) =
-            footer::decode(&footer, offset).map_err(|error| Error::corrupt(path, offset, error))?;
-        let mark = FileMark::fresh();
-        Ok(Self { path: path.to_path_buf(), content, groups, states, mark })
+        let mut unloader = content.base().map(|_| ListUnloader::new(path, &content, offset));
+        let (groups, states) = footer::decode(&footer, offset, unloader.as_mut())
+            .map_err(|error| Error::corrupt(path, offset, error))?;
+        let (mark, totals) = (FileMark::fresh(), unloader.map(|unloader| unloader.totals));
+        Ok(Self { path: path.to_path_buf(), content, totals, groups, states, mark })
     }
 
     /// Returns the row groups, in order of table, series and time.
@@ -89,6 +96,23 @@ impl TsmFile {
         let start = self.groups.partition_point(|group| group.table < table);
         let end = self.groups.partition_point(|group| group.table <= table);
         start..end
+    }
+
+    /// Returns whether [`Self::fold_total`] answers.
+    pub(crate) fn has_totals(&self) -> bool {
+        self.totals.is_some()
+    }
+
+    /// Like [`RowGroup::fold_column`], for all row groups of a table.
+    pub(crate) fn fold_total(
+        &self,
+        table: TableId,
+        (id, value_type): (ColumnId, ValueType),
+        (nulls, range): (usize, Option<(u64, u64)>),
+    ) -> Option<(usize, Option<(u64, u64)>)> {
+        let total = self.totals.as_ref()?.get(&(table, id)).copied().unwrap_or_default();
+        let nulls = nulls + (self.rows_of_table(table) as usize).checked_sub(total.values_count)?;
+        (!total.has_nan).then(|| (nulls, footer::hull(value_type, range, total.range)))
     }
 
     /// Returns each table with its number of rows.
@@ -155,7 +179,7 @@ impl TsmFile {
         self.content.disk_bytes
     }
 
-    /// Returns the ranges that a stub repeats: all but the pages of rows.
+    /// Returns the ranges that a stub repeats: all but the pages of values, and large ones of keys.
     pub(crate) fn stub_parts(&self) -> Result<Vec<Range<u64>>> {
         let (end, at) = (self.content.whole_bytes, self.content.whole_bytes - TRAILER_BYTES);
         let trailer = self.content.read(&self.path, at, TRAILER_BYTES as usize, Check::ByCaller)?;
@@ -165,8 +189,15 @@ impl TsmFile {
         let sections = self.groups.iter().filter_map(|group| group.index.as_deref());
         let indexes = sections.flat_map(|section| section.pages()).map(|one| one.page);
         let states = self.states.iter().flat_map(|states| &states.layers).flat_map(Layer::groups);
-        let pages =
-            last_rows.chain(indexes).chain(states.flat_map(|group| group.pages.iter().copied()));
+        let keys = self.groups.iter().filter_map(|group| {
+            let keys = [group.series_page, group.time_page];
+            let bytes: u64 = keys.iter().map(|page| u64::from(page.len)).sum();
+            (bytes * STUB_KEYS_SHARE <= group.bytes()).then_some(keys)
+        });
+        let pages = last_rows
+            .chain(keys.flatten())
+            .chain(indexes)
+            .chain(states.flat_map(|group| group.pages.iter().copied()));
         let mut parts = vec![0..HEADER_BYTES, footer.min(end.saturating_sub(STUB_TAIL_BYTES))..end];
         parts.extend(pages.map(|page| page.offset..page.offset + u64::from(page.len)));
         parts.sort_unstable_by_key(|part| part.start);
@@ -208,9 +239,9 @@ impl TsmFile {
         let rows = group.rows as usize;
         let are_all = vectors == (0..group.vectors());
         let wanted = vector_rows(vectors.start, rows).start..vector_rows(vectors.end, rows).start;
-        let mut read = Vec::with_capacity(columns.len());
+        let (mut read, own) = (Vec::with_capacity(columns.len()), group.columns.decoded()?);
         for (id, value_type) in columns {
-            let Some(pages) = group.columns.iter().find(|column| column.id == *id) else {
+            let Some(pages) = own.find(*id) else {
                 continue;
             };
             if pages.value_type != *value_type {
@@ -351,8 +382,7 @@ impl TsmFile {
             return self.content.verify_stub(&self.path);
         }
         for group in &self.groups {
-            let columns: Vec<_> =
-                group.columns.iter().map(|column| (column.id, column.value_type)).collect();
+            let columns: Vec<_> = group.column_types().collect();
             self.read(group, &columns)?;
             self.read_last(group, &columns)?;
             for page in group.index.iter().flat_map(|section| section.pages()) {
@@ -382,7 +412,7 @@ impl TsmFile {
             })
         };
         let mut pages = vec![info("series", group.series_page)?, info("time", group.time_page)?];
-        for column in &group.columns {
+        for column in group.columns.decoded()?.iter() {
             pages.push(PageInfo {
                 column: Some(column.id),
                 value_type: Some(column.value_type),
@@ -456,8 +486,6 @@ pub(super) fn check_trailer(
 #[cfg(test)]
 #[allow(clippy::indexing_slicing, reason = "bytes of a test")]
 mod tests {
-    use std::sync::Arc;
-
     use arrow::array::{ArrayRef, BooleanArray, Float64Array, Int64Array, StringArray};
     use arrow::buffer::ScalarBuffer;
 

@@ -159,6 +159,7 @@ fn decode(head: &[u8], stub_bytes: u64) -> Decoded<(BaseMap, Stub)> {
         parts.push((start..end, at));
         at += len;
     }
+    parts.shrink_to_fit();
     let stub = Stub { base: map.id, reader: None, parts, head_bytes, parts_crc: reader.u32()? };
     reader.finish()?;
     if at != stub_bytes {
