@@ -22,6 +22,7 @@ FIELDS, DAYS, STEP_SECONDS = 10, 10, 10
 SERIES_ROWS = DAYS * 86_400 // STEP_SECONDS
 DAILY = "SELECT date_bin('1 day', time), round(avg(f0)) FROM {} GROUP BY 1 ORDER BY 1"
 NEWEST = "SELECT DISTINCT ON (host) host, time, f0 FROM {} ORDER BY host, time DESC"
+LATEST = "SELECT * FROM {} WHERE host = 'h0' ORDER BY time DESC LIMIT 1"
 ONE_SERIES = "SELECT time, f0 FROM {} WHERE host = 'h0' AND time >= '1970-01-03' AND time < '1970-01-04' ORDER BY time"
 ONE_FIELD = "SELECT count(*) FROM {} WHERE f1 * f1 > 25"
 
@@ -62,17 +63,17 @@ class Bench:
         self.nodes[0].stop()
         self.nodes[0].start()
         self.db = self.nodes[0].connect(options="-c read_from=any")
-        self.db.execute("SELECT count(*) FROM d.m")
+        self.db.execute("SELECT count(*) FROM d.m; SELECT count(*) FROM plain.m")
 
-    def query(self, sql: str) -> tuple[float, float, int]:
-        """Returns the seconds of the first run and of later ones, and the number of requests."""
+    def first_run(self, sql: str, table: str) -> tuple[float, int]:
+        """Returns the seconds, and the number of requests."""
         self.bucket.requests.clear()
-        first, *later = [timed(partial(self.db.execute, sql.format("d.m"))) for _ in range(10)]
-        return first, statistics.median(later), len(self.bucket.requests)
+        return timed(partial(self.db.execute, sql.format(table))), len(self.bucket.requests)
 
-    def queries(self) -> list[tuple[float, float, int]]:
-        self.restart()
-        return [self.query(sql) for sql in (DAILY, NEWEST, ONE_SERIES, ONE_FIELD)]
+    def warm_ratio(self, sql: str) -> float:
+        """Takes turns with the copy on disk, so that both meet the same machine."""
+        cold, plain = (partial(self.db.execute, sql.format(table)) for table in ("d.m", "plain.m"))
+        return statistics.median(timed(cold) / timed(plain) for _ in range(100))
 
     def answers(self) -> list[object]:
         return [self.db.execute(sql.format("d.m")).fetchall() for sql in (DAILY, NEWEST, ONE_SERIES, ONE_FIELD)]
@@ -110,7 +111,8 @@ class Bench:
 
 def run(bench: Bench, series: int) -> None:
     report(f"seconds to load {series * SERIES_ROWS * FIELDS:,} values", timed(partial(bench.load, series)))
-    plain, answers, plain_bytes = bench.queries(), bench.answers(), bench.disk_bytes("d")
+    answers, plain_bytes = bench.answers(), bench.disk_bytes("d")
+    bench.db.execute("BACKUP DATABASE d TO 'backups'; RESTORE DATABASE d AS plain FROM 'backups'")
     copy = "COPY INTO STORE 'lake' FROM d.m FILE_FORMAT = (type = 'ICEBERG')"
     report("seconds for the Iceberg copy", timed(partial(bench.db.execute, copy)))
     wait = partial(threading.Event().wait, 3)
@@ -124,15 +126,17 @@ def run(bench: Bench, series: int) -> None:
     report("store / one replica", sum(bench.bucket.sizes("archive/").values()) / plain_bytes, "at most 1.05")
     report("disk / before", bench.disk_bytes("d") / plain_bytes, "at most 0.12")
 
-    cold = bench.queries()
+    bench.restart()
+    small = [("daily means", DAILY, 0, 1.2), ("newest", NEWEST, 0, 1.2), ("latest of one", LATEST, 0, 1.2)]
+    for name, sql, most, ratio in [*small, ("one series", ONE_SERIES, 4, 1.5)]:
+        report(f"{name}: requests", bench.first_run(sql, "d.m")[1], f"at most {most}")
+        report(f"{name}: time / plain", bench.warm_ratio(sql), f"at most {ratio}")
+    (plain, _), (cold, _) = bench.first_run(ONE_FIELD, "plain.m"), bench.first_run(ONE_FIELD, "d.m")
     assert bench.answers() == answers
-    for at, (name, most, ratio) in enumerate([("daily means", 0, 1.2), ("newest", 0, 1.2), ("one series", 4, 1.5)]):
-        report(f"{name}: requests", cold[at][2], f"at most {most}")
-        report(f"{name}: time / plain", cold[at][1] / plain[at][1], f"at most {ratio}")
-    report("one field, empty cache: seconds", cold[3][0])
-    report("  / (plain + download)", cold[3][0] / (plain[3][0] + bench.download()), "at most 1.5")
+    report("one field, empty cache: seconds", cold)
+    report("  / (plain + download)", cold / (plain + bench.download()), "at most 1.5")
     duckdb, scan = buckets.duckdb_at(bench.bucket.endpoint), "iceberg_scan('s3://bucket/lake/cnosdb/d/m')"
-    report("  / DuckDB on the copy", cold[3][0] / timed(partial(duckdb.execute, ONE_FIELD.format(scan))), "at most 1.5")
+    report("  / DuckDB on the copy", cold / timed(partial(duckdb.execute, ONE_FIELD.format(scan))), "at most 1.5")
     assert duckdb.fetchall() == answers[3]
     report("resident MB after these queries", bench.resident_mb())
 

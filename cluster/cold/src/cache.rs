@@ -26,6 +26,8 @@ const DIRECTORY: &str = "cold-cache";
 const FETCHES_MAX: usize = 32;
 /// The most blocks in memory that the disk has not taken.
 const UNWRITTEN_MAX: usize = 48;
+/// The files of so many blocks stay open, because a scan reads many pages of each.
+const OPEN_MAX: usize = 16;
 
 /// A base, and the number of a block in it.
 type Key = (BaseId, u64);
@@ -68,6 +70,7 @@ struct State {
     by_use: BTreeMap<u64, Key>,
     fetches: HashMap<Key, Fetch>,
     unwritten: VecDeque<(Key, Bytes)>,
+    open: VecDeque<(Key, Arc<dyn DiskFile>)>,
     bytes_max: u64,
     totals: CacheTotals,
 }
@@ -141,8 +144,20 @@ impl BlockCache {
         state.by_use.insert(block.last_use, key);
         state.totals.hits += 1;
         let file = Arc::clone(&block.file);
+        let open =
+            state.open.iter().find(|(other, _)| *other == key).map(|(_, open)| Arc::clone(open));
         drop(guard);
-        file.read(range).ok()
+        let open = open.or_else(|| self.keep_open(key, &file))?;
+        open.read_at(range.start, (range.end - range.start) as usize).ok()
+    }
+
+    fn keep_open(&self, key: Key, file: &Arc<ScratchFile>) -> Option<Arc<dyn DiskFile>> {
+        let (open, mut state) = (file.open().ok()?, self.state.lock());
+        if state.blocks.get(&key).is_some_and(|block| Arc::ptr_eq(&block.file, file)) {
+            state.open.truncate(OPEN_MAX - 1);
+            state.open.push_front((key, Arc::clone(&open)));
+        }
+        Some(open)
     }
 
     /// Fetches a block, or joins the request that does.
@@ -235,6 +250,7 @@ impl BlockCache {
 impl State {
     fn remove(&mut self, key: Key) -> Option<Block> {
         let block = self.blocks.remove(&key)?;
+        self.open.retain(|(other, _)| *other != key);
         self.by_use.remove(&block.last_use);
         self.totals.cached_bytes -= block.bytes;
         Some(block)

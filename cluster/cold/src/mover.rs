@@ -29,8 +29,6 @@ const LATE_SHARE: u64 = 10;
 const CHANGED_AGE_NS_MAX: i64 = 7 * DAY_NS;
 /// How long the writers of a bucket are held back, if a write has come between the cuts.
 const LOCKED_MAX: Duration = Duration::from_secs(5);
-/// The cluster gives up a replica's checksum after this long. Larger sets move without it.
-const COMPARE_TIMEOUT: Duration = Duration::from_secs(600);
 /// The pause after a failure doubles so many times.
 const DOUBLINGS_MAX: u32 = 5;
 
@@ -223,8 +221,8 @@ impl Move<'_> {
     async fn renew(&mut self, store: &str) -> Result<()> {
         let (tier, cuts) = (self.tier, self.cut_together().await?);
         let cut = tier.cuts.get(self.own.id).ok_or_else(|| self.changed_meanwhile())?;
-        self.compare().await?;
         let report = cut.report;
+        self.compare(report.base_bytes + report.local_bytes).await?;
         // A compacted file is sent as it is, so a full disk can still be relieved.
         let bytes = if report.is_compacted { 0 } else { report.base_bytes + report.local_bytes };
         let file = tier
@@ -295,20 +293,17 @@ impl Move<'_> {
         Ok(answers.iter().all(|(_, has_adopted)| *has_adopted))
     }
 
-    async fn compare(&self) -> Result<()> {
+    async fn compare(&self, bytes: u64) -> Result<()> {
         let (cluster, set) = (&self.tier.cluster, self.set);
         if self.places.len() == 1 && self.failure.is_none() {
             return Ok(());
         }
-        let (mut sums, start) = (BTreeSet::new(), Instant::now());
-        for replica in cluster.checksums(set).await? {
+        let mut sums = BTreeSet::new();
+        for replica in cluster.checksums_of_size(set, bytes).await? {
             match replica.checksum {
                 Ok(sum) => drop(sums.insert((sum.rows, sum.hash))),
                 Err(_) if self.places.iter().all(|place| place.id != replica.vnode) => {}
-                Err(error) if start.elapsed() < COMPARE_TIMEOUT => return Err(error),
-                Err(error) => {
-                    tracing::warn!(vnode = %replica.vnode, %error, "a replica is too large to be compared")
-                }
+                Err(error) => return Err(error),
             }
         }
         if sums.len() > 1 {

@@ -21,8 +21,12 @@ use crate::store::{StoreError, Stores};
 
 /// Misses with shorter pauses between them count as those of one scan.
 const STREAK_PAUSE_MAX: Duration = Duration::from_secs(2);
-/// How many blocks are fetched ahead at each miss of a streak. One series costs no further request.
-const BLOCKS_AHEAD: [u64; 4] = [0, 0, 4, 16];
+/// How many blocks are fetched ahead at each miss of a streak. One series costs few requests.
+const BLOCKS_AHEAD: [u64; 3] = [0, 2, 16];
+/// A long streak fetches further blocks each time it has passed so many, so it need not miss again.
+const BLOCKS_PER_REFILL: u64 = 4;
+/// Only reads at the start of such a block do that.
+const REFILL_ZONE_BYTES: u64 = BLOCK_BYTES / 8;
 
 /// The bases that a node has open.
 #[derive(Debug)]
@@ -114,6 +118,11 @@ impl Reader {
     ) -> Result<Vec<u8>, StoreError> {
         let (cache, key) = (&self.bases.cache, (self.map.id, block));
         let cut = |whole: &[u8]| whole[part.start as usize..part.end as usize].to_vec();
+        let begins_block =
+            part.start < REFILL_ZONE_BYTES && block.is_multiple_of(BLOCKS_PER_REFILL);
+        if begins_block && self.misses() >= BLOCKS_AHEAD.len() {
+            self.fetch_ahead(block, BLOCKS_AHEAD.len());
+        }
         let cached = match check {
             Check::ByCaller => cache.get(key, part.clone()),
             Check::ByReader => cache
@@ -124,15 +133,24 @@ impl Reader {
         cached.map_or_else(|| Ok(cut(&self.fetch(block)?)), Ok)
     }
 
-    fn fetch(&self, block: u64) -> Result<Bytes, StoreError> {
-        let cache = &self.bases.cache;
-        let (fetch, (misses, last)) = (cache.fetch(&self.map, block), *self.streak.lock());
-        let misses =
-            if last.is_some_and(|at| at.elapsed() < STREAK_PAUSE_MAX) { misses } else { 0 };
+    fn misses(&self) -> usize {
+        let (misses, last) = *self.streak.lock();
+        if last.is_some_and(|at| at.elapsed() < STREAK_PAUSE_MAX) { misses } else { 0 }
+    }
+
+    fn fetch_ahead(&self, block: u64, misses: usize) {
         let end = block + 1 + BLOCKS_AHEAD[misses.min(BLOCKS_AHEAD.len() - 1)];
         for next in block + 1..end.min(self.map.blocks.len() as u64) {
-            cache.prefetch(&self.map, next);
+            self.bases.cache.prefetch(&self.map, next);
         }
+    }
+
+    fn fetch(&self, block: u64) -> Result<Bytes, StoreError> {
+        let cache = &self.bases.cache;
+        let (fetch, misses) = (cache.fetch(&self.map, block), self.misses());
+        // At once, because the threads of one scan miss at the same time.
+        *self.streak.lock() = (misses + 1, Some(Instant::now()));
+        self.fetch_ahead(block, misses);
         let (tx, rx) = mpsc::sync_channel(1);
         cache.runtime.spawn(async move { tx.send(fetch.await).is_ok() });
         // Scans may run on the workers of a runtime, whose other tasks must go on meanwhile.
@@ -140,7 +158,7 @@ impl Reader {
             Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(|| rx.recv()),
             _ => rx.recv(),
         };
-        *self.streak.lock() = (misses + 1, Some(Instant::now()));
+        self.streak.lock().1 = Some(Instant::now());
         fetched.unwrap_or_else(|_| Err(StoreError::unavailable(&self.map.store, "the node stops")))
     }
 }

@@ -37,6 +37,8 @@ pub(crate) const BALANCE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long the checksum of a replica may take.
 const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(600);
+/// The slowest replica that is waited for hashes about a million values a second.
+const CHECKSUM_BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 
 /// Since when nodes are silent, as the node of the leading meta member saw it.
 pub(crate) type Silent = BTreeMap<NodeId, Instant>;
@@ -451,28 +453,46 @@ impl Cluster {
     /// # Errors
     /// A replica set that is not there, or that nobody leads.
     pub fn checksums(&self, id: ReplicaSetId) -> BoxFuture<'_, Result<Vec<ReplicaChecksum>>> {
+        self.checksums_of_size(id, 0)
+    }
+
+    /// Like [`Self::checksums`], with the time that files of so many bytes need.
+    pub fn checksums_of_size(
+        &self,
+        id: ReplicaSetId,
+        bytes: u64,
+    ) -> BoxFuture<'_, Result<Vec<ReplicaChecksum>>> {
+        let timeout = CHECKSUM_TIMEOUT + Duration::from_secs(bytes / CHECKSUM_BYTES_PER_SECOND_MIN);
         Box::pin(async move {
             let catalog = self.meta.catalog();
             let (bucket, set) = catalog.replica_set(id).ok_or_else(|| no_replica_set(id))?;
             let command = encode_checksum(self.vnodes.next_write(id), self.clock.now_ns());
             let index = self.propose((bucket, set), command).await?;
-            let mut checksums = Vec::with_capacity(set.vnodes.len());
+            // Side by side, because the rows stay pinned only for a while.
+            let mut asked = Vec::with_capacity(set.vnodes.len());
             for place in set.vnodes.iter().filter(|place| place.state.counts()) {
-                let checksum = if place.node == self.config.node {
-                    self.checksum_here(place.id, index).await
-                } else {
-                    self.checksum_there(place, index).await
-                };
-                checksums.push(ReplicaChecksum { vnode: place.id, node: place.node, checksum });
+                asked.push(async move {
+                    let checksum = if place.node == self.config.node {
+                        self.checksum_here(place.id, index).await
+                    } else {
+                        self.checksum_there(place, index, timeout).await
+                    };
+                    ReplicaChecksum { vnode: place.id, node: place.node, checksum }
+                });
             }
-            Ok(checksums)
+            Ok(futures::future::join_all(asked).await)
         })
     }
 
-    async fn checksum_there(&self, place: &VnodePlace, index: u64) -> Result<VnodeChecksum> {
+    async fn checksum_there(
+        &self,
+        place: &VnodePlace,
+        index: u64,
+        timeout: Duration,
+    ) -> Result<VnodeChecksum> {
         let peers = self.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
         let request = Request::Checksum { vnode: place.id, index };
-        let asked = peers.ask(place.node, &request, &[], CHECKSUM_TIMEOUT).await;
+        let asked = peers.ask(place.node, &request, &[], timeout).await;
         match asked.map_err(|error| not_answered(&error))?.0 {
             Response::Checksum(checksum) => Ok(checksum),
             other => Err(other.into_error()),
