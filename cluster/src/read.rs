@@ -71,6 +71,8 @@ pub struct Scans {
     pub buckets_all: usize,
     /// Buckets that are read.
     pub buckets: usize,
+    /// Whether some of the rows lie in a cold store.
+    pub is_cold: bool,
     /// What the scans see.
     pub mark: ReadMark,
 }
@@ -406,10 +408,11 @@ impl Cluster {
             times: part.times,
             seen: part.scan.seen_commits(),
         };
+        let is_cold = ids.clone().any(|set| catalog.bases_of(set).next().is_some());
         let sets = ids.zip(&parts).map(marked).collect();
         let mark = ReadMark { database, table: request.table, times: request.times, sets };
         let buckets_all = catalog.buckets(database, TimeRange::ALL).len();
-        Ok(Scans { parts, buckets_all, buckets: buckets.len(), mark })
+        Ok(Scans { parts, buckets_all, buckets: buckets.len(), is_cold, mark })
     }
 
     async fn open_scan(

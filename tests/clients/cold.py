@@ -5,7 +5,9 @@ import pathlib
 import random
 import sys
 import tarfile
+import threading
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 import buckets
 import clusters
@@ -17,6 +19,15 @@ COLD = "COLD_AFTER '30d' COLD_STORE 'archive'"
 ALL_ROWS = "SELECT * FROM {}.m ORDER BY k, time"
 DAILY = "SELECT date_bin('1 day', time), count(*), max(v) FROM {}.m GROUP BY 1 ORDER BY 1"
 NEWEST = "SELECT DISTINCT ON (k) k, time, v FROM {}.m ORDER BY k, time DESC"
+LATEST = "SELECT * FROM {}.m WHERE k = 'k1' ORDER BY time DESC LIMIT 1"
+WITHOUT_STORE = [
+    DAILY,
+    NEWEST,
+    LATEST,
+    "SELECT v + 1 FROM {}.m ORDER BY time DESC, k DESC LIMIT 1",
+    "SELECT DISTINCT k FROM {}.m ORDER BY k",
+    "SELECT count(*), count(v), min(v), max(v) FROM {}.m",
+]
 CHECKSUM = "SELECT k, count(*), sum(v % 1009), max(time) FROM {}.m WHERE v % 7 <> 9 GROUP BY 1 ORDER BY 1"
 
 
@@ -53,7 +64,7 @@ class Twins(unittest.TestCase):
             self.db.execute(statement.format(name))
 
     def check(self, *queries, name="cold", db=None):
-        for query in queries or [CHECKSUM, DAILY, NEWEST]:
+        for query in queries or [CHECKSUM, *WITHOUT_STORE]:
             found = (db or self.db).execute(query.format(name)).fetchall()
             self.assertTrue(found == self.db.execute(query.format("plain")).fetchall(), query)
 
@@ -86,7 +97,7 @@ class OneNode(Twins):
         base, chunk = self.compact()
         with self.bucket.intercepted(lambda *_: 403):
             self.restart()
-            self.check(DAILY, NEWEST)
+            self.check(*WITHOUT_STORE)
             self.both("INSERT INTO {}.m (time, k, v) VALUES (5, 'late', 1)")
             self.assertRaises(errors.InsufficientPrivilege, self.db.execute, "DELETE FROM cold.m WHERE v > 0")
             self.assertRaisesRegex(errors.InsufficientPrivilege, 'store "archive"', self.check)
@@ -103,8 +114,31 @@ class OneNode(Twins):
         self.check(ALL_ROWS)
         for block in (self.nodes[0].folder / "data/cold-cache").iterdir():
             block.write_bytes(block.read_bytes()[::-1])
-        self.compact()
+        _, chunk = self.compact()
         self.check()
+        # A lost chunk stops nothing once its table is dropped.
+        self.bucket.s3.delete_object(Bucket="bucket", Key=chunk)
+        self.assertRaises(errors.DataCorrupted, self.compact)
+        self.db.execute("DROP TABLE cold.m; COMPACT DATABASE cold; BACKUP DATABASE cold TO 'backups'")
+
+    def test_a_hanging_store_holds_up_neither_inserts_nor_a_cancel(self):
+        self.db.execute("CREATE TABLE cold.h (time timestamptz, k text, v bigint, PRIMARY KEY (k, time))")
+        self.db.execute("SELECT create_hypertable('cold.h', 'time')")
+        self.db.execute("INSERT INTO cold.h SELECT time, k, v FROM cold.m")
+        self.both("INSERT INTO {}.m (time, k, v) VALUES ('2100-01-01', 'k1', 1)")
+        self.compact()
+        asked, answers, other = threading.Event(), threading.Event(), self.nodes[0].connect()
+        self.addCleanup(answers.set)
+        with self.bucket.intercepted(lambda *_: asked.set() or (answers.wait() and 400)), ThreadPoolExecutor() as thread:
+            delete = thread.submit(other.execute, "DELETE FROM cold.m WHERE v % 2 = 0")
+            self.assertTrue(asked.wait(60))
+            self.both("INSERT INTO {}.m (time, k, v) VALUES ('2100-01-02', 'k1', 2), (5, 'late', 3)")
+            self.check(LATEST)
+            late = "INSERT INTO cold.h VALUES (to_timestamp(%s), 'k0', 1)"
+            self.db.execute(late % 15)
+            self.assertRaises(errors.UniqueViolation, self.db.execute, late % 20)
+            other.cancel()
+            self.assertRaises(errors.QueryCanceled, delete.result, 20)
 
     def test_a_backup_needs_no_cold_store_and_restores_straight_to_one(self):
         _, chunk = self.compact()
@@ -189,7 +223,7 @@ class ThreeNodes(Twins):
             self.both("; ".join(draw.sample(changes, 2)))
             if draw.random() < 0.3:
                 clusters.until(self.try_to_compact)
-            self.check(CHECKSUM, DAILY, NEWEST, f"SELECT * FROM {{}}.m WHERE {within} ORDER BY k, time")
+            self.check(CHECKSUM, *WITHOUT_STORE, f"SELECT * FROM {{}}.m WHERE {within} ORDER BY k, time")
         gone = self.vnodes()[1]
         self.db.execute(f"REPLICA REMOVE REPLICA_ID {gone['replica_id']} NODE_ID {gone['node_id']}")
         clusters.until(lambda: len(self.vnodes()) == 2)

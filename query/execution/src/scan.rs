@@ -84,7 +84,9 @@ pub struct TskvScanExec {
     partitions: Vec<Vec<Scan>>,
     limit: Option<usize>,
     /// Whether several rows of a series may have one time, so that there is not one newest.
-    keyless: bool,
+    pub(crate) keyless: bool,
+    /// Whether some rows lie in a cold store. It is never read by who polls, so that a cancel is noticed.
+    pub is_cold: bool,
     /// Whether only the newest row of each series is read.
     last_rows: bool,
     /// Whether row groups that are known are not read.
@@ -114,6 +116,7 @@ pub struct ScanLayout {
     partitions: usize,
     orderings: Vec<LexOrdering>,
     pub is_small: bool,
+    is_cold: bool,
     is_of_states: bool,
     tags_of_states: Option<usize>,
     separating_tags: Option<usize>,
@@ -157,6 +160,7 @@ impl TskvScanExec {
             partitions,
             orderings: self.orderings(),
             is_small,
+            is_cold: self.is_cold,
             is_of_states: self.is_of_states(),
             tags_of_states: self.tags_that_tell_states_apart().map(<[_]>::len),
             separating_tags: self.separating_tags().map(<[_]>::len),
@@ -188,7 +192,8 @@ impl TskvScanExec {
         };
         let (all, most) = (expected.iter().sum::<usize>(), expected.iter().max());
         let decoded: usize = self.partitions.iter().flatten().map(Scan::rows_about).sum();
-        expected.len() >= threads
+        !self.is_cold
+            && expected.len() >= threads
             && most.is_some_and(|most| 2 * most * threads <= 3 * all)
             && all * WANTED_SHARE >= decoded
     }
@@ -367,6 +372,7 @@ impl TskvScanExec {
             request,
             limit: sent.limit,
             keyless: false,
+            is_cold: false,
             last_rows: sent.last_rows,
             has_left_out: false,
             is_held: false,
@@ -397,6 +403,7 @@ impl TskvScanExec {
         let buckets = (scans.buckets, scans.buckets_all);
         let parts = scans.parts.into_iter().map(|part| part.scan);
         let mut parts: Vec<Scan> = parts.filter(|scan| scan.counts().series > 0).collect();
+        parts.retain(|scan| request.lookups.is_empty() || scan.rows_about() > 0);
         if let Some(limit) = limit {
             parts.iter_mut().for_each(|scan| scan.limit(limit));
         }
@@ -409,6 +416,7 @@ impl TskvScanExec {
             request,
             limit,
             keyless,
+            is_cold: scans.is_cold,
             last_rows: false,
             has_left_out: false,
             is_held: false,
@@ -616,7 +624,7 @@ impl TskvScanExec {
     /// Returns the scan of each series' newest row alone; `None` where it is that already, or where
     /// rows are not all wanted.
     pub(crate) fn only_last_rows(&self) -> Option<Self> {
-        if self.last_rows || self.keyless || self.limit.is_some() || self.is_of_states() {
+        if self.last_rows || self.limit.is_some() || self.is_of_states() {
             return None;
         }
         let newest = |scan: &Scan| scan.clone().only_last_rows();

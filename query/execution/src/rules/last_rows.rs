@@ -4,6 +4,8 @@
 //! highest time: `DISTINCT ON (tags) … ORDER BY tags, time DESC`, `last_value(x ORDER BY time)`,
 //! `first_value(x ORDER BY time DESC)`, `max(time)`. A group by some of the tags has several series;
 //! its newest row is the newest of one of them.
+//!
+//! `ORDER BY time DESC LIMIT 1` and `SELECT DISTINCT tags` read them too if rows are cold, because they need no store.
 
 use std::sync::Arc;
 
@@ -16,6 +18,8 @@ use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
 
 use crate::first_rows::exec::FirstRowsExec;
 use crate::plan_nodes::{passes_all_rows, recomputed};
@@ -33,13 +37,10 @@ impl PhysicalOptimizerRule for LastRows {
         _: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         plan.transform_down(|plan| {
-            let input = match plan.downcast_ref::<AggregateExec>() {
-                Some(aggregate) if wants_last_rows(aggregate) => aggregate.input(),
-                // It is made for nothing else.
-                None if plan.is::<FirstRowsExec>() => plan.children()[0],
-                _ => return Ok(Transformed::no(plan)),
-            };
-            match with_last_rows(input) {
+            if !scan_below(&plan).is_some_and(|scan| needs_only_last_rows(&plan, scan)) {
+                return Ok(Transformed::no(plan));
+            }
+            match with_last_rows(plan.children()[0], &plan) {
                 Some(input) => Ok(Transformed::yes(
                     Arc::clone(&plan).replace_children(vec![input], recomputed())?,
                 )),
@@ -60,37 +61,68 @@ impl PhysicalOptimizerRule for LastRows {
 
 /// Returns the plan with its scan reading the newest rows only, where nothing between the two chooses
 /// among rows.
-fn with_last_rows(plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionPlan>> {
+fn with_last_rows(
+    plan: &Arc<dyn ExecutionPlan>,
+    top: &Arc<dyn ExecutionPlan>,
+) -> Option<Arc<dyn ExecutionPlan>> {
     if let Some(scan) = plan.downcast_ref::<TskvScanExec>() {
         return scan.only_last_rows().map(|scan| Arc::new(scan) as _);
     }
+    // The key of a sort is traced through projections; the columns of an aggregation are known by their names.
+    let passes = passes_all_rows(plan)
+        || (top.is::<SortExec>() && plan.is::<ProjectionExec>())
+        || only_casts(plan, scan_below(plan)?.time_name().unwrap_or_default());
     match plan.children().as_slice() {
-        [child] if passes_all_rows(plan) || only_casts(plan, time_below(plan)?) => {
-            let child = with_last_rows(child)?;
-            Arc::clone(plan).replace_children(vec![child], recomputed()).ok()
+        [child] if passes => {
+            Arc::clone(plan).replace_children(vec![with_last_rows(child, top)?], recomputed()).ok()
         }
         _ => None,
     }
 }
 
-fn wants_last_rows(aggregate: &AggregateExec) -> bool {
+/// Returns whether an expression over the rows of `input` is the unchanged time of its scan.
+fn is_time_of_scan(expr: &Arc<dyn PhysicalExpr>, input: &Arc<dyn ExecutionPlan>) -> bool {
+    let Some(index) = expr.downcast_ref::<Column>().map(Column::index) else { return false };
+    if let Some(scan) = input.downcast_ref::<TskvScanExec>() {
+        return scan.is_time(index);
+    }
+    match input.downcast_ref::<ProjectionExec>() {
+        Some(projection) => is_time_of_scan(&projection.expr()[index].expr, projection.input()),
+        None => passes_all_rows(input) && is_time_of_scan(expr, input.children()[0]),
+    }
+}
+
+fn needs_only_last_rows(plan: &Arc<dyn ExecutionPlan>, scan: &TskvScanExec) -> bool {
+    if let Some(aggregate) = plan.downcast_ref::<AggregateExec>() {
+        return wants_last_rows(aggregate, scan);
+    }
+    let Some(sort) = plan.downcast_ref::<SortExec>() else {
+        // It is made for nothing else.
+        return plan.is::<FirstRowsExec>() && !scan.keyless;
+    };
+    let first = sort.expr().first();
+    let is_time = is_time_of_scan(&first.expr, sort.input());
+    // Further keys would choose among the rows that a series has at its last time.
+    let has_ties = scan.keyless && sort.expr().len() > 1;
+    scan.is_cold && sort.fetch() == Some(1) && is_time && first.options.descending && !has_ties
+}
+
+fn wants_last_rows(aggregate: &AggregateExec, scan: &TskvScanExec) -> bool {
     let groups = aggregate.group_expr();
     let reads_rows = aggregate.mode().input_mode() == AggregateInputMode::Raw;
     let unfiltered = aggregate.filter_expr().iter().all(Option::is_none);
     let functions = aggregate.aggr_expr();
-    if !reads_rows || !unfiltered || groups.has_grouping_set() || functions.is_empty() {
+    let applies = if functions.is_empty() { scan.is_cold } else { !scan.keyless };
+    if !reads_rows || !unfiltered || groups.has_grouping_set() || !applies {
         return false;
     }
-    let Some(scan) = scan_below(aggregate.input()) else { return false };
-    let (tags, Some(time)) = (scan.tags(), scan.time_name()) else { return false };
+    let (tags, time) = (scan.tags(), scan.time_name());
     let grouped: Option<Vec<&str>> = groups.expr().iter().map(|(expr, _)| column(expr)).collect();
     let Some(grouped) = grouped else { return false };
     grouped.iter().all(|name| tags.iter().any(|tag| tag == name))
-        && functions.iter().all(|function| asks_for_newest(function, &grouped, time))
-}
-
-fn time_below(plan: &Arc<dyn ExecutionPlan>) -> Option<&str> {
-    scan_below(plan)?.time_name()
+        && functions
+            .iter()
+            .all(|function| time.is_some_and(|time| asks_for_newest(function, &grouped, time)))
 }
 
 fn scan_below(plan: &Arc<dyn ExecutionPlan>) -> Option<&TskvScanExec> {

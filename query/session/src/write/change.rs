@@ -201,7 +201,17 @@ impl Session {
         let tombstone = tombstone(&plan, &changed).filter(|_| assignments.is_none());
         // What WHERE says of times may depend on the clock: later attempts lock them all.
         let times = if attempt > 1 { TimeRange::ALL } else { times_read(&plan, &changed)? };
+        let is_cold = plan.exists(|node| {
+            Ok(node.downcast_ref::<TskvScanExec>().is_some_and(|scan| scan.is_cold))
+        })?;
         drop(plan);
+        // Cold rows are read into the cache first, so that no writer waits behind the lock for the store.
+        if is_cold && tombstone.is_some() {
+            self.count(&changed.rows(&[]), params).await?;
+        } else if is_cold {
+            let mut rows = planning::query(self, &changed.rows(&changed.columns()), params).await?;
+            while rows.next().await.transpose()?.is_some() {}
+        }
         let history = History::of(self, &changed, assignments.is_none(), params).await?;
         let times = history.as_ref().map_or(times, |history| history.locked_with(times));
         let lock = self.lock(changed.table(), times).await?;

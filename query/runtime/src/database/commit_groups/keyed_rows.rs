@@ -114,6 +114,10 @@ impl Search {
             .scan(self.table.database, &request, ReadFrom::Leader)
             .await
             .map_err(storage_error)?;
+        // The whole queue would wait for the store. After an error each statement runs by itself.
+        if scans.is_cold {
+            return Err(Error::unsupported("a commit group with cold rows"));
+        }
         let mut scans: Vec<Scan> = scans.parts.into_iter().map(|part| part.scan).collect();
         scans.retain(|scan| scan.counts().series > 0);
         if scans.iter().all(Scan::reads_little) {
