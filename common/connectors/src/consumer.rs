@@ -1,0 +1,214 @@
+//! Reads any broker in batches of bounded size. The caller stores a batch together with its position,
+//! and only then acknowledges it. After an error it opens a new consumer at the stored position.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use serde::de::DeserializeOwned;
+
+use crate::kafka::KafkaConsumer;
+use crate::mqtt::MqttConsumer;
+use crate::pulsar::PulsarConsumer;
+use crate::{Address, Connection, Error, Result, System};
+
+/// A batch ends once it takes this much memory.
+pub(crate) const BATCH_BYTES: usize = 4 << 20;
+/// A larger message is rejected.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
+/// How long the first message of a batch waits for others.
+pub(crate) const LINGER: Duration = Duration::from_millis(200);
+/// An empty batch is returned after this long.
+pub(crate) const IDLE_WAIT: Duration = Duration::from_secs(1);
+/// How long a broker may take to answer.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often a consumer looks for new partitions.
+pub(crate) const DISCOVER_EVERY: Duration = Duration::from_secs(30);
+
+/// What to read.
+#[derive(Clone, Debug)]
+pub struct Topics {
+    /// Their names; for MQTT, filters.
+    pub names: Vec<String>,
+    /// Kafka's and MQTT's client id, and Pulsar's subscription.
+    pub client_id: String,
+    /// Whether a topic without a position starts with the messages that are yet to come.
+    pub starts_at_end: bool,
+    /// Whether Kafka is read on if an offset is gone.
+    pub skips_gaps: bool,
+    /// Whether MQTT 3.1.1 is spoken instead of 5.
+    pub is_mqtt_3: bool,
+}
+
+/// Where a message stands in its topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MessageId {
+    Kafka { partition: i32, offset: i64 },
+    Pulsar { ledger: u64, entry: u64, index: u32 },
+    None,
+}
+
+/// A message, or a report of messages that cannot be had.
+#[derive(Clone, Debug)]
+pub struct Message {
+    pub topic: Arc<str>,
+    pub id: MessageId,
+    /// The time that the producer or the broker gave it.
+    pub time_ns: Option<i64>,
+    pub payload: Bytes,
+    /// Why it must be rejected unread.
+    pub fault: Option<Box<str>>,
+}
+
+/// Messages that are committed together.
+#[derive(Debug, Default)]
+pub struct Batch {
+    pub messages: Vec<Message>,
+    /// The memory that they take.
+    pub bytes: usize,
+    /// The position after them. It can move without any message.
+    pub position: String,
+    /// How much waits at the broker, if it says so.
+    pub lag: Option<u64>,
+    /// Why some partitions cannot be read, while the others go on.
+    pub trouble: Option<Error>,
+}
+
+/// An open reading of a broker.
+pub trait Consumer: Send {
+    /// Returns the next messages, or none after about a second.
+    fn poll(&mut self) -> BoxFuture<'_, Result<Batch>>;
+    /// Tells the broker that all polled messages are stored.
+    fn acknowledge(&mut self) -> BoxFuture<'_, Result<()>>;
+    /// Returns whether the next batch may be polled before the last one is stored.
+    fn reads_ahead(&self) -> bool;
+}
+
+impl Topics {
+    /// Starts to read after a position, which is empty at first.
+    pub fn open<'a>(
+        &'a self,
+        connection: &'a Arc<Connection>,
+        position: &'a str,
+    ) -> BoxFuture<'a, Result<Box<dyn Consumer>>> {
+        Box::pin(async move {
+            let consumer: Box<dyn Consumer> = match connection.system {
+                System::Kafka => Box::new(KafkaConsumer::new(connection, self, decode(position)?)),
+                System::Pulsar => {
+                    Box::new(PulsarConsumer::new(connection, self, decode(position)?))
+                }
+                System::Mqtt => {
+                    Box::new(MqttConsumer::open(connection, self, decode(position)?).await?)
+                }
+                System::Postgres | System::Mysql => {
+                    return Err(Error::invalid("a database has no topics"));
+                }
+            };
+            Ok(consumer)
+        })
+    }
+
+    /// Ends the subscription or session for which the broker keeps messages.
+    pub fn release<'a>(&'a self, connection: &'a Arc<Connection>) -> BoxFuture<'a, Result<()>> {
+        match connection.system {
+            System::Pulsar => {
+                PulsarConsumer::new(connection, self, Default::default()).unsubscribe().boxed()
+            }
+            System::Mqtt => crate::mqtt::end_session(connection, self).boxed(),
+            System::Kafka | System::Postgres | System::Mysql => async { Ok(()) }.boxed(),
+        }
+    }
+}
+
+impl Message {
+    pub(crate) fn faulty(
+        topic: &Arc<str>,
+        id: MessageId,
+        payload: Bytes,
+        fault: impl ToString,
+    ) -> Self {
+        Self {
+            topic: Arc::clone(topic),
+            id,
+            time_ns: None,
+            payload,
+            fault: Some(fault.to_string().into()),
+        }
+    }
+}
+
+impl Batch {
+    pub(crate) fn push(&mut self, mut message: Message) {
+        if message.payload.len() > MESSAGE_BYTES_MAX {
+            message.fault.get_or_insert_with(too_large);
+        }
+        self.bytes += size_of::<Message>() + message.payload.len();
+        self.messages.push(message);
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes >= BATCH_BYTES
+    }
+}
+
+impl fmt::Display for MessageId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Kafka { partition, offset } => write!(f, "{partition}:{offset}"),
+            Self::Pulsar { ledger, entry, index } => write!(f, "{ledger}:{entry}:{index}"),
+            Self::None => Ok(()),
+        }
+    }
+}
+
+pub(crate) fn too_large() -> Box<str> {
+    format!("the message has more than {} MiB", MESSAGE_BYTES_MAX >> 20).into()
+}
+
+/// Converts a broker's milliseconds, which are not positive if there is no time.
+pub(crate) fn time_of(ms: i64) -> Option<i64> {
+    ms.checked_mul(model::time::MILLISECOND_NS).filter(|ns| *ns > 0)
+}
+
+pub(crate) fn silent(address: &Address) -> Error {
+    Error::unavailable(format!("{address} has not answered for {} s", REQUEST_TIMEOUT.as_secs()))
+}
+
+pub(crate) fn closed(address: &Address) -> Error {
+    Error::unavailable(format!("{address} has closed the connection"))
+}
+
+/// Bounds an exchange with a broker.
+pub(crate) async fn in_time<T>(
+    address: &Address,
+    exchange: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    tokio::time::timeout(REQUEST_TIMEOUT, exchange).await.map_err(|_| silent(address))?
+}
+
+/// Tries addresses in turn. Returns the first success, or else the first error.
+pub(crate) async fn first_answer<'a, T>(
+    addresses: &'a [Address],
+    ask: impl Fn(&'a Address) -> BoxFuture<'a, Result<T>>,
+) -> Result<T> {
+    let mut first_error = None;
+    for address in addresses {
+        match ask(address).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => first_error = first_error.or(Some(error)),
+        }
+    }
+    Err(first_error.expect("a connection has an address"))
+}
+
+fn decode<T: DeserializeOwned + Default>(position: &str) -> Result<T> {
+    if position.is_empty() {
+        return Ok(T::default());
+    }
+    serde_json::from_str(position).map_err(|error| {
+        Error::invalid(format!("the stored position is not one of this broker: {error}"))
+    })
+}

@@ -1,0 +1,372 @@
+//! Reads all partitions of some topics of Kafka from their leaders, with `read_committed`.
+//!
+//! It joins no consumer group: the offsets are the source's position.
+//! Invariant: an offset moves only past records that are in a batch, or that no consumer may see.
+
+mod broker;
+mod records;
+mod scram;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use model::sqlstate;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use self::broker::{Broker, Edge, refusal};
+use self::records::Fetched;
+use crate::consumer::{BATCH_BYTES, DISCOVER_EVERY, LINGER, first_answer};
+use crate::{Address, Batch, Connection, Consumer, Error, Message, MessageId, Result, Topics};
+
+/// Fewer failed rounds in a row are an election, and are not reported.
+const QUIET_FAILURES: u32 = 3;
+/// The pause after a failed round grows up to so many times [`LINGER`].
+const PAUSE_STEPS_MAX: u32 = 25;
+
+/// How far a topic is read.
+// FORMAT: docs/formats/sources.md, v1
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct TopicPosition {
+    /// Tells it from an earlier topic of its name. Brokers before 2.8 have none.
+    id: Option<String>,
+    /// The next offset of each partition.
+    offsets: BTreeMap<i32, i64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Partition {
+    topic: Arc<str>,
+    index: i32,
+}
+
+pub(crate) struct KafkaConsumer {
+    connection: Arc<Connection>,
+    topics: Topics,
+    position: BTreeMap<String, TopicPosition>,
+    /// The topics that start at their end, until all their partitions have an offset.
+    unstarted: BTreeSet<String>,
+    leaders: BTreeMap<Partition, Address>,
+    discovered_at: Option<Instant>,
+    brokers: BTreeMap<Address, Broker>,
+    /// The last stable offset of each partition.
+    ends: BTreeMap<Partition, i64>,
+    /// Still compressed. Nothing is fetched while any is left.
+    fetched: VecDeque<Fetched>,
+    rounds: usize,
+    trouble: Option<Error>,
+    failures: u32,
+}
+
+impl Consumer for KafkaConsumer {
+    fn poll(&mut self) -> BoxFuture<'_, Result<Batch>> {
+        Box::pin(async move {
+            let (mut batch, start) = (Batch::default(), Instant::now());
+            loop {
+                if self.fetched.is_empty() {
+                    self.round(&mut batch).await?;
+                }
+                self.decode(&mut batch)?;
+                if batch.is_full() || self.lag() == 0 || start.elapsed() >= LINGER {
+                    break;
+                }
+            }
+            let trouble = self.trouble.clone().filter(|_| self.failures >= QUIET_FAILURES);
+            let position = serde_json::json!(self.position).to_string();
+            let lag = self.leaders.keys().all(|it| self.ends.contains_key(it)).then(|| self.lag());
+            Ok(Batch { position, lag, trouble, ..batch })
+        })
+    }
+
+    fn acknowledge(&mut self) -> BoxFuture<'_, Result<()>> {
+        async { Ok(()) }.boxed()
+    }
+
+    fn reads_ahead(&self) -> bool {
+        true
+    }
+}
+
+impl KafkaConsumer {
+    pub(crate) fn new(
+        connection: &Arc<Connection>,
+        topics: &Topics,
+        position: BTreeMap<String, TopicPosition>,
+    ) -> Self {
+        let is_new =
+            |name: &&String| position.get(*name).is_none_or(|topic| topic.offsets.is_empty());
+        Self {
+            connection: Arc::clone(connection),
+            topics: topics.clone(),
+            unstarted: topics
+                .names
+                .iter()
+                .filter(|name| topics.starts_at_end && is_new(name))
+                .cloned()
+                .collect(),
+            position,
+            leaders: BTreeMap::new(),
+            discovered_at: None,
+            brokers: BTreeMap::new(),
+            ends: BTreeMap::new(),
+            fetched: VecDeque::new(),
+            rounds: 0,
+            trouble: None,
+            failures: 0,
+        }
+    }
+
+    fn offset(&self, partition: &Partition) -> Option<i64> {
+        self.position.get(&*partition.topic)?.offsets.get(&partition.index).copied()
+    }
+
+    fn set_offset(&mut self, partition: &Partition, offset: i64) {
+        self.position
+            .entry(partition.topic.to_string())
+            .or_default()
+            .offsets
+            .insert(partition.index, offset);
+    }
+
+    fn lag(&self) -> u64 {
+        let behind = |(partition, end): (_, &i64)| {
+            u64::try_from(end.checked_sub(self.offset(partition)?)?).ok()
+        };
+        self.ends.iter().filter_map(behind).fold(0, u64::saturating_add)
+    }
+
+    fn decode(&mut self, batch: &mut Batch) -> Result<()> {
+        while !batch.is_full()
+            && let Some(mut fetched) = self.fetched.pop_front()
+        {
+            fetched.fill(batch)?;
+            self.set_offset(&fetched.partition, fetched.next_offset);
+            if batch.is_full() {
+                self.fetched.push_front(fetched);
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches once from each leader. A partition that fails holds up no other.
+    async fn round(&mut self, batch: &mut Batch) -> Result<()> {
+        if self.trouble.take().is_some()
+            || self.discovered_at.is_none_or(|at| at.elapsed() >= DISCOVER_EVERY)
+        {
+            self.discover(batch).boxed().await?;
+        }
+        for (partition, data) in self.fetch().await {
+            self.receive(partition, data, batch).boxed().await?;
+        }
+        self.failures = if self.trouble.is_some() { self.failures.saturating_add(1) } else { 0 };
+        // A broker that throttles answers at once, without records.
+        if self.fetched.is_empty() && (self.failures > 0 || self.lag() > 0) {
+            sleep(LINGER * self.failures.clamp(1, PAUSE_STEPS_MAX)).await;
+        }
+        Ok(())
+    }
+
+    /// Finds the partitions and their leaders, and gives new partitions their first offset.
+    async fn discover(&mut self, batch: &mut Batch) -> Result<()> {
+        let known =
+            self.brokers.keys().chain(&self.connection.addresses).cloned().collect::<Vec<_>>();
+        let (connection, topics) = (&self.connection, &self.topics);
+        let metadata = first_answer(&known, |address| {
+            async move {
+                Broker::open(connection, address, &topics.client_id)
+                    .await?
+                    .metadata(&topics.names)
+                    .await
+            }
+            .boxed()
+        })
+        .await?;
+        self.leaders.clear();
+        for topic in &metadata.topics {
+            let name: Arc<str> = topic.name.as_ref().map_or("", |name| name.as_str()).into();
+            if let Some(error) = refusal(topic.error_code, &format!("topic \"{name}\"")) {
+                self.trouble = Some(error);
+                continue;
+            }
+            self.check_identity(&name, topic, batch)?;
+            for found in &topic.partitions {
+                let partition =
+                    Partition { topic: Arc::clone(&name), index: found.partition_index };
+                let leader =
+                    metadata.brokers.iter().find(|broker| broker.node_id == found.leader_id);
+                let address =
+                    leader.map(|it| Address { host: it.host.to_string(), port: it.port as u16 });
+                if let Err(error) = self.add_partition(partition, address).await {
+                    self.trouble = Some(error);
+                }
+            }
+            if self
+                .position
+                .get(&*name)
+                .is_some_and(|it| it.offsets.len() >= topic.partitions.len())
+            {
+                self.unstarted.remove(&*name);
+            }
+        }
+        self.discovered_at = Some(Instant::now());
+        if self.leaders.is_empty() {
+            return Err(self
+                .trouble
+                .take()
+                .unwrap_or_else(|| Error::unavailable("the topics have no partitions")));
+        }
+        Ok(())
+    }
+
+    fn check_identity(
+        &mut self,
+        name: &Arc<str>,
+        topic: &MetadataResponseTopic,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        if topic.topic_id.is_nil() {
+            return Ok(());
+        }
+        let (position, id) =
+            (self.position.entry(name.to_string()).or_default(), topic.topic_id.to_string());
+        if position.id.replace(id.clone()).is_some_and(|old| old != id) {
+            position.offsets.clear();
+            self.ends.retain(|partition, _| partition.topic != *name);
+            batch.push(self.gap(
+                name,
+                MessageId::None,
+                format!("topic \"{name}\" was deleted and created again"),
+            )?);
+        }
+        Ok(())
+    }
+
+    async fn add_partition(&mut self, partition: Partition, leader: Option<Address>) -> Result<()> {
+        let leader =
+            leader.ok_or_else(|| Error::unavailable(format!("{partition} has no leader")))?;
+        if self.offset(&partition).is_none() {
+            let edge =
+                if self.unstarted.contains(&*partition.topic) { Edge::End } else { Edge::Start };
+            let offset = self.edge(&leader, &partition, edge).await?;
+            self.set_offset(&partition, offset);
+        }
+        self.leaders.insert(partition, leader);
+        Ok(())
+    }
+
+    async fn edge(&mut self, leader: &Address, partition: &Partition, edge: Edge) -> Result<i64> {
+        let mut broker = self.take_broker(leader).await?;
+        let offset = broker.edge(partition, edge).await?;
+        self.brokers.insert(leader.clone(), broker);
+        Ok(offset)
+    }
+
+    /// Returns the socket of a broker. It is put back only after a request has succeeded.
+    fn take_broker(&mut self, address: &Address) -> BoxFuture<'static, Result<Broker>> {
+        let open = self.brokers.remove(address).filter(|broker| !broker.has_expired());
+        let (connection, address, client_id) =
+            (Arc::clone(&self.connection), address.clone(), self.topics.client_id.clone());
+        Box::pin(async move {
+            match open {
+                Some(broker) => Ok(broker),
+                None => Broker::open(&connection, &address, &client_id).await,
+            }
+        })
+    }
+
+    async fn fetch(&mut self) -> Vec<(Partition, PartitionData)> {
+        let mut wanted: BTreeMap<Address, Vec<(Partition, i64)>> = BTreeMap::new();
+        for (partition, leader) in &self.leaders {
+            if let Some(offset) = self.offset(partition) {
+                wanted.entry(leader.clone()).or_default().push((partition.clone(), offset));
+            }
+        }
+        self.brokers.retain(|address, _| wanted.contains_key(address));
+        self.rounds += 1;
+        let wait = if self.lag() == 0 { LINGER } else { Default::default() };
+        let (bytes_max, mut requests) = (BATCH_BYTES / wanted.len().max(1), Vec::new());
+        for (leader, mut offsets) in wanted {
+            // A broker serves the partitions in this order until its answer is full.
+            let first = self.rounds % offsets.len();
+            offsets.rotate_left(first);
+            let broker = self.take_broker(&leader);
+            requests.push(async move {
+                let mut broker = broker.await?;
+                let partitions = broker.fetch(&offsets, bytes_max, wait).await?;
+                Ok::<_, Error>((leader, broker, partitions))
+            });
+        }
+        let mut all = Vec::new();
+        for answer in join_all(requests).await {
+            match answer {
+                Ok((leader, broker, partitions)) => {
+                    self.brokers.insert(leader, broker);
+                    all.extend(partitions);
+                }
+                Err(error) => self.trouble = Some(error),
+            }
+        }
+        all
+    }
+
+    async fn receive(
+        &mut self,
+        partition: Partition,
+        data: PartitionData,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let Some((offset, leader)) =
+            self.offset(&partition).zip(self.leaders.get(&partition).cloned())
+        else {
+            return Err(Error::protocol(format!("Kafka sends {partition} unasked")));
+        };
+        if data.error_code == ResponseError::OffsetOutOfRange.code() {
+            let start = self.edge(&leader, &partition, Edge::Start).await?;
+            let nearest = offset.min(self.edge(&leader, &partition, Edge::End).await?).max(start);
+            // A new leader may have been behind for a moment.
+            if nearest != offset {
+                let reason =
+                    format!("offset {offset} of {partition} is gone, and the nearest is {nearest}");
+                batch.push(self.gap(&partition.topic, partition.id(offset), reason)?);
+                self.set_offset(&partition, nearest);
+                return Ok(());
+            }
+        }
+        if let Some(error) = refusal(data.error_code, &partition) {
+            self.trouble = Some(error);
+            return Ok(());
+        }
+        let end =
+            if data.last_stable_offset < 0 { data.high_watermark } else { data.last_stable_offset };
+        self.ends.insert(partition.clone(), end);
+        self.fetched.extend(Fetched::new(partition, offset, data));
+        Ok(())
+    }
+
+    /// Returns the report of a gap, if the source may go on.
+    fn gap(&self, topic: &Arc<str>, id: MessageId, reason: String) -> Result<Message> {
+        if !self.topics.skips_gaps {
+            let message = format!("{reason}: set the option on_gap = 'skip' to go on");
+            return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        Ok(Message::faulty(topic, id, Bytes::new(), reason))
+    }
+}
+
+impl Partition {
+    fn id(&self, offset: i64) -> MessageId {
+        MessageId::Kafka { partition: self.index, offset }
+    }
+}
+
+impl std::fmt::Display for Partition {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "partition {} of topic \"{}\"", self.index, self.topic)
+    }
+}

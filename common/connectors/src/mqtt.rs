@@ -1,0 +1,202 @@
+//! Reads MQTT with a lasting session and QoS 1. The broker repeats what was not acknowledged, so a
+//! message arrives at least once. The position holds only the filters that the session has.
+
+mod codec;
+
+use std::num::NonZeroU16;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::{FutureExt, SinkExt, StreamExt};
+use tokio::time::{Instant, timeout};
+use tokio_util::codec::Framed;
+
+use self::codec::{Codec, Incoming, Outgoing};
+use crate::consumer::{
+    IDLE_WAIT, LINGER, REQUEST_TIMEOUT, closed, first_answer, in_time, silent, too_large,
+};
+use crate::{
+    Address, Batch, Connection, Consumer, Error, Message, MessageId, Result, Stream, Topics,
+};
+
+/// A batch ends after this silence, because the broker may be waiting for acknowledgements.
+const SILENCE: Duration = Duration::from_millis(5);
+const PING_EVERY: Duration = Duration::from_secs(10);
+
+pub(crate) struct MqttConsumer {
+    link: Link,
+    topics: Topics,
+    /// The filters that the broker has confirmed.
+    // FORMAT: docs/formats/sources.md, v1
+    subscribed: Vec<String>,
+    /// The report that the broker has forgotten the session.
+    gap: Option<Message>,
+    unacknowledged: Vec<NonZeroU16>,
+    pinged_at: Instant,
+    is_answer_due: bool,
+}
+
+struct Link {
+    address: Address,
+    packets: Framed<Stream, Codec>,
+    has_session: bool,
+    ping_every: Duration,
+}
+
+/// Has the broker forget a source's session.
+pub(crate) async fn end_session(connection: &Connection, topics: &Topics) -> Result<()> {
+    let is_lasting = false;
+    let open = |address| Link::open(connection, address, topics, is_lasting).boxed();
+    first_answer(&connection.addresses, open).await?.send(vec![Outgoing::Disconnect]).await
+}
+
+impl Consumer for MqttConsumer {
+    fn poll(&mut self) -> BoxFuture<'_, Result<Batch>> {
+        Box::pin(async move {
+            let (mut batch, mut first_at) = (Batch::default(), None::<Instant>);
+            batch.messages.extend(self.gap.take());
+            if !self.is_answer_due && self.pinged_at.elapsed() >= self.link.ping_every {
+                self.link.send(vec![Outgoing::Ping]).await?;
+                (self.pinged_at, self.is_answer_due) = (Instant::now(), true);
+            }
+            while !batch.is_full() && first_at.is_none_or(|at| at.elapsed() < LINGER) {
+                let wait = if first_at.is_some() { SILENCE } else { IDLE_WAIT };
+                let Ok(packet) = timeout(wait, self.link.receive()).await else { break };
+                first_at.get_or_insert_with(Instant::now);
+                self.is_answer_due = false;
+                self.take(packet?, &mut batch)?;
+            }
+            if self.is_answer_due && self.pinged_at.elapsed() >= REQUEST_TIMEOUT {
+                return Err(silent(&self.link.address));
+            }
+            Ok(Batch { position: serde_json::json!(self.subscribed).to_string(), ..batch })
+        })
+    }
+
+    fn acknowledge(&mut self) -> BoxFuture<'_, Result<()>> {
+        self.link.send(self.unacknowledged.drain(..).map(Outgoing::Acknowledge).collect()).boxed()
+    }
+
+    fn reads_ahead(&self) -> bool {
+        false
+    }
+}
+
+impl MqttConsumer {
+    pub(crate) async fn open(
+        connection: &Connection,
+        topics: &Topics,
+        mut subscribed: Vec<String>,
+    ) -> Result<Self> {
+        let is_lasting = true;
+        let open = |address| Link::open(connection, address, topics, is_lasting).boxed();
+        let (mut link, mut gap) = (first_answer(&connection.addresses, open).await?, None);
+        if !link.has_session && !subscribed.is_empty() {
+            let fault = "the broker has lost the session: messages that it held for this source are missing";
+            gap = Some(Message::faulty(
+                &subscribed.join(", ").into(),
+                MessageId::None,
+                Bytes::new(),
+                fault,
+            ));
+            subscribed.clear();
+        }
+        let unwanted: Vec<_> =
+            subscribed.iter().filter(|it| !topics.names.contains(it)).cloned().collect();
+        if !unwanted.is_empty() {
+            link.send(vec![Outgoing::Unsubscribe(unwanted)]).await?;
+        }
+        // Always, because a session may have been made anew by a run that ended before it subscribed.
+        link.send(vec![Outgoing::Subscribe(topics.names.clone())]).await?;
+        // That makes the broker repeat its retained messages.
+        let topics = Topics {
+            starts_at_end: topics.starts_at_end || subscribed == topics.names,
+            ..topics.clone()
+        };
+        Ok(Self {
+            link,
+            topics,
+            subscribed,
+            gap,
+            unacknowledged: Vec::new(),
+            pinged_at: Instant::now(),
+            is_answer_due: true,
+        })
+    }
+
+    fn take(&mut self, packet: Incoming, batch: &mut Batch) -> Result<()> {
+        match packet {
+            Incoming::Publish { publish, is_cut } => {
+                self.unacknowledged.extend(publish.packet_id);
+                // A duplicate was sent before and never acknowledged.
+                if !(publish.retain && !publish.dup && self.topics.starts_at_end) {
+                    batch.bytes += publish.topic.len();
+                    let (topic, fault) = ((*publish.topic).into(), is_cut.then(too_large));
+                    batch.push(Message {
+                        topic,
+                        id: MessageId::None,
+                        time_ns: None,
+                        payload: publish.payload,
+                        fault,
+                    });
+                }
+            }
+            Incoming::Subscribed { first_refused: Some(index) } => {
+                let filter = self.topics.names.get(index).map_or("", String::as_str);
+                return Err(Error::denied(format!(
+                    "the broker does not grant QoS 1 for \"{filter}\""
+                )));
+            }
+            Incoming::Subscribed { first_refused: None } => {
+                self.subscribed.clone_from(&self.topics.names)
+            }
+            Incoming::Connected { .. } | Incoming::Other => {}
+        }
+        Ok(())
+    }
+}
+
+impl Link {
+    async fn open(
+        connection: &Connection,
+        address: &Address,
+        topics: &Topics,
+        is_lasting: bool,
+    ) -> Result<Self> {
+        let keys = connection.credentials().await?;
+        let packets = Framed::new(connection.open(address).await?, Codec::new(topics));
+        let mut link =
+            Self { address: address.clone(), packets, has_session: false, ping_every: PING_EVERY };
+        link.send(vec![Outgoing::Connect {
+            client_id: topics.client_id.clone(),
+            keys,
+            is_lasting,
+        }])
+        .await?;
+        let Incoming::Connected { has_session, keep_alive } =
+            in_time(address, link.receive()).await?
+        else {
+            return Err(Error::protocol(format!("{address} does not answer as a broker of MQTT")));
+        };
+        Ok(Self {
+            has_session,
+            ping_every: keep_alive.map_or(PING_EVERY, |limit| PING_EVERY.min(limit / 2)),
+            ..link
+        })
+    }
+
+    async fn send(&mut self, all: Vec<Outgoing>) -> Result<()> {
+        in_time(&self.address, async {
+            for packet in all {
+                self.packets.feed(packet).await?;
+            }
+            self.packets.flush().await
+        })
+        .await
+    }
+
+    async fn receive(&mut self) -> Result<Incoming> {
+        self.packets.next().await.ok_or_else(|| closed(&self.address))?
+    }
+}
