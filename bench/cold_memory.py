@@ -37,6 +37,7 @@ def resident_mb(node: clusters.Node, copies: int) -> float:
         db.execute(daily.format(copy))
         db.execute(f"SELECT DISTINCT ON (host) * FROM d{copy}.m ORDER BY host, time DESC")
     db.execute(" UNION ALL ".join(f"SELECT max(f0) FROM d{copy}.m" for copy in range(copies)))
+    assert node.process
     status = pathlib.Path(f"/proc/{node.process.pid}/status").read_text()
     return int(re.findall(r"RssAnon:\s*(\d+)", status)[0]) / 1000
 

@@ -15,13 +15,14 @@ python_packages=(
   'sqlalchemy>=2,<3' 'alembic<2' 'django>=5.2,<6' 'pyarrow<30' brotli lz4 python-snappy zstandard
   'moto[server,s3]>=5,<6' cryptography 'joserfc>=1,<2'
   'pyiceberg>=0.12,<0.13' pytz duckdb{,-extension-{avro,httpfs,iceberg}}==1.5.5
+  'confluent-kafka>=2.16,<2.17' 'paho-mqtt>=2.1,<2.2' 'pulsar-client>=3.13,<4' pulsar-lite==0.2.0
   'opentelemetry-sdk>=1.46,<1.47' opentelemetry-exporter-otlp-proto-http opentelemetry-exporter-otlp-proto-grpc
   'opentelemetry-exporter-prometheus>=0.67b0,<0.68' 'adbc-driver-flightsql>=1.13,<2' 'influxdb3-python>=0.21,<0.22'
 )
 python_modules='asyncpg, psycopg, sqlalchemy, alembic, django, influxdb, influxdb_client, opentsdb, pyarrow, brotli,'
 python_modules+=' lz4, snappy, zstandard, moto.server, boto3, cryptography, joserfc'
 python_modules+=', opentelemetry.exporter.prometheus, adbc_driver_flightsql, influxdb_client_3'
-python_modules+=', pyiceberg, duckdb_extension_iceberg'
+python_modules+=', pyiceberg, duckdb_extension_iceberg, confluent_kafka, paho.mqtt, pulsar_lite'
 
 has() {
   local program
@@ -86,6 +87,8 @@ to_unpack=()
 has_postgresql || to_unpack+=(postgresql)
 has prometheus promtool || to_unpack+=(prometheus)
 has vmalert || to_unpack+=(victoria-metrics)
+has mariadb-install-db || to_unpack+=(mariadb-server-core mariadb-client-core)
+has mosquitto mosquitto_passwd || to_unpack+=(mosquitto)
 has influxd || to_unpack+=(influxdb)
 has influx || to_unpack+=(influxdb-client)
 

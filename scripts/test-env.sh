@@ -2,4 +2,4 @@
 
 export CNOSDB_CLIENTS_PYTHON=$HOME/.cache/cnosdb/clients/bin/python
 # Last in the search path: a server that is installed on the machine comes first.
-export PATH=$PATH:$HOME/.cache/cnosdb/servers/usr/bin
+export PATH=$PATH:$HOME/.cache/cnosdb/servers/usr/bin:$HOME/.cache/cnosdb/servers/usr/sbin

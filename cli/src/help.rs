@@ -1,7 +1,7 @@
 //! `\h`: statements and how they are written.
 
 /// Statements by their first words, sorted, and their syntax.
-pub(crate) const STATEMENTS: [(&str, &str); 59] = [
+pub(crate) const STATEMENTS: [(&str, &str); 62] = [
     (
         "ALTER DATABASE",
         "ALTER DATABASE name SET TTL | SHARD | VNODE_DURATION | REPLICA | STRICT_WRITE | MAX_MEMCACHE_SIZE | WAL_MAX_FILE_SIZE | COLD_AFTER | COLD_STORE | PLACEMENT_POLICY value",
@@ -10,6 +10,10 @@ pub(crate) const STATEMENTS: [(&str, &str); 59] = [
     (
         "ALTER PLACEMENT POLICY",
         "ALTER PLACEMENT POLICY [IF EXISTS] name WITH rule simple | rack_aware | dc_aware [dc 'name,…'] [rack 'name,…'] [leader 'name']",
+    ),
+    (
+        "ALTER SOURCE",
+        "ALTER SOURCE name ENABLE | DISABLE | SET (option = 'v', …) | RESET (option, …)",
     ),
     ("ALTER SYSTEM", "ALTER SYSTEM CONFIRM CLOCK"),
     (
@@ -63,6 +67,10 @@ pub(crate) const STATEMENTS: [(&str, &str); 59] = [
     ),
     ("CREATE SEQUENCE", "CREATE SEQUENCE [IF NOT EXISTS] s [START n] [INCREMENT n] [OWNED BY t.c]"),
     (
+        "CREATE SOURCE",
+        "CREATE SOURCE [IF NOT EXISTS] name FROM 'connection' INTO table | DATABASE name WITH (topic = 't', format = 'json', …)",
+    ),
+    (
         "CREATE TABLE",
         "CREATE TABLE [IF NOT EXISTS] t (c type [CODEC(x)], …, TAGS(tag, …)) | CREATE TABLE t (c type [PRIMARY KEY], …) [USING heap] | CREATE TABLE t [TAGS (c, …)] AS query",
     ),
@@ -81,9 +89,10 @@ pub(crate) const STATEMENTS: [(&str, &str); 59] = [
     ("DELETE", "DELETE FROM t [WHERE condition]"),
     ("DESCRIBE", "DESCRIBE TABLE t | DATABASE d"),
     ("DISCARD", "DISCARD ALL | PLANS | SEQUENCES | TEMP"),
+    ("DO", "DO $$ [DECLARE name type; …] BEGIN statement; … END $$"),
     (
         "DROP",
-        "DROP TABLE | VIEW | INDEX | SEQUENCE | DATABASE | TENANT | USER | TOKEN | ROLE | RULE | ALERT | SCHEDULE [IF EXISTS] name [AFTER '7d']",
+        "DROP TABLE | VIEW | INDEX | SEQUENCE | DATABASE | TENANT | USER | TOKEN | ROLE | RULE | ALERT | SOURCE | SCHEDULE [IF EXISTS] name [AFTER '7d']",
     ),
     ("DROP BACKUP", "DROP BACKUP [IF EXISTS] 'name' FROM 'store'"),
     ("DROP PLACEMENT POLICY", "DROP PLACEMENT POLICY [IF EXISTS] name"),
@@ -114,7 +123,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 59] = [
     ("SET", "SET name = value; SHOW name; RESET name"),
     (
         "SHOW",
-        "SHOW DATABASES | TABLES | TENANTS | USERS | QUERIES | NODES | REPLICAS | VNODES | COMPACTIONS | COLD STORAGE | JOBS | SCHEDULES | ALERTS | BACKUPS FROM 'store' | PLACEMENT POLICIES | SERIES … | TAG VALUES … | TAG KEYS | FIELD KEYS | DDL | name",
+        "SHOW DATABASES | TABLES | TENANTS | USERS | QUERIES | NODES | REPLICAS | VNODES | COMPACTIONS | COLD STORAGE | JOBS | SCHEDULES | ALERTS | SOURCES | BACKUPS FROM 'store' | PLACEMENT POLICIES | SERIES … | TAG VALUES … | TAG KEYS | FIELD KEYS | DDL | name",
     ),
     ("TRUNCATE", "TRUNCATE t"),
     ("TRUNCATE SHARDS", "TRUNCATE SHARDS [OF DATABASE name]"),

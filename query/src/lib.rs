@@ -7,6 +7,7 @@
 //!
 //! | folder        | holds                                                                          |
 //! |---------------|--------------------------------------------------------------------------------|
+//! | `sources`     | reading brokers into tables, exactly once                                      |
 //! | `schedules`   | running recording rules, continuous queries and regular backups when they are due |
 //! | `flux`        | scripts of Flux, and InfluxDB 2's buckets and deletes                          |
 //! | `influxql`    | the statements of InfluxQL                                                     |
@@ -16,8 +17,10 @@
 pub mod flux;
 pub mod influxql;
 mod schedules;
+mod sources;
 
 pub use blob_store::{FilesConfig, NamedStore};
+pub use connectors::{ConnectionConfig, Connections};
 pub use datafusion::common::ScalarValue;
 pub use execution::stages::worker::StageService;
 pub use execution::stages::{ChannelTo, STAGE_SERVICE, StageNetwork};
@@ -47,6 +50,7 @@ pub use session::state::transaction::TransactionState;
 pub use session::state::{CancelHandle, Session};
 pub use session::write::copy::{CopyFormat, CopyIn, CopyOut};
 pub use session::write::lines::{BatchRows, Written};
+pub use sources::SourceRunner;
 pub use sql::fragment::Fragment;
 pub use sql::position::located;
 pub use sql::statement::{ChannelAction, FetchCount, Statement};

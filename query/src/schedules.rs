@@ -4,7 +4,7 @@
 
 mod inputs;
 mod rules;
-mod tasks;
+pub(crate) mod tasks;
 
 use std::collections::HashMap;
 use std::sync::Arc;

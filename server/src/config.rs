@@ -95,6 +95,7 @@ pub(crate) struct Config {
     pub(crate) stores: stores::Stores,
     pub(crate) cold: cold::ColdConfig,
     pub(crate) receivers: BTreeMap<String, ReceiverConfig>,
+    pub(crate) connections: BTreeMap<String, query::ConnectionConfig>,
     pub(crate) log: Log,
 }
 
@@ -506,9 +507,9 @@ fn overlay(
             ));
         };
         match (old, value) {
-            // People name the stores and the receivers.
+            // People name the stores, receivers and connections.
             (toml::Value::Table(old), toml::Value::Table(value))
-                if key != "stores" && key != "receivers" =>
+                if !matches!(&key[..], "stores" | "receivers" | "connections") =>
             {
                 overlay(old, value, &format!("{prefix}{key}."), path)?;
             }
@@ -578,6 +579,7 @@ impl Config {
         self.status_addr()?;
         self.stores.read()?;
         Receivers::new(&self.receivers)?;
+        query::Connections::new(&self.connections).map_err(|error| error.message)?;
         self.log.check()?;
         self.cluster.check()?;
         self.pg_addr()?;

@@ -11,7 +11,7 @@ use cold::{ColdTier, NamedStores, OpenBases};
 use http::{HttpConfig, HttpServer, TelnetConfig, TelnetServer};
 use model::{ErrorKind, NodeId, SystemClock};
 use pg::{PgConfig, PgServer};
-use query::{DatabaseConfig, FilesConfig, QueryRuntime, Scheduler, UsageKeeper};
+use query::{DatabaseConfig, FilesConfig, QueryRuntime, Scheduler, SourceRunner, UsageKeeper};
 use ring::rand::SecureRandom;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -49,6 +49,7 @@ pub(crate) struct Node {
     cold_tasks: JoinSet<()>,
     front: Option<FrontEnds>,
     scheduler: Scheduler,
+    sources: SourceRunner,
     health: Arc<Health>,
     /// The task of `health`, which is among `tasks`.
     monitor: AbortHandle,
@@ -120,6 +121,7 @@ impl Node {
             health.set_starting("running init_sql");
             init_sql.run(Arc::clone(&database)).await?;
         }
+        let sources = SourceRunner::start(Arc::clone(&database));
         let scheduler = Scheduler::start(Arc::clone(&database));
         let front = match ports {
             Some(ports) => {
@@ -136,6 +138,7 @@ impl Node {
             cold_tasks,
             front,
             scheduler,
+            sources,
             health,
             monitor,
             status_addr,
@@ -182,6 +185,7 @@ impl Node {
     pub(crate) async fn stop(mut self, hurry: impl Future<Output = ()>) {
         self.health.set_stopping();
         let deadline = Instant::now() + self.shutdown_timeout;
+        self.sources.close().await;
         self.scheduler.close().await;
         self.cold_tasks.shutdown().await;
         let (cluster, mut front) = (self.cluster.cluster(), self.front);
@@ -460,6 +464,9 @@ fn database_config(
         audit: config.data_dir.join("audit.log"),
         stale_catalog: config.cluster.stale_catalog,
         oidc: query::OidcIssuer::new(&config.oidc)?.map(Arc::new),
+        connections: Arc::new(
+            query::Connections::new(&config.connections).map_err(|error| error.message)?,
+        ),
         receivers: Arc::new(query::alerts::Receivers::new(&config.receivers)?),
     })
 }

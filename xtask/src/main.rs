@@ -28,13 +28,16 @@ fn package(binaries: Option<String>) -> bool {
     if !run("bash", &["-c", ". scripts/packages.sh && ensure_node"], &[]) {
         return false;
     }
+    let glibc_max = binaries.is_none().then_some(package::PORTABLE_GLIBC);
     let binaries = binaries.or_else(|| {
-        let build = ["build", "--profile", "dist", "--locked", "--workspace", "--bins"];
+        let build = ["--profile", "dist", "--locked", "--workspace", "--bins"];
         let target = std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned());
-        run("cargo", &build, &[("CNOSDB_REQUIRE_CONSOLE", "1")]).then(|| format!("{target}/dist"))
+        let target = format!("{target}/portable");
+        let envs = [("CNOSDB_REQUIRE_CONSOLE", "1"), ("CARGO_TARGET_DIR", &target)];
+        run("scripts/build-portable.sh", &build, &envs).then(|| format!("{target}/dist"))
     });
     let Some(binaries) = binaries else { return false };
-    match package::make(Path::new(&binaries), Path::new("target/package")) {
+    match package::make(Path::new(&binaries), Path::new("target/package"), glibc_max) {
         Ok(packages) => {
             let [deb, archive, wheel, npm] = packages.map(|path| path.display().to_string());
             run("packaging/try-wheel-and-npm.sh", &[&wheel, &npm], &[])
@@ -116,7 +119,8 @@ fn main() -> ExitCode {
                 && test("a_leader_hands_over", &[("CNOSDB_HAND_OVER_PAUSE_SECONDS", "0.25")])
                 && test("equal_nodes_found", &[("CNOSDB_WHOLE_REPLACEMENT", "1")])
                 && test("queries_of_cold_rows", &[("CNOSDB_STATE_QUERIES", "30000")])
-                && script("tests/clients/cold_azure.py", &[])
+&& test("sources_store", &[("CNOSDB_SOURCE_KILLS", "100")])
+&& script("tests/clients/cold_azure.py", &[])
                 && test("no_fault_loses_a_row", &[("CNOSDB_COLD_SEEDS", "2000")])
                 && test("in_a_store", &[("CNOSDB_MINIO", MINIO), ("CNOSDB_COLD_STEPS", "200")])
                 && script("tests/clients/healing.py", &["Shrinking"])
@@ -130,6 +134,7 @@ fn main() -> ExitCode {
                 && test("caches_and_commit_groups", &[("CNOSDB_SHORTCUT_ROUNDS", "100")])
                 && test("replicas_move_side", &[("CNOSDB_MOVED_SETS", "48")])
                 && script("tests/clients/scale.py", &["Throttle", "RandomShuffles"])
+                && script("tests/clients/moving_in.py", &["Kills"])
                 // These three skip themselves without CNOSDB_OLD_BINARY.
                 && script("tests/clients/guarantees.py", &["RollingUpgrade"])
                 && script("tests/clients/encryption.py", &["Upgrade"])

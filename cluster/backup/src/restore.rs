@@ -139,6 +139,7 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
     let Excerpt { users, tenants, databases, views, .. } = excerpt;
     let mut kinds = excerpt.schedules.iter().map(|schedule| schedule.definition.kind);
     let needs = [
+        (Formats::SOURCES, kinds.clone().any(|kind| kind == meta::ScheduleKind::Source)),
         (Formats::ALERTS, kinds.any(|kind| kind == meta::ScheduleKind::Alert)),
         (Formats::VIEW_CHANGES, views.iter().any(|view| view.owner.is_some())),
         (Formats::VIEW_CHANGES, views.iter().any(|view| !view.renamed.is_empty())),

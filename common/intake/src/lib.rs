@@ -16,6 +16,7 @@
 //! | `rows`, `series`            | rows of a table, by column                                   |
 //! | `clock`, `replaced`         | the hour that clocks repeat; rows that replace each other    |
 //! | `decoder`, `objects`        | delimited text and JSON to such rows                         |
+//! | `messages`                  | the fields of a broker's message                             |
 //! | `types`, `batches`          | columns and rows of external tables                          |
 //! | `proposal`                  | the time, tags and types of a new table for a file           |
 //! | `influx`                    | the files of InfluxDB 1.x; line protocol                     |
@@ -36,6 +37,7 @@ pub mod influx;
 pub mod input;
 mod json;
 mod margins;
+pub mod messages;
 pub mod names;
 mod numbers;
 pub mod objects;

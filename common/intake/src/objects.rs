@@ -419,7 +419,7 @@ fn last_part(path: &str) -> Option<&str> {
 }
 
 /// Writes a list of JSON as SQL writes an array.
-fn array_literal(list: &str) -> Option<String> {
+pub fn array_literal(list: &str) -> Option<String> {
     let element = |value: serde_json::Value| {
         let text = match value {
             serde_json::Value::Null => return "NULL".to_owned(),

@@ -27,7 +27,7 @@ pub struct Options {
     pub(crate) comment: Option<u8>,
     pub trim: Option<bool>,
     /// Names in the file, and their columns; an empty column skips the name.
-    pub(crate) names: Vec<(String, String)>,
+    pub names: Vec<(String, String)>,
     pub(crate) decimal: Option<char>,
     pub(crate) thousands: Option<char>,
     pub(crate) time_patterns: Vec<String>,

@@ -57,6 +57,8 @@ pub enum ScheduleKind {
     Retention,
     /// An alert. Its text is JSON: see docs/formats/alerts.md.
     Alert,
+    /// A source. It runs all the time, outside of the timetable. Its text is JSON: see docs/formats/sources.md.
+    Source,
 }
 
 /// How far a schedule has run. Times are those at which runs were due, in nanoseconds.
@@ -82,6 +84,7 @@ impl ScheduleKind {
             Self::Iceberg => "iceberg",
             Self::Retention => "retention",
             Self::Alert => "alert",
+            Self::Source => "source",
         }
     }
 
@@ -95,7 +98,7 @@ impl ScheduleKind {
         match self {
             Self::Rule | Self::ContinuousQuery => 60,
             // These work on the present, whenever they were due.
-            Self::Backup | Self::Iceberg | Self::Retention | Self::Alert => 1,
+            Self::Backup | Self::Iceberg | Self::Retention | Self::Alert | Self::Source => 1,
         }
     }
 }
@@ -123,6 +126,11 @@ impl Catalog {
             self.tenant_by_id(tenant).is_some_and(|tenant| tenant.drop_at.is_none())
                 && database.is_none_or(is_there)
         })
+    }
+
+    /// Returns the sources among the active schedules.
+    pub fn sources(&self) -> impl Iterator<Item = &Arc<Schedule>> {
+        self.active_schedules().filter(|one| one.definition.kind == ScheduleKind::Source)
     }
 
     /// Returns a schedule by id.

@@ -192,6 +192,7 @@ mod tests {
             Statement::CreateTemporary(_) => "create temp table",
             Statement::CreateTableAs(_) => "create table as",
             Statement::Timescale(_) => "timescaledb",
+            Statement::Routine(_) => "routine",
             Statement::Nodes(_) => "nodes",
             Statement::Copy(_) => "copy",
             Statement::CopyInto(_) => "copy into",
@@ -228,6 +229,7 @@ mod tests {
             Definition::RecoverTenant { .. } => "recover tenant",
             Definition::CreateRule(_) => "create rule",
             Definition::DropRule { .. } => "drop rule",
+            Definition::Source(source) => source.tag(),
             Definition::CreateAlert(_) => "create alert",
             Definition::DropAlert { .. } => "drop alert",
             Definition::DropSchedule { .. } => "drop schedule",
@@ -258,7 +260,7 @@ mod tests {
     }
 
     /// As many as the two functions above name.
-    const KINDS: usize = 83;
+    const KINDS: usize = 85;
 
     #[test]
     fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {

@@ -12,6 +12,8 @@ pub mod plans;
 pub mod quotas;
 mod rules;
 pub mod running;
+mod sleep;
+pub mod sources;
 pub mod threads;
 pub mod usage;
 
@@ -81,6 +83,8 @@ pub struct DatabaseConfig {
     pub oidc: Option<Arc<OidcIssuer>>,
     /// The receivers of alerts.
     pub receivers: Arc<Receivers>,
+    /// The brokers and databases that sources read.
+    pub connections: Arc<connectors::Connections>,
 }
 
 /// What a node does with statements while no leader of the catalog answers.
@@ -124,6 +128,7 @@ pub struct QueryRuntime {
     oidc: Option<Arc<OidcIssuer>>,
     receivers: Arc<Receivers>,
     alert_states: StateCache,
+    sources: sources::Sources,
     audited_requests: AuditedRequests,
     audit: Audit,
     quotas: Arc<Quotas>,
@@ -182,6 +187,7 @@ impl QueryRuntime {
             oidc: config.oidc.clone(),
             receivers: Arc::clone(&config.receivers),
             alert_states: StateCache::default(),
+            sources: sources::Sources::new(Arc::clone(&config.connections)),
             audited_requests: AuditedRequests::default(),
             audit: Audit::open(&config.audit)?,
             quotas,
@@ -230,6 +236,11 @@ impl QueryRuntime {
     /// Returns the states of the alerts that run on this node.
     pub fn alert_states(&self) -> &StateCache {
         &self.alert_states
+    }
+
+    /// Returns the connections, and the metrics of sources.
+    pub fn sources(&self) -> &sources::Sources {
+        &self.sources
     }
 
     pub fn listeners(&self) -> &Arc<Listeners> {
@@ -378,8 +389,13 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
     let state = SessionStateBuilder::new()
         .with_config(session)
         .with_runtime_env(runtime)
-        .with_scalar_functions(expressions::functions::scalar())
-        .with_aggregate_functions(expressions::functions::aggregate())
+        .with_scalar_functions(
+            [expressions::functions::scalar(), numeric::scalars(), vec![sleep::function()]]
+                .concat(),
+        )
+        .with_aggregate_functions(
+            [expressions::functions::aggregate(), numeric::aggregates()].concat(),
+        )
         .with_window_functions(expressions::functions::window())
         .with_table_function_list(SessionStateDefaults::default_table_functions())
         .with_analyzer_rules(rules::analyzer_rules())

@@ -19,8 +19,11 @@ mod ordinary;
 mod prepared;
 mod qualified;
 mod roles;
+mod routines;
 mod schedules;
 mod series;
+mod sources;
+mod spellings;
 mod table_kind;
 mod tables;
 mod temporary;
@@ -60,7 +63,7 @@ pub fn parse(text: &str) -> Result<Vec<Statement>> {
 }
 
 /// Reads all statements of some tokens. Errors point into `text`.
-pub(crate) fn parse_tokens(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<Statement>> {
+pub fn parse_tokens(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<Statement>> {
     let tokens = rewritten(tokens, text)?;
     let parser = DFParserBuilder::new(tokens).with_dialect(&DIALECT);
     let mut parser = parser.with_recursion_limit(RECURSION_MAX).build().map_err(Error::from)?;
@@ -106,7 +109,7 @@ fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
 fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan>> {
     limits::check(&tokens)?;
     let tokens = joined_texts(tokens, text)?;
-    let tokens = qualified::without_only(signs_apart(tokens));
+    let tokens = qualified::without_only(spellings::rewrite(signs_apart(tokens)));
     let mut tokens = names_alone(qualified::without_schema(tokens));
     plan_format(&mut tokens);
     let tokens = crate::locking::tokens::rewrite(tokens);
@@ -373,10 +376,12 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
     let p = &mut parser.parser;
     let (first, second) = (word(p, 0), word(p, 1));
     match (first.as_str(), second.as_str()) {
+        ("DO" | "CREATE" | "ALTER" | "DROP", _) if routines::is_next(p) => routines::statement(p),
         _ if materialized::is_next(p, &first, &second) => materialized::statement(p),
         ("CREATE" | "ALTER" | "DROP", "PLACEMENT" | "PLACEMENT_POLICY") => nodes::policy(p),
         ("CREATE" | "DROP", "TOKEN") => api_tokens::statement(p),
         ("DROP", "EXTENSION") => timescale::drop_extension(p),
+        ("CREATE" | "ALTER" | "DROP", "SOURCE" | "SUBSCRIPTION") => sources::statement(p),
         ("CREATE", "RULE") => schedules::create_rule(p),
         ("CREATE", _) if schedules::is_alert(p) => schedules::create_alert(p),
         ("DROP", "RULE" | "ALERT" | "SCHEDULE") => schedules::drop(p, &second),
@@ -679,6 +684,7 @@ fn show(p: &mut Parser<'_>) -> Parsed<Statement> {
         }
         "SERIES" => series::series(p)?,
         "TAG" | "FIELD" => series::keys(p, &what)?,
+        "SOURCES" | "SUBSCRIPTIONS" if p.peek_token_ref().token != Token::Period => Show::Sources,
         "ALERTS" if p.peek_token_ref().token != Token::Period => Show::Alerts,
         "SCHEDULES" => Show::Schedules,
         "TOKENS" if p.peek_token_ref().token != Token::Period => Show::Tokens(api_tokens::user(p)?),

@@ -3,6 +3,8 @@
 pub mod backups;
 pub mod definition;
 pub mod ordinary;
+pub mod routines;
+pub mod sources;
 pub mod timescale;
 
 use datafusion::common::format::ExplainStatementOptions;
@@ -42,6 +44,8 @@ impl Savepoint {
 pub enum Statement {
     /// TimescaleDB's extension, or a call of one of its functions.
     Timescale(Box<timescale::Timescale>),
+    /// DO, or a change of functions or extensions.
+    Routine(Box<routines::RoutineStatement>),
     /// Gives rows: SELECT, VALUES, EXPLAIN.
     Query(Box<DfStatement>),
     /// Adds rows.
@@ -429,6 +433,8 @@ pub enum Show {
     Schedules,
     /// Alerts of the tenant, with their instances.
     Alerts,
+    /// Sources of the tenant.
+    Sources,
     /// The series of a table.
     Series(Box<SeriesShown>),
     /// The values of some tags of a table.

@@ -51,7 +51,10 @@ impl Footprint {
             ScheduleKind::Rule => Self::of_rule(definition),
             ScheduleKind::Alert => Self::of_alert(definition),
             ScheduleKind::ContinuousQuery => Self::of_continuous_query(catalog, definition),
-            ScheduleKind::Backup | ScheduleKind::Iceberg | ScheduleKind::Retention => None,
+            ScheduleKind::Backup
+            | ScheduleKind::Iceberg
+            | ScheduleKind::Retention
+            | ScheduleKind::Source => None,
         };
         found.unwrap_or_default()
     }

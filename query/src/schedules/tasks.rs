@@ -19,6 +19,7 @@ const RUN_TIMEOUT: &str = "1h";
 /// Does the work of a run.
 fn task<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>> {
     match run.schedule.definition.kind {
+        ScheduleKind::Source => async { Err(Error::internal("a source has no runs")) }.boxed(),
         ScheduleKind::Rule => super::rules::run(session, run).boxed(),
         ScheduleKind::Alert => statements::alerts::run::run(session, run).boxed(),
         ScheduleKind::ContinuousQuery => crate::influxql::continuous::run(session, run).boxed(),
@@ -51,7 +52,10 @@ async fn supervised(database: &Arc<QueryRuntime>, run: &Run) -> Result<()> {
     supervision.run(Some(Counted::Queries), task(&session, run)).await
 }
 
-fn owner_session(database: &Arc<QueryRuntime>, definition: &ScheduleDefinition) -> Result<Session> {
+pub(crate) fn owner_session(
+    database: &Arc<QueryRuntime>,
+    definition: &ScheduleDefinition,
+) -> Result<Session> {
     let catalog = database.catalog();
     let owner = catalog.user_by_id(definition.owner);
     let owner =

@@ -1,5 +1,6 @@
 //! What the audit log is told of a statement: its words, without passwords and keys.
 
+use migration::Endpoint;
 use sql::statement::definition::CommentedOn;
 use sql::statement::definition::{
     AlertQuery, AlterDatabaseOption, AlterTableAction, Definition, GrantStatement, GrantedOn,
@@ -20,23 +21,20 @@ fn told(statement: &Statement) -> Option<String> {
         Statement::Nodes(statement) => of_nodes(statement),
         Statement::CopyInto(copy) => match &copy.what {
             CopyIntoWhat::Table { table, .. } => {
-                format!("COPY INTO {} FROM {}", dotted(table), quoting::text(&copy.url))
+                format!("COPY INTO {} FROM {}", dotted(table), quoted_url(&copy.url))
             }
             CopyIntoWhat::Database(name) => {
-                format!(
-                    "COPY INTO DATABASE {} FROM {}",
-                    quoting::name(name),
-                    quoting::text(&copy.url)
-                )
+                format!("COPY INTO DATABASE {} FROM {}", quoting::name(name), quoted_url(&copy.url))
             }
             CopyIntoWhat::Location(_) | CopyIntoWhat::Lines { .. } | CopyIntoWhat::Iceberg(_) => {
-                format!("COPY INTO {}", quoting::text(&copy.url))
+                format!("COPY INTO {}", quoted_url(&copy.url))
             }
         },
         Statement::CreateTableAs(table) => {
             format!("CREATE TABLE {} AS {}", dotted(&table.name), table.query)
         }
         Statement::Timescale(call) if !call.only_reads() => call.text(),
+        Statement::Routine(statement) => statement.summary(),
         Statement::Truncate(truncate) => truncate.to_string(),
         Statement::Kill(id, None) => format!("KILL QUERY {id}"),
         Statement::Kill(id, Some(node)) => format!("KILL QUERY {id} ON NODE {node}"),
@@ -125,6 +123,7 @@ fn of_data(definition: &Definition) -> String {
             format!("CREATE RULE {} AS PROMQL {expression}", dotted(&rule.name))
         }
         Definition::CreateAlert(alert) => of_alert(alert),
+        Definition::Source(source) => format!("{} {}", source.tag(), dotted(&source.name)),
         Definition::DropAlert { name: alert, .. } => format!("DROP ALERT {}", dotted(alert)),
         Definition::DropRule { name: rule, .. } => format!("DROP RULE {}", dotted(rule)),
         Definition::DropSchedule { name: of, .. } => format!("DROP SCHEDULE {}", name(of)),
@@ -261,6 +260,11 @@ fn granted(grant: &GrantStatement) -> String {
         format!("{} ON {on}", format!("{level:?}").to_uppercase())
     });
     format!("{verb} {} {to} {}", each.collect::<Vec<_>>().join(", "), grant.roles.join(", "))
+}
+
+/// The URL of a database is refused if it has a password, but refusals are logged too.
+fn quoted_url(url: &str) -> String {
+    if Endpoint::is_url(url) { quoting::text(&Endpoint::redacted(url)) } else { quoting::text(url) }
 }
 
 fn of_nodes(statement: &NodeStatement) -> String {

@@ -73,6 +73,7 @@ pub async fn define(session: &Arc<Session>, definition: &Definition) -> Result<O
         | Def::CreateAlert(_)
         | Def::DropAlert { .. }
         | Def::DropSchedule { .. } => Box::pin(schedules::define(session, definition)).await,
+        Def::Source(source) => crate::sources::define(session, source).await,
         Def::Materialized(view) => Box::pin(materialized::define(session, view)).await,
         Def::Grant(statement) => roles::grant(session, statement).await,
         Def::Membership(membership) => roles::change_membership(session, membership).await,

@@ -140,6 +140,7 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
     for database in catalog.databases(tenant.id) {
         database_lines(catalog, database, lines);
         lines.extend(enums::statements(database));
+        lines.extend(catalog::pg_catalog::routines::functions(database).map(|one| one.statement()));
         lines.extend(statements(catalog, database.id, numbers));
     }
     // Behind all they may read: in the order they were made.
@@ -151,6 +152,12 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
     views.sort_by_key(|view| view.id);
     lines.extend(views.into_iter().filter_map(|view| view_line(catalog, view)));
     lines.extend(
+        tenant
+            .extensions
+            .iter()
+            .map(|name| format!("CREATE EXTENSION IF NOT EXISTS {}", quoting::name(name))),
+    );
+    lines.extend(
         tenant.has_timescale.then(|| "CREATE EXTENSION IF NOT EXISTS timescaledb".to_owned()),
     );
     lines.extend(catalog.databases(tenant.id).flat_map(|one| comments::statements(catalog, one)));
@@ -160,6 +167,9 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
     lines.extend(rules.filter_map(|rule| rule_line(catalog, rule)));
     let own = catalog.active_schedules().filter(|one| one.definition.tenant == tenant.id);
     lines.extend(own.filter_map(|one| crate::alerts::create::statement(catalog, &one.definition)));
+    let sources =
+        catalog.sources().map(|one| &one.definition).filter(|one| one.tenant == tenant.id);
+    lines.extend(sources.filter_map(|one| crate::sources::listing::statement(catalog, one)));
     for (role, custom) in &tenant.roles {
         let grants = custom.grants.iter().filter_map(|grant| {
             let object = object_name(catalog, grant.object)?;

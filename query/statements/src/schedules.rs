@@ -138,7 +138,9 @@ pub(crate) fn of_tenant<'a>(
     catalog: &'a Catalog,
 ) -> impl Iterator<Item = &'a Arc<Schedule>> + use<'a> {
     let tenant = session.identity().tenant;
-    catalog.active_schedules().filter(move |schedule| schedule.definition.tenant == tenant)
+    let timed =
+        catalog.active_schedules().filter(|one| one.definition.kind != ScheduleKind::Source);
+    timed.filter(move |schedule| schedule.definition.tenant == tenant)
 }
 
 /// Returns a right on the database of a schedule. One without a database is for administrators.

@@ -19,7 +19,7 @@ use crate::policies;
 use crate::running::{all_query_columns, all_query_lines, query_lines};
 use crate::schedules;
 use crate::series;
-use crate::{jobs, nodes};
+use crate::{jobs, nodes, sources};
 use catalog::descriptions::{self, OPTIONS, options_in_words};
 use catalog::settings::definition::Definition;
 use catalog::settings::texts;
@@ -52,6 +52,7 @@ pub(crate) fn schema(shown: &Show) -> SchemaRef {
             "write_amplification",
         ],
         Show::Tokens(_) => &api_tokens::SHOWN,
+        Show::Sources => &sources::listing::COLUMNS,
         Show::Alerts => &alerts::COLUMNS,
         Show::Schedules => &schedules::COLUMNS,
         Show::Queries => &running::COLUMNS,
@@ -123,6 +124,7 @@ pub(crate) async fn show(session: &Arc<Session>, shown: &Show) -> Result<Output>
         Show::TagKeys(..) | Show::FieldKeys(..) => series::key_lines(session, shown)?,
         Show::Ddl(tenants) => dump::ddl_lines(session, tenants).await?,
         Show::Tokens(user) => api_tokens::token_lines(session, user.as_deref())?,
+        Show::Sources => Box::pin(sources::listing::lines(session)).await?,
         Show::Alerts => alerts::alert_lines(session).await?,
         Show::Schedules => schedules::schedule_lines(session)?,
         Show::CreateTable(name) => dump::create_table_lines(session, name)?,
@@ -158,6 +160,7 @@ fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
         | Show::CreateTable(_)
         | Show::Schedules
         | Show::Alerts
+        | Show::Sources
         | Show::Tokens(_)
         | Show::Series(_)
         | Show::TagValues(..)

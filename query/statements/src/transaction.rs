@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
 use model::TableSchema;
+use sql::statement::sources::SourceAction;
 use sql::statement::{
     Access, CopyIntoWhat, Definition, ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY,
     READ_ONLY_DEFAULT, Savepoint, Statement,
@@ -82,7 +83,7 @@ pub(crate) fn admit<'a>(
 }
 
 /// Returns whether a statement divides a message or a pipeline: the statements before it are committed first.
-fn commits_by_itself(session: &Session, statement: &Statement) -> bool {
+pub(crate) fn commits_by_itself(session: &Session, statement: &Statement) -> bool {
     match statement {
         Statement::Compact(_) | Statement::Nodes(_) | Statement::DiscardAll => true,
         Statement::Backup(backup) => !backup.action.only_reads(),
@@ -93,6 +94,7 @@ fn commits_by_itself(session: &Session, statement: &Statement) -> bool {
             | Definition::RecoverDatabase { .. }
             | Definition::DropTenant { .. }
             | Definition::RecoverTenant { .. } => true,
+            Definition::Source(source) => matches!(source.action, SourceAction::Drop { .. }),
             // Its name is free only once the DROP USER before it is committed.
             Definition::CreateUser { name, .. } => {
                 session.catalog().user(name).is_none()
@@ -238,6 +240,7 @@ fn change(statement: &Statement) -> Option<&'static str> {
         Statement::Copy(copy) if !copy.to => "COPY FROM",
         Statement::Definition(_) => "a change of the catalog",
         Statement::Timescale(call) if !call.only_reads() => "this function of TimescaleDB",
+        Statement::Routine(statement) if statement.tag() != "DO" => statement.tag(),
         Statement::CreateTableAs(_) => "CREATE TABLE AS",
         Statement::CreateTemporary(_) => "CREATE TABLE",
         Statement::Backup(backup) if !backup.action.only_reads() => backup.action.tag(),

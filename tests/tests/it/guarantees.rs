@@ -70,6 +70,11 @@ fn continuous_aggregates_outlive_the_chunks_of_their_hypertable() {
 }
 
 #[test]
+fn numerics_have_the_digits_of_postgresql() {
+    run_script("numerics.py", &[]);
+}
+
+#[test]
 fn views_follow_renames_and_can_be_granted() {
     run_script("views.py", &[]);
 }
@@ -82,6 +87,11 @@ fn hypertables_keep_their_rows_and_constraints_under_writers() {
 #[test]
 fn defaults_and_rewrites_answer_as_postgresql_does() {
     run_script("schema_changes.py", &["Defaults", "Rewrites"]);
+}
+
+#[test]
+fn functions_triggers_and_do_answer_as_postgresql_does() {
+    run_script("routines.py", &["Routines"]);
 }
 
 #[test]
@@ -139,6 +149,12 @@ fn shards_grow_with_their_series() {
     run_script("scale.py", &["AutoShards"]);
 }
 
+#[test]
+fn sources_store_each_message_of_a_broker() {
+    let is_long = std::env::var_os("CNOSDB_SOURCE_KILLS").is_some();
+    run_script("sources.py", if is_long { &[] } else { &["OneNode", "Kills"] });
+}
+
 /// Runs some tests of a script on moto, or all of them in the long run on MinIO.
 fn run_on_store(script: &str, quick: &[&str]) {
     run_script(script, if std::env::var_os("CNOSDB_MINIO").is_some() { &[] } else { quick });
@@ -152,4 +168,14 @@ fn cold_rows_in_a_store_answer_as_those_on_disk() {
 #[test]
 fn other_engines_read_the_iceberg_copies_in_a_store() {
     run_on_store("lake.py", &["-kchanged", "-ktypes", "-kcatalog", "-kstored", "-krefused"]);
+}
+
+#[test]
+fn databases_of_postgresql_and_mariadb_are_copied() {
+    run_script("moving_in.py", &["Copies", "FromMariadb"]);
+}
+
+#[test]
+fn a_subscription_follows_postgresql() {
+    run_script("moving_in.py", &["Subscriptions"]);
 }

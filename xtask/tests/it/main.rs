@@ -22,6 +22,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meta", &["model", "replication"]),
     ("cluster", &["model", "rowstore", "tskv", "replication", "meta"]),
     ("blob_store", &["model"]),
+    ("connectors", &["model"]),
     ("lake", &["model", "blob_store"]),
     ("cold", &["model", "tskv", "replication", "meta", "cluster", "blob_store"]),
     ("backup", &["model", "cold", "rowstore", "tskv", "meta", "cluster", "blob_store"]),
@@ -37,7 +38,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("expressions", &["model", "window_states", "values"]),
     ("sql", &["model", "meta", "values", "expressions"]),
     ("typing", &["meta", "values"]),
-    ("analyzer", &["model", "values", "expressions", "sql", "typing"]),
+    ("numeric", &["model", "values"]),
+    ("analyzer", &["model", "values", "numeric", "expressions", "sql", "typing"]),
     ("window_functions", &["model", "values", "expressions"]),
     (
         "execution",
@@ -52,9 +54,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "runtime",
         &[
+            "connectors",
             "cold",
             "alerts",
             "window_functions",
+            "numeric",
             "model",
             "meta",
             "cluster",
@@ -104,9 +108,27 @@ const ARROWS: &[(&str, &[&str])] = &[
             "promql",
         ],
     ),
+    ("migration", &["model", "connectors", "values", "sql"]),
+    (
+        "routines",
+        &[
+            "model",
+            "meta",
+            "values",
+            "typing",
+            "sql",
+            "ordinary_tables",
+            "runtime",
+            "catalog",
+            "session",
+        ],
+    ),
     (
         "statements",
         &[
+            "routines",
+            "migration",
+            "connectors",
             "alerts",
             "protocols",
             "model",
@@ -131,6 +153,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "query",
         &[
+            "connectors",
             "model",
             "meta",
             "cluster",
@@ -352,7 +375,7 @@ fn folders_of_session_name_lower_folders_only() {
 
 #[test]
 fn folders_of_query_name_lower_folders_only() {
-    check_layers("query/src", &["influxql", "flux", "schedules"]);
+    check_layers("query/src", &["influxql", "flux", "schedules", "sources"]);
 }
 
 /// Checks that each file names only its own folder and those before it.

@@ -1,4 +1,4 @@
-// The cluster screen: first whether all is well, then nodes, replica sets, jobs, compactions and schedules.
+// The cluster screen: first whether all is well, then nodes, replica sets, jobs, compactions, schedules and sources.
 
 import type { JSX } from "preact";
 import type { NamedRow } from "../api/result";
@@ -11,6 +11,7 @@ import { openDropForm, openForm } from "../ui/statement_form";
 import { isDown, problemsOf, replicaSets } from "./health";
 import { Badge, List, type ListColumn, Listing, useRows } from "./listing";
 import { Rates } from "./rates";
+import { Sources, sourceProblems } from "./sources";
 
 const NODES_MS = 1000;
 const LISTS_MS = 5000;
@@ -111,14 +112,16 @@ function Verdict({
   nodes,
   sets: { value: sets, failure },
   schedules,
+  sources,
 }: {
   nodes: Loaded<NamedRow[]>;
   sets: Loaded<NamedRow[]>;
   schedules?: NamedRow[];
+  sources?: NamedRow[];
 }): JSX.Element {
   const problems = nodes.failure
     ? [nodes.failure.message]
-    : nodes.value && problemsOf(nodes.value, sets ?? [], schedules ?? []);
+    : nodes.value && [...problemsOf(nodes.value, sets ?? [], schedules ?? []), ...sourceProblems(sources ?? [])];
   if (problems?.length)
     return (
       <Note tone="bad">
@@ -154,6 +157,7 @@ export function ClusterScreen(): JSX.Element {
   const nodes = useRows("SHOW NODES", NODES_MS);
   const vnodes = useRows("SHOW VNODES", LISTS_MS);
   const schedules = useRows("SHOW SCHEDULES", LISTS_MS);
+  const sources = useRows("SHOW SOURCES", LISTS_MS);
   const sets = { ...vnodes, value: vnodes.value && nodes.value && replicaSets(vnodes.value, nodes.value) };
   const { node_id, version } = login.value?.server ?? {};
   const giveUp = ({ job = "" }: NamedRow): JSX.Element => {
@@ -181,7 +185,7 @@ export function ClusterScreen(): JSX.Element {
       title="Cluster"
       subtitle={`CnosDB ${version}. The rates are those of node ${node_id}, which serves this page.`}
     >
-      <Verdict nodes={nodes} sets={sets} schedules={schedules.value} />
+      <Verdict nodes={nodes} sets={sets} schedules={schedules.value} sources={sources.value} />
       <Rates />
       <List
         title="Nodes"
@@ -216,6 +220,7 @@ export function ClusterScreen(): JSX.Element {
         empty="No replica is open."
       />
       <Schedules rows={schedules} empty="There are no recording rules, continuous queries or regular backups." />
+      <Sources rows={sources} />
     </Page>
   );
 }

@@ -127,6 +127,7 @@ impl QueryRuntime {
             measures.extend(self.backup_measures());
             measures.extend(self.cold_measures());
             measures.extend(self.alert_measures());
+            measures.extend(self.sources().measures(&self.catalog()));
             measures.extend(self.wal_measures());
             measures.extend(self.vnode_measures().await);
             measures

@@ -15,6 +15,7 @@ use model::{Points, RowBatch};
 use values::error::{Error, Result};
 
 use crate::state::Session;
+use crate::state::transaction::held::writes;
 use crate::write::defaults::Defaults;
 use crate::write::points::{Target, admit, consistency_of, count, oldest_kept, size, too_old};
 pub use batch::sent_name;
@@ -81,7 +82,10 @@ impl Session {
             left.reverse();
             let mut halvings = vec![0; batches.len()];
             while let Some(mut group) = left.pop() {
-                let Err(error) = store(self, database, batches, &group).await else {
+                let chosen: Vec<_> =
+                    group.iter().map(|part| batches[part.batch].select(&part.rows)).collect();
+                let chosen: Vec<&RowBatch> = chosen.iter().map(AsRef::as_ref).collect();
+                let Err(error) = store(self, None, database, &chosen).await else {
                     written.kept += group.iter().map(|part| part.rows.len()).sum::<usize>();
                     continue;
                 };
@@ -123,6 +127,28 @@ impl Session {
             Ok(written)
         })
     }
+}
+
+/// Adds batches to the open transaction of `session`. `definer`, which has none, creates what they lack.
+///
+/// # Errors
+/// The first refusal. The caller rolls back what was added before it.
+pub async fn hold_batches(
+    session: &Arc<Session>,
+    definer: &Session,
+    batches: &[RowBatch],
+) -> Result<()> {
+    let database = session.user_database(&session.database_name())?;
+    let oldest = oldest_kept(&database, session.now_ns());
+    if batches.iter().flat_map(|batch| &batch.times).any(|time| *time < oldest) {
+        return Err(too_old(&database));
+    }
+    let (alone, together): (Vec<_>, Vec<_>) =
+        batches.iter().partition(|batch| hypertable(session, &database, batch).is_some());
+    for group in alone.chunks(1).chain([together.as_slice()]) {
+        store(session, Some(definer), &database, group).await?;
+    }
+    Ok(())
 }
 
 /// Returns the rows that are written together, in order. Refuses those that are older than the TTL.
@@ -176,25 +202,23 @@ fn hypertable(
         .cloned()
 }
 
-/// Stores a group. All its rows are checked before any is written.
+/// Stores a group, or with a `definer` holds it. All its rows are checked before any is written.
 async fn store(
     session: &Arc<Session>,
+    definer: Option<&Session>,
     database: &Arc<meta::Database>,
-    batches: &[RowBatch],
-    group: &[BatchRows],
+    chosen: &[&RowBatch],
 ) -> Result<()> {
-    let chosen: Vec<_> = group.iter().map(|part| batches[part.batch].select(&part.rows)).collect();
-    let chosen: Vec<&RowBatch> = chosen.iter().map(AsRef::as_ref).collect();
-    if let [rows] = chosen.as_slice()
+    if let [rows] = chosen
         && let Some(table) = hypertable(session, database, rows)
     {
         let (rows, mut load) = (batch::by_name(rows, table.time_name())?, session.load(table)?);
         load.add_by_name(&rows, &[])?;
         return Box::pin(super::ordinary::load::store(session, &load)).await.map(drop);
     }
-    let tables = columns::grown_tables(session, database, &chosen).await?;
+    let tables = columns::grown_tables(definer.unwrap_or(session), database, chosen).await?;
     let (mut all, made_for) = (Vec::with_capacity(chosen.len()), Arc::from(tables.as_slice()));
-    for (rows, table) in chosen.into_iter().zip(tables) {
+    for (rows, table) in chosen.iter().zip(tables) {
         consistency_of(&table, session.consistency())?;
         let defaults = Defaults::of(session, database, &table).await?;
         let target = Target::whole(Arc::clone(database), table);
@@ -202,7 +226,18 @@ async fn store(
         admit(&target.table, &mut points)?;
         all.extend(points.split(POINTS_ROWS_MAX));
     }
-    if group.len() > 1 {
+    if definer.is_some() {
+        let holder = session.holder().ok_or_else(|| Error::internal("no transaction is open"))?;
+        let size = admit_bytes(session, &all).await?;
+        holder.add(
+            writes(database.id, all),
+            &session.database().catalog(),
+            session.consistency(),
+        )?;
+        count(&session.usage(), size);
+        return Ok(());
+    }
+    if chosen.len() > 1 {
         return write(session, database, (all, made_for)).await;
     }
     // A batch by itself can be larger than an entry of the log.
@@ -217,14 +252,19 @@ async fn write(
     database: &meta::Database,
     (all, made_for): (Vec<Points>, Arc<[Arc<model::TableSchema>]>),
 ) -> Result<()> {
-    let (rows, bytes) =
-        all.iter().map(size).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
-    session.admission().take(RateGroup::CoordDataIn, bytes).await?;
+    let size = admit_bytes(session, &all).await?;
     let cluster = session.database().cluster();
     cluster
         .write_for(database.id, (all, made_for), session.consistency())
         .await
         .map_err(storage_error)?;
-    count(&session.usage(), (rows, bytes));
+    count(&session.usage(), size);
     Ok(())
+}
+
+/// Waits for the tenant's rate. Returns the rows and the bytes.
+async fn admit_bytes(session: &Session, all: &[Points]) -> Result<(u64, u64)> {
+    let (rows, bytes) =
+        all.iter().map(size).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
+    session.admission().take(RateGroup::CoordDataIn, bytes).await.map(|()| (rows, bytes))
 }

@@ -36,6 +36,7 @@ pub enum Definition {
         name: Vec<String>,
         if_exists: bool,
     },
+    Source(Box<super::sources::SourceStatement>),
     CreateAlert(Box<NewAlert>),
     DropAlert {
         name: Vec<String>,

@@ -1,0 +1,72 @@
+"""A source with a backlog in Kafka, beside HTTP with the same lines: sources.py CNOSDB_BINARY [MILLIONS_OF_MESSAGES]
+
+Each message is one line. The broker is librdkafka's mock, which shares the machine. HTTP has one client, which sends
+10,000 lines a request. The memory of the source is the peak that it needs beyond that of HTTP.
+"""
+
+import http.client
+import os
+import pathlib
+import re
+import sys
+import time
+from collections.abc import Callable
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "tests/clients"))
+import brokers
+import clusters
+
+REQUEST_LINES, SERIES, PARTITION_MESSAGES = 10_000, 1_000, 100_000
+
+
+def body(first: int) -> bytes:
+    line = b"cpu,host=h%d user=%d.5,idle=%di %d000000000"
+    numbers = range(first, first + REQUEST_LINES)
+    return b"\n".join([line % (n % SERIES, n % 97, n % 89, 1_700_000_000 + n // SERIES) for n in numbers])
+
+
+def measure(name: str, settings: str, count: int, load: Callable[[clusters.Node], None]) -> tuple[float, float]:
+    """Returns the seconds, and the peak of resident memory in MB."""
+    with clusters.Cluster(sys.argv[1]) as cluster:
+        node = cluster.add(settings=settings)
+        start = time.perf_counter()
+        load(node)
+        assert node.process
+        seconds, process = time.perf_counter() - start, pathlib.Path(f"/proc/{node.process.pid}")
+        highest, program = map(int, re.findall(r"(?:VmHWM|RssFile):\s*(\d+)", (process / "status").read_text()))
+        peak = (highest - program) / 1000
+        cpu = sum(map(int, (process / "stat").read_text().split()[13:15])) / os.sysconf("SC_CLK_TCK")
+        assert node.connect().execute("SELECT count(*) FROM cpu").fetchone() == (count,)
+    print(f"{name:<6}{count / seconds:>12,.0f} lines/s{cpu:>8.1f} CPU-seconds{peak:>8.0f} MB", flush=True)
+    return seconds, peak
+
+
+def run(kafka: brokers.Kafka, count: int) -> None:
+    bodies = [body(first) for first in range(0, count, REQUEST_LINES)]
+    partitions = -(-count // PARTITION_MESSAGES)
+    kafka.create("lines", partitions)
+    for partition in range(partitions):
+        kafka.send("lines", b"\n".join(bodies[partition::partitions]).split(b"\n"), "lz4", partition=partition)
+
+    def by_http(node: clusters.Node) -> None:
+        client = http.client.HTTPConnection(node.http.removeprefix("http://"))
+        for lines in bodies:
+            client.request("POST", "/write?db=public&u=root&p=", lines)
+            assert client.getresponse().read() == b""
+
+    def by_source(node: clusters.Node) -> None:
+        db = node.connect()
+        db.execute("CREATE SOURCE s FROM 'bus' INTO DATABASE public WITH (topic = 'lines')")
+        while int((shown := clusters.rows(db, "SHOW SOURCES")[0])["messages"]) < count:
+            assert not shown["last_error"], shown["last_error"]
+            time.sleep(0.05)
+
+    settings = brokers.connection("bus", kafka.url)
+    plain, source = measure("HTTP", settings, count, by_http), measure("Kafka", settings, count, by_source)
+    print(f"Kafka / HTTP: {plain[0] / source[0]:.2f} (goal 0.6); {source[1] - plain[1]:.0f} MB more (goal 32 MiB)")
+
+
+if __name__ == "__main__":
+    millions = float(sys.argv[2]) if len(sys.argv) > 2 else 10
+    with clusters.Cluster(sys.argv[1]) as owner:
+        run(brokers.Kafka(owner.stack), max(1, round(millions * 1e6 / REQUEST_LINES)) * REQUEST_LINES)

@@ -1,0 +1,83 @@
+//! Reads CREATE, ALTER and DROP of a SOURCE or a SUBSCRIPTION.
+
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+use model::sqlstate;
+use values::error::Error;
+
+use crate::parser::definition::{definition, if_exists, if_not_exists};
+use crate::parser::files::file_options;
+use crate::parser::{Parsed, expect, name, object_name, take, word};
+use crate::statement::sources::{NewSource, SourceAction, SourceStatement};
+use crate::statement::{Definition, Statement};
+
+pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
+    let (verb, is_subscription) = (word(p, 0), word(p, 1) == "SUBSCRIPTION");
+    p.advance_token();
+    p.advance_token();
+    let (if_not_exists, if_exists) =
+        (verb == "CREATE" && if_not_exists(p), verb == "DROP" && if_exists(p));
+    let name = object_name(p)?;
+    let action = match verb.as_str() {
+        "CREATE" => {
+            let mut new = if is_subscription { subscription(p)? } else { source(p)? };
+            if take(p, "WITH") {
+                new.options.extend(file_options(p)?);
+            }
+            SourceAction::Create(NewSource { if_not_exists, ..new })
+        }
+        "DROP" => SourceAction::Drop { if_exists },
+        _ if take(p, "ENABLE") => SourceAction::Enable,
+        _ if take(p, "DISABLE") => SourceAction::Disable,
+        _ if take(p, "SET") => SourceAction::Set(file_options(p)?),
+        _ if take(p, "RESET") => {
+            SourceAction::Reset(file_options(p)?.into_iter().map(|(name, _)| name).collect())
+        }
+        _ => return Err(p.expected::<()>("ENABLE, DISABLE, SET or RESET", p.peek_token()).into()),
+    };
+    definition(Definition::Source(Box::new(SourceStatement { name, is_subscription, action })))
+}
+
+/// Reads `FROM 'connection' INTO {DATABASE database | [TABLE] [database.]table}`.
+fn source(p: &mut Parser<'_>) -> Parsed<NewSource> {
+    let new = connection(p, "FROM")?;
+    expect(p, "INTO")?;
+    if take(p, "DATABASE") {
+        return Ok(NewSource { database: Some(name(p)?), ..new });
+    }
+    take(p, "TABLE");
+    let first = Some(name(p)?);
+    Ok(match p.consume_token(&Token::Period) {
+        true => NewSource { database: first, table: Some(name(p)?), ..new },
+        false => NewSource { table: first, ..new },
+    })
+}
+
+/// Reads `CONNECTION 'connection' PUBLICATION name [, …]`.
+fn subscription(p: &mut Parser<'_>) -> Parsed<NewSource> {
+    let new = connection(p, "CONNECTION")?;
+    expect(p, "PUBLICATION")?;
+    let mut names = vec![name(p)?];
+    while p.consume_token(&Token::Comma) {
+        names.push(name(p)?);
+    }
+    Ok(NewSource { options: vec![("publication".to_owned(), names.join(","))], ..new })
+}
+
+fn connection(p: &mut Parser<'_>, keyword: &str) -> Parsed<NewSource> {
+    expect(p, keyword)?;
+    let connection = p.parse_literal_string()?;
+    // Refused here, so that a password in it reaches no message and no log.
+    if connection.contains([':', '=']) {
+        let message = format!("{keyword} takes the name of a connection, not an address");
+        let hint = "add a section [connections.NAME] to the settings of each node";
+        return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).hint(hint).into());
+    }
+    Ok(NewSource {
+        if_not_exists: false,
+        connection,
+        database: None,
+        table: None,
+        options: Vec::new(),
+    })
+}

@@ -1,0 +1,192 @@
+//! Stores the batches of a broker. Each is one transaction with its rejects and its position.
+//!
+//! A message is stored whole or rejected whole. If a part of a batch fails, the transaction returns to a
+//! savepoint and tries smaller parts, in order, down to single messages.
+
+use std::sync::Arc;
+
+use connectors::{Batch, Message};
+use datafusion::execution::memory_pool::MemoryConsumer;
+use futures::FutureExt;
+use meta::Schedule;
+use model::generations::Generations;
+use model::sqlstate;
+use runtime::database::threads::beside_the_network;
+use session::Session;
+use session::write::lines::hold_batches;
+use sql::fragment::Fragment;
+use statements::execute::execute;
+use statements::sources::options::{BrokerOptions, Format};
+use statements::sources::run::{Advance, SourceRun};
+use statements::sources::{error, rejects_table};
+use values::error::{Error, Result};
+
+use super::rows::CopyText;
+use super::{debezium, lines, rows};
+use crate::schedules::tasks::owner_session;
+
+const SAVEPOINT: &str = "messages";
+/// Into how many parts the messages are split after a refusal.
+const PARTS: usize = 16;
+/// A batch is in memory about so many times: fetched, decoded, and the same for the next one.
+const MEMORY_FACTOR: usize = 4;
+/// The most that a reject keeps of its message, and of its error.
+const REJECTED_BYTES_MAX: usize = 256 << 10;
+const REASON_BYTES_MAX: usize = 500;
+/// At least so many times of messages are remembered.
+const RECENT_TIMES: usize = 4_096;
+
+struct Writer<'a> {
+    run: &'a SourceRun,
+    options: &'a BrokerOptions,
+    /// Creates tables and columns at once, outside of the transaction.
+    definer: Arc<Session>,
+    /// The last that was committed.
+    advance: Advance,
+    /// How many messages had each time.
+    recent_times: Generations<i64, i64>,
+}
+
+pub(super) async fn read(run: &SourceRun, record: &Schedule) -> Result<()> {
+    let options = BrokerOptions::read(&run.name, &run.source, run.connection.system)?;
+    let definer = Arc::new(owner_session(run.session.database(), &record.definition)?);
+    let mut writer = Writer {
+        run,
+        options: &options,
+        definer,
+        advance: Advance::default(),
+        recent_times: Generations::new(RECENT_TIMES),
+    };
+    let mut consumer = options.topics.open(&run.connection, &run.position).await.map_err(error)?;
+    let mut polled = consumer.poll().await;
+    loop {
+        let store = writer.store(polled.map_err(error)?).boxed();
+        if consumer.reads_ahead() {
+            ((), polled) = futures::future::try_join(store, consumer.poll().map(Ok)).await?;
+        } else {
+            store.await?;
+            consumer.acknowledge().await.map_err(error)?;
+            polled = consumer.poll().await;
+        }
+    }
+}
+
+impl Writer<'_> {
+    async fn store(&mut self, batch: Batch) -> Result<()> {
+        let Batch { mut messages, bytes, position, lag, trouble } = batch;
+        let (run, trouble) = (self.run, trouble.map(error));
+        if messages.is_empty() && position == self.advance.position && lag == self.advance.lag {
+            run.note_trouble(trouble.as_ref()).await;
+            return Ok(());
+        }
+        let memory = MemoryConsumer::new("source").register(&run.session.runtime().memory_pool);
+        memory.try_grow(bytes * MEMORY_FACTOR)?;
+        self.assign_times(&mut messages);
+        run.begin().await?;
+        // At COMMIT nobody could tell which message has violated one.
+        execute(&run.session, &Fragment::sql("SET CONSTRAINTS ALL IMMEDIATE").statement()?, &[])
+            .await?;
+        let rejects = self.hold_or_reject(&messages).boxed().await?;
+        self.advance = Advance { position, messages: messages.len() as u64, rejects, lag };
+        drop(messages);
+        run.commit_despite(self.advance.clone(), trouble.as_ref()).await
+    }
+
+    /// Gives each message the time for rows that have none. Brokers count milliseconds, so equal times are set
+    /// a nanosecond apart, or such rows would replace each other.
+    fn assign_times(&mut self, messages: &mut [Message]) {
+        let now_ns = self.run.session.now_ns();
+        for equal in messages.chunk_by_mut(|a, b| a.time_ns == b.time_ns) {
+            let time_ns = equal[0].time_ns.unwrap_or(now_ns);
+            let earlier = self.recent_times.get(&time_ns).unwrap_or(0);
+            self.recent_times.put(time_ns, earlier + equal.len() as i64, 1);
+            for (message, step_ns) in equal.iter_mut().zip(earlier..) {
+                message.time_ns = Some(time_ns.saturating_add(step_ns));
+            }
+        }
+    }
+
+    /// Returns the number of rejects.
+    async fn hold_or_reject(&self, messages: &[Message]) -> Result<u64> {
+        let (session, mut rejects, mut count) = (&self.run.session, CopyText::default(), 0);
+        let mut left = vec![messages];
+        while let Some(part) = left.pop().filter(|part| !part.is_empty()) {
+            session.set_savepoint(SAVEPOINT)?;
+            if let Err(refusal) = self.hold(part).await {
+                if !self.is_of_messages(&refusal) {
+                    return Err(refusal);
+                }
+                session.roll_back_to(SAVEPOINT).await?;
+                if let [message] = part {
+                    self.reject(message, refusal, &mut rejects)?;
+                    count += 1;
+                } else {
+                    left.extend(part.chunks(part.len().div_ceil(PARTS)).rev());
+                }
+                tokio::task::coop::consume_budget().await;
+            }
+            session.release_savepoint(SAVEPOINT)?;
+        }
+        if count > 0 {
+            let table =
+                rejects_table(&self.definer, &session.database_name(), &self.run.name).await?;
+            rejects
+                .store(
+                    session,
+                    &table,
+                    &Fragment::names(["topic", "position", "sqlstate", "error", "message"]),
+                )
+                .await?;
+        }
+        Ok(count)
+    }
+
+    async fn hold(&self, messages: &[Message]) -> Result<()> {
+        if let Some(fault) = messages.iter().find_map(|message| message.fault.as_deref()) {
+            return Err(Error::new(sqlstate::DATA_EXCEPTION, fault));
+        }
+        match self.options.format {
+            Format::LineProtocol => {
+                let decode = || lines::decode(messages, self.options.precision);
+                let batches =
+                    if messages.len() > PARTS { beside_the_network(decode) } else { decode() }?;
+                hold_batches(&self.run.session, &self.definer, &batches).boxed().await
+            }
+            Format::Json | Format::Csv => {
+                rows::hold(self.run, self.options, messages).boxed().await
+            }
+            Format::Debezium => debezium::hold(self.run, self.options, messages).boxed().await,
+        }
+    }
+
+    /// Returns whether other messages could be stored. If not, the source waits instead of rejecting them all.
+    fn is_of_messages(&self, error: &Error) -> bool {
+        match error.sqlstate {
+            sqlstate::UNDEFINED_TABLE => self.options.format == Format::LineProtocol,
+            sqlstate::PROGRAM_LIMIT_EXCEEDED
+            | sqlstate::STATEMENT_TOO_COMPLEX
+            | sqlstate::FEATURE_NOT_SUPPORTED => true,
+            _ => error.is_of_rows(),
+        }
+    }
+
+    fn reject(&self, message: &Message, refusal: Error, rejects: &mut CopyText) -> Result<()> {
+        let Message { topic, id, payload, fault, .. } = message;
+        let is_gap = fault.is_some() && payload.is_empty();
+        if self.options.stops_on_error && !is_gap {
+            let message = format!("message {id} of \"{topic}\": {}", refusal.message);
+            return Err(Error::new(refusal.sqlstate, message)
+                .hint("remove the cause, or set the option on_error = 'reject'"));
+        }
+        let reason = &refusal.message[..refusal.message.floor_char_boundary(REASON_BYTES_MAX)];
+        let fields = [
+            topic.replace('\0', ""),
+            id.to_string(),
+            refusal.sqlstate.to_owned(),
+            reason.replace('\0', ""),
+            rows::bytea_text(&payload[..payload.len().min(REJECTED_BYTES_MAX)]),
+        ];
+        rejects.push_row(fields.iter().map(|field| Some(field.as_str())));
+        Ok(())
+    }
+}

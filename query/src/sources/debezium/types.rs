@@ -1,0 +1,172 @@
+//! Turns the encodings of Kafka Connect and Debezium into the text that SQL reads.
+//! Without a schema in the message, the type of the column decides.
+
+use std::collections::HashMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bigdecimal::BigDecimal;
+use bigdecimal::num_bigint::BigInt;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::temporal_conversions::{
+    date32_to_datetime, time64ns_to_time, timestamp_ms_to_datetime, timestamp_ns_to_datetime,
+    timestamp_us_to_datetime,
+};
+use intake::messages::{Object, Value};
+use model::sqlstate;
+use model::time::{DAY_NS, MICROSECOND_NS, MILLISECOND_NS};
+use serde_json::Value as Json;
+use statements::sources::options::Target;
+use values::error::{Error, Result};
+
+use crate::sources::rows::bytea_text;
+
+/// Stands for a large value of PostgreSQL that an update has not changed: as text, as bytes and as an array.
+const UNAVAILABLE: [&str; 3] = [
+    "__debezium_unavailable_value",
+    "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
+    r#"["__debezium_unavailable_value"]"#,
+];
+/// The longest encoded decimal. PostgreSQL's precision of 1,000 digits takes 556 bytes.
+const DECIMAL_BYTES_MAX: usize = 1_024;
+
+/// The schema of the last message, which most messages repeat.
+#[derive(Default)]
+pub(super) struct Types {
+    schema: Option<String>,
+    encodings: HashMap<String, Encoding>,
+}
+
+enum Encoding {
+    Days,
+    Timestamp { unit_ns: i64 },
+    Time { unit_ns: i64 },
+    Microseconds,
+    Decimal { scale: i16 },
+    ScaledDecimal,
+    Base64,
+    List(Box<Encoding>),
+}
+
+pub(super) fn is_unavailable(value: &Value) -> bool {
+    matches!(value, Value::Scalar(text) | Value::Nested(text) if UNAVAILABLE.contains(&text.as_str()))
+}
+
+impl Types {
+    pub(super) fn follow(&mut self, schema: Option<String>) -> Result<()> {
+        if schema == self.schema {
+            return Ok(());
+        }
+        let envelope: Json = serde_json::from_str(schema.as_deref().unwrap_or("null"))
+            .map_err(|_| invalid("schema"))?;
+        let row = fields(&envelope).filter(|part| part["field"] == "after").flat_map(fields);
+        let encodings = row
+            .filter_map(|field| {
+                Some((field["field"].as_str()?.to_owned(), Encoding::declared(field)?))
+            })
+            .collect();
+        *self = Self { schema, encodings };
+        Ok(())
+    }
+
+    /// Decodes the values of a row, and leaves out those that are unavailable.
+    pub(super) fn decode(&self, mut row: Object, target: &Target) -> Result<Object> {
+        row.retain(|(_, value)| !is_unavailable(value));
+        for (name, value) in &mut row {
+            let (Value::Scalar(text) | Value::Nested(text)) = value else { continue };
+            let column = target.index_of(name).filter(|_| self.schema.is_none());
+            let implied = column
+                .and_then(|index| Encoding::implied(target.columns.field(index).data_type(), text));
+            if let Some(encoding) = self.encodings.get(name).or(implied.as_ref()) {
+                *text = encoding.decode(text).ok_or_else(|| invalid(name))?;
+            }
+        }
+        Ok(row)
+    }
+}
+
+impl Encoding {
+    fn declared(field: &Json) -> Option<Self> {
+        let name = field["name"].as_str().and_then(|name| name.rsplit('.').next());
+        Some(match name.or(field["type"].as_str())? {
+            "Date" => Self::Days,
+            "Timestamp" => Self::Timestamp { unit_ns: MILLISECOND_NS },
+            "MicroTimestamp" => Self::Timestamp { unit_ns: MICROSECOND_NS },
+            "NanoTimestamp" => Self::Timestamp { unit_ns: 1 },
+            "Time" => Self::Time { unit_ns: MILLISECOND_NS },
+            "MicroTime" => Self::Time { unit_ns: MICROSECOND_NS },
+            "NanoTime" => Self::Time { unit_ns: 1 },
+            "MicroDuration" => Self::Microseconds,
+            "Decimal" => {
+                Self::Decimal { scale: field["parameters"]["scale"].as_str()?.parse().ok()? }
+            }
+            "VariableScaleDecimal" => Self::ScaledDecimal,
+            "bytes" | "Bits" => Self::Base64,
+            "array" => Self::List(Box::new(Self::declared(&field["items"])?)),
+            _ => return None,
+        })
+    }
+
+    fn implied(column: &DataType, text: &str) -> Option<Self> {
+        match (column, text.parse::<i64>()) {
+            (DataType::Date32, Ok(_)) => Some(Self::Days),
+            (DataType::Time64(_), Ok(_)) => Some(Self::Time { unit_ns: MICROSECOND_NS }),
+            (DataType::Interval(_), Ok(_)) => Some(Self::Microseconds),
+            (DataType::Binary, _) => Some(Self::Base64),
+            _ => None,
+        }
+    }
+
+    fn decode(&self, text: &str) -> Option<String> {
+        let number = || text.parse::<i64>().ok();
+        Some(match self {
+            Self::Days => date32_to_datetime(text.parse().ok()?)?.date().to_string(),
+            Self::Timestamp { unit_ns: MILLISECOND_NS } => {
+                format!("{}+00", timestamp_ms_to_datetime(number()?)?)
+            }
+            Self::Timestamp { unit_ns: MICROSECOND_NS } => {
+                format!("{}+00", timestamp_us_to_datetime(number()?)?)
+            }
+            Self::Timestamp { .. } => format!("{}+00", timestamp_ns_to_datetime(number()?)?),
+            Self::Time { unit_ns } => time64ns_to_time(
+                number()?.checked_mul(*unit_ns).filter(|ns| (0..DAY_NS).contains(ns))?,
+            )?
+            .to_string(),
+            Self::Microseconds => format!("{} microseconds", number()?),
+            Self::Decimal { .. } if text.len() > DECIMAL_BYTES_MAX => return None,
+            Self::Decimal { scale } => BigDecimal::new(
+                BigInt::from_signed_bytes_be(&STANDARD.decode(text).ok()?),
+                (*scale).into(),
+            )
+            .to_plain_string(),
+            Self::ScaledDecimal => {
+                let parts: Json = serde_json::from_str(text).ok()?;
+                Self::Decimal { scale: parts["scale"].as_i64()?.try_into().ok()? }
+                    .decode(parts["value"].as_str()?)?
+            }
+            Self::Base64 => bytea_text(&STANDARD.decode(text).ok()?),
+            Self::List(item) => {
+                let items =
+                    serde_json::from_str::<Vec<Json>>(text).ok()?.into_iter().map(
+                        |json| match json {
+                            Json::Null => Some(Json::Null),
+                            Json::String(text) => item.decode(&text).map(Json::String),
+                            other => item.decode(&other.to_string()).map(Json::String),
+                        },
+                    );
+                items.collect::<Option<Json>>()?.to_string()
+            }
+        })
+    }
+}
+
+fn fields(schema: &Json) -> impl Iterator<Item = &Json> {
+    schema["fields"].as_array().into_iter().flatten()
+}
+
+fn invalid(name: &str) -> Error {
+    Error::new(
+        sqlstate::INVALID_TEXT_REPRESENTATION,
+        format!("\"{name}\" is not encoded as Debezium's type says"),
+    )
+}

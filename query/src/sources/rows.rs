@@ -1,0 +1,273 @@
+//! Turns messages of JSON and CSV into rows of text, and loads them by COPY. So every kind of table takes
+//! them, with its own types, defaults and constraints.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use connectors::Message;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::temporal_conversions::timestamp_ns_to_datetime;
+use intake::messages::{Object, Value, csv_records, json_objects};
+use intake::objects::array_literal;
+use model::sqlstate;
+use protocols::lines::Precision;
+use session::Session;
+use sql::fragment::Fragment;
+use statements::execute::execute;
+use statements::output::Output;
+use statements::sources::options::{BrokerOptions, Format, SKIPPED, Target};
+use statements::sources::run::SourceRun;
+use values::error::{Error, Result};
+
+/// Objects that lie deeper are not searched for columns.
+const DEPTH_MAX: usize = 8;
+/// The rows of one COPY take about this much.
+const COPY_BYTES: usize = 1 << 20;
+
+/// The text or NULL of each column that a message gives, by the column's index.
+pub(super) type Row = BTreeMap<usize, Option<String>>;
+
+/// Makes rows of one table.
+#[derive(Clone, Copy)]
+pub(super) struct RowMaker<'a> {
+    pub(super) target: &'a Target,
+    pub(super) options: &'a BrokerOptions,
+}
+
+/// Rows in COPY's text format.
+#[derive(Default)]
+pub(super) struct CopyText(Vec<u8>);
+
+/// Adds the rows of messages to the open transaction.
+pub(super) async fn hold(
+    run: &SourceRun,
+    options: &BrokerOptions,
+    messages: &[Message],
+) -> Result<()> {
+    let (session, table) = (&run.session, run.source.table.as_deref().unwrap_or_default());
+    let target = Target::find(session, &session.database_name(), table).await?;
+    let maker = RowMaker { target: &target, options };
+    let time =
+        target.table.is_series().then(|| target.index_of(target.table.time_name())).flatten();
+    let (mut text, mut columns) = (CopyText::default(), Vec::new());
+    for message in messages {
+        for object in maker.objects(&message.payload)? {
+            let mut row = maker.row(object?, &message.topic)?;
+            if let Some(time) = time {
+                row.entry(time).or_insert_with(|| message.time_ns.and_then(time_text));
+            }
+            if !row.keys().eq(&columns) || text.0.len() >= COPY_BYTES {
+                text.store(session, &target.name, &maker.names(&columns)).await?;
+                columns = row.keys().copied().collect();
+            }
+            text.push_row(row.values().map(Option::as_deref));
+        }
+        tokio::task::coop::consume_budget().await;
+    }
+    text.store(session, &target.name, &maker.names(&columns)).await
+}
+
+impl RowMaker<'_> {
+    pub(super) fn names(&self, columns: &[usize]) -> Fragment {
+        Fragment::names(columns.iter().map(|index| self.target.columns.field(*index).name()))
+    }
+
+    pub(super) fn row(&self, object: Object, topic: &str) -> Result<Row> {
+        let mut row = Row::new();
+        self.add_members(&mut row, object, "", 0)?;
+        if row.is_empty() {
+            return Err(Error::new(
+                sqlstate::UNDEFINED_COLUMN,
+                "the message has no value for any column",
+            ));
+        }
+        if self.options.topic_columns.is_empty() {
+            return Ok(row);
+        }
+        let parts =
+            self.options.topics.names.iter().find_map(|filter| wildcard_values(filter, topic));
+        let parts = parts.filter(|parts| !parts.is_empty()).unwrap_or_else(|| vec![topic]);
+        if parts.len() != self.options.topic_columns.len() {
+            return Err(Error::new(
+                sqlstate::DATA_EXCEPTION,
+                "the topic matches no filter of the source",
+            ));
+        }
+        for (name, part) in
+            self.options.topic_columns.iter().zip(parts).filter(|(name, _)| *name != SKIPPED)
+        {
+            row.insert(self.target.require(name)?, Some(part.to_owned()));
+        }
+        Ok(row)
+    }
+
+    fn objects(&self, payload: &[u8]) -> Result<Box<dyn Iterator<Item = Result<Object>> + Send>> {
+        let options = self.options;
+        if options.format == Format::Json {
+            return Ok(Box::new(json_objects(payload)?.map(|object| Ok(object?))));
+        }
+        let mut records = csv_records(payload, &options.text)?;
+        let header =
+            if options.text.header == Some(true) { records.next().transpose()? } else { None };
+        let names: Vec<String> = match header {
+            _ if !options.columns.is_empty() => options.columns.clone(),
+            Some(header) => {
+                header.into_iter().map(|name| text_of(name).unwrap_or_default()).collect()
+            }
+            None => {
+                let all = self.target.columns.fields().iter().map(|field| field.name());
+                all.filter(|name| !options.topic_columns.contains(name)).cloned().collect()
+            }
+        };
+        Ok(Box::new(records.map(move |values| {
+            let values = values?;
+            if values.len() != names.len() {
+                let message = format!(
+                    "a record has {} fields for the columns {}",
+                    values.len(),
+                    names.join(", ")
+                );
+                return Err(Error::new(sqlstate::BAD_COPY_FILE_FORMAT, message));
+            }
+            Ok(names.iter().cloned().zip(values).filter(|(name, _)| name != SKIPPED).collect())
+        })))
+    }
+
+    /// A member goes to the column that the option `names` gives it, else to that of its path, else of its key.
+    fn add_members(&self, row: &mut Row, object: Object, prefix: &str, depth: usize) -> Result<()> {
+        for (key, value) in object {
+            let path = [prefix, &key].concat();
+            let column = match self.options.text.names.iter().find(|(from, _)| *from == path) {
+                Some((_, to)) if to.is_empty() => continue,
+                Some((_, to)) => Some(self.target.require(to)?),
+                None => self.target.index_of(&path).or_else(|| self.target.index_of(&key)),
+            };
+            match (column, value) {
+                (Some(column), value) => {
+                    if row.insert(column, self.text(column, value)).is_some() {
+                        let message = format!(
+                            "two keys mean column \"{}\"",
+                            self.target.columns.field(column).name()
+                        );
+                        return Err(Error::new(sqlstate::DUPLICATE_COLUMN, message));
+                    }
+                }
+                (None, Value::Nested(json)) if json.starts_with('{') && depth < DEPTH_MAX => {
+                    for inner in json_objects(json.as_bytes())? {
+                        self.add_members(row, inner?, &format!("{path}."), depth + 1)?;
+                    }
+                }
+                (None, value) if value == Value::Null || self.options.ignores_unknown_keys => {}
+                (None, _) => return self.target.require(&path).map(drop),
+            }
+        }
+        Ok(())
+    }
+
+    fn text(&self, column: usize, value: Value) -> Option<String> {
+        let converted = match (self.target.columns.field(column).data_type(), &value) {
+            (DataType::Timestamp(..), Value::Scalar(number)) => {
+                epoch_ns(number, self.options.precision).and_then(time_text)
+            }
+            (DataType::List(_), Value::Nested(list)) => array_literal(list),
+            // Many languages write every number as a double.
+            (other, Value::Scalar(number)) if other.is_integer() => {
+                number.strip_suffix(".0").map(str::to_owned)
+            }
+            _ => None,
+        };
+        converted.or_else(|| text_of(value))
+    }
+}
+
+impl CopyText {
+    pub(super) fn push_row<'a>(&mut self, fields: impl Iterator<Item = Option<&'a str>>) {
+        for (index, field) in fields.enumerate() {
+            self.0.extend((index > 0).then_some(b'\t'));
+            let Some(text) = field else {
+                self.0.extend(br"\N");
+                continue;
+            };
+            for byte in text.bytes() {
+                match byte {
+                    b'\\' | b'\t' | b'\n' | b'\r' => self.0.extend(byte.escape_ascii()),
+                    _ => self.0.push(byte),
+                }
+            }
+        }
+        self.0.push(b'\n');
+    }
+
+    /// Loads the rows, and is empty afterwards.
+    pub(super) async fn store(
+        &mut self,
+        session: &Arc<Session>,
+        table: &Fragment,
+        columns: &Fragment,
+    ) -> Result<()> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        let copy = Fragment::fill(
+            "COPY {0} ({1}) FROM STDIN (HEADER false, AUTO_DETECT false)",
+            &[table, columns],
+        );
+        let Output::CopyIn(mut copy) = execute(session, &copy.statement()?, &[]).await? else {
+            return Err(Error::internal("COPY FROM takes rows"));
+        };
+        copy.push(&std::mem::take(&mut self.0)).await?;
+        copy.finish().await.map(drop)
+    }
+}
+
+pub(super) fn text_of(value: Value) -> Option<String> {
+    match value {
+        Value::Null => None,
+        Value::Scalar(text) | Value::Nested(text) => Some(text),
+    }
+}
+
+pub(super) fn bytea_text(bytes: &[u8]) -> String {
+    let digits = bytes
+        .iter()
+        .flat_map(|byte| [byte >> 4, byte & 15])
+        .filter_map(|digit| char::from_digit(digit.into(), 16));
+    r"\x".chars().chain(digits).collect()
+}
+
+fn time_text(ns: i64) -> Option<String> {
+    timestamp_ns_to_datetime(ns).map(|time| format!("{time}+00"))
+}
+
+/// Reads a time that is a number, with or without a fraction.
+fn epoch_ns(number: &str, precision: Precision) -> Option<i64> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let whole: i64 = whole.parse().ok()?;
+    let unit_ns = precision.unit_ns(whole);
+    let mut digit_ns = if number.starts_with('-') { -unit_ns } else { unit_ns };
+    fraction.chars().try_fold(whole.checked_mul(unit_ns)?, |ns, digit| {
+        digit_ns /= 10;
+        ns.checked_add(i64::from(digit.to_digit(10)?) * digit_ns)
+    })
+}
+
+/// Returns what the wildcards of a filter of MQTT stand for, if the topic matches it.
+fn wildcard_values<'a>(filter: &str, topic: &'a str) -> Option<Vec<&'a str>> {
+    let shared = filter.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));
+    let (mut values, mut rest) = (Vec::new(), Some(topic));
+    for wanted in shared.map_or(filter, |(_, filter)| filter).split('/') {
+        if wanted == "#" {
+            values.push(rest.unwrap_or_default());
+            return Some(values);
+        }
+        let level;
+        (level, rest) =
+            rest?.split_once('/').map_or((rest?, None), |(level, rest)| (level, Some(rest)));
+        match wanted {
+            "+" => values.push(level),
+            _ if wanted == level => {}
+            _ => return None,
+        }
+    }
+    rest.is_none().then_some(values)
+}

@@ -1,0 +1,369 @@
+"""Sources store the messages of Kafka, Pulsar and MQTT: sources.py CNOSDB_BINARY [TEST…]
+
+CNOSDB_SOURCE_KILLS sets how often `Kills` kills a node.
+"""
+
+import ctypes
+import json
+import os
+import random
+import sys
+import threading
+import unittest
+import urllib.request
+
+import brokers
+import clusters
+import confluent_kafka
+import pulsar
+import scripted_kafka
+from brokers import connection
+from psycopg import errors
+
+PASSWORD = "planted_password"
+MECHANISMS = {"plain": "PLAIN", "scram256": "SCRAM-SHA-256", "scram512": "SCRAM-SHA-512"}
+KEYLESS = "CREATE TABLE {} (time timestamptz NOT NULL, n bigint) USING series"
+
+
+def numbered(numbers):
+    return [json.dumps({"time": 1_700_000_000, "n": n}) for n in numbers]
+
+
+def until(is_done, seconds=60):
+    """Leaves the processor to the server between its questions."""
+    clusters.until(lambda: is_done() or threading.Event().wait(0.03), seconds)
+
+
+class Sources(unittest.TestCase):
+    node_count = 1
+
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(clusters.Cluster(sys.argv[1]))
+        stack, folder = cls.cluster.stack, cls.cluster.folder
+        cls.kafka, cls.mqtt = brokers.Kafka(stack), brokers.Mosquitto(stack, PASSWORD)
+        cls.pulsar, cls.keys = brokers.Pulsar(stack, partitions=2), folder / "keys"
+        cls.scripted = scripted_kafka.ScriptedKafka(stack, (cls.mqtt.certificate, cls.mqtt.key), PASSWORD)
+        secure = {"keys_file": cls.keys, "ca_file": cls.mqtt.certificate}
+        settings = [connection(name, getattr(cls, name).url) for name in ("kafka", "mqtt", "pulsar")]
+        settings += [connection(name, f"kafka://{cls.scripted.address}", sasl=it, **secure) for name, it in MECHANISMS.items()]
+        settings += [
+            connection("mqtts", cls.mqtt.secure_url, cert_file=cls.mqtt.certificate, key_file=cls.mqtt.key, **secure),
+            connection("untrusted", cls.mqtt.secure_url),
+            f'[connections.closed]\nurl = "{cls.kafka.url}"\n[stores.backups]\nurl = "{folder}/backups"\n',
+        ]
+        cls.nodes = [cls.cluster.add(settings="".join(settings)) for _ in range(cls.node_count)]
+
+    def setUp(self):
+        self.set_password(PASSWORD)
+        self.nodes[0].connect().execute(f"DROP DATABASE IF EXISTS d; CREATE DATABASE d WITH REPLICA {self.node_count}")
+        self.db = self.connect(self.nodes[-1])
+
+    def connect(self, node, **options):
+        return node.connect(options="-c search_path=d", **options)
+
+    def set_password(self, password):
+        self.keys.with_suffix(".new").write_text(f'user = "reader"\npassword = "{password}"')
+        self.keys.with_suffix(".new").replace(self.keys)
+
+    def query(self, sql):
+        return self.db.execute(sql).fetchall()
+
+    def shown(self, name):
+        return next(row for row in clusters.rows(self.db, "SHOW SOURCES") if row["source_name"] == name)
+
+    def wait(self, name="s", error="", **wanted):
+        def is_so():
+            row = self.shown(name)
+            return error in row["last_error"] and all(row[key] == str(value) for key, value in wanted.items())
+
+        try:
+            until(is_so)
+        except AssertionError:
+            self.fail(f"{self.shown(name)} instead of {error} {wanted}")
+
+    def rejects(self, columns="position, sqlstate"):
+        return sorted(self.query(f"SELECT {columns} FROM s_rejects"))
+
+    def numbers(self, table="t"):
+        return [n for (n,) in self.query(f"SELECT n FROM {table} ORDER BY n")]
+
+    def read(self, topic, messages, into, options=""):
+        """Creates a topic of Kafka and the source `s`, and waits for the messages."""
+        self.kafka.create(topic)
+        self.kafka.send(topic, messages, timestamp=1_700_000_000_000)
+        self.db.execute(f"CREATE SOURCE s FROM 'kafka' INTO {into} WITH (topic = '{topic}', {options})")
+        self.wait(messages=len(messages))
+
+
+class OneNode(Sources):
+    def test_a_message_of_line_protocol_is_stored_or_rejected_whole(self):
+        messages = ["m,k=a n=1i 1\nm,k=b n=2i 1", "m n=9i 2\nbad", 'm s="open', 'm n=9i" 3', "m n=9i 4\nm n=true 5", None]
+        messages += ["m n=3i", "m n=4i", b"\xff\0", 'm,new=x n=5i,s="two\nlines" 6']
+        self.read("lines", messages + [f"m n={n}i {n + 10}" for n in range(6, 300)], "DATABASE d")
+        self.assertEqual(self.numbers("m"), list(range(1, 300)))
+        self.assertEqual(self.rejects("position"), [(f"0:{offset}",) for offset in (1, 2, 3, 4, 8)])
+        self.assertIn(("lines", b"\xff\0"), self.rejects("topic, message"))
+        self.assertEqual(self.query("SELECT count(*) FROM m WHERE time::date = '2023-11-14'"), [(2,)])
+        self.wait(state="running", rejects=5, lag=0)
+        metrics = urllib.request.Request(self.nodes[0].http + "/metrics", headers={"Authorization": "Basic cm9vdDo="})
+        until(lambda: 'source="s"} 304' in urllib.request.urlopen(metrics).read().decode())
+
+    def test_json_meets_the_types_defaults_and_constraints_of_a_table(self):
+        self.db.execute(
+            "CREATE TABLE t (id int PRIMARY KEY, at timestamptz, price numeric(30, 2) CHECK (price > 0), "
+            "note text DEFAULT 'none', doc jsonb, list int[])"
+        )
+        messages = [
+            r'{"ID": 1.0, "at": 1700000000.5, "price": 12345678901234567890.12, "note": "a\t\\.\n", "doc": {"a": 1}}',
+            '[{"id": 2, "ts": 1700000000000, "note": null, "skip": 1}, {"id": 3, "more": {"list": [1, null]}}]',
+            *['{"id": 4} {"id": 1}', '{"id": 5, "price": -1}', '{"id": 6, "other": 1}', '{"id": "id"}', '{"id": 7', "{}"],
+        ]
+        self.read("json", messages, "t", "names = 'ts=at, skip='")
+        expected = [
+            (1, "2023-11-14 22:13:20.5+00", "12345678901234567890.12", "a\t\\.\n", {"a": 1}, None),
+            (2, "2023-11-14 22:13:20+00", None, None, None, None),
+            (3, None, None, "none", None, [1, None]),
+        ]
+        self.assertEqual(self.query("SELECT id, at::text, price::text, note, doc, list FROM t ORDER BY id"), expected)
+        self.assertEqual([code for _, code in self.rejects()], ["23505", "23514", "42703", "22P02", "22P02", "42703"])
+
+    def test_a_source_that_stops_on_errors_goes_on_once_the_cause_is_gone(self):
+        self.db.execute("CREATE TABLE t (time timestamptz NOT NULL, n bigint); SELECT create_hypertable('t', 'time')")
+        self.read("csv", ["n;time\r\n1;2024-01-01\r\n"], "t", "format = csv, header, delimiter = ';', on_error = stop")
+        self.kafka.send("csv", ['n;note\n2;"a;b"', "n\n3"])
+        self.wait(state="failing", error='message 0:1 of "csv"')
+        self.db.execute("ALTER TABLE t ADD COLUMN note text")
+        self.wait(state="running", messages=3)
+        self.assertEqual(self.query("SELECT n, note FROM t ORDER BY n"), [(1, None), (2, "a;b"), (3, None)])
+
+    def test_events_of_debezium_change_rows_in_their_order(self):
+        self.db.execute("CREATE TABLE t (id int PRIMARY KEY, price numeric(9, 2), day date, at timestamp, doc text NOT NULL)")
+        self.db.execute("CREATE TABLE m (n BIGINT, TAGS(k))")
+        fields = [
+            {"field": "price", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "2"}},
+            {"field": "day", "name": "io.debezium.time.Date"},
+            {"field": "at", "name": "io.debezium.time.MicroTimestamp"},
+        ]
+
+        def event(op, table="t", **row):
+            payload = {"op": op, "source": {"table": table}, "before" if op == "d" else "after": row or None}
+            schema = {"fields": [{"field": "after", "fields": fields}]}
+            return json.dumps({"schema": schema, "payload": payload} if table == "t" else payload)
+
+        messages = [event("r", id=9, doc=""), event("t"), *(event("c", id=n // 2, doc=f"it's {n}") for n in range(6))]
+        messages += [event("d", id=0), None, event("c", id=5, doc=None), "{}"]
+        messages += [event("u", id=1, price="z8c=", day=-1, at=5, doc="__debezium_unavailable_value")]
+        changes = enumerate([("c", "a"), ("c", None), ("u", "a"), ("d", None)])
+        messages += [event(op, "m", time="2024-01-01T00:00:00Z", k=k, n=n) for n, (op, k) in changes]
+        self.read("changes", messages, "DATABASE d", "format = debezium")
+        self.assertEqual(self.rejects(), [("0:10", "23502"), ("0:11", "22000")])
+        expected = [(1, "-123.45", "1969-12-31", "1970-01-01 00:00:00.000005", "it's 3"), (2, None, None, None, "it's 5")]
+        self.assertEqual(self.query("SELECT id, price::text, day::text, at::text, doc FROM t ORDER BY id"), expected)
+        self.assertEqual(self.numbers("m"), [2])
+
+    def test_kafka_is_read_in_each_codec_while_leaders_move_and_fail(self):
+        self.kafka.create("codecs", 2)
+        self.kafka.send("codecs", numbered([-1]))
+        self.db.execute(KEYLESS.format("t") + "; CREATE SOURCE s FROM 'kafka' INTO t WITH (topic = codecs, start = latest)")
+        self.wait(state="running")
+        for step, codec in enumerate(["gzip", "snappy", "lz4", "zstd"]):
+            self.kafka.control("partition_set_leader", "codecs", step % 2, 1 + step % 3)
+            self.kafka.send("codecs", numbered(range(100 * step, 100 * step + 100)), codec)
+        self.wait(messages=400)
+        self.kafka.control("partition_set_leader", "codecs", 0, -1)
+        self.kafka.send("codecs", numbered([400]), partition=1)
+        self.wait(messages=401, error="partition 0")
+        self.assertEqual(self.numbers(), list(range(401)))
+
+    def test_expired_offsets_stop_a_source_until_it_may_skip_them(self):
+        self.db.execute(KEYLESS.format("t"))
+        self.read("expiring", numbered([0]), "t")
+        self.db.execute("ALTER SOURCE s DISABLE")
+        self.kafka.send("expiring", numbered([1, 2, 3]))
+        self.kafka.control("partition_delete_records", "expiring", 0, ctypes.c_int64(3))
+        self.db.execute("ALTER SOURCE s ENABLE")
+        self.wait(state="failing", error="offset 1 of partition 0")
+        self.db.execute("ALTER SOURCE s SET (on_gap = 'skip')")
+        self.wait(state="running", messages=3)
+        self.assertEqual((self.numbers(), self.rejects()), ([0, 3], [("0:1", "22000")]))
+
+    def test_only_committed_transactions_are_stored_after_each_kind_of_login(self):
+        broker, draw = self.scripted, random.Random(1)
+        for n in range(0, 400, 4):
+            producer = draw.randrange(-1, 3)
+            broker.append([b"%d" % (n + at) if draw.random() < 0.7 else None for at in range(draw.randint(1, 4))], producer)
+            if producer >= 0 and draw.random() < 0.5:
+                broker.finish(producer, commits=draw.random() < 0.5)
+        for producer in list(broker.open):
+            broker.finish(producer, commits=False)
+        broker.append([b"1000", None])
+        broker.append([b"2000"], producer=7)
+        settings = {"bootstrap.servers": broker.address, "group.id": "judge", "enable.auto.commit": False, "log_level": 0}
+        settings |= {"security.protocol": "SASL_SSL", "ssl.ca.location": str(self.mqtt.certificate), "check.crcs": True}
+        settings |= {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "reader", "sasl.password": PASSWORD}
+        judge, expected = confluent_kafka.Consumer(settings), []
+        judge.assign([confluent_kafka.TopicPartition(scripted_kafka.TOPIC, 0, 0)])
+        while 1000 not in expected:
+            expected.append(int(judge.poll(60).value()))
+        judge.close()
+        self.set_password(PASSWORD + "?")
+        for name in MECHANISMS:
+            self.db.execute(f"CREATE TABLE {name} (n int) USING heap")
+            self.db.execute(f"CREATE SOURCE {name} FROM '{name}' INTO {name} WITH (topic = scripted, format = csv)")
+            self.wait(name, error="28000")
+        self.assertNotIn(PASSWORD, str(self.query("SHOW SOURCES")))
+        self.set_password(PASSWORD)
+        for name in MECHANISMS:
+            self.wait(name, state="running", lag=0)
+            self.assertEqual(self.numbers(name), expected)
+
+    def test_mqtt_keeps_messages_for_a_source_that_is_away_and_a_lost_session_is_reported(self):
+        self.db.execute("CREATE TABLE t (n BIGINT, TAGS(site, meter))")
+        self.db.execute("CREATE SOURCE stranger FROM 'untrusted' INTO t WITH (topic = 'site')")
+        self.wait("stranger", error="certificate")
+        for name, version in ("mqtts", "5"), ("mqtt", "3.1.1"):
+            self.db.execute("DROP SOURCE IF EXISTS s; TRUNCATE t")
+            self.mqtt.send(f"{name}/a/1", ["1"], retain=True)
+            options = f"topic = '{name}/+/#', topic_columns = 'site, meter', format = csv, columns = n"
+            self.db.execute(f"CREATE SOURCE s FROM '{name}' INTO t WITH ({options}, mqtt_version = '{version}')")
+            self.wait(messages=1)
+            self.db.execute("ALTER SOURCE s DISABLE")
+            self.mqtt.send(f"{name}/b/2/x", [str(n) for n in range(50)])
+            self.db.execute("ALTER SOURCE s ENABLE")
+            counts = "SELECT site, meter, count(DISTINCT n) FROM t GROUP BY 1, 2 ORDER BY 1"
+            until(lambda counts=counts: self.query(counts) == [("a", "1", 1), ("b", "2/x", 50)])
+        self.mqtt.send("mqtt/c/3", [bytes(17 << 20), "99"])
+        until(lambda: 99 in self.numbers())
+        self.mqtt.stop()
+        self.wait(state="failing")
+        self.mqtt.start()
+        self.wait(state="running", rejects=2)
+        self.assertRegex(str(self.rejects("error")), "lost the session.*more than 16 MiB")
+        self.assertEqual(self.db.warnings, [])
+
+    def test_pulsar_is_read_in_each_codec_in_batches_and_in_chunks(self):
+        self.db.execute(KEYLESS.format("t"))
+        self.pulsar.send("codecs", numbered([0]) + ["bad"])
+        self.db.execute("CREATE SOURCE s FROM 'pulsar' INTO t WITH (topic = codecs)")
+        for step, codec in enumerate(pulsar.CompressionType.__members__.values()):
+            messages = numbered(range(1 + 50 * step, 51 + 50 * step))
+            self.pulsar.send("codecs", messages, compression_type=codec, batching_enabled=True)
+        self.pulsar.send("codecs", [" " * (6 << 20) + '{"n": 251}'], chunking_enabled=True)
+        until(lambda: len(self.numbers()) >= 252 or self.pulsar.nudge("codecs"))
+        # A new subscription gets again what the broker has kept.
+        self.db.execute("ALTER SOURCE s SET (client_id = 'again')")
+        self.pulsar.send("codecs", numbered([252]))
+        until(lambda: 252 in self.numbers() or self.pulsar.nudge("codecs"))
+        self.assertEqual(self.rejects("message"), [(b"bad",)])
+        self.assertEqual(self.numbers(), list(range(253)))
+        self.db.execute("DROP SOURCE s")
+
+    def test_a_restored_database_goes_on_from_the_position_of_its_rows(self):
+        self.db.execute(KEYLESS.format("t"))
+        self.read("restored", numbered([0, 1]), "t")
+        self.db.execute("BACKUP DATABASE d TO 'backups'")
+        self.kafka.send("restored", numbered([2]))
+        self.wait(messages=3)
+        definition = self.shown("s")["definition"]
+        self.assertIn(definition, "".join(row[0] for row in self.query("SHOW DDL")))
+        self.nodes[0].connect().execute("DROP DATABASE d; RESTORE DATABASE d FROM 'backups'")
+        self.db.execute(definition)
+        self.wait(messages=3)
+        self.assertEqual(self.numbers(), [0, 1, 2])
+
+    def test_wrong_definitions_and_missing_rights_are_refused(self):
+        self.db.execute(KEYLESS.format("t") + "; CREATE USER u; ALTER TENANT cnosdb ADD USER u AS owner")
+        user = self.connect(self.nodes[0], user="u")
+        for sqlstate, rest in [
+            ("42704", "'closed' INTO t WITH (topic = a)"),
+            ("22023", f"'{self.kafka.url}' INTO t WITH (topic = a)"),
+            ("22023", "'kafka' INTO t"),
+            ("22023", "'kafka' INTO t WITH (topic = a, password = 'x')"),
+            ("22023", "'kafka' INTO DATABASE d WITH (topic = a, format = json)"),
+            ("22023", "'mqtt' INTO t WITH (topic = 'a/#/b')"),
+            ("22023", "'mqtt' INTO t WITH (topic = '+/+', topic_columns = n)"),
+            ("42703", "'mqtt' INTO t WITH (topic = '+', topic_columns = x)"),
+            ("42P01", "'kafka' INTO none WITH (topic = a)"),
+            ("55000", "'kafka' INTO t WITH (topic = a, format = debezium)"),
+        ]:
+            self.assertRaises(errors.lookup(sqlstate), user.execute, f"CREATE SOURCE s FROM {rest}")
+        self.kafka.create("rights")
+        create = "CREATE SOURCE s FROM 'kafka' INTO t WITH (topic = rights)"
+        user.execute(f"BEGIN; {create}; ROLLBACK; {create}")
+        self.assertRaises(errors.DuplicateObject, user.execute, create)
+        self.wait(state="running", owner="u")
+        self.db.execute("ALTER TENANT cnosdb SET USER u AS member")
+        self.kafka.send("rights", numbered([1]))
+        self.wait(error="42501", messages=0)
+        for statement in create, "ALTER SOURCE s DISABLE", "DROP SOURCE s":
+            self.assertRaises(errors.InsufficientPrivilege, user.execute, statement)
+        self.db.execute("ALTER SOURCE s ENABLE")
+        self.wait(owner="root", messages=1)
+
+
+class Kills(Sources):
+    """Nodes die while they store. Tables without a key show each message that is stored twice."""
+
+    def strike(self, _step):
+        self.nodes[0].stop()
+        self.nodes[0].start()
+        self.db = self.connect(self.nodes[0])
+
+    def test_no_message_is_lost_and_only_mqtt_repeats_any(self):
+        names, kills, count = ["kafka", "pulsar", "mqtt"], int(os.environ.get("CNOSDB_SOURCE_KILLS", "3")), 0
+        self.kafka.create("kills", 4)
+        for name in names:
+            self.db.execute(f"{KEYLESS.format(name)}; CREATE SOURCE {name} FROM '{name}' INTO {name} WITH (topic = kills)")
+            self.wait(name, state="running")
+        draw, done = random.Random(1), threading.Event()
+
+        def produce():
+            nonlocal count
+            while not done.wait(0.02):
+                for name in names:
+                    getattr(self, name).send("kills", numbered(range(count, count + 10)))
+                count += 10
+
+        producer = threading.Thread(target=produce, daemon=True)
+        producer.start()
+        self.addCleanup(done.set)
+        for step in range(kills):
+            name = draw.choice(names)
+            before = self.shown(name)["messages"]
+            until(lambda name=name, before=before: self.shown(name)["messages"] not in (before, ""))
+            done.wait(draw.random() / 4)
+            self.strike(step)
+        done.set()
+        producer.join()
+        for name in names:
+            until(lambda name=name: self.query(f"SELECT count(DISTINCT n) FROM {name}") == [(count,)] or self.pulsar.nudge("kills"))
+            print(f"{name}: {count} messages, {len(self.numbers(name)) - count} repeated after {kills} kills")
+        self.assertEqual([len(self.numbers(name)) for name in names[:2]], [count, count])
+
+
+class ThreeNodes(Kills):
+    node_count = 3
+
+    def strike(self, step):
+        """The node of a source dies and returns at once, or later, or wakes up after another has taken over."""
+        until(lambda: self.shown("kafka")["node_id"])
+        victim = self.nodes[int(self.shown("kafka")["node_id"]) - 1]
+        self.db = self.connect(self.nodes[victim.number % 3])
+
+        def has_moved():
+            return self.shown("kafka")["node_id"] not in ("", str(victim.number))
+
+        if step % 10 == 1:
+            with victim.paused():
+                return until(has_moved)
+        victim.stop()
+        if step % 10 == 0:
+            until(has_moved)
+        return victim.start()
+
+
+if __name__ == "__main__":
+    if not unittest.main(argv=[sys.argv[0], *sys.argv[2:]], exit=False).result.wasSuccessful():
+        sys.exit(1)
+    print("ok")
