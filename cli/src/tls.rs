@@ -4,13 +4,13 @@
 //! bound to its channel.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -29,6 +29,12 @@ pub(crate) struct TlsOptions {
     /// PEM file of the authorities that verify-full trusts.
     #[arg(long, required_if_eq("sslmode", "verify-full"))]
     sslrootcert: Option<PathBuf>,
+    /// PEM file of the certificate to log in with.
+    #[arg(long)]
+    sslcert: Option<PathBuf>,
+    /// PEM file of its private key, unless the key is in the certificate's file.
+    #[arg(long, requires = "sslcert")]
+    sslkey: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -45,7 +51,7 @@ impl TlsOptions {
     /// Returns what encrypts connections; `None` for plain text.
     ///
     /// # Errors
-    /// A file of authorities that is unusable, or would not be used.
+    /// A file that is unusable, or would not be used.
     pub(crate) fn connector(&self) -> Result<Option<TlsConnector>, String> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let algorithms = provider.signature_verification_algorithms;
@@ -53,24 +59,42 @@ impl TlsOptions {
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions of TLS");
         let builder = match (self.sslmode, &self.sslrootcert) {
+            (SslMode::Disable, None) if self.sslcert.is_some() => {
+                return Err("--sslcert needs --sslmode require or verify-full".to_owned());
+            }
             (SslMode::Disable, None) => return Ok(None),
             (SslMode::Require, None) => builder
                 .dangerous()
                 .with_custom_certificate_verifier(Arc::new(AnyCertificate(algorithms))),
             (SslMode::VerifyFull, Some(file)) => {
-                let at = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
-                let certificates = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
-                let certificates: Vec<_> = certificates.map_err(|error| at(&error))?;
                 let mut roots = RootCertStore::empty();
-                if roots.add_parsable_certificates(certificates).0 == 0 {
-                    return Err(at(&"it holds no certificate in PEM"));
+                if roots.add_parsable_certificates(read_certificates(file)?).0 == 0 {
+                    return Err(format!("{}: it holds no certificate in PEM", file.display()));
                 }
                 builder.with_root_certificates(roots)
             }
             _ => return Err("--sslrootcert goes with --sslmode verify-full".to_owned()),
         };
-        Ok(Some(TlsConnector::from(Arc::new(builder.with_no_client_auth()))))
+        let config = match &self.sslcert {
+            None => builder.with_no_client_auth(),
+            Some(file) => {
+                let chain = read_certificates(file)?;
+                let key_file = self.sslkey.as_ref().unwrap_or(file);
+                let key = PrivateKeyDer::from_pem_file(key_file).map_err(|error| {
+                    format!("{}: no private key for --sslkey: {error}", key_file.display())
+                })?;
+                builder.with_client_auth_cert(chain, key).map_err(|error| {
+                    format!("{}: it holds no certificate for the key: {error}", file.display())
+                })?
+            }
+        };
+        Ok(Some(TlsConnector::from(Arc::new(config))))
     }
+}
+
+fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let certificates = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
+    certificates.map_err(|error| format!("{}: {error}", file.display()))
 }
 
 /// Asks the server for TLS and starts it. It never falls back to plain text.

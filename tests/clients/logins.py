@@ -12,6 +12,7 @@ import json
 import os
 import pathlib
 import signal
+import subprocess
 import sys
 import tempfile
 import time
@@ -293,6 +294,10 @@ class Certificates(LoginTest):
         """Returns whether each port takes a certificate for the user ada."""
         return [self.by_pg("ada", sslcert=file, sslkey=file) == "ada", self.by_http(cert=file, auth=("ada", "")) == "ada"]
 
+    def by_cli(self, *options):
+        login = ["-h", "127.0.0.1", "-p", str(self.node.ports["pg"]), "-U", "ada", "--sslmode", "require"]
+        return subprocess.run([f"{sys.argv[1]}-cli", *login, *options, "-c", "SELECT 1"], input="", capture_output=True, text=True, check=False)
+
     def test_only_a_valid_certificate_in_the_users_name_is_accepted(self):
         clients, other = Authority(self.folder, "clients"), Authority(self.folder, "other")
         self.serve(f'client_ca_file = "{clients.file}"')
@@ -301,6 +306,9 @@ class Certificates(LoginTest):
         good, foreign, of_bob = clients.issue("ada"), other.issue("ada"), clients.issue("bob")
         self.assertEqual(self.lets_in(good), [True, True])
         self.assertEqual(self.by_http(cert=good), "ada")
+        self.assertEqual(self.by_cli("--sslcert", good).returncode, 0)
+        self.assertNotEqual(self.by_cli("--sslcert", of_bob).returncode, 0)
+        self.assertIn("no certificate for the key", self.by_cli("--sslcert", good, "--sslkey", of_bob).stderr)
         self.assertRegex(self.by_http(cert=good, headers={"Origin": "https://other.test"}), "^403")
         for wrong in None, foreign, of_bob, clients.issue("ada", days=-1), clients.issue("ada", "bob"), clients.issue():
             self.assertEqual(self.lets_in(wrong), [False, False])
