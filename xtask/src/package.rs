@@ -4,15 +4,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The newest symbols of glibc that packages may need: Ubuntu 22.04 has these.
-const GLIBC_MAX: (u32, u32) = (2, 35);
+/// The glibc that `scripts/build-portable.sh` builds for: RHEL 8 and Debian 10 have it.
+pub(crate) const PORTABLE_GLIBC: GlibcVersion = (2, 28);
 const BINARIES: [&str; 2] = ["cnosdb", "cnosdb-cli"];
 const CONTROL: &str = "Package: cnosdb
 Version: {version}
 Architecture: {architecture}
 Maintainer: CnosDB <cnosdb@localhost>
 Installed-Size: {kib}
-Depends: libc6 (>= 2.35), libstdc++6 (>= 12), libgcc-s1, passwd, init-system-helpers
+Depends: {libraries}, libgcc-s1, passwd, init-system-helpers
 Recommends: tzdata
 Section: database
 Priority: optional
@@ -21,34 +21,55 @@ Description: time-series SQL database that speaks PostgreSQL
  Prometheus, and answers any client of PostgreSQL. Runs alone or as a cluster.
 ";
 
+type GlibcVersion = (u32, u32);
+
+/// The shared libraries that binaries need.
+struct Requirements {
+    glibc: String,
+    needs_libstdcxx: bool,
+}
+
 /// Makes the packages of the binaries in a folder. Returns their paths, in the order of the header.
-pub(crate) fn make(binaries: &Path, out: &Path) -> Result<[PathBuf; 4], String> {
+pub(crate) fn make(
+    binaries: &Path,
+    out: &Path,
+    glibc_max: Option<GlibcVersion>,
+) -> Result<[PathBuf; 4], String> {
     let version = env!("CARGO_PKG_VERSION");
+    let required = requirements(binaries, glibc_max)?;
     let stripped = out.join("bin");
     fs::create_dir_all(&stripped).map_err(|error| format!("{}: {error}", stripped.display()))?;
     for binary in BINARIES {
-        check_glibc(&binaries.join(binary))?;
         let [built, symbols, small] =
             [binaries.join(binary), out.join(format!("{binary}.debug")), stripped.join(binary)]
                 .map(|path| path.to_string_lossy().into_owned());
         run("objcopy", &["--only-keep-debug", &built, &symbols])?;
         run("objcopy", &["--strip-all", "--add-gnu-debuglink", &symbols, &built, &small])?;
     }
-    let deb = debian(&stripped, out, version)?;
+    let deb = debian(&stripped, out, version, &required)?;
     let archive = archive(&stripped, out, version)?;
-    let (wheel, npm) = wheel_and_npm(&stripped, out, version)?;
+    let (wheel, npm) = wheel_and_npm(&stripped, out, version, &required.glibc)?;
     Ok([deb, archive, wheel, npm])
 }
 
-fn wheel_and_npm(binaries: &Path, out: &Path, version: &str) -> Result<(PathBuf, PathBuf), String> {
+fn wheel_and_npm(
+    binaries: &Path,
+    out: &Path,
+    version: &str,
+    glibc: &str,
+) -> Result<(PathBuf, PathBuf), String> {
     let (from, to) = (binaries.to_string_lossy(), out.to_string_lossy());
-    let glibc = format!("{}.{}", GLIBC_MAX.0, GLIBC_MAX.1);
-    let paths = output(Path::new("packaging/wheel_and_npm.py"), &[&from, &to, version, &glibc])?;
+    let paths = output(Path::new("packaging/wheel_and_npm.py"), &[&from, &to, version, glibc])?;
     let (wheel, npm) = paths.trim_end().split_once('\n').ok_or("two packages were expected")?;
     Ok((wheel.into(), npm.into()))
 }
 
-fn debian(binaries: &Path, out: &Path, version: &str) -> Result<PathBuf, String> {
+fn debian(
+    binaries: &Path,
+    out: &Path,
+    version: &str,
+    required: &Requirements,
+) -> Result<PathBuf, String> {
     let root = out.join("deb");
     clear(&root)?;
     for binary in BINARIES {
@@ -84,6 +105,9 @@ fn debian(binaries: &Path, out: &Path, version: &str) -> Result<PathBuf, String>
     let size = output(Path::new("du"), &["-sk", &root.to_string_lossy()])?;
     let kib = size.split_whitespace().next().unwrap_or_default();
     let control = CONTROL.replace("{version}", version).replace("{kib}", kib);
+    let libstdcxx = if required.needs_libstdcxx { ", libstdc++6 (>= 12)" } else { "" };
+    let libraries = format!("libc6 (>= {}){libstdcxx}", required.glibc);
+    let control = control.replace("{libraries}", &libraries);
     write(&root.join("DEBIAN/control"), &control.replace("{architecture}", architecture))?;
     let deb = out.join(format!("cnosdb_{version}_{architecture}.deb"));
     let (from, to) = (root.to_string_lossy().into_owned(), deb.to_string_lossy().into_owned());
@@ -115,23 +139,31 @@ fn archive(binaries: &Path, out: &Path, version: &str) -> Result<PathBuf, String
     Ok(archive)
 }
 
-/// Refuses a binary that older systems could not start.
-fn check_glibc(binary: &Path) -> Result<(), String> {
-    let symbols = output(Path::new("objdump"), &["-T", &binary.to_string_lossy()])?;
-    let versions = symbols.split("GLIBC_").skip(1).filter_map(|rest| {
+/// Reads what the binaries need. With a limit, it refuses those that such a system could not start.
+fn requirements(binaries: &Path, glibc_max: Option<GlibcVersion>) -> Result<Requirements, String> {
+    let headers = BINARIES.map(|binary| {
+        output(Path::new("objdump"), &["-p", &binaries.join(binary).to_string_lossy()])
+    });
+    let headers: String = headers.into_iter().collect::<Result<_, _>>()?;
+    let versions = headers.split("GLIBC_").skip(1).filter_map(|rest| {
         let end = rest.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(rest.len());
         let mut parts = rest[..end].split('.').map(str::parse::<u32>);
         Some((parts.next()?.ok()?, parts.next()?.ok()?))
     });
-    match versions.max() {
-        Some(newest) if newest > GLIBC_MAX => Err(format!(
-            "{}: needs glibc {}.{}; build it on Debian 12 or Ubuntu 22.04",
-            binary.display(),
-            newest.0,
-            newest.1
-        )),
-        _ => Ok(()),
+    let newest = versions.fold(PORTABLE_GLIBC, Ord::max);
+    let glibc = format!("{}.{}", newest.0, newest.1);
+    if let Some(glibc_max) = glibc_max {
+        let at = binaries.display();
+        if newest > glibc_max {
+            return Err(format!("{at}: the binaries need glibc {glibc}"));
+        }
+        if let Some(found) =
+            ["libstdc++", "RPATH", "RUNPATH"].iter().find(|one| headers.contains(*one))
+        {
+            return Err(format!("{at}: the binaries depend on this machine's {found}"));
+        }
     }
+    Ok(Requirements { glibc, needs_libstdcxx: headers.contains("libstdc++") })
 }
 
 fn clear(folder: &Path) -> Result<(), String> {
