@@ -134,6 +134,7 @@ class Shuffles(ShuffleTest):
         "SELECT host, date_trunc('hour', time), sum(n) FROM m GROUP BY 1, 2 ORDER BY 1, 2 LIMIT 7 OFFSET 3",
         "SELECT n % 500, sum(v) FROM m GROUP BY 1 HAVING count(*) > 2 ORDER BY 2 DESC, 1 LIMIT 5",
         "SELECT a.host, count(*) FROM large a JOIN large b USING (host, time) GROUP BY 1 ORDER BY 1",
+        "SELECT (n * 3 - 1) % 500, host || 'x', sum(n + 1) FROM m GROUP BY 1, 2",
         "SELECT host, count(DISTINCT n % 7) FROM m GROUP BY host",
         "SELECT host, n % 3, count(*) FROM m GROUP BY ROLLUP (host, n % 3)",
         "SELECT count(*), count(a.n), count(b.n), sum(a.v - b.v) FROM large a FULL JOIN large b ON a.n = b.n % 100000",
@@ -157,6 +158,9 @@ class Shuffles(ShuffleTest):
                 if query in self.SHARED:
                     self.assertIn("NetworkShuffleExec", self.plan(shared, query))
         self.assertNotIn(FALLBACK, asked.log())
+        # Only the last pairs overflow, long after the first row.
+        with self.assertRaises(psycopg.errors.NumericValueOutOfRange):
+            shared.execute(f"SELECT a.n + b.n + {2**63 - 2 * JOINED_ROWS + 4} FROM large a JOIN large b USING (time)")
         with self.assertRaises(psycopg.errors.CannotConnectNow), shared.transaction():
             shared.execute("DECLARE c CURSOR FOR SELECT * FROM large a JOIN large b ON a.n % 50 = b.n % 50; FETCH 1 c")
             helpers[0].stop()

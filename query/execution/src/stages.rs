@@ -18,6 +18,7 @@
 mod chain;
 mod codec;
 mod cut;
+mod errors;
 mod round_trip;
 mod shuffle;
 pub mod worker;
@@ -33,7 +34,7 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::config::{ConfigExtension, ConfigOptions};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::context::QueryPlanner;
-use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::execution::{FunctionRegistry, SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::analyze::AnalyzeExec;
@@ -43,6 +44,7 @@ use datafusion_distributed::{
     ChannelResolver, DistributedExt, DistributedLeafExec, NetworkBoundaryExt, RouteTasksEvent,
     RouteTasksEventResponse, SessionStateBuilderExt, Worker, WorkerChannel, WorkerResolver,
 };
+use expressions::rules::checked_arithmetic::checked_functions;
 use meta::{Formats, Node, NodeState};
 use model::sqlstate::CANNOT_CONNECT_NOW;
 use model::{NodeId, TenantId};
@@ -199,14 +201,15 @@ impl Stages {
     ) -> Result<Self> {
         let own = url(network.node)?;
         let nodes = QueryNodes { own: network.node, cluster: Weak::clone(&cluster) };
-        let worker = worker::worker(template.clone(), cluster, network.clone(), runtime_of);
+        let worker =
+            worker::worker(with_checked_functions(template)?, cluster, network.clone(), runtime_of);
         Ok(Self { worker, network, own, nodes })
     }
 
     /// Returns what sessions start from, able to make stages.
     pub fn in_template(&self, template: SessionState) -> Result<SessionState> {
         let nodes = self.nodes.clone();
-        let cut = CutStages::new(nodes.clone(), template.clone());
+        let cut = CutStages::new(nodes.clone(), with_checked_functions(&template)?);
         let local = self.worker.to_local_worker_context(self.own.clone());
         let config = template
             .config()
@@ -236,8 +239,21 @@ pub fn has_stages(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     plan.exists(|plan| Ok(plan.is_network_boundary()))
 }
 
-/// Turns the failure of a connection between stages into 57P03, and leaves other errors as they are.
+/// Adds the functions that plans have and SQL cannot name: another node finds each by its name.
+fn with_checked_functions(template: &SessionState) -> Result<SessionState> {
+    let mut state = template.clone();
+    for function in checked_functions() {
+        state.register_udf(Arc::new(function))?;
+    }
+    Ok(state)
+}
+
+/// Turns the failure of a connection between stages into 57P03, and gives the error of a remote stage
+/// its SQLSTATE back.
 pub fn explain_lost_node(error: DataFusionError) -> DataFusionError {
+    if let Some(received) = errors::received(&error) {
+        return received.into();
+    }
     // A status of gRPC that has passed through another node is only a string.
     match error.find_root() {
         DataFusionError::External(cause) if cause.to_string().starts_with("code: '") => {

@@ -8,7 +8,9 @@ use cluster::Cluster;
 use datafusion::common::Result;
 use datafusion::execution::SessionState;
 use datafusion::execution::runtime_env::RuntimeEnv;
-use datafusion_distributed::{DistributedExt, Worker, WorkerQueryContext, WorkerSessionBuilder};
+use datafusion_distributed::{
+    DistributedConfig, DistributedExt, Worker, WorkerQueryContext, WorkerSessionBuilder,
+};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use model::TenantId;
@@ -20,6 +22,7 @@ use values::error::Error;
 
 use crate::stages::StageNetwork;
 use crate::stages::codec::ScanCodec;
+use crate::stages::errors::send_codes;
 
 /// What a request says of its session's time zone.
 pub(super) const ZONE_HEADER: &str = "x-cnosdb-time-zone";
@@ -94,6 +97,12 @@ impl StageSessions {
         let tenant = told(TENANT_HEADER).and_then(|id| id.parse().ok()).map(TenantId);
         let tenant = tenant.ok_or_else(|| Error::internal("a stage of no tenant"))?;
         let template = &self.template;
+        // The sender matches metrics to its own plan, operator by operator.
+        if !DistributedConfig::from_config_options(config.options())
+            .is_ok_and(|own| own.collect_metrics)
+        {
+            config.set_distributed_worker_plan_rewrite_handler(send_codes);
+        }
         Ok(builder
             .with_config(config)
             .with_runtime_env((self.runtime_of)(tenant))

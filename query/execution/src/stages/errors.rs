@@ -1,0 +1,163 @@
+//! Errors of stages on their way to the client's node.
+//!
+//! datafusion-distributed sends only the message of an error of ours. So a stage puts the SQLSTATE
+//! and the hint into a context around it, which older releases ignore.
+// FORMAT: docs/formats/rpc.md, v1
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions,
+};
+use datafusion_distributed::{WorkerPlanRewriteEvent, WorkerPlanRewriteEventResponse};
+use futures::TryStreamExt;
+use model::sqlstate;
+use values::error::Error;
+
+use crate::plan_nodes::{only, recomputed};
+
+const PREFIX: &str = "SQLSTATE ";
+/// The codes that scans, operators and functions raise.
+const CODES: &[&str] = &[
+    sqlstate::FEATURE_NOT_SUPPORTED,
+    sqlstate::CARDINALITY_VIOLATION,
+    sqlstate::DATA_EXCEPTION,
+    sqlstate::STRING_DATA_RIGHT_TRUNCATION,
+    sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
+    sqlstate::NULL_VALUE_NOT_ALLOWED,
+    sqlstate::INVALID_DATETIME_FORMAT,
+    sqlstate::DATETIME_FIELD_OVERFLOW,
+    sqlstate::SUBSTRING_ERROR,
+    sqlstate::DIVISION_BY_ZERO,
+    sqlstate::INVALID_PRECEDING_OR_FOLLOWING_SIZE,
+    sqlstate::INVALID_ARGUMENT_FOR_NTILE_FUNCTION,
+    sqlstate::INVALID_REGULAR_EXPRESSION,
+    sqlstate::INVALID_ARGUMENT_FOR_LOGARITHM,
+    sqlstate::INVALID_ARGUMENT_FOR_POWER_FUNCTION,
+    sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
+    sqlstate::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
+    sqlstate::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
+    sqlstate::CHARACTER_NOT_IN_REPERTOIRE,
+    sqlstate::INVALID_PARAMETER_VALUE,
+    sqlstate::INVALID_ESCAPE_SEQUENCE,
+    sqlstate::ARRAY_SUBSCRIPT_ERROR,
+    sqlstate::INVALID_SQL_JSON_SUBSCRIPT,
+    sqlstate::NON_NUMERIC_SQL_JSON_ITEM,
+    sqlstate::SINGLETON_SQL_JSON_ITEM_REQUIRED,
+    sqlstate::SQL_JSON_ARRAY_NOT_FOUND,
+    sqlstate::SQL_JSON_MEMBER_NOT_FOUND,
+    sqlstate::SQL_JSON_NUMBER_NOT_FOUND,
+    sqlstate::SQL_JSON_OBJECT_NOT_FOUND,
+    sqlstate::INVALID_TEXT_REPRESENTATION,
+    sqlstate::INVALID_BINARY_REPRESENTATION,
+    sqlstate::UNTRANSLATABLE_CHARACTER,
+    sqlstate::DISK_FULL,
+    sqlstate::OUT_OF_MEMORY,
+    sqlstate::CONFIGURATION_LIMIT_EXCEEDED,
+    sqlstate::PROGRAM_LIMIT_EXCEEDED,
+    sqlstate::QUERY_CANCELED,
+    sqlstate::CANNOT_CONNECT_NOW,
+    sqlstate::IO_ERROR,
+    sqlstate::UNDEFINED_FILE,
+    sqlstate::INTERNAL_ERROR,
+    sqlstate::DATA_CORRUPTED,
+];
+
+/// Makes the plan of a stage send the codes of its errors.
+pub(super) fn send_codes(
+    event: WorkerPlanRewriteEvent<'_>,
+) -> Result<WorkerPlanRewriteEventResponse> {
+    // The library replaces a repartition at the root, so that must stay there.
+    let plan: Arc<dyn ExecutionPlan> = match event.plan.downcast_ref::<RepartitionExec>() {
+        Some(root) => {
+            let input = Arc::new(ErrorCodesExec(Arc::clone(root.input())));
+            event.plan.replace_children(vec![input], recomputed())?
+        }
+        None => Arc::new(ErrorCodesExec(event.plan)),
+    };
+    Ok(WorkerPlanRewriteEventResponse::new(plan))
+}
+
+fn with_code(error: DataFusionError) -> DataFusionError {
+    let DataFusionError::External(cause) = error.find_root() else { return error };
+    let Some(own) = cause.downcast_ref::<Error>() else { return error };
+    let context = format!("{PREFIX}{} {}", own.sqlstate, own.hint.as_deref().unwrap_or_default());
+    DataFusionError::from(own.clone()).context(context)
+}
+
+/// Returns the error that a stage has sent with its code.
+pub(super) fn received(error: &DataFusionError) -> Option<Error> {
+    let (context, inner) = match error {
+        DataFusionError::Shared(inner) => return received(inner),
+        DataFusionError::Context(context, inner) => (context, inner.as_ref()),
+        _ => return None,
+    };
+    let (Some(sent), DataFusionError::External(cause)) = (context.strip_prefix(PREFIX), inner)
+    else {
+        return received(inner);
+    };
+    let (code, hint) = sent.split_once(' ')?;
+    let error = Error::new(CODES.iter().find(|known| **known == code)?, cause.to_string());
+    Some(if hint.is_empty() { error } else { error.hint(hint) })
+}
+
+#[derive(Debug)]
+struct ErrorCodesExec(Arc<dyn ExecutionPlan>);
+
+impl DisplayAs for ErrorCodesExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for ErrorCodesExec {
+    fn name(&self) -> &'static str {
+        "ErrorCodesExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.0.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.0]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn replace_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+        _: ReplaceChildrenOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(Self(only(children)?)))
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        self.replace_children(children, recomputed())
+    }
+
+    fn execute(
+        &self,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
+        let rows = self.0.execute(partition, context)?;
+        Ok(Box::pin(RecordBatchStreamAdapter::new(rows.schema(), rows.map_err(with_code))))
+    }
+}
