@@ -28,7 +28,7 @@ def postgres_binaries():
 
 
 @contextlib.contextmanager
-def postgres(fsync="off"):
+def postgres(fsync="off", settings=()):
     """Starts PostgreSQL and yields its URL."""
     binaries = postgres_binaries()
     assert binaries, "make test installs PostgreSQL"
@@ -58,6 +58,7 @@ def postgres(fsync="off"):
             reserved.bind(("127.0.0.1", 0))
             port = reserved.getsockname()[1]
             options = f"-h 127.0.0.1 -p {port} -k {folder} -c fsync={fsync} -c timezone=UTC -c jit=off"
+            options += "".join(f" -c {setting}" for setting in settings)
             run("pg_ctl", "-D", "data", "-w", "-l", "log", "-o", options, "start")
         try:
             run("createdb", "-h", folder, "-p", str(port), "-U", "root", "cnosdb")

@@ -14,7 +14,7 @@ use values::error::{Error, Result};
 
 use crate::copy::refuse_value_options;
 use crate::output::{Output, rows};
-use crate::transaction;
+use crate::{moving_in, transaction};
 use runtime::access::{Need, Object};
 use runtime::database::threads::AbortOnDrop;
 use runtime::files::export::{Target, sync};
@@ -50,6 +50,9 @@ pub(crate) async fn copy_from(
                 import(&session, &copy, (table, columns), uploaded).await
             }
             CopyIntoWhat::Location(source) => export(&session, &copy, source).await,
+            CopyIntoWhat::Database(name) if moving_in::reads_database(&session, &copy) => {
+                moving_in::copy(&session, &copy, name).await
+            }
             CopyIntoWhat::Database(name) => Box::pin(influxdb::import(&session, &copy, name)).await,
             CopyIntoWhat::Iceberg(what) => {
                 Box::pin(crate::iceberg::copy_into(&session, &copy, what)).await
@@ -213,6 +216,9 @@ impl Options {
 
 /// Returns the columns of the statement's rows, if it has any.
 pub(crate) fn columns(copy: &CopyInto) -> Result<Option<SchemaRef>> {
+    if matches!(copy.what, CopyIntoWhat::Database(_)) {
+        return moving_in::preview_columns(copy);
+    }
     if !matches!(copy.what, CopyIntoWhat::Table { .. } | CopyIntoWhat::Location(_)) {
         return Ok(None);
     }

@@ -1,0 +1,257 @@
+//! Follows a publication of PostgreSQL.
+//!
+//! Invariants: a batch is whole transactions of the publisher, and commits here as one, with its
+//! position. The slot is told only positions that are committed here. Each table skips the
+//! transactions that its own copy has, so tables may be copied at different times.
+
+mod changes;
+pub(crate) mod subscription;
+mod table;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::time::{Instant, timeout_at};
+use values::error::Result;
+
+use self::subscription::Subscription;
+use self::table::FollowedTable;
+use crate::endpoint::{LOGIN_TIMEOUT, silent_for, within};
+use crate::postgres::catalog::hypertable_of;
+use crate::postgres::client::{Client, Mode, malformed};
+use crate::postgres::pgoutput::{self, Change, Lsn, Message, Relation};
+use crate::postgres::wait_until_visible;
+use crate::target::Target;
+
+/// A batch ends with the first transaction that exceeds one of these.
+const BATCH_TIME: Duration = Duration::from_millis(200);
+const BATCH_BYTES: usize = 8 << 20;
+/// How often the publisher is asked for a sign of life, and a position without changes is stored.
+const STATUS_INTERVAL: Duration = Duration::from_secs(5);
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+const LOG_END: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
+
+/// Transactions that are written and not committed yet.
+#[derive(Debug)]
+pub struct Batch {
+    /// The position after them.
+    pub position: String,
+    /// How many rows they have changed.
+    pub changes_count: u64,
+    /// The publisher's log after the position.
+    pub lag_bytes: u64,
+}
+
+/// A running stream of changes. Its user repeats: `wait`, BEGIN, `write_batch`, COMMIT, `confirm`.
+pub struct Follower<'a> {
+    subscription: &'a Subscription,
+    stream: Client,
+    queries: Client,
+    tables: BTreeMap<u32, FollowedTable>,
+    relations: HashMap<u32, Arc<Relation>>,
+    /// For other relations than `tables`: the hypertable of a chunk, or none if it is not followed.
+    parents: HashMap<u32, Option<u32>>,
+    /// The commit of the transaction that is being received.
+    open: Option<Lsn>,
+    transaction_id: u32,
+    received: Lsn,
+    stored: Lsn,
+    /// Whether the publisher has a table or a column that needs a new start.
+    is_outdated: bool,
+    /// The first commit, also an empty one, shows that the last error is over.
+    has_committed: bool,
+    status_due: Instant,
+    unanswered: Duration,
+}
+
+impl<'a> Follower<'a> {
+    /// Copies the tables that are missing, and starts the stream after a committed position.
+    pub fn start(
+        subscription: &'a Subscription,
+        target: Arc<dyn Target>,
+        position: String,
+    ) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            let stored = Lsn::parse(&position)?;
+            let mut tables = BTreeMap::new();
+            for table in subscription.copy_missing(&target).await?.tables {
+                tables.insert(table.oid, FollowedTable::open(&target, table).await?);
+            }
+            let mut queries = subscription.connect(Mode::Queries).await?;
+            Ok(Self {
+                subscription,
+                stream: subscription.stream(stored, &mut queries).await?,
+                queries,
+                tables,
+                relations: HashMap::new(),
+                parents: HashMap::new(),
+                open: None,
+                transaction_id: 0,
+                received: stored,
+                stored,
+                is_outdated: false,
+                has_committed: false,
+                status_due: Instant::now(),
+                unanswered: Duration::ZERO,
+            })
+        })
+    }
+
+    /// Waits until a transaction begins, or the position is worth storing: the publisher's log also
+    /// grows by changes that are not published.
+    pub fn wait(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let mut deadline = Instant::now() + STATUS_INTERVAL;
+            while self.open.is_none() {
+                if Instant::now() >= deadline {
+                    if self.received > self.stored || !self.has_committed {
+                        break;
+                    }
+                    deadline = Instant::now() + STATUS_INTERVAL;
+                }
+                if self.receive(deadline).await?.is_some() {
+                    return Err(malformed());
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Writes transactions into the target's open one. After `None`, roll back and start again.
+    pub fn write_batch(&mut self) -> BoxFuture<'_, Result<Option<Batch>>> {
+        Box::pin(async move {
+            let (mut deadline, mut bytes, mut changes_count) = (Instant::now() + BATCH_TIME, 0, 0);
+            while self.open.is_some() || Instant::now() < deadline {
+                match self
+                    .receive(if self.open.is_some() { self.status_due } else { deadline })
+                    .await?
+                {
+                    Some(Message::Change(oid, change)) => {
+                        bytes += self.change(oid, change).await?;
+                        changes_count += 1;
+                    }
+                    Some(Message::Truncate(oids)) => self.truncate(&oids).await?,
+                    _ => {}
+                }
+                if self.is_outdated {
+                    return Ok(None);
+                }
+                if bytes >= BATCH_BYTES {
+                    self.flush().await?;
+                    (deadline, bytes) = (Instant::now(), 0);
+                }
+            }
+            self.flush().await?;
+            let end = within(LOGIN_TIMEOUT, self.queries.value(LOG_END)).await??;
+            let lag_bytes =
+                Lsn::parse(&end.ok_or_else(malformed)?)?.0.saturating_sub(self.received.0);
+            Ok(Some(Batch { position: self.received.to_string(), changes_count, lag_bytes }))
+        })
+    }
+
+    /// Tells the publisher that the last batch is committed.
+    pub async fn confirm(&mut self) -> Result<()> {
+        (self.stored, self.has_committed) = (self.received, true);
+        self.send_status().await
+    }
+
+    async fn send_status(&mut self) -> Result<()> {
+        let wants_reply = Instant::now() >= self.status_due;
+        if wants_reply {
+            self.status_due = Instant::now() + STATUS_INTERVAL;
+            self.unanswered += STATUS_INTERVAL;
+        }
+        if self.unanswered > SILENCE_MAX {
+            return Err(silent_for(SILENCE_MAX));
+        }
+        self.stream.write_stream(&pgoutput::status(self.received, self.stored, wants_reply)).await
+    }
+
+    /// Takes at most one message. Returns it if it changes rows.
+    async fn receive(&mut self, deadline: Instant) -> Result<Option<Message>> {
+        if Instant::now() >= self.status_due {
+            self.send_status().await?;
+        }
+        let Ok(fields) = timeout_at(deadline, self.stream.read_stream()).await else {
+            return Ok(None);
+        };
+        self.unanswered = Duration::ZERO;
+        match pgoutput::decode(fields?)? {
+            Message::Keepalive { sent, wants_reply } => {
+                if self.open.is_none() {
+                    self.received = self.received.max(sent);
+                }
+                if wants_reply {
+                    self.send_status().await?;
+                }
+            }
+            Message::Begin { commit, id } => (self.open, self.transaction_id) = (Some(commit), id),
+            Message::Commit { end } => (self.open, self.received) = (None, self.received.max(end)),
+            Message::Relation(oid, relation) => {
+                self.relations.insert(oid, Arc::new(relation));
+                self.parents.remove(&oid);
+            }
+            Message::Ignored => {}
+            change => return Ok(Some(change)),
+        }
+        Ok(None)
+    }
+
+    async fn change(&mut self, oid: u32, change: Change) -> Result<usize> {
+        let commit = self.open.ok_or_else(malformed)?;
+        let Some(owner) = self.owner_of(oid).await? else { return Ok(0) };
+        let relation = self.relations.get(&oid).ok_or_else(malformed)?;
+        let Some(table) = self.tables.get_mut(&owner).filter(|table| commit >= table.from) else {
+            return Ok(0);
+        };
+        if table.lacks_definition(relation) {
+            wait_until_visible(&mut self.queries, self.transaction_id).await?;
+            let plan = Box::pin(self.subscription.plan(&mut self.queries)).await?;
+            if !plan.tables.iter().any(|now| now.oid == owner && table.has_columns_of(now)) {
+                self.is_outdated = true;
+                return Ok(0);
+            }
+        }
+        table.add(relation, change).await
+    }
+
+    /// Ignores chunks: TimescaleDB truncates one when it compresses it.
+    async fn truncate(&mut self, oids: &[u32]) -> Result<()> {
+        for oid in oids {
+            if let Some(table) = self.tables.get_mut(oid)
+                && self.open >= Some(table.from)
+            {
+                table.truncate().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the table that gets the rows of a relation.
+    async fn owner_of(&mut self, oid: u32) -> Result<Option<u32>> {
+        if self.tables.contains_key(&oid) {
+            return Ok(Some(oid));
+        }
+        if let Some(parent) = self.parents.get(&oid) {
+            return Ok(*parent);
+        }
+        wait_until_visible(&mut self.queries, self.transaction_id).await?;
+        let parent = hypertable_of(&mut self.queries, oid).await?;
+        if parent.is_none_or(|parent| !self.tables.contains_key(&parent)) {
+            let plan = Box::pin(self.subscription.plan(&mut self.queries)).await?;
+            self.is_outdated =
+                plan.tables.iter().any(|table| !self.tables.contains_key(&table.oid));
+        }
+        self.parents.insert(oid, parent);
+        Ok(parent)
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        for table in self.tables.values_mut() {
+            table.flush().await?;
+        }
+        Ok(())
+    }
+}

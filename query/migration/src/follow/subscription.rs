@@ -1,0 +1,170 @@
+//! A subscription at its publisher: the slot, and the copy of tables that are missing here.
+
+use std::sync::Arc;
+
+use connectors::{Connection, Source};
+use futures::future::BoxFuture;
+use model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE;
+use postgres_protocol::escape::escape_literal;
+use values::error::{Error, Result};
+use values::quoting;
+
+use crate::copy::{Reader, Snapshot, define_enums, index, unfinished};
+use crate::endpoint::Endpoint;
+use crate::ledger::Follows;
+use crate::options::{Options, invalid, list};
+use crate::plan::Plan;
+use crate::postgres::client::{Client, Mode, malformed};
+use crate::postgres::pgoutput::Lsn;
+use crate::postgres::{BEGIN, catalog};
+use crate::target::Target;
+
+/// What `CREATE SUBSCRIPTION` has asked for.
+pub struct Subscription {
+    endpoint: Endpoint,
+    publications: Vec<String>,
+    options: Options,
+    /// Only lower-case letters, digits and underscores.
+    slot: String,
+}
+
+impl Subscription {
+    /// Checks the options. It opens no socket.
+    pub async fn new(name: &str, source: &Source, connection: Arc<Connection>) -> Result<Self> {
+        let (mut publications, mut options) = (Vec::new(), Options::default());
+        for (option, value) in &source.options {
+            match option.as_str() {
+                "publication" => publications = list(value),
+                _ => options.set(option, value)?,
+            }
+        }
+        if publications.is_empty() || source.table.is_some() {
+            return Err(invalid("PostgreSQL is followed by its publications")
+                .hint("CREATE SUBSCRIPTION name CONNECTION '…' PUBLICATION name"));
+        }
+        let endpoint = Endpoint::of_connection(connection).await?;
+        Ok(Self { endpoint, publications, options, slot: source.client_name(name) })
+    }
+
+    /// Asks the publisher whether it can be followed. Returns what the copy will change or leave out.
+    pub fn check(&self) -> BoxFuture<'_, Result<Vec<String>>> {
+        Box::pin(async move {
+            let mut client = self.connect(Mode::Replication).await?;
+            if client.value("SHOW wal_level").await?.as_deref() != Some("logical") {
+                let error = Error::new(
+                    OBJECT_NOT_IN_PREREQUISITE_STATE,
+                    "PostgreSQL does not log changes of rows",
+                );
+                return Err(error.hint("set wal_level = logical there, and restart it"));
+            }
+            for publication in &self.publications {
+                let query = format!(
+                    "SELECT 1 FROM pg_publication WHERE pubname = {}",
+                    escape_literal(publication)
+                );
+                if client.value(&query).await?.is_none() {
+                    return Err(invalid(format!(
+                        "PostgreSQL has no publication \"{publication}\""
+                    )));
+                }
+            }
+            let plan = self.plan(&mut client).await?;
+            client.close().await;
+            let notices = plan.tables.iter().flat_map(|table| {
+                table.notices.iter().map(|notice| format!("table \"{}\": {notice}", table.name))
+            });
+            Ok(notices.collect())
+        })
+    }
+
+    /// Creates the slot, unless it exists. Returns its position, which must be stored before any row.
+    pub fn create_slot(&self) -> BoxFuture<'_, Result<String>> {
+        Box::pin(async move {
+            let mut client = self.connect(Mode::Replication).await?;
+            if self.confirmed(&mut client).await?.is_none() {
+                client
+                    .query(&format!(
+                        "CREATE_REPLICATION_SLOT {} LOGICAL pgoutput NOEXPORT_SNAPSHOT",
+                        self.slot
+                    ))
+                    .await?;
+            }
+            let position = self.confirmed(&mut client).await?.ok_or_else(malformed)?;
+            client.close().await;
+            Ok(position.to_string())
+        })
+    }
+
+    /// Removes the slot, once its reader has gone.
+    pub fn drop_slot(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let mut client = self.connect(Mode::Replication).await?;
+            if !client.query(&self.slot_query()).await?.is_empty() {
+                client.query(&format!("DROP_REPLICATION_SLOT {} WAIT", self.slot)).await?;
+            }
+            client.close().await;
+            Ok(())
+        })
+    }
+
+    pub(super) async fn connect(&self, mode: Mode) -> Result<Client> {
+        Client::connect(&self.endpoint, mode).await
+    }
+
+    pub(super) async fn plan(&self, client: &mut Client) -> Result<Plan> {
+        catalog::read(client, &self.options, &self.publications).await?.checked(&self.options)
+    }
+
+    /// Copies the published tables that are missing. A temporary slot ties their snapshot to the log.
+    pub(super) async fn copy_missing(&self, target: &Arc<dyn Target>) -> Result<Plan> {
+        let mut client = self.connect(Mode::Replication).await?;
+        let mut plan = self.plan(&mut client).await?;
+        let mut follows = Follows { slot: self.slot.clone(), from: Lsn::default() };
+        if unfinished(target, &plan, &self.slot).await?.is_empty() {
+            client.close().await;
+            define_enums(target, &plan.enums).await?;
+            return index(target, &plan).await.map(|()| plan);
+        }
+        let process = client.value("SELECT pg_backend_pid()").await?.ok_or_else(malformed)?;
+        let slot = quoting::name(&format!("cnosdb_copy_{process}"));
+        client.query(BEGIN).await?;
+        let created = client
+            .query(&format!(
+                "CREATE_REPLICATION_SLOT {slot} TEMPORARY LOGICAL pgoutput USE_SNAPSHOT"
+            ))
+            .await?;
+        let consistent_point = created.first().and_then(|row| row.get(1)?.as_deref());
+        follows.from = Lsn::parse(consistent_point.ok_or_else(malformed)?)?;
+        plan = self.plan(&mut client).await?;
+        Ok(Snapshot { reader: Reader::Postgres(client), plan, follows }.load(target).await?.0)
+    }
+
+    /// Starts the stream of the transactions after `position`.
+    pub(super) async fn stream(&self, position: Lsn, queries: &mut Client) -> Result<Client> {
+        let names: Vec<_> = self.publications.iter().map(|name| quoting::name(name)).collect();
+        let (slot, names) = (&self.slot, quoting::text(&names.join(",")));
+        // PostgreSQL would skip to the slot's own position in silence, as after a restore here.
+        if self.confirmed(queries).await?.is_none_or(|confirmed| confirmed > position) {
+            let message = format!("slot {slot} no longer has the changes after {position}");
+            return Err(Error::new(OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .hint("drop the subscription and its tables, and create it again"));
+        }
+        let mut client = self.connect(Mode::Replication).await?;
+        let options = format!("proto_version '1', publication_names {names}");
+        client
+            .start_stream(&format!("START_REPLICATION SLOT {slot} LOGICAL {position} ({options})"))
+            .await?;
+        Ok(client)
+    }
+
+    async fn confirmed(&self, client: &mut Client) -> Result<Option<Lsn>> {
+        client.value(&self.slot_query()).await?.as_deref().map(Lsn::parse).transpose()
+    }
+
+    fn slot_query(&self) -> String {
+        format!(
+            "SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = '{}'",
+            self.slot
+        )
+    }
+}

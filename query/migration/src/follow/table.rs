@@ -1,0 +1,134 @@
+//! A followed table: which changes it still needs, and how its columns follow the publisher's.
+
+use std::sync::Arc;
+
+use model::sqlstate::{OUT_OF_MEMORY, PROGRAM_LIMIT_EXCEEDED};
+use values::error::Result;
+use values::quoting::name;
+
+use crate::follow::changes::{Changes, needs_copy};
+use crate::ledger::Ledger;
+use crate::load::is_of_value;
+use crate::plan::{ColumnTypes, Table};
+use crate::postgres::pgoutput::{Change, Lsn, Relation};
+use crate::target::Target;
+
+pub(super) struct FollowedTable {
+    target: Arc<dyn Target>,
+    /// As the publisher had it when the stream started.
+    published: Table,
+    /// Its copy has the transactions that committed before this.
+    pub(super) from: Lsn,
+    types: ColumnTypes,
+    changes: Option<Changes>,
+}
+
+impl FollowedTable {
+    pub(super) async fn open(target: &Arc<dyn Target>, published: Table) -> Result<Self> {
+        let entry = Ledger(target.as_ref()).entry(&published.name).await?;
+        let entry =
+            entry.ok_or_else(|| needs_copy(&published.name, "cnosdb_copies lacks its row"))?;
+        Ok(Self {
+            target: Arc::clone(target),
+            published,
+            from: entry.follows.from,
+            types: entry.types,
+            changes: None,
+        })
+    }
+
+    /// Returns whether changes have a column that the publisher did not have at the start.
+    pub(super) fn lacks_definition(&self, relation: &Arc<Relation>) -> bool {
+        let is_known =
+            |column| self.types.contains_key(column) || self.published.types.contains_key(column);
+        !self.is_set_up_for(relation) && !relation.names.iter().all(is_known)
+    }
+
+    pub(super) fn has_columns_of(&self, table: &Table) -> bool {
+        self.published.types == table.types
+    }
+
+    /// Takes a change. Returns about how many bytes of memory it needs.
+    pub(super) async fn add(&mut self, relation: &Arc<Relation>, change: Change) -> Result<usize> {
+        if !self.is_set_up_for(relation) {
+            self.flush().await?;
+            self.changes = None;
+            self.alter(relation).await?;
+        }
+        let Table { name, key, .. } = &self.published;
+        let fresh =
+            || Changes::new(Arc::clone(&self.target), name.clone(), Arc::clone(relation), key);
+        self.changes.get_or_insert_with(fresh).add(change).await
+    }
+
+    pub(super) async fn truncate(&mut self) -> Result<()> {
+        self.changes = None;
+        self.target.define(&format!("TRUNCATE {}", name(&self.published.name))).await
+    }
+
+    pub(super) async fn flush(&mut self) -> Result<()> {
+        let Some(changes) = &mut self.changes else { return Ok(()) };
+        changes.flush().await.map_err(|error| match error.sqlstate {
+            PROGRAM_LIMIT_EXCEEDED | OUT_OF_MEMORY => {
+                needs_copy(&self.published.name, &error.message)
+            }
+            _ if is_of_value(&error) => {
+                error.hint("if this stays, change the column's type here to text")
+            }
+            _ => error,
+        })
+    }
+
+    fn is_set_up_for(&self, relation: &Arc<Relation>) -> bool {
+        self.changes.as_ref().is_some_and(|changes| {
+            Arc::ptr_eq(&changes.relation, relation) || changes.relation == *relation
+        })
+    }
+
+    /// Adds and drops columns, within the open transaction.
+    async fn alter(&mut self, relation: &Relation) -> Result<()> {
+        let types: ColumnTypes =
+            relation.names.iter().cloned().zip(relation.types.iter().copied()).collect();
+        if types == self.types {
+            return Ok(());
+        }
+        let table = &self.published.name;
+        for action in self.actions(&types).map_err(|reason| needs_copy(table, &reason))? {
+            self.target.define(&format!("ALTER TABLE {} {action}", name(table))).await?;
+        }
+        Ledger(self.target.as_ref()).set_types(table, &types).await?;
+        self.types = types;
+        Ok(())
+    }
+
+    fn actions(&self, types: &ColumnTypes) -> std::result::Result<Vec<String>, String> {
+        let dropped: Vec<_> =
+            self.types.keys().filter(|column| !types.contains_key(*column)).collect();
+        for (column, sent) in types {
+            let problem = match self.types.get(column) {
+                Some(known) if known == sent => continue,
+                Some(_) => "has changed its type",
+                None if !dropped.is_empty() => "may have been renamed",
+                None if self.published.types.get(column) != Some(sent) => {
+                    "was added and changed again"
+                }
+                None => continue,
+            };
+            return Err(format!("column {} {problem}", name(column)));
+        }
+        let mut actions: Vec<_> = dropped
+            .iter()
+            .map(|column| format!("DROP COLUMN IF EXISTS {}", name(column)))
+            .collect();
+        for column in &self.published.columns {
+            if types.contains_key(&column.name) && !self.types.contains_key(&column.name) {
+                let quoted = name(&column.name);
+                let unknown =
+                    || format!("PostgreSQL does not send what older rows have in column {quoted}");
+                let value = column.older_rows.as_ref().ok_or_else(unknown)?;
+                actions.push(format!("ADD COLUMN {quoted} {} DEFAULT {value}", column.type_sql));
+            }
+        }
+        Ok(actions)
+    }
+}

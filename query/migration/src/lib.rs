@@ -1,0 +1,33 @@
+//! Moving in: copies of PostgreSQL and MySQL databases, and the following of a publication.
+//!
+//! This crate knows no sessions. It writes by statements of SQL, which a [`Target`] runs with the
+//! privileges of its user. A change of `ledger` also changes docs/formats/copies.md.
+//!
+//! | module     | holds                                                                   |
+//! |------------|-------------------------------------------------------------------------|
+//! | `follow`   | a subscription: its slot, its first copy, and batches of changes        |
+//! | `copy`     | `COPY INTO DATABASE`: create, load, complete                            |
+//! | `postgres` | a client of PostgreSQL, its catalog, its types and pgoutput             |
+//! | `mysql`    | the catalog, types and rows of MySQL and MariaDB                        |
+//! | `load`     | rows in COPY's text format, stored in parts                             |
+//! | `ledger`   | the table `cnosdb_copies`, by which a copy resumes                      |
+//! | `plan`     | the statements that recreate tables here                                |
+//! | `options`, `endpoint`, `target` | what is copied, from where, and to where           |
+
+mod copy;
+mod endpoint;
+mod follow;
+mod ledger;
+mod load;
+mod mysql;
+mod options;
+mod plan;
+mod postgres;
+mod target;
+
+pub use copy::Snapshot;
+pub use endpoint::Endpoint;
+pub use follow::subscription::Subscription;
+pub use follow::{Batch, Follower};
+pub use options::Options;
+pub use target::{Row, Target};

@@ -1,0 +1,426 @@
+"""COPY INTO DATABASE from PostgreSQL and MariaDB, and subscriptions to PostgreSQL.
+
+    moving_in.py CNOSDB_BINARY [CLASS]…
+
+The class Kills runs three nodes, and kills one CNOSDB_SUBSCRIPTION_KILLS times (10).
+"""
+
+import collections
+import concurrent.futures
+import contextlib
+import os
+import random
+import subprocess
+import sys
+import unittest
+
+import psycopg
+from authorities import Authority
+from clusters import Cluster, rows
+from old_databases import PASSWORD, Mariadb, pgbench, publisher
+from pods import eventually, main
+from psycopg import errors
+
+LOGIN = "CONNECTION = (password = '{}')".format(PASSWORD.replace("'", "''"))
+SAME_TYPES = {
+    "boolean": ["t", "f"],
+    "smallint": ["-32768", "32767"],
+    "integer": ["-2147483648", "2147483647"],
+    "bigint": ["-9223372036854775808", "9223372036854775807"],
+    "real": ["1e-45", "3.4028235e38", "NaN", "-Infinity"],
+    "double precision": ["5e-324", "1.7976931348623157e308", "0.30000000000000004", "-0"],
+    "numeric(38,10)": ["-" + "9" * 28 + "." + "9" * 10, "0.0000000001"],
+    "numeric": ["1.5000000001", "-1234567890123456789012345678.0123456789"],
+    "text": ["", "\\N", "a\tb\r\n\\.\n\b\f\v'\"", "😀 ß"],
+    "varchar(3)": ["äöü", " a "],
+    "char(2)": ["ab"],
+    "bytea": ["\\x", "\\x00ff5c"],
+    "date": ["4713-01-01 BC", "5874897-12-31"],
+    "time(3)": ["00:00", "23:59:59.999"],
+    "timestamp": ["1678-01-01", "2262-01-01 01:02:03.456789"],
+    "timestamptz(3)": ["1800-01-01 00:00 Europe/Amsterdam", "2026-10-25 02:30:00.001+02", "2026-10-25 02:30-09:30"],
+    "interval": ["-178000000 years", "-1 years 3 days -838:59:59.000001"],
+    "uuid": ["ffffffff-ffff-ffff-ffff-ffffffffffff"],
+    "json": ['{"b": 1,  "a": "\\n", "b": 2}', "null"],
+    "jsonb": ['{"a": [1.10, null, "é"]}'],
+    "integer[]": ["{}", "{1,NULL}"],
+    "text[]": ['{"a,b","NULL","","\\"\\\\"}'],
+    "timestamptz[]": ['{"2026-01-01 00:00+05"}'],
+    "mood": ["it's", "sad"],
+}
+CHANGED_TYPES = {
+    "inet": ["::1/64"], "cidr": ["10.0.0.0/8"], "macaddr": ["08:00:2b:01:02:03"], "macaddr8": ["08:00:2b:01:02:03:04:05"],
+    "money": ["12.5"], "bit(3)": ["101"], "varbit": [""], "timetz": ["10:00+05:30"], "xml": ["<a/>"], "point": ["(1,2)"],
+    "line": ["{1,2,3}"], "lseg": ["((0,0),(1,1))"], "box[]": ["{(1,1),(0,0);(2,2),(0,0)}"], "path": ["[(0,0),(1,1)]"],
+    "polygon": ["((0,0),(1,1),(1,0))"], "circle": ["<(0,0),1>"], "tsvector": ["a b"], "tsquery": ["a & b"], "jsonpath": ["$.a"],
+    "int4range": ["[1,5)"], "tstzmultirange": ["{[2026-01-01,)}"], "pg_lsn": ["1/A"], "oid": ["4294967295"], "name": ["n"],
+    '"char"': ["c"], "regtype": ["integer"], "int2vector": ["1 2"], "bpchar": ["a"], "interval day": ["3 days"],
+    "numeric(50,10)": ["1.5000000001"], "mood[]": ["{sad}"], "positive": ["7"], "pair": ["(1,a)"],
+}  # fmt: skip
+OWN_TYPES = "CREATE TYPE mood AS ENUM ('sad', 'it''s'); CREATE DOMAIN positive AS int CHECK (VALUE > 0); CREATE TYPE pair AS (a int, b text)"
+#: A type, values in MariaDB's SQL, and how they read here.
+MARIADB_TYPES = [
+    *((f"{name}", {str(n): str(n) for n in (-(2 ** (bits - 1)), 2 ** (bits - 1) - 1)}) for name, bits in [("tinyint", 8), ("smallint", 16), ("mediumint", 24), ("int", 32), ("bigint", 64)]),
+    *((f"{name} unsigned", {str(2**bits - 1): str(2**bits - 1)}) for name, bits in [("tinyint", 8), ("smallint", 16), ("mediumint", 24), ("int", 32), ("bigint", 64)]),
+    ("int(5) zerofill", {"8": "8"}),
+    ("decimal(38,2)", {"-" + "9" * 36 + ".99": "-" + "9" * 36 + ".99"}),
+    ("decimal(65,10)", {"1.0000000001": "1.0000000001"}),
+    ("float", {"1.2345678": "1.2345678", "3.402823466e38": "3.4028235e+38"}),
+    ("double", {"1.7976931348623157e308": "1.7976931348623157e+308", "0.1e0 + 0.2e0": "0.30000000000000004"}),
+    ("bit(64)", {"~0": str(2**64 - 1)}),
+    ("bit(1)", {"1": "1"}),
+    ("char(3) CHARACTER SET latin1", {"'é€'": "é€"}),
+    ("varchar(9)", {r"'😀\t\n\\N'": "😀\t\n\\N", "''": ""}),
+    *((name, {"'a'": "a"}) for name in ("tinytext", "text", "mediumtext", "longtext", "enum('a')", "set('a')")),
+    *((name, {"x'00ff'": "\\x00ff"}) for name in ("binary(2)", "varbinary(9)", "tinyblob", "blob", "mediumblob", "longblob")),
+    ("date", {"'1000-01-01'": "1000-01-01", "'9999-12-31'": "9999-12-31"}),
+    ("datetime(6)", {"'2200-01-01 01:02:03.456789'": "2200-01-01 01:02:03.456789"}),
+    ("timestamp(3) NULL", {"'2026-01-01 05:30:00.001'": "2026-01-01 00:00:00.001+00"}),
+    ("time(6)", {"'-838:59:58.999999'": "-838:59:58.999999", "'-00:00:01'": "-00:00:01"}),
+    ("year", {"2155": "2155"}),
+    ("json", {"'[1,  2]'": "[1,  2]"}),
+    ("uuid", {"'123e4567-e89b-12d3-a456-426655440000'": "123e4567-e89b-12d3-a456-426655440000"}),
+    ("inet6", {"'::1'": "::1"}),
+    ("point", {"POINT(1, 2)": "POINT(1 2)"}),
+]
+SHOP = """CREATE TYPE state AS ENUM ('new', 'paid'); CREATE SEQUENCE tickets INCREMENT 5; SELECT setval('tickets', 40, false);
+    CREATE TABLE "Cu""st; omer" (id serial PRIMARY KEY, "e'mail" varchar(40) UNIQUE, tags jsonb, twice int GENERATED ALWAYS AS (id * 2) STORED);
+    CREATE TABLE orders (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, time timestamptz DEFAULT now(), state state DEFAULT 'new',
+        customer int REFERENCES "Cu""st; omer" ON DELETE CASCADE, total numeric(8, 2) CHECK (total > 0));
+    CREATE UNIQUE INDEX one_open ON orders (customer) INCLUDE (total) WHERE state = 'new'; CREATE INDEX by_tags ON "Cu""st; omer" USING gin (tags);
+    CREATE VIEW paid AS SELECT * FROM orders; COMMENT ON TABLE orders IS 'what''s sold';
+    INSERT INTO "Cu""st; omer" ("e'mail") VALUES ('a'), ('b'); INSERT INTO orders (customer, total) VALUES (1, 5)"""
+#: Stands in for TimescaleDB: its views, and a chunk that inherits from its hypertable.
+TIMESCALE = """CREATE SCHEMA timescaledb_information; CREATE SCHEMA _timescaledb_internal;
+    CREATE TABLE air ("At" timestamptz NOT NULL, "Site" text NOT NULL, v real, PRIMARY KEY ("At", "Site"));
+    CREATE TABLE _timescaledb_internal.c1 (PRIMARY KEY ("At", "Site")) INHERITS (air);
+    CREATE VIEW timescaledb_information.dimensions (hypertable_schema, hypertable_name, dimension_number, column_name, time_interval)
+        AS VALUES ('public'::name, 'air'::name, 1, 'At'::name, interval '1 day');
+    CREATE VIEW timescaledb_information.compression_settings (hypertable_schema, hypertable_name, attname, segmentby_column_index)
+        AS VALUES ('public'::name, 'air'::name, 'Site'::name, 1);
+    INSERT INTO _timescaledb_internal.c1 SELECT to_timestamp(1.7e9 + i / 3), 's' || i % 3, i FROM generate_series(1, 300) i"""
+
+
+def texts(db, query):
+    """Returns the rows of a query as the server writes them, in no order."""
+    found = db.execute(query).pgresult
+    return collections.Counter(tuple(found.get_value(row, column) for column in range(found.nfields)) for row in range(found.ntuples))
+
+
+class MoveTest(unittest.TestCase):
+    """Each test has a database on both sides, and a connection, all of one name."""
+
+    NODES = 1
+    maxDiff = None
+
+    @classmethod
+    def setUpClass(cls):
+        cls.root, cls.cluster = cls.enterClassContext(publisher()), cls.enterClassContext(Cluster(sys.argv[1]))
+        cls.tests, cls.address = unittest.defaultTestLoader.getTestCaseNames(cls), f"127.0.0.1:{cls.root.info.port}"
+        keys = cls.cluster.folder / "keys"
+        keys.write_text(f'password = "{PASSWORD}"')
+        settings = f"default_replicas = {cls.NODES}\n[files]\nurls = ['postgres://{cls.address}']\n"
+        for number in range(len(cls.tests)):
+            settings += f"[connections.d{number}]\nurl = 'postgres://reader@{cls.address}/d{number}'\nkeys_file = '{keys}'\n"
+        cls.nodes = [cls.cluster.add(settings=settings) for _ in range(cls.NODES)]
+
+    def setUp(self):
+        self.name, self.notices = f"d{self.tests.index(self._testMethodName)}", []
+        self.root.execute(f"CREATE DATABASE {self.name}")
+        self.old = self.enterContext(psycopg.connect(self.root.info.dsn, dbname=self.name, autocommit=True))
+        for setting in "TimeZone = 'Asia/Kolkata'", "DateStyle = 'German'", "extra_float_digits = -3", "IntervalStyle = sql_standard":
+            self.root.execute(f"ALTER DATABASE {self.name} SET {setting}")
+        self.new, self.url = self.connect(self.nodes[-1]), f"postgres://reader@{self.address}/{self.name}"
+
+    def connect(self, node):
+        db = node.connect(options=f"-c search_path={self.name} -c cnosdb.dialect=postgresql", prepare_threshold=None)
+        db.add_notice_handler(lambda notice: self.notices.append(notice.message_primary))
+        return db
+
+    def copy(self, options=""):
+        return self.new.execute(f"COPY INTO DATABASE {self.name} FROM '{self.url}' {LOGIN} WITH ({options})")
+
+    def subscribe(self, publication="ALL TABLES", options=""):
+        self.old.execute(f"CREATE PUBLICATION p FOR {publication}")
+        self.new.execute(f"CREATE DATABASE IF NOT EXISTS {self.name}")
+        self.new.execute(f"CREATE SUBSCRIPTION s CONNECTION '{self.name}' PUBLICATION p {options}")
+
+    def status(self):
+        return str([row for row in rows(self.new, "SHOW SOURCES") if self.name in row.values()])
+
+    def assert_equal(self, *tables):
+        for table in tables:
+            self.assertEqual(texts(self.new, f"SELECT * FROM {table}"), texts(self.old, f"SELECT * FROM {table}"))
+
+    def wait_until(self, is_done):
+        def ask():
+            with contextlib.suppress(errors.UndefinedTable):
+                return is_done()
+
+        try:
+            eventually(ask, int(os.environ.get("CNOSDB_WAIT_SECONDS", "90")))
+        except AssertionError:
+            self.fail(self.status())
+
+    def wait_until_equal(self, *tables):
+        self.wait_until(lambda: all(texts(self.new, f"SELECT * FROM {t}") == texts(self.old, f"SELECT * FROM {t}") for t in tables))
+
+    def create_all_types(self):
+        columns = ", ".join(f"c{index} {name}" for index, name in enumerate(SAME_TYPES | CHANGED_TYPES))
+        self.old.execute(f"{OWN_TYPES}; CREATE TABLE kinds (id serial, ts timestamptz NOT NULL DEFAULT now(), {columns})")
+
+    def insert_all_types(self):
+        for row in range(5):
+            values = [own[row] if row < len(own) else None for own in (SAME_TYPES | CHANGED_TYPES).values()]
+            self.old.execute(f"INSERT INTO kinds VALUES (DEFAULT, DEFAULT{', %s' * len(values)})", values)
+
+    def assert_shop_works(self):
+        self.assertEqual(self.new.execute('INSERT INTO "Cu""st; omer" DEFAULT VALUES RETURNING id').fetchone(), (3,))
+        self.assertEqual(self.new.execute("INSERT INTO orders (customer) VALUES (3) RETURNING id, state, time IS NULL").fetchone(), (2, "new", False))
+        self.assertEqual(self.new.execute("SELECT nextval('tickets'), obj_description('orders'::regclass)").fetchone(), (40, "what's sold"))
+        for values, error in ("9, 1", errors.ForeignKeyViolation), ("2, 0", errors.CheckViolation), ("1, 1", errors.UniqueViolation):
+            with self.assertRaises(error):
+                self.new.execute(f"INSERT INTO orders (customer, total) VALUES ({values})")
+        self.new.execute('DELETE FROM "Cu""st; omer"')
+        self.assertFalse(texts(self.new, "SELECT * FROM orders"))
+
+
+class Copies(MoveTest):
+    def test_every_type_arrives_equal_and_each_changed_one_is_named(self):
+        self.create_all_types()
+        self.insert_all_types()
+        for options in "", "series = 'kinds(ts)'":
+            self.notices.clear()
+            self.assertEqual(self.copy(options).rowcount, 5)
+            self.assert_equal("kinds")
+            named = [name for index, name in enumerate(SAME_TYPES | CHANGED_TYPES) if f'column "c{index}" of type' in str(self.notices)]
+            self.assertEqual(named, list(CHANGED_TYPES))
+            self.new.execute("DROP TABLE kinds")
+
+    def test_keys_indexes_defaults_and_sequences_work_and_the_rest_is_named(self):
+        self.old.execute(SHOP)
+        self.assertIn("ON DELETE CASCADE", str(self.copy("preview").fetchall()))
+        self.assertNotIn(self.name, str(self.new.execute("SHOW DATABASES").fetchall()))
+        self.copy()
+        self.assert_equal("orders", '"Cu""st; omer"')
+        self.assertRegex("\n".join(self.notices), r"^.*twice.*not generated\n.*by_tags.*left out.*\nview public.paid is left out$")
+        self.assert_shop_works()
+        self.assertEqual(self.copy().rowcount, 0)
+        self.assertGreater(self.new.execute("SELECT nextval('tickets')").fetchone(), (40,))
+
+    def test_hypertables_stay_and_partitions_become_one_table(self):
+        self.old.execute(f"""{TIMESCALE}; CREATE TABLE parts (n int) PARTITION BY LIST (n); CREATE TABLE p1 PARTITION OF parts DEFAULT;
+            CREATE TABLE log (id serial PRIMARY KEY, ts timestamp, host text); INSERT INTO parts VALUES (1), (1);
+            INSERT INTO log (ts, host) VALUES (now(), 'a'), (now(), NULL)""")
+        self.assertEqual(self.copy("series = 'log(ts; host)'").rowcount, 304)
+        self.assert_equal("air", "parts", "log")
+        self.assertRegex(str([self.new.execute(f"SHOW TAG KEYS FROM {table}").fetchall() for table in ("air", "log")]), "Site.*host")
+
+    def test_a_value_that_does_not_fit_stops_the_copy_which_then_resumes(self):
+        self.old.execute("""CREATE TABLE a AS SELECT 1 AS n; CREATE TABLE b AS SELECT repeat('x', 99999) AS pad, now() AS ts FROM generate_series(1, 50);
+            INSERT INTO b VALUES ('', 'infinity')""")
+        with self.assertRaisesRegex(psycopg.DataError, "(?s)column ts.*as_text = 'b."):
+            self.copy()
+        self.assertEqual(self.new.execute("SELECT state, row_count FROM cnosdb_copies ORDER BY table_name").fetchall(), [("loaded", 1), ("loading", 42)])
+        self.assertEqual(self.copy("as_text = 'b.ts'").rowcount, 51)
+        self.assert_equal("a", "b")
+
+    def test_all_tables_are_of_one_moment_and_a_copy_can_be_cancelled(self):
+        self.old.execute("CREATE TABLE a AS SELECT 1 AS n; CREATE TABLE b AS SELECT 1 AS n")
+        waiting = "SELECT count(*) FROM pg_locks WHERE NOT granted"
+        with concurrent.futures.ThreadPoolExecutor() as pool, self.old.transaction():
+            self.old.execute("LOCK b; UPDATE a SET n = 2; UPDATE b SET n = 2")
+            cancelled = pool.submit(self.copy)
+            eventually(lambda: self.root.execute(waiting).fetchone() == (1,))
+            self.assertTrue(texts(self.connect(self.nodes[0]), "SELECT * FROM pg_stat_progress_copy"))
+            self.new.cancel()
+            self.assertIsInstance(cancelled.exception(), errors.QueryCanceled)
+            copied = pool.submit(self.copy)
+            eventually(lambda: self.root.execute(waiting).fetchone() == (2,))
+        copied.result()
+        self.assertEqual(self.new.execute("SELECT * FROM a, b").fetchall(), [(1, 1)])
+
+    def test_a_table_that_is_rewritten_under_the_snapshot_is_not_copied_empty(self):
+        self.old.execute("CREATE TABLE a AS SELECT 1 AS n")
+        with concurrent.futures.ThreadPoolExecutor() as pool, self.old.transaction():
+            self.old.execute("ALTER TABLE a ALTER n TYPE bigint")
+            copied = pool.submit(self.copy)
+            eventually(lambda: texts(self.root, "SELECT 1 FROM pg_locks WHERE NOT granted"))
+        self.assertIsInstance(copied.exception(), errors.SerializationFailure)
+
+    def test_bad_input_is_refused_and_no_file_has_the_password(self):
+        self.old.execute("""CREATE TABLE t (n int); CREATE SCHEMA s; CREATE TABLE s.t (n int);
+            CREATE TABLE hidden (n int); ALTER TABLE hidden ENABLE ROW LEVEL SECURITY""")
+        self.new.execute(f"CREATE DATABASE {self.name}; CREATE TABLE t (own int PRIMARY KEY); CREATE USER guest; ALTER TENANT cnosdb ADD USER guest AS member")
+        for source, said in {
+            f"'{self.url}'": "asks for a password",
+            f"'{self.url}' CONNECTION = (password = 's3cret')": "authentication failed",
+            f"'postgres://reader:s3cret@{self.address}/d'": "without a password",
+            f"'{self.url}?password=s3cret'": "without a password",
+            f"'{self.url}?sslmode=verify-full'": "offers no TLS",
+            f"'{self.url}x' {LOGIN}": "does not exist",
+            f"'postgres://{self.address}'": "names no database",
+            f"'mysql://{self.address}/d'": "files.urls",
+            f"'{self.name}'": "both of the schemas",
+            f"'{self.name}' WITH (tables = 's.*')": "exists here already",
+            f"'{self.name}' WITH (tables = 'hidden')": "row-level security",
+            f"'{self.name}' WITH (tables = 'x*')": "no table",
+            f"'{self.name}' WITH (series = 't(')": "series cannot be",
+            f"'{self.name}' WITH (colour = 1)": "unknown option",
+        }.items():
+            with self.subTest(source):
+                with self.assertRaisesRegex(psycopg.Error, said) as refused:
+                    self.new.execute(f"COPY INTO DATABASE {self.name} FROM {source}")
+                self.assertNotIn("s3cret", str(refused.exception))
+        with self.assertRaises(errors.InsufficientPrivilege):
+            self.nodes[0].connect(user="guest").execute(f"COPY INTO DATABASE {self.name} FROM '{self.url}' {LOGIN}")
+        self.assertEqual(subprocess.run(["grep", "-rls", "s3cret", self.nodes[0].folder], capture_output=True, check=False).stdout, b"")
+
+
+class Subscriptions(MoveTest):
+    def test_every_type_is_followed_also_without_a_key(self):
+        self.create_all_types()
+        self.old.execute("ALTER TABLE kinds REPLICA IDENTITY FULL")
+        self.subscribe()
+        self.wait_until_equal("kinds")
+        self.insert_all_types()
+        self.old.execute("INSERT INTO kinds SELECT * FROM kinds; UPDATE kinds SET id = -id WHERE ctid IN (SELECT min(ctid) FROM kinds GROUP BY id)")
+        self.wait_until_equal("kinds")
+
+    def test_random_changes_of_keys_and_large_values_arrive(self):
+        self.old.execute("""CREATE TABLE t (a int, b text, v int, large text, PRIMARY KEY (a, b)); ALTER TABLE t ALTER large SET STORAGE EXTERNAL;
+            CREATE TABLE u (LIKE t INCLUDING ALL); ALTER TABLE u REPLICA IDENTITY FULL""")
+        self.subscribe()
+        source = random.Random(1)
+        for step in range(400):
+            table, a, b = source.choice("tu"), source.randrange(9), source.choice(["''", "'x''\\'"])
+            insert = f"INSERT INTO {table} VALUES ({a}, {b}, 0, repeat('{step}\t', 2000))"
+            changes = [f"UPDATE {table} SET {change} WHERE a = {a}" for change in ("v = v + 1", "a = a + 1", f"b = {b}")]
+            with contextlib.suppress(errors.UniqueViolation):
+                self.old.execute(source.choice([insert, insert, *changes, f"DELETE FROM {table} WHERE a = {a}"] * 15 + [f"TRUNCATE {table}; {insert}"]))
+            if step % 57 == 0:
+                self.wait_until_equal("t", "u")
+
+    def test_new_tables_columns_and_labels_follow_and_a_changed_type_needs_a_new_copy(self):
+        self.old.execute("CREATE TYPE e AS ENUM ('b'); CREATE TABLE t (id int PRIMARY KEY, gone int NOT NULL, e e); INSERT INTO t VALUES (1, 1)")
+        self.subscribe()
+        self.wait_until_equal("t")
+        self.old.execute("ALTER TYPE e ADD VALUE 'a' BEFORE 'b'")
+        self.old.execute("""INSERT INTO t VALUES (2, 2, 'a'); ALTER TABLE t ADD z text NOT NULL DEFAULT 'o''ld', ADD n int; INSERT INTO t VALUES (3, 3);
+            CREATE TABLE late (n int); INSERT INTO late VALUES (1)""")
+        self.wait_until_equal("t", "late")
+        self.old.execute("ALTER TABLE t DROP gone; INSERT INTO t VALUES (4); INSERT INTO late VALUES (1)")
+        self.wait_until_equal("t", "late")
+        self.old.execute("ALTER TABLE t ALTER n TYPE text USING 'n'; INSERT INTO t VALUES (5)")
+        self.wait_until(lambda: "changed its type" in self.status())
+        self.new.execute("DROP TABLE t")
+        self.wait_until_equal("t", "late")
+
+    def test_chunks_go_to_their_hypertable(self):
+        self.old.execute(TIMESCALE)
+        self.subscribe()
+        self.wait_until_equal("air")
+        self.old.execute("""CREATE TABLE _timescaledb_internal.c2 (PRIMARY KEY ("At", "Site")) INHERITS (air);
+            INSERT INTO _timescaledb_internal.c2 VALUES (now(), 'new', 1); UPDATE air SET v = -v WHERE v < 120; DELETE FROM air WHERE v > 290""")
+        self.wait_until_equal("air")
+
+    def test_row_filters_and_column_lists_hold_and_a_gap_is_noticed(self):
+        self.old.execute("CREATE TABLE t (id int PRIMARY KEY, secret text); INSERT INTO t VALUES (1), (7)")
+        self.subscribe("TABLE t (id) WHERE (id > 5)")
+        self.wait_until(lambda: self.new.execute("SELECT * FROM t").fetchall() == [(7,)])
+        self.old.execute("UPDATE t SET id = 10 - id")
+        self.wait_until(lambda: self.new.execute("SELECT * FROM t").fetchall() == [(9,)])
+        self.new.execute(f"ALTER SUBSCRIPTION {self.name}.s DISABLE")
+        self.old.execute("DELETE FROM t")
+        advance = "SELECT pg_replication_slot_advance(slot_name, pg_current_wal_lsn()) FROM pg_replication_slots WHERE database = current_database() AND NOT active"
+        self.wait_until(lambda: texts(self.old, advance))
+        self.new.execute(f"ALTER SUBSCRIPTION {self.name}.s ENABLE")
+        self.wait_until(lambda: "no longer has the changes" in self.status())
+
+    def test_a_move_ends_with_foreign_keys_and_sequences_and_without_a_slot(self):
+        self.old.execute(SHOP)
+        self.subscribe()
+        with self.assertRaisesRegex(psycopg.Error, "no publication"):
+            self.new.execute(f"CREATE SUBSCRIPTION other CONNECTION '{self.name}' PUBLICATION q")
+        self.wait_until_equal("orders")
+        self.old.execute("""UPDATE "Cu""st; omer" SET tags = '1'; UPDATE orders SET total = 6""")
+        self.wait_until_equal("orders")
+        with self.assertRaises(errors.ObjectInUse):
+            self.copy()
+        self.new.execute(f"DROP SUBSCRIPTION {self.name}.s")
+        self.assertFalse(texts(self.old, "SELECT 1 FROM pg_replication_slots WHERE database = current_database()"))
+        self.assertEqual(self.copy().rowcount, 0)
+        self.assert_shop_works()
+
+
+class Kills(MoveTest):
+    NODES = 3
+    SUMS = """SELECT (SELECT sum(abalance) FROM pgbench_accounts), (SELECT sum(tbalance) FROM pgbench_tellers),
+        (SELECT sum(bbalance) FROM pgbench_branches), (SELECT coalesce(sum(delta), 0) FROM pgbench_history)"""
+
+    def test_the_balances_of_pgbench_are_equal_in_every_query_while_nodes_die(self):
+        subprocess.run(pgbench(self.old, "-iq", "--foreign-keys"), check=True, capture_output=True)
+        self.old.execute("ALTER TABLE pgbench_accounts DROP filler")
+        writer = self.enterContext(subprocess.Popen(pgbench(self.old, "-n", "-c2", "-R50", "-T9999"), stdout=subprocess.DEVNULL))
+        self.addCleanup(writer.kill)
+        self.subscribe()
+        self.wait_until(lambda: texts(self.new, "SELECT 1 FROM cnosdb_copies"))
+        for node in self.nodes:
+            self.restart(node)
+        self.wait_until(lambda: texts(self.new, "SELECT state FROM cnosdb_copies") == {(b"indexed",): 4})
+        self.catch_up(lambda: None)
+        for kill in range(int(os.environ.get("CNOSDB_SUBSCRIPTION_KILLS", "10"))):
+            if kill % 4 == 3:
+                self.old.execute("SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots")
+            self.restart(self.nodes[kill % 3])
+            self.catch_up(lambda: self.assertEqual(len(set(self.new.execute(self.SUMS).fetchone())), 1))
+        writer.kill()
+        self.wait_until_equal("pgbench_history", "pgbench_tellers", "pgbench_branches", "pgbench_accounts")
+
+    def restart(self, node):
+        node.stop()
+        node.start()
+        self.new = self.connect(node)
+
+    def catch_up(self, check):
+        count = "SELECT count(*) FROM pgbench_history"
+        wanted = self.old.execute(count).fetchone()
+        eventually(lambda: check() or self.new.execute(count).fetchone() > wanted)
+
+
+class FromMariadb(unittest.TestCase):
+    def test_types_keys_and_counters_arrive_over_tls(self):
+        cluster = self.enterContext(Cluster(sys.argv[1]))
+        authority, keys = Authority(cluster.folder, "authority"), cluster.folder / "keys"
+        own = authority.issue("server")
+        old = Mariadb(cluster.stack, "--default-time-zone=+05:30", f"--ssl-cert={own}", f"--ssl-key={own}")
+        columns = ", ".join(f"c{index} {name}" for index, (name, _) in enumerate(MARIADB_TYPES))
+        values = "), (".join(", ".join([*given, "NULL", "NULL"][row] for _, given in MARIADB_TYPES) for row in range(3))
+        old.execute(f"""CREATE DATABASE shop CHARACTER SET utf8mb4; USE shop; CREATE TABLE kinds ({columns}); INSERT INTO kinds VALUES ({values});
+            CREATE TABLE `a"b` (id serial PRIMARY KEY, name varchar(9) DEFAULT 'it''s' UNIQUE, at datetime DEFAULT now(), FULLTEXT words (name)) AUTO_INCREMENT 7;
+            CREATE TABLE child (id bigint unsigned, day date, CONSTRAINT up FOREIGN KEY (id) REFERENCES `a"b` (id) ON DELETE CASCADE);
+            INSERT INTO `a"b` (name) VALUES ('a'); INSERT INTO child VALUES (7, '0000-00-00'); CREATE VIEW v AS SELECT 1;
+            CREATE USER reader IDENTIFIED BY "{PASSWORD}" REQUIRE SSL; GRANT SELECT ON shop.* TO reader""")
+        keys.write_text(f'password = "{PASSWORD}"')
+        url = f"mysql://reader@127.0.0.1:{old.port}/shop"
+        settings = f"[files]\nurls = ['mysql://127.0.0.1:{old.port}']\n[connections.old]\nurl = '{url}'\nkeys_file = '{keys}'\nca_file = '{authority.file}'"
+        db, notices = cluster.add(settings=settings).connect(options="-c search_path=shop -c cnosdb.dialect=postgresql"), []
+        db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        for source, said in (f"'{url}' {LOGIN}", "Access denied"), (f"'{url}?sslmode=verify-full' {LOGIN}", "certificate"), ("'old'", "as_text"):
+            with self.assertRaisesRegex(psycopg.Error, said):
+                db.execute(f"COPY INTO DATABASE shop FROM {source}")
+        db.execute("COPY INTO DATABASE shop FROM 'old' WITH (as_text = '*.day')")
+        for index, (name, given) in enumerate(MARIADB_TYPES):
+            with self.subTest(name):
+                wanted = [(text.encode(),) for text in given.values()] + [(None,)] * (3 - len(given))
+                self.assertEqual(texts(db, f"SELECT c{index} FROM kinds"), collections.Counter(wanted))
+        for said in "point becomes text", "time(6) becomes interval", 'index "words" is left out', 'view "v" is left out':
+            self.assertIn(said, "\n".join(notices))
+        insert = 'INSERT INTO "a""b" DEFAULT VALUES RETURNING id, name, at IS NULL'
+        self.assertEqual(db.execute(insert).fetchone(), (8, "it's", False))
+        self.assertRaises(errors.UniqueViolation, db.execute, insert)
+        db.execute('DELETE FROM "a""b"')
+        self.assertFalse(texts(db, "SELECT * FROM child"))
+
+
+main()
