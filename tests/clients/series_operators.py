@@ -86,8 +86,8 @@ class Operators(Beside):
 
     def test_days_of_a_frame_follow_the_zone_and_bounds_of_ranks_keep_ties(self):
         self.fill("days", 12_000)
-        for frame in "RANGE '1 day' PRECEDING", "DESC RANGE '1 day' PRECEDING", "RANGE BETWEEN '1 month' PRECEDING AND '1 day' FOLLOWING":
-            self.both(checksums([f"{call} OVER (PARTITION BY host ORDER BY time {frame})" for call in ("count(*)", "first_value(id)")], "days"))
+        for frame in "RANGE '1 day' PRECEDING", "DESC RANGE '1 day' PRECEDING", "RANGE BETWEEN '1 month' PRECEDING AND '1 day' FOLLOWING", "RANGE BETWEEN UNBOUNDED PRECEDING AND '1 day' PRECEDING":
+            self.both(checksums([f"{call} OVER (PARTITION BY host ORDER BY time {frame})" for call in ("count(*)", "first_value(id)", "avg(n)")], "days"))
         for call, order, bound in [("rank", "n DESC", "= 1"), ("row_number", "s, id", "< 40"), ("dense_rank", "v", "<= 2"), ("row_number", "time DESC", "= 2")]:
             self.both(f"SELECT id, r FROM (SELECT id, {call}() OVER (PARTITION BY host ORDER BY {order}) AS r FROM days) t WHERE r {bound} ORDER BY id")
         overflowing = "SELECT sum(9223372036854775807 - id) OVER (ORDER BY time ROWS 1 PRECEDING) FROM days"
@@ -102,14 +102,17 @@ class Operators(Beside):
                 self.both(f"SELECT {calls} FROM hours WINDOW w AS (PARTITION BY part ORDER BY {order} RANGE BETWEEN {frame}) ORDER BY t", with_types=False)
 
     def test_joins_give_the_same_rows_in_any_written_order_and_begin_with_small_results(self):
-        self.fill("events", 1_200)
-        self.both("CREATE TABLE hosts AS SELECT 'h' || g AS host, g::bigint AS id, (g % 60)::bigint AS n FROM generate_series(1, 96) g")
+        self.both("CREATE TABLE events (id bigint PRIMARY KEY, n bigint, s text)", "CREATE TABLE hosts (host text, id bigint PRIMARY KEY, n bigint)")
+        self.both("INSERT INTO events SELECT g, nullif(g * 7 % 101, 3), 'h' || g % 2 FROM generate_series(1, 1200) g")
+        self.both("INSERT INTO hosts SELECT 'h' || g % 2, g, g % 60 FROM generate_series(1, 96) g")
         self.both("CREATE TABLE many (time timestamptz, host text, id bigint, PRIMARY KEY (time, host))")
         self.both("INSERT INTO many SELECT to_timestamp(1774600000 + g), 'h' || g % 3, nullif(g, 7) FROM generate_series(1, 1500) g")
-        crowded = "SELECT a.id, b.id, e.s FROM many a JOIN many b ON a.host = b.host JOIN events e ON e.id = a.id AND e.n = b.id WHERE e.v > 9 ORDER BY 1"
+        crowded = "SELECT a.id, b.id, e.s FROM many a JOIN many b ON a.host = b.host JOIN events e ON e.id = a.id AND e.n = b.id WHERE e.id > 9 ORDER BY 1"
         self.both(*[crowded] * 3)
         joins = [line for line in plan(self.ours, crowded).splitlines() if "HashJoinExec" in line]
         self.assertNotIn("(host@", joins[-1])
+        star = plan(self.ours, crowded.replace("WHERE", "JOIN hosts h ON h.id = b.id AND h.host = e.s WHERE"))
+        self.assertNotRegex(star, r"on=\[\((s|host)@\d+, (s|host)@\d+\)\]")
         rng = random.Random(SEED)
         for _ in range(ROUNDS // 3):
             rest = rng.sample(["events e", "hosts h"], 2)

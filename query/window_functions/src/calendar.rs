@@ -160,7 +160,11 @@ impl Kernel for CalendarFrames {
     }
 
     fn push(&mut self, batch: &RecordBatch, marks: &[Boundary]) -> Result<()> {
-        let passed = self.frame.start.min(self.next);
+        let passed = self.next.min(match self.function {
+            // One row stays, so that the frame does not seem empty.
+            Function::Aggregate(..) if !self.bounds.slides() => self.frame.end.saturating_sub(1),
+            _ => self.frame.start,
+        });
         let kept = sliced(&self.arguments, passed..self.positions.len());
         self.arguments = self.call.evaluate_args(batch)?;
         for (new, kept) in self.arguments.iter_mut().zip(kept) {
@@ -168,7 +172,7 @@ impl Kernel for CalendarFrames {
         }
         self.positions.drain(..passed);
         for index in [&mut self.next, &mut self.frame.start, &mut self.frame.end] {
-            *index -= passed;
+            *index = index.saturating_sub(passed);
         }
         let first = self.positions.len();
         self.bounds.add_keys(batch, &mut self.positions)?;
@@ -194,6 +198,11 @@ impl Kernel for CalendarFrames {
 
     fn size(&self) -> usize {
         let arguments: usize = self.arguments.iter().map(|one| one.get_array_memory_size()).sum();
-        arguments + size_of_val(&*self.positions) + ScalarValue::size_of_vec_deque(&self.results)
+        let state =
+            if let Function::Aggregate(state, _) = &self.function { state.size() } else { 0 };
+        state
+            + arguments
+            + size_of_val(&*self.positions)
+            + ScalarValue::size_of_vec_deque(&self.results)
     }
 }

@@ -2,8 +2,11 @@
 //!
 //! It joins the two inputs with the smallest estimated result, again and again. Estimates are rough, so the written
 //! order stays unless it seems several times as costly.
+//!
+//! Invariant: each join of a new order but the last has a key that is unique on one side. So however wrong the
+//! estimates are, none gives more rows than the largest input has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
@@ -18,7 +21,7 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 
 use crate::plan_nodes::index_of;
-use crate::rules::series_partitions::origin;
+use crate::rules::series_partitions::{leaf_column, origin};
 
 type Plan = Arc<dyn ExecutionPlan>;
 /// The number of an input, and the place of one of its columns.
@@ -30,13 +33,17 @@ const ROWS_SAVED_MIN: f64 = 100_000.0;
 /// More inputs are joined as written.
 const INPUTS_MAX: usize = 16;
 
+/// Tells whether no value comes twice in a column of a leaf.
+pub type IsUnique = fn(&Arc<dyn ExecutionPlan>, usize) -> bool;
+
 /// Reorders inner joins.
 #[derive(Debug)]
-pub struct JoinOrder;
+pub struct JoinOrder(pub IsUnique);
 
 impl PhysicalOptimizerRule for JoinOrder {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let rewrite = |node| Ok(reordered(&node).map_or(Transformed::no(node), Transformed::yes));
+        let rewrite =
+            |node| Ok(reordered(&node, self.0).map_or(Transformed::no(node), Transformed::yes));
         plan.transform_down(rewrite).data()
     }
 
@@ -49,13 +56,13 @@ impl PhysicalOptimizerRule for JoinOrder {
     }
 }
 
-fn reordered(node: &Plan) -> Option<Plan> {
+fn reordered(node: &Plan, is_unique: IsUnique) -> Option<Plan> {
     let (mode, mut graph) = (plain_join(node)?.mode, Graph::default());
     let (written, columns) = graph.add(node)?;
     if !(3..=INPUTS_MAX).contains(&graph.inputs.len()) {
         return None;
     }
-    let inputs = (0..graph.inputs.len()).map(|input| graph.estimate(input));
+    let inputs = (0..graph.inputs.len()).map(|input| graph.estimate(input, is_unique));
     let inputs = inputs.collect::<Option<Vec<_>>>()?;
     // The last join gives the same rows in any order.
     let (before, (order, after)) = (written.estimate(&inputs)?.rows_below, greedy(inputs)?);
@@ -102,9 +109,16 @@ struct Estimate {
     rows_joined: f64,
     /// At most how many values each of its keys has, before filters.
     values: BTreeMap<usize, f64>,
+    /// The keys of which no value comes twice. This is certain.
+    unique: BTreeSet<usize>,
 }
 
 impl Estimate {
+    /// Returns whether each of its rows meets at most one of another.
+    fn looks_up(&self, other: &Self) -> bool {
+        other.unique.iter().any(|key| self.values.contains_key(key))
+    }
+
     /// Returns `None` if the two share no key.
     fn joined(&self, other: &Self) -> Option<Self> {
         let (mut values, mut combinations) = (self.values.clone(), None);
@@ -117,7 +131,9 @@ impl Estimate {
         let rows = self.rows * other.rows / combinations;
         let (scanned, rows_below) =
             (self.scanned.max(other.scanned), self.rows_joined + other.rows_joined);
-        Some(Self { rows, scanned, rows_below, rows_joined: rows_below + rows, values })
+        let sides = [(self, other), (other, self)].into_iter().filter(|(a, b)| a.looks_up(b));
+        let unique = sides.flat_map(|(side, _)| &side.unique).copied().collect();
+        Some(Self { rows, scanned, rows_below, rows_joined: rows_below + rows, values, unique })
     }
 }
 
@@ -125,7 +141,11 @@ fn greedy(inputs: Vec<Estimate>) -> Option<(Order, Estimate)> {
     let mut parts: Vec<_> = (0..).map(Order::Input).zip(inputs).collect();
     while parts.len() > 1 {
         let pairs = (0..parts.len()).flat_map(|right| (0..right).map(move |left| (left, right)));
-        let joins = pairs.filter_map(|at| Some((at, parts[at.0].1.joined(&parts[at.1].1)?)));
+        let joins = pairs.filter_map(|at| {
+            let (left, right) = (&parts[at.0].1, &parts[at.1].1);
+            let is_safe = parts.len() == 2 || left.looks_up(right) || right.looks_up(left);
+            Some((at, left.joined(right).filter(|_| is_safe)?))
+        });
         let ((left, right), best) = joins.min_by(|a, b| a.1.rows.total_cmp(&b.1.rows))?;
         let mut sides = [parts.remove(right), parts.remove(left)];
         sides.sort_by(|a, b| a.1.rows.total_cmp(&b.1.rows));
@@ -198,7 +218,7 @@ impl Graph {
     }
 
     /// Returns `None` if the size of the input is unknown.
-    fn estimate(&self, input: usize) -> Option<Estimate> {
+    fn estimate(&self, input: usize, is_unique: IsUnique) -> Option<Estimate> {
         let plan = &self.inputs[input];
         let (known, scanned) = (statistics(plan)?, rows_scanned(plan)?);
         let rows = *known.num_rows.get_value()?;
@@ -210,7 +230,11 @@ impl Graph {
             (*key, tag.map(|(scan, _)| scan.series()).or(counted).unwrap_or(scanned) as f64)
         });
         let (values, rows, scanned) = (values.collect(), rows as f64, scanned as f64);
-        Some(Estimate { rows, scanned, rows_below: 0.0, rows_joined: 0.0, values })
+        let unique = self.keys_of(input).filter_map(|((_, at), key)| {
+            leaf_column(plan, *at).filter(|(leaf, at)| is_unique(leaf, *at)).map(|_| *key)
+        });
+        let unique = unique.collect();
+        Some(Estimate { rows, scanned, rows_below: 0.0, rows_joined: 0.0, values, unique })
     }
 
     fn build(&self, order: &Order, mode: PartitionMode) -> Option<Built> {

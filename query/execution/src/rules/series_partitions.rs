@@ -94,10 +94,13 @@ fn needless_input(node: &Plan) -> Option<&Plan> {
 
 /// Returns the column of a scan that reaches a node unchanged, and in the same partition.
 pub(super) fn origin(node: &Plan, at: usize) -> Option<(&TskvScanExec, usize)> {
-    if let Some(scan) = node.downcast_ref::<TskvScanExec>() {
-        return Some((scan, at));
-    }
-    let input = node.children().pop()?;
+    let (leaf, at) = leaf_column(node, at)?;
+    Some((leaf.downcast_ref()?, at))
+}
+
+/// Like [`origin`], for any leaf.
+pub(super) fn leaf_column(node: &Plan, at: usize) -> Option<(&Plan, usize)> {
+    let Some(input) = node.children().pop() else { return Some((node, at)) };
     let below = if let Some(projection) = node.downcast_ref::<ProjectionExec>() {
         index_of(&projection.expr().get(at)?.expr)
     } else if let Some(filter) = node.downcast_ref::<FilterExec>() {
@@ -108,5 +111,5 @@ pub(super) fn origin(node: &Plan, at: usize) -> Option<(&TskvScanExec, usize)> {
     } else {
         (keeps_columns(node) && at < input.schema().fields().len()).then_some(at)
     };
-    origin(input, below?)
+    leaf_column(input, below?)
 }

@@ -103,7 +103,9 @@ fn datafusion_physical_rules() -> Vec<PhysicalRule> {
     let selection = rules.iter().position(|rule| rule.name() == JOIN_SELECTION);
     let false_orders = Arc::new(execution::rules::false_orders::FalseOrders);
     rules.insert(selection.map_or(0, |place| place + 1), false_orders);
-    rules.insert(selection.unwrap_or(0), Arc::new(execution::rules::join_order::JoinOrder));
+    let order =
+        execution::rules::join_order::JoinOrder(ordinary_tables::read::RowScanExec::is_unique);
+    rules.insert(selection.unwrap_or(0), Arc::new(order));
     let last_projections = rules.iter().rposition(|rule| rule.name() == PUSHES_PROJECTIONS);
     for (place, rule) in rules.iter_mut().enumerate() {
         if rule.name().starts_with(PUSHES_FILTERS) || Some(place) == last_projections {
