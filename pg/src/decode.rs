@@ -176,6 +176,9 @@ fn binary(bytes: &[u8], wanted: &DataType, sent: &Type, encoding: Encoding) -> R
         if wanted.is_integer() {
             return whole(&text, wanted);
         }
+        if wanted.is_nested() {
+            return parameter_of_text(&text, wanted, &Zone::default(), 0);
+        }
         return ScalarValue::Utf8(Some(text)).cast_to(wanted).map_err(|_| out_of_range());
     }
     if matches!(*sent, Type::FLOAT4 | Type::FLOAT8) && wanted.is_integer() {

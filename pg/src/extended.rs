@@ -16,7 +16,7 @@ use pgwire::api::store::{Entry, MemPortalStore, PortalStore};
 use pgwire::api::{ClientInfo, ClientPortalStore, DEFAULT_NAME, Type};
 use pgwire::error::{ErrorInfo, PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage;
-use pgwire::messages::data::{FieldDescription, NoData, ParameterDescription, RowDescription};
+use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{
     Bind, BindComplete, Close, CloseComplete, Describe, Execute, Parse, ParseComplete,
     PortalSuspended, Sync as SyncMessage, TARGET_TYPE_BYTE_STATEMENT,
@@ -27,7 +27,7 @@ use query::{Error, FetchCount, Output, Prepared, ScalarValue, Statement};
 use crate::connection::{Connection, wire_error};
 use crate::data_rows::data_rows;
 use crate::encode::{Form, Style};
-use crate::simple::{copying, fields, tag, tag_of_rows};
+use crate::simple::{copying, fields, row_description, tag, tag_of_rows};
 use crate::types::{arrow_type, is_same, wire_type};
 use crate::{copy, decode};
 
@@ -210,8 +210,11 @@ impl ExtendedQueryHandler for Connection {
             None => PgWireBackendMessage::NoData(NoData::new()),
             Some(schema) => {
                 let fields = fields(&schema, &format);
-                let described = fields.iter().map(FieldDescription::from).collect();
-                PgWireBackendMessage::RowDescription(RowDescription::new(described))
+                PgWireBackendMessage::RowDescription(row_description(
+                    self.session()?,
+                    &schema,
+                    &fields,
+                ))
             }
         };
         client.feed(answer).await?;

@@ -137,8 +137,7 @@ impl Connection {
         match output {
             Output::Rows(rows) | Output::Fetched(rows) | Output::Returned(_, rows) => {
                 let fields = fields(&rows.schema(), &Format::UnifiedText);
-                let described = fields.iter().map(FieldDescription::from).collect();
-                let described = RowDescription::new(described);
+                let described = row_description(self.session()?, &rows.schema(), &fields);
                 client.feed(PgWireBackendMessage::RowDescription(described)).await?;
                 let forms = fields.iter().map(Form::of).collect();
                 let rows = data_rows(rows, forms, Style::of(self.session()?));
@@ -210,6 +209,21 @@ pub(crate) fn fields(schema: &SchemaRef, format: &Format) -> Arc<Vec<FieldInfo>>
         field_info(field, format.format_for(at))
     };
     Arc::new(schema.fields().iter().enumerate().map(field).collect())
+}
+
+/// Tells a client the columns of rows. Enums are sent as texts are, under their own OIDs.
+pub(crate) fn row_description(
+    session: &Session,
+    schema: &SchemaRef,
+    fields: &[FieldInfo],
+) -> RowDescription {
+    let mut described: Vec<_> = fields.iter().map(FieldDescription::from).collect();
+    for (told, column) in described.iter_mut().zip(schema.fields()) {
+        if let Some(oid) = session.enum_oid(column) {
+            (told.type_id, told.type_size) = (oid.unsigned_abs(), 4);
+        }
+    }
+    RowDescription::new(described)
 }
 
 /// Puts the connection into COPY's state.

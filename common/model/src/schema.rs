@@ -288,7 +288,7 @@ impl TableSchema {
     pub fn measured_fields(&self) -> impl Iterator<Item = (&Column, ValueType)> {
         let fields = self.fields().filter(|(column, _)| column.name != "time");
         fields.map(|(column, stored)| match &column.exact_type {
-            Some(ColumnType::Numeric(_)) => (column, ValueType::F64),
+            Some(ColumnType::Numeric(_) | ColumnType::FreeNumeric(_)) => (column, ValueType::F64),
             _ if column.stores_its_values() => (column, stored),
             _ => (column, ValueType::Str),
         })

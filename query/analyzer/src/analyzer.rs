@@ -165,7 +165,12 @@ impl<'a> Analyzer<'a> {
 
     /// Returns one of PostgreSQL's types in its usual form; `None` if it has no values here.
     pub(crate) fn supported(&self, oid: i32) -> Option<SqlType> {
-        SqlType::of_oid(oid, self.zone.arrow())
+        let free = || SqlType::of_form(values::numeric::arrays::free_form());
+        match oid {
+            values::pg_type::NUMERIC if self.is_postgresql() => Some(free()),
+            values::pg_type::NUMERIC_ARRAY if self.is_postgresql() => Some(free().array()),
+            _ => SqlType::of_oid(oid, self.zone.arrow()),
+        }
     }
 
     /// Returns a type that is known to have values here.

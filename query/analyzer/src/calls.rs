@@ -2,11 +2,14 @@
 
 mod aggregates;
 mod definitions;
+mod derived;
 mod documents;
 mod implementations;
 mod named_arguments;
+mod numerics;
 mod overloads;
 mod postgresql;
+mod routines;
 pub(crate) mod sets;
 mod times;
 mod windows;
@@ -116,6 +119,9 @@ impl Analyzer<'_> {
         } = call;
         refuse(&[(*parameters != ast::FunctionArguments::None, "a second list of arguments")])?;
         let called = function_name(name)?;
+        if let Some(value) = self.routine_call(&called, call)? {
+            return Ok(value);
+        }
         let mut clauses = Clauses { nulls: null_treatment.map(Into::into), ..Clauses::default() };
         let (list, order) = match args {
             ast::FunctionArguments::None => return self.keyword(name, &called),

@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::Spanned;
 use datafusion::sql::sqlparser::tokenizer::Location;
-use model::sqlstate::{CANNOT_COERCE, DATATYPE_MISMATCH, UNDEFINED_FUNCTION};
+use model::sqlstate::{AMBIGUOUS_FUNCTION, CANNOT_COERCE, DATATYPE_MISMATCH, UNDEFINED_FUNCTION};
 use typing::SqlType;
 use values::error::{Error, Place, Result};
 
@@ -64,6 +64,11 @@ pub(crate) fn no_operator(left: Option<&SqlType>, symbol: &str, right: &SqlType)
         format!("operator does not exist: {left}{symbol} {}", right.name()),
     )
     .hint(hint)
+}
+
+pub(crate) fn ambiguous_operator(call: &str) -> Error {
+    Error::new(AMBIGUOUS_FUNCTION, format!("operator is not unique: {call}"))
+        .hint("cast an operand")
 }
 
 pub(crate) fn no_cast(from: &SqlType, to: &SqlType) -> Error {

@@ -10,6 +10,7 @@ mod conversions;
 mod input;
 mod intervals;
 mod literals;
+pub(crate) mod numerics;
 mod operators;
 mod patterns;
 pub(crate) mod rows;

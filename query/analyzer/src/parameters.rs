@@ -14,6 +14,7 @@ use values::parameter::placeholder;
 use values::pg_type as pg;
 
 use crate::analyzer::Analyzer;
+use crate::scope::Clause;
 use crate::typed::{Origin, Typed};
 
 /// What is known of the parameters of a statement. One that is a text is read as the type of its place, as a quoted
@@ -33,6 +34,8 @@ pub struct Parameter {
     pub form: Option<DataType>,
     /// PostgreSQL's name of the type, where clients are told another than that of the form.
     pub told: Option<&'static str>,
+    /// Whether its type cannot matter to the rest of the statement: it stands once, in WHERE or LIMIT.
+    pub is_local: Option<bool>,
 }
 
 /// The parameters, as far as the analysis has found them.
@@ -46,7 +49,11 @@ impl<'a> From<Parameters<'a>> for Found<'a> {
         match parameters {
             Parameters::Values(values) => Self { values: Some(values), types: Vec::new() },
             Parameters::Types(types) => {
-                let types = types.iter().map(|form| Parameter { form: form.clone(), told: None });
+                let types = types.iter().map(|form| Parameter {
+                    form: form.clone(),
+                    told: None,
+                    is_local: None,
+                });
                 Self { values: None, types: types.collect() }
             }
         }
@@ -81,6 +88,12 @@ impl Analyzer<'_> {
         }
         let types = &mut self.parameters.types;
         types.resize(types.len().max(number), Parameter::default());
+        let only_chooses = self
+            .context
+            .levels
+            .last()
+            .is_some_and(|level| matches!(level.clause, Clause::Where | Clause::Limit));
+        types[number - 1].is_local = Some(only_chooses && types[number - 1].is_local.is_none());
         Ok(slot(number, types[number - 1].form.clone().unwrap_or(DataType::Utf8)))
     }
 

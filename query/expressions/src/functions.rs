@@ -36,6 +36,7 @@
 //! | `intervals`       | `justify_hours` and the like; spans times numbers                        |
 //! | `regex`           | functions of regular expressions                                         |
 //! | `texts`           | small functions of texts and bytes; computed patterns                    |
+//! | `byte_strings`    | parts, ends and bits of a `bytea`                                        |
 //! | `degrees`         | trigonometric functions in degrees                                       |
 //! | `made_times`      | `make_date`, `make_time`, `make_timestamp`                               |
 //! | `objects`         | `regclass` and the like: OIDs of objects by their names                  |
@@ -59,6 +60,7 @@ pub mod array_search;
 pub mod arrays;
 pub mod asof_match;
 mod by_row;
+mod byte_strings;
 mod candlestick;
 mod counters;
 mod date_part;
@@ -146,6 +148,7 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(regex::scalar());
     all.extend(objects::scalar());
     all.extend(texts::scalar());
+    all.extend(byte_strings::scalar());
     all.extend(hashes::scalar());
     all.push(uuids::scalar());
     all.push(stored::scalar());

@@ -8,6 +8,7 @@
 //! | `like`        | CREATE TABLE with LIKE                                      |
 //! | `columns`     | columns and their defaults                                  |
 //! | `constraints` | keys, checks, foreign keys and indexes                      |
+//! | `triggers`    | triggers                                                    |
 //! | `sequences`   | sequences and identities                                    |
 //! | `expressions` | what defaults, checks and indexes may contain               |
 //! | `conversions` | which types can be assigned and compared; types of a query  |
@@ -26,6 +27,7 @@ mod like;
 mod names;
 mod sequences;
 mod tables;
+mod triggers;
 pub mod undecided;
 
 use std::sync::Arc;
@@ -203,6 +205,7 @@ fn alter_table(draft: &mut Draft<'_>, name: &[String], action: &TableAction) -> 
         TableAction::RenameConstraint(from, to) => draft.rename_constraint(id, from, to),
         TableAction::Rename(to) => draft.rename(id, to),
         TableAction::Options(options) => draft.set_options(id, options),
+        TableAction::Trigger(action) => draft.change_triggers(id, action),
         TableAction::Owner => Ok(()),
     }
 }

@@ -17,6 +17,7 @@ use model::ordinary::OrdinaryTable;
 use model::wire::{Reader, Write};
 use values::error::{Error, Result};
 use values::floats::with_one_nan;
+use values::numeric::arrays::{from_bytes, is_free, to_bytes};
 
 use values::column_types::{arrow_type, schema};
 
@@ -125,6 +126,7 @@ pub(crate) fn cell_of(values: &ArrayRef) -> Result<Option<Vec<u8>>> {
 fn cells_of(values: &ArrayRef) -> Result<BinaryArray> {
     Ok(match values.data_type() {
         DataType::Binary => values.as_binary().clone(),
+        form if is_free(form) => to_bytes(values)?,
         DataType::Utf8 => values.as_string::<i32>().clone().into(),
         DataType::Boolean => {
             values.as_boolean().iter().map(|value| value.map(|value| [u8::from(value)])).collect()
@@ -206,6 +208,7 @@ fn array_of(data_type: &DataType, cells: &[Option<&[u8]>]) -> Result<ArrayRef> {
             .filter(|nulls| nulls.null_count() > 0)
     };
     Ok(match data_type {
+        form if is_free(form) => from_bytes(cells.iter().copied().collect()),
         DataType::Binary => Arc::new(cells.iter().copied().collect::<BinaryArray>()),
         DataType::Utf8 => Arc::new(
             StringArray::try_from_binary(cells.iter().copied().collect()).map_err(damaged)?,

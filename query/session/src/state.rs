@@ -6,6 +6,7 @@ mod confirmed_catalog;
 pub(crate) mod connect;
 pub mod notice;
 pub mod prepared;
+pub mod routines;
 pub mod transaction;
 pub mod unfinished;
 
@@ -73,6 +74,7 @@ pub struct Session {
     /// What it agrees on with other sessions.
     pub actor: Actor,
     pub sequences: Arc<SessionSequences>,
+    pub routines: routines::Routines,
     pub(crate) compiled: Compiled,
     pub(crate) formulas: Formulas,
     /// What takes the place of the setting `cnosdb.dialect` for now: the last of these.
@@ -133,6 +135,7 @@ impl Session {
             transaction: Mutex::default(),
             was_told_of_1970: AtomicBool::new(false),
             kept: PreparedStatements::default(),
+            routines: routines::Routines::default(),
             compiled: Compiled::default(),
             formulas: Formulas::default(),
             imposed_dialects: Mutex::default(),
@@ -269,7 +272,7 @@ impl Session {
         }
     }
 
-    pub(crate) fn notices_count(&self) -> usize {
+    pub fn notices_count(&self) -> usize {
         self.notices.lock().len()
     }
 
@@ -312,7 +315,7 @@ impl Session {
     }
 
     /// Returns the time of a statement that must see the same clock when COMMIT runs it again.
-    pub(crate) fn fixed_now_ns(&self) -> Option<i64> {
+    pub fn fixed_now_ns(&self) -> Option<i64> {
         self.transaction.lock().checks.fixed_now_ns()
     }
 
@@ -458,18 +461,23 @@ impl Session {
         config
     }
 
-    /// Makes the planner's state for a statement whose parameters stand for values.
-    pub(crate) fn state_with(&self, bound: &BoundValues) -> Result<SessionState> {
-        let zone = self.zone();
-        let catalogs = SessionCatalogs {
+    /// Returns the tables that a statement sees.
+    pub(crate) fn catalogs(&self, bound: &BoundValues) -> SessionCatalogs {
+        SessionCatalogs {
             database: Arc::clone(&self.database),
             identity: self.identity,
             names: self.tenant_names(),
             system: Arc::clone(&self.system),
             temporary: Arc::clone(&self.temporary),
-            zone: zone.clone(),
+            zone: self.zone(),
             bound: bound.clone(),
-        };
+        }
+    }
+
+    /// Makes the planner's state for a statement whose parameters stand for values.
+    pub(crate) fn state_with(&self, bound: &BoundValues) -> Result<SessionState> {
+        let zone = self.zone();
+        let catalogs = self.catalogs(bound);
         let (template, config) = (self.database.template(), self.config());
         let (runtime, catalogs) = (self.runtime(), Arc::new(catalogs));
         let as_template =

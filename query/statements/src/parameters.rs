@@ -10,6 +10,8 @@ use sql::dialect::Postgres;
 use values::array::parse_array;
 use values::error::{Error, Result};
 use values::interval::in_words;
+use values::numeric::Numeric;
+use values::numeric::arrays::{is_free, scalar};
 use values::time_zone::{Zone, parse_date, parse_wall, parse_zoned_timestamp};
 
 /// The longest query whose placeholders are numbered.
@@ -104,6 +106,7 @@ pub fn parameter_of_text(
             let words = in_words(text).unwrap_or_else(|| text.to_owned());
             ScalarValue::Utf8(Some(words)).cast_to(wanted).map_err(Error::from)
         }
+        _ if is_free(wanted) => scalar(Some(Numeric::parse(text)?)),
         DataType::Binary => bytes_of(text).map(|bytes| ScalarValue::Binary(Some(bytes))),
         wanted => ScalarValue::Utf8(Some(text.to_owned())).cast_to(wanted).map_err(Error::from),
     }

@@ -8,9 +8,7 @@ pub(crate) mod define;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, new_null_array};
-use datafusion::arrow::compute::{
-    CastOptions, cast_with_options, concat_batches, filter_record_batch, interleave,
-};
+use datafusion::arrow::compute::{concat_batches, filter_record_batch, interleave};
 use datafusion::arrow::datatypes::{Field, Schema, UInt64Type};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
@@ -449,6 +447,5 @@ fn as_type(values: &ArrayRef, field: &Field) -> Result<ArrayRef> {
     if values.data_type() == field.data_type() {
         return Ok(Arc::clone(values));
     }
-    let options = CastOptions { safe: false, ..CastOptions::default() };
-    Ok(cast_with_options(values, field.data_type(), &options)?)
+    values::numeric::arrays::cast(values, field.data_type())
 }

@@ -259,6 +259,7 @@ fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
             DataType::UInt64 => ValueType::U64,
             whole if whole.is_integer() => ValueType::I64,
             DataType::Float32 | DataType::Float64 | DataType::Decimal128(..) => ValueType::F64,
+            form if values::numeric::arrays::is_free(form) => ValueType::F64,
             DataType::Boolean => ValueType::Bool,
             DataType::Utf8 | DataType::Date32 => ValueType::Str,
             other => {

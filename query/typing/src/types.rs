@@ -7,6 +7,7 @@ use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use meta::Dialect;
 use values::enums;
 use values::named::is_reg;
+use values::numeric::arrays::is_free;
 use values::pg_type::{self as pg, arrow_type, pg_metadata, type_oid};
 
 use crate::released::Reach;
@@ -74,6 +75,7 @@ impl SqlType {
     pub fn of_form(form: DataType) -> Self {
         let base = match innermost(&form) {
             DataType::Null => UNKNOWN,
+            form if is_free(form) => pg::NUMERIC,
             DataType::Struct(_) | DataType::Map(..) => RECORD,
             DataType::Decimal32(..) | DataType::Decimal64(..) | DataType::Decimal256(..) => {
                 pg::NUMERIC
@@ -132,6 +134,15 @@ impl SqlType {
 
     pub fn is_array(&self) -> bool {
         item(&self.form).is_some()
+    }
+
+    /// Returns whether it is a `numeric` in the free form.
+    pub fn is_free(&self) -> bool {
+        is_free(&self.form)
+    }
+
+    pub fn is_number(&self) -> bool {
+        self.form.is_numeric() || self.is_free()
     }
 
     pub fn is_json(&self) -> bool {

@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use model::ordinary::{ColumnType, OrdinaryColumn, OrdinaryTable};
+use model::sqlstate::INVALID_PARAMETER_VALUE;
 
 use crate::enums;
+use crate::error::{Error, Result};
+use crate::numeric::arrays::free_form;
 use crate::pg_type::{self, pg_metadata};
 
 /// The digits of a `numeric` without a precision: in all, and behind the point.
-const NUMERIC_DIGITS: (u8, i8) = (38, 10);
+pub const NUMERIC_DIGITS: (u8, i8) = (38, 10);
 /// The OID of `character`.
 const BPCHAR: i32 = 1042;
 
@@ -61,6 +64,7 @@ pub fn arrow_type(column_type: &ColumnType) -> DataType {
         | ColumnType::Enum(_)
         | ColumnType::Json
         | ColumnType::Jsonb => pg_type::TEXT,
+        ColumnType::FreeNumeric(_) => return free_form(),
         ColumnType::Numeric(digits) => {
             let (precision, scale) = digits.unwrap_or(NUMERIC_DIGITS);
             return DataType::Decimal128(precision, scale);
@@ -77,10 +81,28 @@ pub fn modifier(column_type: &ColumnType) -> Option<i32> {
         ColumnType::Varchar(Some(length)) | ColumnType::Char(length) => {
             i32::try_from(*length).ok()?.checked_add(HEADER)
         }
-        ColumnType::Numeric(Some((precision, scale))) => {
-            Some((i32::from(*precision) << 16) + (i32::from(*scale) & 0x7ff) + HEADER)
-        }
+
         ColumnType::Array(element) => modifier(element),
-        _ => None,
+        other => {
+            other.digits().map(|(precision, scale)| (precision << 16) + (scale & 0x7ff) + HEADER)
+        }
     }
+}
+
+/// Returns `numeric(precision, scale)`: in the fixed form if that holds it.
+///
+/// # Errors
+/// 22023 for digits that PostgreSQL refuses.
+pub fn numeric(precision: u64, scale: i64) -> Result<ColumnType> {
+    let fault = match (precision, scale) {
+        (1..=38, 0..) if scale.unsigned_abs() <= precision => {
+            return Ok(ColumnType::Numeric(Some((precision as u8, scale as i8))));
+        }
+        (1..=1000, -1000..=1000) => {
+            return Ok(ColumnType::FreeNumeric(Some((precision as u16, scale as i16))));
+        }
+        (1..=1000, _) => format!("NUMERIC scale {scale} must be between -1000 and 1000"),
+        _ => format!("NUMERIC precision {precision} must be between 1 and 1000"),
+    };
+    Err(Error::new(INVALID_PARAMETER_VALUE, fault))
 }

@@ -113,10 +113,7 @@ impl<'a> Parts<'a> {
         }
         match word.as_bytes()[0] {
             b'+' | b'-' if is_digit(1) && self.has_any() => self.set_zone(word),
-            b'J' | b'j' if lower[1..].parse::<i64>().is_ok() => {
-                self.days = Some(lower[1..].parse::<i64>().map_err(|_| Fault::Range)? - 2_440_588);
-                Ok(())
-            }
+            b'J' | b'j' if is_digit(1) => self.add_julian(&word[1..]),
             b'T' | b't' if is_digit(1) => self.add_clock(&word[1..]),
             b'0'..=b'9' => match word.split_once(['T', 't']) {
                 Some((date, clock)) if clock.starts_with(|c: char| c.is_ascii_digit()) => {
@@ -124,6 +121,9 @@ impl<'a> Parts<'a> {
                     self.add_clock(clock)
                 }
                 _ if word.contains(':') => self.add_clock(word),
+                _ if self.awaits_clock() && word.find(['+', '-', '.']) == Some(6) => {
+                    self.add_clock(word)
+                }
                 _ => self.add_date(word),
             },
             // `Jan-08-1999`.
@@ -136,6 +136,23 @@ impl<'a> Parts<'a> {
             first if first.is_ascii_alphabetic() && self.has_any() => self.set_zone(word),
             _ => Err(Fault::Syntax),
         }
+    }
+
+    fn awaits_clock(&self) -> bool {
+        self.days.is_some() || self.pieces.len() >= 3 || self.wanted == Some(Wanted::TimeOfDay)
+    }
+
+    /// Adds a Julian day, which a fraction, a time or an offset may follow.
+    fn add_julian(&mut self, text: &'a str) -> Result<(), Fault> {
+        let (number, rest) = text.split_at(text.find(['T', 't', '+', '-']).unwrap_or(text.len()));
+        let (day, fraction) = number.split_at(number.find('.').unwrap_or(number.len()));
+        self.days = Some(day.parse::<i64>().map_err(|_| Fault::Syntax)? - 2_440_588);
+        if !fraction.is_empty() {
+            let share =
+                fraction.parse::<f64>().ok().filter(|share| *share < 1.0).ok_or(Fault::Syntax)?;
+            self.of_day = Some((share * (DAY_NS / 1_000) as f64) as i64 * 1_000);
+        }
+        if rest.is_empty() { Ok(()) } else { self.add(rest) }
     }
 
     fn has_any(&self) -> bool {

@@ -17,11 +17,20 @@ pub fn in_words(text: &str) -> Option<String> {
 
 /// Reads an interval as months, days and nanoseconds; `None` where the text is none, or out of range.
 pub fn parse(text: &str) -> Option<(i32, i32, i64)> {
+    read(text)?.finish()
+}
+
+/// Returns whether a text gives a unit twice. PostgreSQL refuses that, and released versions add the parts.
+pub fn repeats_unit(text: &str) -> bool {
+    read(text).is_some_and(|sum| sum.has_repeat)
+}
+
+fn read(text: &str) -> Option<Sum> {
     let text = text.trim();
     let mut sum = Sum::default();
     if let Some(iso) = text.strip_prefix(['P', 'p']) {
         sum.add_iso(iso)?;
-        return sum.finish();
+        return Some(sum);
     }
     // A number alone is of seconds, with an exponent too.
     if let Ok(seconds) = text.parse::<f64>()
@@ -29,7 +38,7 @@ pub fn parse(text: &str) -> Option<(i32, i32, i64)> {
         && seconds.abs() < 9e9
     {
         sum.ns = (seconds * 1e9).round() as i128;
-        return sum.finish();
+        return Some(sum);
     }
     let mut rest = text.strip_prefix('@').unwrap_or(text).trim_start();
     if rest.is_empty() {
@@ -37,13 +46,13 @@ pub fn parse(text: &str) -> Option<(i32, i32, i64)> {
     }
     while !rest.is_empty() {
         if rest.eq_ignore_ascii_case("ago") {
-            sum = Sum { months: -sum.months, days: -sum.days, ns: -sum.ns };
+            sum = Sum { months: -sum.months, days: -sum.days, ns: -sum.ns, ..sum };
             break;
         }
         let is_between = |c: char| c.is_whitespace() || c == ',';
         rest = sum.add_next(rest)?.trim_start_matches(is_between);
     }
-    sum.finish()
+    Some(sum)
 }
 
 /// A number with a sign and a fraction, exactly as it is written.
@@ -91,9 +100,22 @@ struct Sum {
     months: i64,
     days: i64,
     ns: i128,
+    /// The size of one of each unit that was read.
+    units: Vec<(i64, i64, i128)>,
+    has_repeat: bool,
 }
 
 impl Sum {
+    fn note(&mut self, units: &[&str]) -> Option<()> {
+        for unit in units {
+            let mut one = Self::default();
+            one.add(&Number::parse("1", false)?, unit)?;
+            let size = (one.months, one.days, one.ns);
+            if self.units.contains(&size) { self.has_repeat = true } else { self.units.push(size) }
+        }
+        Some(())
+    }
+
     fn finish(self) -> Option<(i32, i32, i64)> {
         let months = i32::try_from(self.months).ok()?;
         Some((months, i32::try_from(self.days).ok()?, i64::try_from(self.ns).ok()?))
@@ -113,6 +135,7 @@ impl Sum {
         if rest.starts_with(':') {
             let (clock, rest) = text.split_at(end(text, &['.', ':']));
             self.ns += clock_ns(clock, is_negative)?;
+            self.note(&["h", "m", "s", "ms", "us"])?;
             return Some(rest);
         }
         if let Some(months) = rest.strip_prefix('-').filter(|months| end(months, &[]) > 0) {
@@ -144,6 +167,10 @@ impl Sum {
             return Some(behind);
         }
         self.add(&number, &unit)?;
+        self.note(&[&unit])?;
+        if unit.starts_with('s') && number.fraction.0 != 0 {
+            self.note(&["ms", "us"])?;
+        }
         Some(after)
     }
 
@@ -170,7 +197,9 @@ impl Sum {
             "y" | "yr" | "yrs" | "year" | "years" => self.add_years(number, 1)?,
             "dec" | "decs" | "decade" | "decades" => self.add_years(number, 10)?,
             "c" | "cent" | "cents" | "century" | "centuries" => self.add_years(number, 100)?,
-            "mil" | "mils" | "millennium" | "millennia" => self.add_years(number, 1_000)?,
+            "mil" | "mils" | "millennium" | "millenniums" | "millennia" => {
+                self.add_years(number, 1_000)?
+            }
             _ => return None,
         }
         Some(())

@@ -6,6 +6,7 @@
 //! | `types`, `pg_type`, `named`, `parameter`           | Arrow's types under PostgreSQL's names and OIDs  |
 //! | `column_types`, `declared`                         | the Arrow types of the columns of tables         |
 //! | `text`, `array`, `bytes`, `quoting`                | values as text                                   |
+//! | `numeric`                                          | numerics with any number of digits               |
 //! | `floats`                                           | one NaN for all that is stored                   |
 //! | `date_time`, `interval`, `time_zone`, `zone_rules` | times                                            |
 //! | `date_style`, `interval_style`, `infinity`         | a session's styles; times beyond the range       |
@@ -30,6 +31,7 @@ pub mod interval_style;
 pub mod json;
 pub mod json_path;
 pub mod named;
+pub mod numeric;
 pub mod parameter;
 pub mod pg_type;
 pub mod quoting;

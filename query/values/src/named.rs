@@ -13,6 +13,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Fields, Int32Type, Schema, S
 use datafusion::arrow::record_batch::RecordBatch;
 
 use crate::error::Error;
+use crate::numeric::arrays::{self as numerics, has_free, replace_free};
 use crate::pg_type as pg;
 
 const VALUE: &str = "\u{1}value";
@@ -122,12 +123,18 @@ fn both_type(data_type: &DataType) -> DataType {
 
 /// Returns the schema of an answer for readers that know texts alone of what reads otherwise than it is held.
 pub fn readable_schema(schema: &SchemaRef) -> SchemaRef {
-    if !schema.fields().iter().any(|field| is_named(field.data_type())) {
+    if !schema
+        .fields()
+        .iter()
+        .any(|field| is_named(field.data_type()) || has_free(field.data_type()))
+    {
         return Arc::clone(schema);
     }
     let fields = schema.fields().iter().map(|field| match is_named(field.data_type()) {
         true => Arc::new(Field::new(field.name(), DataType::Utf8, true)),
-        false => Arc::clone(field),
+        false => Arc::new(
+            Field::clone(field).with_data_type(replace_free(field.data_type(), &DataType::Utf8)),
+        ),
     });
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
@@ -142,10 +149,10 @@ pub fn readable(batch: RecordBatch) -> Result<RecordBatch, Error> {
         return Ok(batch);
     }
     let columns = batch.columns().iter().map(|column| match is_named(column.data_type()) {
-        true => Arc::clone(column.as_struct().column(1)),
-        false => Arc::clone(column),
+        true => Ok(Arc::clone(column.as_struct().column(1))),
+        false => numerics::cast(column, &replace_free(column.data_type(), &DataType::Utf8)),
     });
-    Ok(RecordBatch::try_new(schema, columns.collect())?)
+    Ok(RecordBatch::try_new(schema, columns.collect::<Result<_, _>>()?)?)
 }
 
 /// Returns how values of a type read.

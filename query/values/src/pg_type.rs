@@ -9,6 +9,7 @@ use datafusion::arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 use model::schema::TIME_ZONE;
 
 use crate::named::is_named;
+use crate::numeric::arrays::is_free;
 
 /// The key of a field's metadata that holds the OID of its type.
 pub const PG_TYPE: &str = "pg.type";
@@ -90,6 +91,7 @@ fn oid_of(data_type: &DataType) -> i32 {
         DataType::Int32 | DataType::UInt16 => INT4,
         DataType::Int64 | DataType::UInt32 => INT8,
         DataType::UInt64 | DataType::Decimal128(..) => NUMERIC,
+        form if is_free(form) => NUMERIC,
         DataType::Float16 | DataType::Float32 => FLOAT4,
         DataType::Float64 => FLOAT8,
         DataType::Timestamp(_, Some(_)) => TIMESTAMPTZ,

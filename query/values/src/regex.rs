@@ -109,11 +109,15 @@ impl<'a> Reader<'a> {
     }
 
     fn read(mut self) -> Result<String> {
+        self.longest_first();
         while let Some(c) = self.rest.next() {
             match c {
                 '\\' => self.escape()?,
                 '[' => self.class(),
-                '(' => self.group()?,
+                '(' => {
+                    self.group()?;
+                    self.longest_first();
+                }
                 '*' | '+' | '?' => {
                     self.made.push(c);
                     self.quantified();
@@ -130,12 +134,33 @@ impl<'a> Reader<'a> {
                 other => self.made.push(other),
             }
         }
-        if self.is_lazy == Some(true) {
+        // A match that reaches the end has one length, so each quantifier keeps its own preference.
+        let reaches_end = self.made.ends_with('$') && !self.made.ends_with("\\$");
+        if self.is_lazy == Some(true) && !reaches_end {
             for end in self.greedy.iter().rev() {
                 self.made.insert(*end, '?');
             }
         }
         Ok(self.made)
+    }
+
+    /// Sorts alternatives that are plain words, if such come next. The library takes the first that matches, and
+    /// PostgreSQL the longest.
+    fn longest_first(&mut self) {
+        if self.made.ends_with("(?") {
+            let Some(colon) = self.rest.next_if_eq(&':') else { return };
+            self.made.push(colon);
+        }
+        let mut ahead = self.rest.clone();
+        let words: String =
+            std::iter::from_fn(|| ahead.next_if(|c| c.is_alphanumeric() || "|._-/% ".contains(*c)))
+                .collect();
+        if matches!(ahead.peek(), None | Some(')')) && self.is_lazy != Some(true) {
+            let mut words: Vec<&str> = words.split('|').collect();
+            words.sort_by_key(|word| std::cmp::Reverse(word.chars().count()));
+            self.made.push_str(&words.join("|"));
+            self.rest = ahead;
+        }
     }
 
     /// Notes a quantifier that was just written.
@@ -240,7 +265,11 @@ impl<'a> Reader<'a> {
 /// `| * + ? { } ( ) [ ]` as in regular expressions, everything else itself.
 #[must_use]
 pub fn of_similar(pattern: &str, escape: Option<char>) -> String {
-    let mut regex = String::from("(?s)^(?:");
+    format!("(?s)^(?:{})$", similar_body(pattern, escape))
+}
+
+fn similar_body(pattern: &str, escape: Option<char>) -> String {
+    let mut regex = String::new();
     let mut rest = pattern.chars();
     let mut in_class = false;
     while let Some(c) = rest.next() {
@@ -263,12 +292,45 @@ pub fn of_similar(pattern: &str, escape: Option<char>) -> String {
             }
             '%' => regex.push_str(".*"),
             '_' => regex.push('.'),
-            '|' | '*' | '+' | '?' | '{' | '}' | '(' | ')' => regex.push(c),
+            '(' => regex.push_str("(?:"),
+            '|' | '*' | '+' | '?' | '{' | '}' | ')' => regex.push(c),
             c => regex.push_str(&escaped(&c.to_string())),
         }
     }
-    regex.push_str(")$");
+
     regex
+}
+
+/// Returns the regular expression whose first group is the part of a SIMILAR pattern between its two separators.
+///
+/// # Errors
+/// 22025 for an escape of several characters, 2200C for more separators.
+pub fn of_similar_part(pattern: &str, escape: &str) -> Result<String> {
+    of_like("", escape)?;
+    let (escape, mut rest) = (escape.chars().next(), pattern.chars());
+    let (mut parts, mut part) = (Vec::new(), String::new());
+    while let Some(c) = rest.next() {
+        match (Some(c) == escape).then(|| rest.next()).flatten() {
+            Some('"') => parts.push(std::mem::take(&mut part)),
+            next => part.extend(std::iter::once(c).chain(next)),
+        }
+    }
+    parts.push(part);
+    let (before, wanted, after) = match parts.as_slice() {
+        [all] => ("", all, ""),
+        [before, wanted] => (before.as_str(), wanted, ""),
+        [before, wanted, after] => (before.as_str(), wanted, after.as_str()),
+        _ => {
+            return Err(Error::new(
+                "2200C",
+                "SQL regular expression may not contain more than two escape-double-quote separators",
+            ));
+        }
+    };
+    let [before, wanted, after] =
+        [before, wanted.as_str(), after].map(|part| similar_body(part, escape));
+    // The flag U makes the first part as short as it can be.
+    Ok(format!("^(?U:{before})({wanted})(?:{after})$"))
 }
 
 /// Returns a pattern of LIKE, which has another escape than a backslash, or none, with backslashes.

@@ -25,6 +25,7 @@ use model::time::DAY_NS;
 use crate::error::Error;
 use crate::interval_style::IntervalStyle;
 use crate::named::{self, is_named};
+use crate::numeric::arrays::{self as numerics, is_free};
 use crate::time_zone::Zone;
 
 /// The length that PostgreSQL's protocol gives a NULL.
@@ -50,6 +51,8 @@ pub enum TypedColumn {
     TimeOfDay(Time64NanosecondArray),
     Interval(IntervalMonthDayNanoArray, IntervalStyle),
     Decimal(Decimal128Array),
+    /// The texts of free numerics.
+    Numeric(StringArray),
     /// Instants in it are written in a zone.
     List(ListArray, Zone),
     /// What is told apart from how it reads: an OID and the name of its object.
@@ -113,6 +116,9 @@ pub fn typed_column(array: &ArrayRef, shown: &Zone) -> Result<TypedColumn, Error
             TypedColumn::Bytes(primitive(DataType::Binary)?.as_binary().clone())
         }
         DataType::List(_) => TypedColumn::List(array.as_list().clone(), shown.clone()),
+        found if is_free(found) => {
+            TypedColumn::Numeric(numerics::cast(array, &DataType::Utf8)?.as_string().clone())
+        }
         found if is_named(found) => {
             let (values, texts) = named::parts(array.as_struct());
             TypedColumn::Named(Box::new(typed_column(values, shown)?), texts.clone())
@@ -132,7 +138,7 @@ impl TypedColumn {
             Self::U64(array) => array.is_null(row),
             Self::F32(array) => array.is_null(row),
             Self::F64(array) => array.is_null(row),
-            Self::Text(array) => array.is_null(row),
+            Self::Text(array) | Self::Numeric(array) => array.is_null(row),
             Self::Bytes(array) => array.is_null(row),
             Self::Time(array, _) => array.is_null(row),
             Self::Date(array) => array.is_null(row),
@@ -214,7 +220,7 @@ impl TypedColumn {
             Self::U64(array) => put_unsigned(array.value(row), out),
             Self::F32(array) => put_float(&array.value(row), f64::from(array.value(row)), 6, out),
             Self::F64(array) => put_double(array.value(row), out),
-            Self::Text(array) => out.put_slice(array.value(row).as_bytes()),
+            Self::Text(array) | Self::Numeric(array) => out.put_slice(array.value(row).as_bytes()),
             Self::Bytes(array) => put_bytes(array.value(row), out),
             Self::Time(array, None) => put_time(array.value(row), out),
             Self::Time(array, Some(zone)) => put_instant(array.value(row), zone, out),

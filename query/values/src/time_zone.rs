@@ -316,15 +316,20 @@ fn is_place(text: &str) -> bool {
     text.is_empty() || offset(text).is_some() || named_after(text).is_some()
 }
 
+/// Returns the offset east of UTC, or the zone, that an abbreviation such as `PST` stands for.
+pub fn abbreviated(text: &str) -> Option<&'static str> {
+    ABBREVIATIONS.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, zone)| *zone)
+}
+
 /// Finds the zone that is named behind a time: by a name, not by hours.
 fn named_after(text: &str) -> Option<Zone> {
     if !text.starts_with(|c: char| c.is_ascii_alphabetic()) {
         return None;
     }
-    let known = ABBREVIATIONS.iter().find(|(name, _)| name.eq_ignore_ascii_case(text));
+
     match text.to_ascii_lowercase().as_str() {
         "local" | "default" => None,
-        _ => Zone::named(known.map_or(text, |(_, zone)| zone)),
+        _ => Zone::named(abbreviated(text).unwrap_or(text)),
     }
 }
 

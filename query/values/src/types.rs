@@ -5,6 +5,7 @@ use datafusion::sql::sqlparser::ast;
 use model::{Shape, ValueType};
 
 use crate::error::{Error, Result};
+use crate::numeric::arrays::is_free;
 
 /// What a column definition's type says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +85,7 @@ pub fn pg_name(data_type: &DataType) -> &'static str {
         DataType::Int32 | DataType::UInt16 => "integer",
         DataType::Int64 | DataType::UInt32 => "bigint",
         DataType::UInt64 | DataType::Decimal128(..) => "numeric",
+        form if is_free(form) => "numeric",
         DataType::Float16 | DataType::Float32 => "real",
         DataType::Float64 => "double precision",
         DataType::Timestamp(_, Some(_)) => "timestamp with time zone",
@@ -133,6 +135,7 @@ pub fn sql_type(data_type: &DataType) -> Option<ast::DataType> {
         DataType::Decimal128(digits, behind) => Sql::Numeric(
             ast::ExactNumberInfo::PrecisionAndScale((*digits).into(), (*behind).into()),
         ),
+        form if is_free(form) => Sql::Numeric(ast::ExactNumberInfo::None),
         DataType::Utf8 => Sql::Text,
         DataType::Date32 => Sql::Date,
         DataType::Timestamp(TimeUnit::Nanosecond, Some(_)) => {

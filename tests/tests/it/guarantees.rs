@@ -91,7 +91,7 @@ fn defaults_and_rewrites_answer_as_postgresql_does() {
 
 #[test]
 fn functions_triggers_and_do_answer_as_postgresql_does() {
-    run_script("routines.py", &["Routines"]);
+    run_script("routines.py", &["Routines", "Nodes"]);
 }
 
 #[test]

@@ -48,10 +48,6 @@ const ORDERED_SETS: [&str; 4] = [
     "quantile_cont",
 ];
 
-fn is_exact(number: &Typed) -> bool {
-    number.ty.form.is_integer() || number.ty.base == pg::NUMERIC
-}
-
 /// Returns clauses that keep only the rows in which a value is not NULL.
 fn without_nulls(clauses: &Clauses, value: &Typed) -> Clauses {
     let known = value.expr.clone().is_not_null();
@@ -108,6 +104,9 @@ impl Analyzer<'_> {
         if clauses.has_star && !arguments.is_empty() {
             return Err(unfit(name));
         }
+        if let Some(value) = self.numeric_aggregate(name, &arguments, clauses)? {
+            return Ok(value);
+        }
         let is_window = clauses.window.is_some();
         match (name, arguments.as_slice()) {
             ("count", []) => arguments.push(Typed::literal(1_i64)),
@@ -118,6 +117,9 @@ impl Analyzer<'_> {
             {
                 arguments[0] = Typed::literal(1_i64);
             }
+            ("bool_and" | "bool_or", [value]) if is_window && value.ty.oid() == pg::BOOL => {
+                return self.truth_of_frame(name, arguments, clauses);
+            }
             ("first" | "last", [_, _]) => return self.first_or_last(name, arguments, clauses),
             ("min" | "max", [value]) if value.ty.labels.is_some() && !value.ty.is_array() => {
                 let rank = Typed::of_form(self.sort_key(value.clone())?, DataType::Int32);
@@ -126,6 +128,11 @@ impl Analyzer<'_> {
             }
             ("min" | "max", [value]) if value.ty.is_array() && !is_window => {
                 return self.outermost_array(name, value, clauses);
+            }
+            ("string_agg", [value, _])
+                if value.ty.oid() == pg::BYTEA && self.is_postgresql() && !clauses.is_distinct =>
+            {
+                return self.joined_bytes(arguments, clauses);
             }
             ("array_agg", [_]) | ("string_agg", [_, _]) if clauses.is_distinct && !is_window => {
                 return self.distinct_values(arguments, clauses);
@@ -144,9 +151,7 @@ impl Analyzer<'_> {
                 )?;
                 return self.implementation("array_to_string", vec![texts, delimiter.clone()]);
             }
-            ("avg", [value]) if self.is_postgresql() && !is_window && is_exact(value) => {
-                return self.exact_mean(value, clauses);
-            }
+
             ("min" | "max", [value])
                 if is_window && matches!(value.ty.form, DataType::Interval(_)) =>
             {
@@ -163,11 +168,28 @@ impl Analyzer<'_> {
         self.library_aggregate(name, arguments, clauses)
     }
 
-    fn exact_mean(&mut self, value: &Typed, clauses: &Clauses) -> Result<Typed> {
-        let exact = self.as_declared(value.clone(), pg::NUMERIC, &[])?;
-        let sum = self.aggregate("sum", vec![exact], clauses)?;
-        let count = self.aggregate("count", vec![value.clone()], clauses)?;
-        self.operator(sum, "/", count)
+    /// `string_agg` of `bytea`, by way of hexadecimal digits.
+    fn joined_bytes(&mut self, arguments: Vec<Typed>, clauses: &Clauses) -> Result<Typed> {
+        let mut digits = Vec::new();
+        for bytes in arguments {
+            let hex = self.expand("encode($1, 'hex')::text", vec![bytes])?;
+            digits.push(self.constant(&hex.expr)?.map_or(hex, Typed::literal));
+        }
+        let joined = self.aggregate("string_agg", digits, clauses)?;
+        self.expand("decode($1::text, 'hex')", vec![joined])
+    }
+
+    /// `bool_and` or `bool_or` over a window. Unlike them, `min` and `max` let rows leave a frame.
+    fn truth_of_frame(
+        &mut self,
+        name: &str,
+        arguments: Vec<Typed>,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        let number = self.expand("$1::integer", arguments)?;
+        let extreme =
+            self.aggregate(if name == "bool_and" { "min" } else { "max" }, vec![number], clauses)?;
+        self.expand("$1 = 1", vec![extreme])
     }
 
     /// `min` or `max` of arrays.
@@ -204,6 +226,7 @@ impl Analyzer<'_> {
         let may_fail = argument.expr.exists(|part| match part {
             Expr::BinaryExpr(both) => Ok(matches!(both.op, Operator::Divide | Operator::Modulo)),
             Expr::Cast(cast) => Ok(is_text(&cast.expr)),
+            Expr::ScalarFunction(call) => Ok(call.name().starts_with("__numeric_")),
             _ => Ok(false),
         })?;
         let Some(filter) = filter.filter(|filter| may_fail && !filter.is_volatile()) else {
@@ -214,7 +237,7 @@ impl Analyzer<'_> {
     }
 
     /// Calls the aggregate of that name, and says of its result what its form does not.
-    fn library_aggregate(
+    pub(super) fn library_aggregate(
         &mut self,
         name: &str,
         mut arguments: Vec<Typed>,
@@ -352,6 +375,9 @@ impl Analyzer<'_> {
             std::iter::once(array).chain(order.map(Typed::literal)).collect(),
         )?;
         let mut sorted = Self::inherit(sorted, &like);
+        if like.is_free() {
+            sorted.expr = numeric::Kernel::Unique.call(vec![sorted.expr]);
+        }
         match arguments.pop() {
             Some(delimiter) => self.implementation("array_to_string", vec![sorted, delimiter]),
             None => {
@@ -397,7 +423,7 @@ impl Analyzer<'_> {
                 let share = if share.ty.form.is_string() {
                     self.convert(share.clone(), &self.usual(pg::FLOAT8))?
                 } else {
-                    share.clone()
+                    Self::unfreed(share.clone())
                 };
                 Ok(Self::inherit(
                     self.implementation(

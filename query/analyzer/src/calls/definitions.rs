@@ -18,10 +18,11 @@ use super::postgresql::check_constants;
 use crate::analyzer::Analyzer;
 use crate::expr::Choice;
 use crate::expr::casts::is_half;
+use crate::expr::numerics::{free_call, freed};
 use crate::typed::{Origin, Typed};
 
 /// A function with so many arguments, and the name of its implementation.
-const RENAMED: [(&str, usize, &str); 20] = [
+const RENAMED: [(&str, usize, &str); 23] = [
     ("array_remove", 2, WITHOUT),
     ("array_replace", 3, "array_replace_all"),
     ("ceiling", 1, "ceil"),
@@ -31,6 +32,9 @@ const RENAMED: [(&str, usize, &str); 20] = [
     ("exact_count", 0, "count"),
     ("exact_count", 1, "count"),
     ("gen_random_uuid", 0, "uuid"),
+    ("uuid_generate_v4", 0, "uuid"),
+    ("public.uuid_generate_v4", 0, "uuid"),
+    ("public.gen_random_uuid", 0, "uuid"),
     ("log", 1, "log10"),
     ("position", 2, "strpos"),
     ("rate", 2, "counter_rate"),
@@ -106,6 +110,9 @@ impl Analyzer<'_> {
         if self.is_postgresql() {
             check_constants(name, &arguments)?;
         }
+        if !clauses.within_group.is_empty() && super::derived::HYPOTHETICAL.contains(&name) {
+            return self.hypothetical(name, &arguments, clauses);
+        }
         if clauses.window.is_some() || self.is_aggregate(written, arguments.len()) {
             return self.aggregate(name, arguments, clauses);
         }
@@ -143,6 +150,16 @@ impl Analyzer<'_> {
     }
 
     fn plain(&mut self, name: &str, mut arguments: Vec<Typed>) -> Result<Typed> {
+        if let Some(value) = self.of_numerics(name, &arguments)? {
+            return Ok(value);
+        }
+        let is_text =
+            |arguments: &[Typed]| arguments.first().is_some_and(|first| first.ty.base == pg::TEXT);
+        let was_text = is_text(&arguments);
+        self.with_own_scales(name, &mut arguments);
+        if matches!(name, "array_replace_all" | WITHOUT) && !was_text && is_text(&arguments) {
+            return self.implementation(name, arguments).map(freed);
+        }
         // The result has the form of the argument, and the ceiling of 9.5 needs one more digit.
         if let ("ceil" | "floor", [number]) = (name, arguments.as_mut_slice())
             && let DataType::Decimal128(digits @ ..38, scale) = number.ty.form
@@ -171,6 +188,9 @@ impl Analyzer<'_> {
 
     /// Computes the functions that look at their arguments; `None` for any other.
     fn special(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
+        if let Some(value) = self.derived(name, arguments)? {
+            return Ok(Some(value));
+        }
         let all = || arguments.to_vec();
         let value = match (name, arguments) {
             ("nvl" | "ifnull", [first, second])
@@ -285,6 +305,11 @@ impl Analyzer<'_> {
             let best = self.implementation(name, ranks)?;
             return self.label_at(best, &ty);
         }
+        if ty.is_free()
+            && (matches!(name, "greatest" | "least") || (name, arguments.len()) == ("nullif", 2))
+        {
+            return free_call(name, arguments);
+        }
         if let Some(value) = self.chosen_span(name, &arguments)? {
             return Ok(value);
         }
@@ -294,7 +319,7 @@ impl Analyzer<'_> {
         if name == "nullif" && self.is_postgresql() {
             // It has the type that `=` gives its left operand.
             let resolved = typing::resolve_operator("=", &[first.oid(), ty.oid()]);
-            if let Some(left) = resolved.ok().filter(|_| !first.is_unknown() && !ty.is_array()) {
+            if let Some(left) = resolved.ok().filter(|_| !ty.is_array()) {
                 return self.as_declared(value.with_type(ty), left.arguments[0], &[]);
             }
         }

@@ -11,6 +11,7 @@ use expressions::rules::opaque_casts::hidden;
 use model::sqlstate::UNDEFINED_FUNCTION;
 use typing::{Dialect, Reach, SqlType};
 use values::error::{Error, Result};
+use values::numeric::arrays::{can_cast, has_free};
 
 use crate::analyzer::Analyzer;
 use crate::expr::plain_cast;
@@ -43,6 +44,26 @@ pub(super) fn fit(
     function: &impl UDFCoercionExt,
     arguments: Vec<Typed>,
 ) -> Result<(Vec<Expr>, Vec<FieldRef>)> {
+    if !arguments.iter().any(|argument| has_free(&argument.ty.form)) {
+        return fit_as_given(function, arguments);
+    }
+    let as_doubles = arguments.iter().cloned().map(Analyzer::unfreed).collect();
+    fit_as_given(function, arguments.clone()).or_else(|_| {
+        // The doubles only find the forms: a function of texts gets every digit.
+        let (_, wanted) = fit_as_given(function, as_doubles)?;
+        let exprs = arguments
+            .into_iter()
+            .zip(&wanted)
+            .map(|(argument, field)| plain_cast(argument, field.data_type()))
+            .collect();
+        Ok((exprs, wanted))
+    })
+}
+
+fn fit_as_given(
+    function: &impl UDFCoercionExt,
+    arguments: Vec<Typed>,
+) -> Result<(Vec<Expr>, Vec<FieldRef>)> {
     let field = |argument: &Typed| match argument.ty.reach {
         Reach::Stored => argument.ty.field("", Dialect::Cnosdb),
         _ => argument.ty.clone().with_reach(Reach::Nowhere).field("", Dialect::Cnosdb),
@@ -54,9 +75,8 @@ pub(super) fn fit(
         refusal(function.name(), function.coerce_types(&forms).err().unwrap_or(error))
     })?;
     let pairs = arguments.iter().zip(&wanted);
-    let can_cast = |(argument, field): (&Typed, &FieldRef)| {
-        datafusion::arrow::compute::can_cast_types(&argument.ty.form, field.data_type())
-    };
+    let can_cast =
+        |(argument, field): (&Typed, &FieldRef)| can_cast(&argument.ty.form, field.data_type());
     if wanted.len() != arguments.len() || !pairs.into_iter().all(can_cast) {
         return Err(unfit(function.name()));
     }

@@ -52,13 +52,6 @@ enum Attempt {
     None,
 }
 
-/// Returns whether a double would lose its digits as a `numeric`, which has ten behind the point. It stays a double then.
-fn is_cut(value: &Typed, declared: &SqlType, arguments: &[SqlType]) -> bool {
-    value.ty.form.is_floating()
-        && declared.base == pg::NUMERIC
-        && arguments.iter().any(|argument| argument.base == pg::NUMERIC)
-}
-
 impl Analyzer<'_> {
     /// Analyzes a call without clauses.
     pub(crate) fn function(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
@@ -87,6 +80,11 @@ impl Analyzer<'_> {
         let resolved = resolve_function(name, &types.iter().map(SqlType::oid).collect::<Vec<_>>());
         let has_literals = arguments.iter().any(|argument| argument.origin == Origin::Quoted);
         let attempts: &[Attempt] = match &resolved {
+            Err(Unresolved::Ambiguous)
+                if self.is_postgresql() && !arguments.iter().any(Typed::is_parameter) =>
+            {
+                &[]
+            }
             Err(_) => &[Attempt::None],
             Ok(_) if self.is_postgresql() => &[Attempt::All, Attempt::None],
             // Released versions bin a quoted time as one without a zone.
@@ -125,8 +123,8 @@ impl Analyzer<'_> {
         let has_fraction =
             matches!(&otherwise.origin, Origin::Number(number) if !number.is_integer());
         match self.is_postgresql() {
-            true => otherwise.ty.form.is_numeric() && otherwise.ty.form != value.ty.form,
-            false => has_fraction && value.ty.form.is_integer(),
+            true => otherwise.ty.is_number() && otherwise.ty.form != value.ty.form,
+            false => value.ty.is_free() || (has_fraction && value.ty.form.is_integer()),
         }
     }
 
@@ -182,10 +180,7 @@ impl Analyzer<'_> {
                 && (value.ty.reach == Reach::Nowhere || self.is_postgresql())
             {
                 (value.ty.base, value.ty.labels) = (declared.base, declared.labels);
-            } else if self.is_postgresql()
-                && !declared.is_object()
-                && !is_cut(&value, &declared, arguments)
-            {
+            } else if self.is_postgresql() && !declared.is_object() {
                 value = self.convert(value.clone(), &declared).unwrap_or(value);
             }
         }

@@ -1,17 +1,13 @@
 //! Functions whose results differ between the dialects, as `postgresql` has them.
 
-use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use model::sqlstate::INVALID_PARAMETER_VALUE;
-use typing::SqlType;
+
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
 use crate::analyzer::Analyzer;
 use crate::typed::Typed;
-
-/// The form of a `numeric` without a fraction.
-const WHOLE: DataType = DataType::Decimal128(38, 0);
 
 /// Functions of one match of a regular expression, and the place of their flags.
 const OF_ONE_MATCH: [(&str, usize); 7] = [
@@ -53,18 +49,11 @@ impl Analyzer<'_> {
         name: &str,
         arguments: &[Typed],
     ) -> Result<Option<Typed>> {
-        let is_exact = |value: &Typed| matches!(value.ty.form, DataType::Decimal128(..));
         let mut all = arguments.to_vec();
         let value = match (name, arguments) {
-            ("ceil" | "floor" | "round" | "signum" | "trunc", [number]) if is_exact(number) => {
-                let whole = self.implementation(name, all)?;
-                self.convert(whole, &SqlType::of_form(WHOLE))?
+            ("signum", [number]) if number.ty.form.is_floating() => {
+                self.expand("nanvl(own.signum($1), 0.0)", all)?
             }
-            ("div", [left, right]) if is_exact(left) && is_exact(right) => {
-                let whole = self.expand("($1 - $1 % $2) / $2", all)?;
-                self.convert(whole, &SqlType::of_form(WHOLE))?
-            }
-            // Their implementations for decimals keep too few digits.
             ("log" | "pow" | "power", _) => {
                 for number in all.iter_mut().filter(|one| one.ty.form.is_numeric()) {
                     *number = self.convert(number.clone(), &self.usual(pg::FLOAT8))?;

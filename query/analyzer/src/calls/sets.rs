@@ -68,6 +68,9 @@ impl Analyzer<'_> {
                 return Ok(None);
             }
             ("generate_series", _) => {
+                if let Some(array) = Self::numeric_series(arguments) {
+                    return self.rows_of(array, name).map(Some);
+                }
                 is_narrow =
                     arguments.iter().all(|one| one.is_sent_as_integer() || one.ty.form.is_null());
                 let arguments = self.series_arguments(name, arguments.to_vec())?;

@@ -45,8 +45,8 @@ const LONG_UNITS: [(&[&str], i64, i64); 3] = [
     (&["millennium", "millennia"], 1, 1000),
 ];
 
-/// The digits of a fraction that `extract` has as a `numeric`.
-const EXTRACTED: DataType = DataType::Decimal128(38, 6);
+/// The digits that `extract` has as a `numeric`.
+const EXTRACTED_DIGITS: u8 = 24;
 
 /// Returns whether the third argument of `date_bin_gapfill` is a zone, and no origin.
 fn is_zone(text: &str) -> bool {
@@ -55,13 +55,16 @@ fn is_zone(text: &str) -> bool {
         && (is_name || Zone::named(text).is_some())
 }
 
-/// Returns whether an expression is `'infinity'` or `'-infinity'` of some type.
-fn is_infinite(expr: &Expr) -> bool {
+/// The parts that are infinite if their time is, and those that are NULL then.
+const GROWING: [&str; 7] =
+    ["century", "decade", "epoch", "isoyear", "julian", "millennium", "year"];
+const CYCLING: [&str; 7] = ["day", "dow", "doy", "isodow", "month", "quarter", "week"];
+
+/// Returns the text of an expression that is `'infinity'` or `'-infinity'` of some type.
+fn infinite(expr: &Expr) -> Option<&str> {
     match expr {
-        Expr::Cast(cast) => is_infinite(&cast.expr),
-        other => {
-            other.as_literal().and_then(|text| text.try_as_str()?).and_then(infinity).is_some()
-        }
+        Expr::Cast(cast) => infinite(&cast.expr),
+        other => other.as_literal()?.try_as_str()?.filter(|text| infinity(text).is_some()),
     }
 }
 
@@ -89,7 +92,7 @@ impl Analyzer<'_> {
                     vec![time.clone(), Typed::literal(*first), Typed::literal(*length)],
                 )?
             }
-            ("isfinite", [time]) if is_infinite(&time.expr) => Typed::literal(false),
+            ("isfinite", [time]) if infinite(&time.expr).is_some() => Typed::literal(false),
             ("age", [id]) if id.ty.base == pg::XID => {
                 self.implementation("xid_age", vec![id.clone()])?
             }
@@ -135,6 +138,17 @@ impl Analyzer<'_> {
         };
         let text = text.to_ascii_lowercase();
         let is_named = |names: &[&str]| names.contains(&text.as_str());
+        match infinite(&time.expr) {
+            Some(sign) if is_named(&GROWING) => return self.input(sign, &double),
+            Some(_) if is_named(&CYCLING) => return Typed::null_of(double),
+            _ => {}
+        }
+        let scale = match text.trim_end_matches('s') {
+            _ if time.ty.base == pg::DATE => 0,
+            "microsecond" => 0,
+            "millisecond" => 3,
+            _ => 6,
+        };
         let of_span =
             LONG_UNITS.iter().find(|unit| time.ty.oid() == pg::INTERVAL && is_named(unit.0));
         let value = match (of_span, PARTS.iter().find(|(names, _)| is_named(names))) {
@@ -152,7 +166,8 @@ impl Analyzer<'_> {
             return self.convert(value, &double);
         }
         if name == "extract" && self.is_postgresql() && value.ty.form.is_floating() {
-            return self.convert(value, &SqlType::of_form(EXTRACTED));
+            let ty = SqlType::of_form(DataType::Decimal128(EXTRACTED_DIGITS, scale));
+            return Ok(Typed::new(crate::expr::plain_cast(value, &ty.form), ty));
         }
         Ok(value)
     }

@@ -29,6 +29,7 @@ use super::implementations::{fit, refusal, unfit};
 use super::sets::has_set;
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, refuse, wrong_argument};
+use crate::expr::numerics::keyed;
 use crate::expr::{Choice, plain_cast};
 use crate::typed::{Origin, Typed};
 
@@ -156,7 +157,7 @@ impl Analyzer<'_> {
         let ast::WindowSpec { window_name: _resolved, partition_by, order_by, window_frame } =
             window;
         let partitions = self.exprs(partition_by)?.into_iter().filter(|key| !key.is_constant());
-        let partitions: Vec<Expr> = partitions.map(|key| key.expr).collect();
+        let partitions: Vec<Expr> = partitions.map(|key| keyed(key).expr).collect();
         let mut keys = self.sort_keys(order_by)?;
         if partitions.iter().chain(keys.iter().map(|key| &key.value.expr)).any(has_window) {
             return Err(invalid("window functions are not allowed in window definitions"));
@@ -190,7 +191,7 @@ impl Analyzer<'_> {
                 self.usual(pg::INTERVAL)
             }
             (WindowFrameUnits::Range, Some(key)) if key.form.is_numeric() || !has_offset => {
-                key.clone()
+                keyed(keys[0].value.clone()).ty
             }
             (WindowFrameUnits::Range, Some(key)) => {
                 return Err(Error::unsupported(format!(
@@ -259,7 +260,7 @@ impl Analyzer<'_> {
         }
         let read_as = if ty.form.is_integer() { self.usual(pg::INT8) } else { ty.clone() };
         if !value.ty.is_unknown()
-            && (if is_span { value.ty.oid() != pg::INTERVAL } else { !value.ty.form.is_numeric() })
+            && (if is_span { value.ty.oid() != pg::INTERVAL } else { !value.ty.is_number() })
         {
             return Err(wrong_argument(&units.to_string(), &read_as.name(), &value.ty));
         }

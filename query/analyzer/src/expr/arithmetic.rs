@@ -13,9 +13,10 @@ use values::error::Result;
 use values::pg_type as pg;
 
 use super::literals::short;
+use super::numerics::free_call;
 use super::plain_cast;
 use crate::analyzer::Analyzer;
-use crate::errors::no_operator;
+use crate::errors::{ambiguous_operator, no_operator};
 use crate::typed::{Origin, Typed};
 
 /// The decimal that holds any integer.
@@ -121,6 +122,10 @@ impl Analyzer<'_> {
         let Some(op) = operator_of(symbol) else { return Ok(None) };
         let (left, right) = (self.beside(left, &right.ty)?, right);
         let right = self.beside(right, &left.ty)?;
+        if op.is_numerical_operators() && self.needs_free(&left.ty, symbol, &right.ty) {
+            return free_call(symbol, vec![left, right]).map(Some);
+        }
+        let (left, right) = (Self::unfreed(left), Self::unfreed(right));
         if left.ty.form.is_temporal() || right.ty.form.is_temporal() {
             return self.of_times(left, op, right);
         }
@@ -187,11 +192,7 @@ impl Analyzer<'_> {
         let is_decimal = |value: &Typed| matches!(value.ty.form, DataType::Decimal128(..));
         let are_exact =
             [&left, &right].iter().all(|value| is_decimal(value) || value.ty.form.is_integer());
-        let is_numeric = |value: &Typed| {
-            is_decimal(value)
-                || value.ty.is_sum
-                || (self.is_postgresql() && value.ty.base == pg::NUMERIC)
-        };
+        let is_numeric = |value: &Typed| is_decimal(value) || value.ty.is_sum;
         if op == Operator::Divide && are_exact && (is_numeric(&left) || is_numeric(&right)) {
             let decimal = |value: Typed| {
                 if is_decimal(&value) {
@@ -201,6 +202,19 @@ impl Analyzer<'_> {
                 }
             };
             return self.scalar(&divide_numeric(), vec![decimal(left), decimal(right)]).map(Some);
+        }
+        if op == Operator::Multiply
+            && self.is_postgresql()
+            && left.ty.form.is_floating()
+            && right.ty.form.is_floating()
+        {
+            let form = if left.ty.form == right.ty.form {
+                left.ty.form.clone()
+            } else {
+                DataType::Float64
+            };
+            let factors = vec![plain_cast(left, &form), plain_cast(right, &form)];
+            return Ok(Some(Typed::of_form(numeric::Kernel::FloatProduct.call(factors), form)));
         }
         // In 32 bits, `hours * 3600 * 1000000` would overflow for all but 0.
         let product = factor(&left.expr).saturating_mul(factor(&right.expr));
@@ -311,6 +325,10 @@ impl Analyzer<'_> {
                 if value.ty.base == pg::NUMERIC && *form == DataType::Float64 =>
             {
                 Ok(Self::exact_double(-number.as_ref()))
+            }
+            _ if value.ty.is_free() => free_call("negate", vec![value]),
+            _ if value.ty.is_unknown() && self.is_postgresql() && !value.is_parameter() => {
+                Err(ambiguous_operator("- unknown"))
             }
             _ if value.ty.is_unknown() && !form.is_null() => {
                 let value = self.convert(value, &self.usual(pg::FLOAT8))?;

@@ -27,7 +27,7 @@ const COMPARISONS_MAX: usize = 1_000;
 
 /// `$1 op ALL ($2)` of an array that is computed, where `{}` is what makes it false.
 const ALL_OF_ARRAY: &str = "CASE WHEN $2 IS NULL THEN NULL WHEN own.cardinality($2) = 0 THEN true WHEN $1 IS NULL THEN NULL
-    WHEN {} THEN false WHEN own.array_position($2, NULL) IS NOT NULL THEN NULL ELSE true END";
+    WHEN {} THEN false WHEN own.array_position($2, $3) IS NOT NULL THEN NULL ELSE true END";
 
 /// For each comparison: what makes it false of some element, and the comparison that is its opposite.
 const REFUTATIONS: [(&str, &str, &str); 5] = [
@@ -167,7 +167,7 @@ impl Analyzer<'_> {
     }
 
     fn position_in_array(&mut self, index: Typed) -> Result<Typed> {
-        if !index.ty.form.is_numeric() && !index.ty.is_unknown() {
+        if !index.ty.is_number() && !index.ty.is_unknown() {
             return Err(Error::new(DATATYPE_MISMATCH, "array subscript must have type integer"));
         }
         self.convert(index, &self.usual(pg::INT8))
@@ -181,12 +181,14 @@ impl Analyzer<'_> {
             return match (&value.ty.form, index.text()) {
                 (DataType::Map(..), _) => self.implementation("get_field", vec![value, index]),
                 (DataType::Struct(_), Some(name)) => self.field(value.clone(), name),
-                (DataType::Utf8, _) => {
+                (DataType::Utf8, _)
+                    if !(self.is_postgresql() && value.origin == Origin::Quoted) =>
+                {
                     let (ty, key) =
                         (part_of(&value.ty).with_reach(Reach::Nowhere), self.text_of(index)?);
                     Ok(self.implementation("jsonb_extract_path", vec![value, key])?.with_type(ty))
                 }
-                (DataType::Null, _) => Ok(value),
+                (DataType::Null, _) if !self.is_postgresql() => Ok(value),
                 _ => {
                     let message = format!(
                         "cannot subscript type {} because it does not support subscripting",
@@ -276,7 +278,9 @@ impl Analyzer<'_> {
             std::cmp::Ordering::Greater => "array_append",
             std::cmp::Ordering::Less => "array_prepend",
         };
-        let joined = fitting(self.implementation(function, vec![left, right]))?;
+        let mut both = vec![left, right];
+        self.with_own_scales(function, &mut both);
+        let joined = fitting(self.implementation(function, both))?;
         Ok(joined.map(|joined| Self::inherit(joined, &like)))
     }
 
@@ -292,6 +296,7 @@ impl Analyzer<'_> {
             "@>" => (array_search::contains(), vec![left, right]),
             _ => (array_search::contains(), vec![right, left]),
         };
+        let arguments = self.numeric_keys(arguments)?;
         fitting(self.scalar(&function, arguments))
     }
 
@@ -419,6 +424,8 @@ impl Analyzer<'_> {
         while array.ty.dimensions() > 1 && !value.ty.is_array() {
             array = self.implementation("flatten", vec![array])?;
         }
+        let mut both = self.numeric_keys(vec![value, array])?;
+        let (value, array) = (both.remove(0), both.remove(0));
         if symbol == if is_all { "<>" } else { "=" } {
             let found =
                 fitting(self.implementation(HAS_ELEMENT, vec![array, value]))?.ok_or(missing)?;
@@ -435,9 +442,15 @@ impl Analyzer<'_> {
             element.labels.is_some() && symbol.contains(['<', '>']) && symbol != "<>",
             "the order of enums in a computed array",
         )])?;
-        let holds =
-            fitting(self.expand(&ALL_OF_ARRAY.replace("{}", refutation), vec![value, array]))?
-                .ok_or(missing)?;
+        let null = if array.ty.base == pg::BYTEA {
+            Typed::null_of(array.ty.element())?
+        } else {
+            Typed::null()
+        };
+        let holds = fitting(
+            self.expand(&ALL_OF_ARRAY.replace("{}", refutation), vec![value, array, null]),
+        )?
+        .ok_or(missing)?;
         Ok(negated_if(!is_all, holds.expr))
     }
 }

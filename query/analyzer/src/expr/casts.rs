@@ -77,6 +77,14 @@ impl Analyzer<'_> {
         if value.origin == Origin::Quoted {
             return self.cast_to(value, &target).or_else(|_| Typed::null_of(target.ty));
         }
+        if value.ty.is_free() {
+            value = self.text_of(value)?;
+        }
+        if target.ty.is_free() {
+            return Err(
+                Error::unsupported("TRY_CAST to this numeric").hint("declare at most 38 digits")
+            );
+        }
         if !can_cast_types(&value.ty.form, &target.ty.form) {
             return Err(no_cast(&value.ty, &target.ty));
         }
@@ -161,6 +169,13 @@ impl Analyzer<'_> {
         {
             return Err(no_cast(&value.ty, &target.ty));
         }
+        if matches!(target.modifier, Modifier::FreeDigits(..))
+            && Self::items(&value).is_none()
+            && !value.is_null()
+        {
+            return Err(Error::unsupported("a cast of a computed array to these digits")
+                .hint("cast it to numeric[]"));
+        }
         // `int[][]` is the type `int[]`: a text has its own dimensions.
         let mut ty = if value.ty.form.is_string() { element.ty.array() } else { target.ty.clone() };
         if target.modifier == Modifier::None && ty.base == pg::NUMERIC {
@@ -173,6 +188,7 @@ impl Analyzer<'_> {
     fn free_numeric(&self, value: &Typed) -> SqlType {
         let (from, usual) = (value.ty.element(), self.usual(pg::NUMERIC));
         match (&value.origin, &from.form) {
+            _ if from.is_free() => from,
             (Origin::Number(number), _) if value.is_constant() => {
                 decimal(number).map_or(usual, |own| SqlType::of_form(own.data_type()))
             }
@@ -190,7 +206,9 @@ impl Analyzer<'_> {
         let mut ty = target.ty.clone();
         let is_column = matches!(value.expr, Expr::Column(_));
         match (&ty.form, target.modifier) {
-            (DataType::Decimal128(..), Modifier::None) => ty = self.free_numeric(&value),
+            (form, Modifier::None) if form.is_decimal() || ty.is_free() => {
+                ty = self.free_numeric(&value)
+            }
             (DataType::Timestamp(_, zone), Modifier::Precision(digits))
                 if value.text().and_then(bound).is_some() =>
             {
@@ -223,13 +241,17 @@ impl Analyzer<'_> {
         let mut value = self.convert(value, &ty)?;
         let is_double = ty.form.is_floating()
             && (matches!(value.origin, Origin::Number(_)) || is_half(&value.expr));
-        if is_double || (is_column && matches!(value.expr, Expr::Column(_))) {
+        if is_double || (is_column && !ty.is_free() && matches!(value.expr, Expr::Column(_))) {
             // It is no longer an exact literal, or that column of its table.
             value = Typed::new(cast(value.expr, ty.form.clone()), value.ty);
         }
         match target.modifier {
             Modifier::None => Ok(value),
             Modifier::Digits => self.convert(value, &ty),
+            Modifier::FreeDigits(precision, scale) => super::numerics::free_call(
+                "fit",
+                vec![value, Typed::literal(precision), Typed::literal(scale)],
+            ),
             Modifier::Length(most) => {
                 let most = Typed::literal(i64::try_from(most).unwrap_or(i64::MAX));
                 let cut = self.implementation("left", vec![value, most])?;

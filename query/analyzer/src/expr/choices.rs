@@ -11,11 +11,13 @@ use model::sqlstate::DATATYPE_MISMATCH;
 use typing::{Reach, SqlType, common_type};
 use values::error::{Error, Result};
 use values::named::is_reg;
+use values::numeric::arrays::has_free;
 use values::pg_type as pg;
 
 use super::conversions::with_elements;
+use super::numerics::common_form;
 use crate::analyzer::Analyzer;
-use crate::errors::Located;
+use crate::errors::{Located, no_operator};
 use crate::typed::{Origin, Typed};
 
 /// The construct that wants a common type.
@@ -62,7 +64,11 @@ impl Choice<'_> {
         let pair = common_type(&oids)
             .err()
             .map(|pair| pair.map(|oid| oids.iter().position(|one| *one == oid).unwrap_or(0)));
-        let [first, second] = pair.unwrap_or([0, types.len() - 1]).map(|at| types[at].name());
+        let [first, second] = pair.unwrap_or([0, types.len() - 1]).map(|at| types[at]);
+        if name == "NULLIF" {
+            return no_operator(Some(first), "=", second);
+        }
+        let (first, second) = (first.name(), second.name());
         Error::new(
             DATATYPE_MISMATCH,
             format!("{name} types {first} and {second} cannot be matched"),
@@ -106,6 +112,13 @@ fn widest_decimal<'a>(forms: impl Iterator<Item = &'a DataType>) -> Option<DataT
     exact.try_fold(DataType::Decimal128(1, 0), |all, form| binary_numeric_coercion(&all, form))
 }
 
+/// Returns a constant decimal in another form, if that holds it.
+fn exactly_as(value: &Typed, to: &SqlType) -> Option<Typed> {
+    let own = value.expr.as_literal().filter(|_| to.form.is_decimal())?;
+    let other = own.cast_to(&to.form).ok()?;
+    (other.cast_to(&value.ty.form).ok()? == *own).then(|| Typed::literal(other))
+}
+
 /// Returns whether a part of a CASE is volatile, or may fail for the rows that do not reach it.
 fn must_be_lazy(case: &Case) -> bool {
     let may_fail = |part: &Expr| match part {
@@ -128,7 +141,11 @@ impl Analyzer<'_> {
         let of_postgresql = common_type(&oids)
             .ok()
             .and_then(|oid| types.iter().find(|ty| ty.oid() == oid).copied());
+        let keeps_scales = self.is_postgresql() || forms.iter().any(has_free);
         let exact = of_postgresql.and_then(|ty| match ty.base {
+            pg::NUMERIC | typing::RECORD if keeps_scales => {
+                forms.iter().try_fold(DataType::Null, |all, form| common_form(&all, form))
+            }
             pg::NUMERIC if forms.iter().any(|form| *form != ty.form) => {
                 let elements: Vec<DataType> = types.iter().map(|ty| ty.element().form).collect();
                 Some(with_elements(ty, &widest_decimal(elements.iter())?))
@@ -136,9 +153,15 @@ impl Analyzer<'_> {
             typing::RECORD => choice.released_form(&forms),
             _ => Some(ty.form.clone()),
         });
-        let released = || choice.released_form(&forms);
-        let form =
-            if self.is_postgresql() { exact.or_else(released) } else { released().or(exact) };
+        // Only a column of the catalog may be a text here and have another type in PostgreSQL.
+        let is_strict = self.is_postgresql()
+            && (!oids.contains(&pg::TEXT)
+                || matches!(choice, Choice::List("NULLIF" | "GREATEST" | "LEAST")))
+            && !types
+                .iter()
+                .any(|ty| ty.is_object() || matches!(ty.base, pg::CHAR | typing::UNKNOWN));
+        let released = || choice.released_form(&forms).filter(|_| !is_strict);
+        let form = if keeps_scales { exact.or_else(released) } else { released().or(exact) };
         let mut common = SqlType::of_form(form.ok_or_else(|| choice.mismatch(types))?);
         let same_form = |ty: &&SqlType| {
             ty.form == common.form
@@ -222,7 +245,15 @@ impl Analyzer<'_> {
             );
             for value in values.iter_mut().filter(|value| value.origin == Origin::Quoted) {
                 *value = match self.convert(value.clone(), &common) {
+                    // Released versions give it the digits of the others, which must not round it.
+                    Ok(read)
+                        if !self.is_postgresql()
+                            && matches!(choice, Choice::List("GREATEST" | "LEAST")) =>
+                    {
+                        exactly_as(&read, &common).unwrap_or(read)
+                    }
                     Ok(read) => read,
+                    Err(error) if self.is_postgresql() => return Err(error),
                     Err(_)
                         if has_released
                             && common.labels.is_none()
@@ -274,6 +305,17 @@ impl Analyzer<'_> {
         let mut conditions = match operand {
             Some(operand) => {
                 let mut compared = self.exprs(std::iter::once(operand).chain(whens))?;
+                if self.is_postgresql()
+                    && compared[0].ty.is_unknown()
+                    && !compared[0].is_parameter()
+                {
+                    compared[0] = self.text_of(compared[0].clone())?;
+                    if let Some(other) = compared.iter().find(|one| {
+                        typing::resolve_operator("=", &[pg::TEXT, one.ty.oid()]).is_err()
+                    }) {
+                        return Err(no_operator(Some(&compared[0].ty), "=", &other.ty));
+                    }
+                }
                 self.leave_texts(&mut compared);
                 self.leave_unreadable(&mut compared);
                 self.by_length(compared, "=").at(operand)?

@@ -167,6 +167,7 @@ impl Analyzer<'_> {
                 .map(|value| self.sort_key(value.with_type(labelled.clone())))
                 .collect();
         }
+        values = self.numeric_keys(values)?;
         let form = compared_form(&values).ok_or_else(|| mismatch(&values))?;
         let common = SqlType::of_form(form);
         for value in &mut values {
@@ -198,7 +199,7 @@ impl Analyzer<'_> {
             Some(definition) => Ok(self
                 .implementation(enums::RANK, vec![value, Typed::literal(&*definition)])?
                 .expr),
-            None => Ok(value.expr),
+            None => Ok(super::numerics::keyed(value).expr),
         }
     }
 

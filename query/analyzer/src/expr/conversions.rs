@@ -1,7 +1,8 @@
 //! Makes a value one of another type. Callers decide whether that may happen without a written cast.
 
 use bigdecimal::RoundingMode;
-use datafusion::arrow::compute::can_cast_types;
+use values::numeric::arrays::{can_cast, has_free};
+
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, cast};
@@ -14,6 +15,7 @@ use values::named::reads_otherwise;
 use values::pg_type as pg;
 
 use super::literals::{decimal, double};
+use super::numerics::{free_cast, freed};
 use crate::analyzer::Analyzer;
 use crate::errors::no_cast;
 use crate::typed::{Origin, Typed};
@@ -23,6 +25,9 @@ use crate::typed::{Origin, Typed};
 pub(crate) fn plain_cast(value: Typed, form: &DataType) -> Expr {
     if value.ty.form == *form {
         return value.expr;
+    }
+    if has_free(&value.ty.form) || has_free(form) {
+        return free_cast(value, form);
     }
     let from = &value.ty.form;
     let is_exact =
@@ -68,6 +73,9 @@ impl Analyzer<'_> {
                     origin: value.origin,
                 });
             }
+            if matches!(to.form, DataType::Decimal256(..)) && value.is_constant() {
+                return self.input(&number.to_plain_string(), to);
+            }
             let scale = match to.form {
                 DataType::Decimal128(_, scale) => Some(scale),
                 ref whole => whole.is_integer().then_some(0),
@@ -87,17 +95,28 @@ impl Analyzer<'_> {
         {
             return Ok(converted.with_type(to.clone()));
         }
-        if !(can_cast_types(&value.ty.form, &to.form) || value.ty.form.is_string() && to.is_array())
-        {
+        if !(can_cast(&value.ty.form, &to.form) || value.ty.form.is_string() && to.is_array()) {
             return Err(no_cast(&value.ty, to));
         }
         let mut value = value;
+        // Arrow would round the binary fraction of a float, and read fewer texts.
+        if self.is_postgresql()
+            && to.form.is_decimal()
+            && (value.ty.form.is_floating() || value.ty.form.is_string())
+        {
+            value = freed(value);
+        }
         if value.ty.base == pg::NUMERIC && value.ty.form.is_floating() && to.form.is_integer() {
             value.expr = round_numeric(value.expr);
         }
         let keeps_origin =
             value.ty.form == to.form || (value.is_constant() && to.form.is_numeric());
-        let origin = if keeps_origin { value.origin.clone() } else { Origin::Computed };
+        let rescales = self.is_postgresql()
+            && value.ty.form != to.form
+            && !matches!(to.form, DataType::Decimal128(_, 0))
+            && !to.form.is_integer();
+        let origin =
+            if keeps_origin && !rescales { value.origin.clone() } else { Origin::Computed };
         Ok(Typed { expr: plain_cast(value, &to.form), ty: to.clone(), origin })
     }
 
@@ -131,6 +150,12 @@ impl Analyzer<'_> {
                     Some(text) => self.input(text, to)?,
                     None => self.expand("left($1, 1)::text", vec![all()])?,
                 }
+            }
+            (pg::INTERVAL, false) if to.oid() == pg::TIME => {
+                self.expand("time '00:00' + $1", vec![all()])?
+            }
+            (pg::JSONB, false) if to.form.is_integer() && self.is_postgresql() => {
+                self.convert(freed(all()), to)?
             }
             (pg::TIME, false) if to.oid() == pg::INTERVAL => self.since_midnight(all()),
             _ => return Ok(None),
@@ -170,7 +195,7 @@ impl Analyzer<'_> {
                 items.into_iter().map(|one| self.convert(one, &item)).collect::<Result<_>>()?;
             return self.array_of(items, item);
         }
-        if !can_cast_types(&value.ty.form, &ty.form) {
+        if !can_cast(&value.ty.form, &ty.form) {
             return Err(no_cast(&value.ty, to));
         }
         Ok(Typed::new(plain_cast(value, &ty.form), ty))
@@ -188,6 +213,14 @@ impl Analyzer<'_> {
         value: &Typed,
         beside: &[&SqlType],
     ) -> Option<SqlType> {
+        // A parameter keeps its own digits, whatever it stands beside.
+        if oid == pg::NUMERIC
+            && self.is_postgresql()
+            && value.is_parameter()
+            && value.ty.is_unknown()
+        {
+            return self.supported(oid);
+        }
         let known = || std::iter::once(&value.ty).chain(beside.iter().copied());
         let same = known().find(|ty| ty.oid() == oid).cloned();
         if let Some(same) = same.filter(|same| {
@@ -196,6 +229,13 @@ impl Analyzer<'_> {
             return Some(SqlType { is_sum: false, ..same.with_reach(Reach::Nowhere) });
         }
         let mut usual = self.supported(oid)?;
+        // A literal needs only its own digits, so that more results keep the fixed form.
+        if let (pg::NUMERIC, Origin::Number(number), true) =
+            (oid, &value.origin, self.is_postgresql())
+            && let Some(own) = decimal(number)
+        {
+            return Some(SqlType::of_form(own.data_type()));
+        }
         let like = known().map(SqlType::element).find(|element| element.base == usual.base);
         match like {
             Some(like) if value.ty.is_unknown() || usual.base == ENUM => {

@@ -9,8 +9,10 @@ use expressions::functions::{json, text_input};
 use model::sqlstate::{INVALID_TEXT_REPRESENTATION, NUMERIC_VALUE_OUT_OF_RANGE};
 use typing::{ENUM, SqlType};
 use values::array::parse_nested;
+use values::date_time::Fault;
 use values::error::{Error, Result};
 use values::infinity::bound;
+use values::numeric::Numeric;
 use values::pg_type as pg;
 
 use super::literals::{PRECISION_MAX, decimal, exact};
@@ -22,6 +24,19 @@ fn invalid(text: &str, ty: &SqlType) -> Error {
         INVALID_TEXT_REPRESENTATION,
         format!("invalid input syntax for type {}: \"{text}\"", ty.name()),
     )
+}
+
+/// Refuses the literals that only released versions read.
+fn check_strictly(text: &str, ty: &SqlType) -> Result<()> {
+    let is_all = |part: &str, test: fn(char) -> bool| !part.is_empty() && part.chars().all(test);
+    let is_refused = match ty.oid() {
+        pg::INTERVAL => values::interval::repeats_unit(text),
+        pg::DATE => {
+            matches!(text.split('-').collect::<Vec<_>>()[..], [_, day, month] if is_all(day, char::is_numeric) && is_all(month, char::is_alphabetic))
+        }
+        _ => false,
+    };
+    if is_refused { Err(Fault::Syntax.error(text, &ty.name())) } else { Ok(()) }
 }
 
 fn boolean(text: &str) -> Option<bool> {
@@ -83,12 +98,23 @@ fn numeric(text: &str, ty: &SqlType) -> Result<Typed> {
 impl Analyzer<'_> {
     /// Reads a text as a value of a type. Digits of a `numeric` and dimensions of an array are those of the text.
     pub(crate) fn input(&mut self, text: &str, ty: &SqlType) -> Result<Typed> {
+        if self.is_postgresql() {
+            check_strictly(text, ty)?;
+        }
         let of_type = |value: ScalarValue| Ok(Typed::new(Expr::Literal(value, None), ty.clone()));
         match &ty.form {
             _ if ty.is_array() => self.array_input(text, ty),
             _ if ty.is_object() => self.convert(Typed::literal(text), ty),
             DataType::Utf8 => self.text_input(text, ty),
             DataType::Boolean => of_type(boolean(text).ok_or_else(|| invalid(text, ty))?.into()),
+            form if ty.is_free() || (self.is_postgresql() && form.is_decimal()) => {
+                super::numerics::constant(Numeric::parse(text)?)
+            }
+            DataType::Decimal256(precision, scale) => {
+                let digits =
+                    Numeric::parse(text)?.fitted((*precision).into(), (*scale).into())?.to_string();
+                of_type(ScalarValue::from(digits).cast_to(&ty.form)?)
+            }
             form if ty.base == pg::NUMERIC && !form.is_floating() => numeric(text, ty),
             form if form.is_integer() => of_type(integer(text, ty)?),
             // Only a later rule knows whether it is compared with, which alone is allowed.

@@ -132,6 +132,9 @@ impl Analyzer<'_> {
     /// Reads what PostgreSQL reads, and the further units of released versions.
     fn interval_in_words(&mut self, text: &str) -> Result<Typed> {
         self.input(text, &self.usual(INTERVAL)).or_else(|error| {
+            if self.is_postgresql() {
+                return Err(error);
+            }
             let read = parse_interval_month_day_nano_config(
                 text,
                 IntervalParseConfig::new(IntervalUnit::Second),

@@ -6,6 +6,7 @@ use datafusion::sql::sqlparser::ast;
 use model::sqlstate::NUMERIC_VALUE_OUT_OF_RANGE;
 use typing::Reach;
 use values::error::{Error, Result};
+use values::numeric::Numeric;
 use values::pg_type::{INT4, NUMERIC};
 
 use crate::analyzer::Analyzer;
@@ -94,12 +95,7 @@ impl Analyzer<'_> {
             }
             (_, Ok(large), _) => Typed::literal(large),
             _ if self.is_postgresql() => {
-                let too_long =
-                    || Error::unsupported(format!("a numeric of more than {PRECISION_MAX} digits"));
-                let number = exact.as_ref().and_then(decimal);
-                Typed::literal(
-                    number.ok_or_else(|| too_long().hint("cast it to double precision"))?,
-                )
+                return super::numerics::constant(Numeric::parse(&digits)?);
             }
             (_, _, Ok(unsigned)) => Typed::literal(unsigned),
             _ => {

@@ -6,7 +6,7 @@ use datafusion::logical_expr::{Expr, Operator};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 use expressions::functions::intervals::OVERLAPS;
 use expressions::functions::json;
-use model::sqlstate::{AMBIGUOUS_FUNCTION, UNDEFINED_FUNCTION};
+use model::sqlstate::UNDEFINED_FUNCTION;
 use sql::parser::PG_CATALOG;
 use typing::{Reach, Resolved, SqlType, Unresolved, resolve_operator};
 use values::error::{Error, Result};
@@ -16,7 +16,7 @@ use super::comparisons::comparison;
 use super::patterns::pattern_operator;
 use super::rows::{is_row, row_operands};
 use crate::analyzer::Analyzer;
-use crate::errors::{Located, no_operator};
+use crate::errors::{Located, ambiguous_operator, no_operator};
 use crate::typed::{Origin, Typed};
 
 /// Operators that are calls: the symbol, the function, and whether its result is a document like its left operand.
@@ -108,6 +108,15 @@ impl Analyzer<'_> {
         let resolved = resolve_operator(symbol, &[left.ty.oid(), right.ty.oid()]);
         let [left, right] = match &resolved {
             Ok(resolved) => self.operands([left, right], symbol, resolved)?,
+            Err(Unresolved::Ambiguous)
+                if self.is_postgresql() && !left.is_parameter() && !right.is_parameter() =>
+            {
+                return Err(ambiguous_operator(&format!(
+                    "{} {symbol} {}",
+                    left.ty.name(),
+                    right.ty.name()
+                )));
+            }
             Err(_) => [left, right],
         };
         let Some(value) = self.computed(left, symbol, right)? else {
@@ -116,17 +125,11 @@ impl Analyzer<'_> {
             return Err(match resolved {
                 Ok(_) => Error::unsupported(format!("operator {call}")),
                 Err(Unresolved::Missing) => no_operator(Some(left), symbol, right),
-                Err(Unresolved::Ambiguous) => {
-                    Error::new(AMBIGUOUS_FUNCTION, format!("operator is not unique: {call}"))
-                        .hint("cast an operand")
-                }
+                Err(Unresolved::Ambiguous) => ambiguous_operator(&call),
             });
         };
         match resolved {
-            // A power of numerics stays a double, as that of `power` does.
-            Ok(resolved) if self.is_postgresql() && symbol != "^" => {
-                self.as_declared(value, resolved.returns, &[])
-            }
+            Ok(resolved) if self.is_postgresql() => self.as_declared(value, resolved.returns, &[]),
             _ => Ok(value),
         }
     }
@@ -272,7 +275,7 @@ impl Analyzer<'_> {
                 } else {
                     value
                 };
-                let is_signed = value.ty.form.is_numeric()
+                let is_signed = value.ty.is_number()
                     || matches!(value.ty.base, pg::INTERVAL | pg::TIMESTAMP | pg::TIMESTAMPTZ);
                 if is_signed { Ok(value) } else { Err(no_operator(None, "+", &value.ty)) }
             }
@@ -293,7 +296,7 @@ impl Analyzer<'_> {
             UnaryOperator::PGAbs => self.spelled("abs", [tree]),
             UnaryOperator::PGSquareRoot | UnaryOperator::PGCubeRoot => {
                 let mut value = self.expr(tree)?;
-                if self.is_postgresql() && value.ty.form.is_numeric() {
+                if self.is_postgresql() && value.ty.is_number() {
                     value = self.convert(value, &self.usual(pg::FLOAT8))?;
                 }
                 self.function(

@@ -67,6 +67,9 @@ impl Analyzer<'_> {
         let escape = escape.ok_or_else(|| {
             Error::unsupported("this ESCAPE").hint("write one character in quotes")
         })?;
+        if self.is_postgresql() {
+            of_like("", &escape)?;
+        }
         let (value, pattern) = (self.expr(tree)?, self.expr(pattern)?);
         let pattern = match (kind, pattern.text()) {
             (Pattern::Similar, Some(text)) if escape.chars().count() <= 1 => {

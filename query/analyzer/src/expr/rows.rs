@@ -189,7 +189,8 @@ impl Analyzer<'_> {
     /// Returns whether values of a type, or its elements, read as `(1,a)` and not as `{c0: 1, c1: a}` does in released
     /// versions.
     pub(crate) fn is_written_as_record(&self, ty: &SqlType) -> bool {
-        matches!(ty.element().form, DataType::Struct(_))
+        ty.base == typing::RECORD
+            && matches!(ty.element().form, DataType::Struct(_))
             && (self.is_postgresql() || (ty.reach == Reach::Stored && !ty.is_array()))
     }
 

@@ -2,14 +2,15 @@
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::sql::sqlparser::ast;
-use model::sqlstate::{INVALID_PARAMETER_VALUE, UNDEFINED_OBJECT};
+use model::ordinary::ColumnType;
+use model::sqlstate::UNDEFINED_OBJECT;
 use sql::ast::{element_type, parts};
 use typing::{BPCHAR, SqlType};
+use values::column_types;
 use values::error::{Error, Result};
 use values::pg_type as pg;
 use values::types::short_name;
 
-use super::literals::PRECISION_MAX;
 use crate::analyzer::Analyzer;
 
 /// Types of PostgreSQL's catalog that are plain texts here.
@@ -29,32 +30,11 @@ pub(super) enum Modifier {
     Length(u64),
     /// Those of a `numeric`, which its form has.
     Digits,
+    /// Those of a `numeric` in the free form.
+    FreeDigits(u16, i16),
     /// The digits of a fraction of a second.
     Precision(u64),
     Interval(Option<ast::IntervalFields>, Option<u64>),
-}
-
-fn digits(digits: &ast::ExactNumberInfo) -> Result<Option<DataType>> {
-    let (precision, scale) = match *digits {
-        ast::ExactNumberInfo::None => return Ok(None),
-        ast::ExactNumberInfo::Precision(precision) => (precision, 0),
-        ast::ExactNumberInfo::PrecisionAndScale(precision, scale) => (precision, scale),
-    };
-    if !(1..=1000).contains(&precision) {
-        let message = format!("NUMERIC precision {precision} must be between 1 and 1000");
-        return Err(Error::new(INVALID_PARAMETER_VALUE, message));
-    }
-    match (u8::try_from(precision), i8::try_from(scale)) {
-        (Ok(precision @ ..=PRECISION_MAX), Ok(scale @ 0..))
-            if scale.unsigned_abs() <= precision =>
-        {
-            Ok(Some(DataType::Decimal128(precision, scale)))
-        }
-        (Ok(precision @ ..=76), Ok(scale @ 0..)) if scale.unsigned_abs() <= precision => {
-            Ok(Some(DataType::Decimal256(precision, scale)))
-        }
-        _ => Err(Error::unsupported(format!("numeric({precision}, {scale})"))),
-    }
 }
 
 fn length(length: Option<&ast::CharacterLength>, otherwise: Modifier) -> Modifier {
@@ -88,15 +68,7 @@ impl Analyzer<'_> {
             }
             Sql::Float(_) => (pg::FLOAT8, Modifier::None),
             Sql::Numeric(written) | Sql::Decimal(written) | Sql::Dec(written) => {
-                match digits(written)? {
-                    Some(form) => {
-                        return Ok(Target {
-                            ty: SqlType::of_form(form),
-                            modifier: Modifier::Digits,
-                        });
-                    }
-                    None => (pg::NUMERIC, Modifier::None),
-                }
+                return self.numeric_target(written);
             }
             Sql::String(_) => (pg::TEXT, Modifier::None),
             Sql::Char(most) | Sql::Character(most) => {
@@ -134,6 +106,31 @@ impl Analyzer<'_> {
         Ok(Target { ty: self.usual(oid), modifier })
     }
 
+    fn numeric_target(&self, digits: &ast::ExactNumberInfo) -> Result<Target> {
+        let declared = match *digits {
+            ast::ExactNumberInfo::None => {
+                return Ok(Target { ty: self.usual(pg::NUMERIC), modifier: Modifier::None });
+            }
+            ast::ExactNumberInfo::Precision(precision) => column_types::numeric(precision, 0)?,
+            ast::ExactNumberInfo::PrecisionAndScale(precision, scale) => {
+                column_types::numeric(precision, scale)?
+            }
+        };
+        let (form, modifier) = match declared {
+            // Released versions compute these in 256 bits, and send them as texts.
+            ColumnType::FreeNumeric(Some((precision @ ..=76, scale @ 0..)))
+                if scale.unsigned_abs() <= precision && !self.is_postgresql() =>
+            {
+                (DataType::Decimal256(precision as u8, scale as i8), Modifier::Digits)
+            }
+            ColumnType::FreeNumeric(Some((precision, scale))) => {
+                (column_types::arrow_type(&declared), Modifier::FreeDigits(precision, scale))
+            }
+            _ => (column_types::arrow_type(&declared), Modifier::Digits),
+        };
+        Ok(Target { ty: SqlType::of_form(form), modifier })
+    }
+
     fn named_type(&mut self, path: &[String], has_arguments: bool) -> Result<Target> {
         let name = path.last().map_or("", String::as_str);
         let own = typing::type_named(name);
@@ -144,6 +141,9 @@ impl Analyzer<'_> {
             }
             (None, Some(_)) if TEXTS.contains(&name) => Some(self.usual(pg::TEXT)),
             (None, Some(oid)) => self.supported(oid),
+            (None, None) if name == sql::statement::ordinary::FREE_NUMERIC => {
+                Some(SqlType::of_form(values::numeric::arrays::free_form()))
+            }
             (None, None) => {
                 return Err(Error::new(
                     UNDEFINED_OBJECT,

@@ -124,6 +124,10 @@ impl Analyzer<'_> {
             function_name(name)?
         };
         let analyze = |own: &mut Self| {
+            let own_name = alias_name(alias).or_else(|| path.last().cloned()).unwrap_or_default();
+            if let Some(rows) = own.routine_rows(name, list, &own_name)? {
+                return Ok(rows);
+            }
             let mut clauses = Clauses::default();
             let arguments = own.arguments(&called, list, &mut clauses)?;
             refuse(&[(clauses.has_star, "* as an argument of a function in FROM")])?;
@@ -212,7 +216,7 @@ impl Analyzer<'_> {
     }
 
     /// Returns the rows of a select list without FROM.
-    fn without_table(&mut self, mut list: Vec<(String, Typed)>) -> Result<Rows> {
+    pub(crate) fn without_table(&mut self, mut list: Vec<(String, Typed)>) -> Result<Rows> {
         let one_row = LogicalPlanBuilder::empty(true).build()?;
         let plan = set_returning::expand(
             self,
@@ -286,6 +290,10 @@ impl Analyzer<'_> {
     }
 
     fn series(&mut self, name: &str, written: Vec<Typed>, is_numbered: bool) -> Result<Rows> {
+        if let Some(array) = Self::numeric_series(&written).filter(|_| name != "range") {
+            let value = self.rows_of(array, name)?;
+            return self.without_table(vec![(name.to_owned(), value)]);
+        }
         let types: Vec<i32> = written.iter().map(|one| one.ty.oid()).collect();
         let is_narrow = name != "range" && written.iter().all(Typed::is_sent_as_integer);
         let Ok(arguments) = self.series_arguments(name, written.clone()) else {

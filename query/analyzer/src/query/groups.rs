@@ -6,7 +6,10 @@ use std::sync::Arc;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::functions_aggregate::expr_fn::count;
-use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, Projection, lit};
+use datafusion::functions_window::expr_fn::first_value;
+use datafusion::logical_expr::{
+    Aggregate, Expr, ExprFunctionExt, GroupingSet, LogicalPlan, Projection, Window, lit,
+};
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Location;
 use model::sqlstate::{GROUPING_ERROR, STATEMENT_TOO_COMPLEX, WINDOWING_ERROR};
@@ -16,7 +19,7 @@ use values::error::{Error, Result};
 use super::list::Item;
 use super::order::{named_item, written_item};
 use super::select::Block;
-use super::{extended, set_returning};
+use super::{equal_rows, extended, set_returning};
 use crate::analyzer::{Analyzer, UniqueNames};
 use crate::errors::{INVALID_RECURSION, Located};
 use crate::expr::bare;
@@ -85,6 +88,11 @@ impl Grouping<'_> {
     /// Returns a column for an expression. It has DataFusion's own name for it if that is free, which some rules need.
     fn column_for(&mut self, expr: &Expr) -> Column {
         match expr {
+            Expr::Column(_)
+                if self.has_sets && equal_rows::key_of(expr, self.input.schema()).is_some() =>
+            {
+                Column::new_unqualified(self.names.like("?key?", |_| false))
+            }
             Expr::Column(column) => column.clone(),
             other => {
                 let schema = self.input.schema();
@@ -205,6 +213,21 @@ impl Grouping<'_> {
 fn under_its_name((expr, column): &(Expr, Column)) -> Expr {
     let is_own = expr.try_as_col().is_some() || expr.schema_name().to_string() == column.name;
     if is_own { expr.clone() } else { expr.clone().alias(&column.name) }
+}
+
+/// Computes the keys of grouping sets, which must be columns whose equal values have equal bytes.
+fn with_keys(mut input: LogicalPlan, keys: &[(Expr, Column)]) -> Result<LogicalPlan> {
+    let mut computed = Vec::new();
+    for (value, column) in keys {
+        if let Some(key) = equal_rows::key_of(value, input.schema()) {
+            let first =
+                first_value(value.clone()).partition_by(vec![key]).build()?.alias(&column.name);
+            input = LogicalPlan::Window(Window::try_new(vec![first], Arc::new(input))?);
+        } else if value.try_as_col().is_none() {
+            computed.push(value.clone().alias(&column.name));
+        }
+    }
+    if computed.is_empty() { Ok(input) } else { extended(input, computed) }
 }
 
 /// Leaves out the column that tells the grouping set. The rule that computes `grouping` removes it.
@@ -432,11 +455,7 @@ impl Analyzer<'_> {
         aggregates.extend(of_subqueries.into_iter().map(|(name, call)| call.alias(name)));
         let mut groups: Vec<Expr> = keys.iter().map(under_its_name).collect();
         if has_sets {
-            // A key of grouping sets must be a column.
-            let computed = keys.iter().filter(|(key, _)| key.try_as_col().is_none());
-            let computed: Vec<Expr> =
-                computed.map(|(key, column)| key.clone().alias(&column.name)).collect();
-            input = if computed.is_empty() { input } else { extended(input, computed)? };
+            input = with_keys(input, &keys)?;
             let columns = |set: &Vec<usize>| {
                 let mut seen = HashSet::new();
                 set.iter()
@@ -451,7 +470,11 @@ impl Analyzer<'_> {
         if aggregates.is_empty() && groups.is_empty() {
             aggregates.push(count(lit(1_i64)));
         }
-        let plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), groups, aggregates)?);
-        if has_sets { without_set_number(plan) } else { Ok(plan) }
+        let node = Aggregate::try_new(Arc::new(input), groups, aggregates)?;
+        if has_sets {
+            without_set_number(LogicalPlan::Aggregate(node))
+        } else {
+            equal_rows::grouped(node)
+        }
     }
 }

@@ -24,6 +24,7 @@ use crate::analyzer::Analyzer;
 use crate::calls::sets::has_set;
 use crate::errors::{Located, refuse, wrong_argument};
 use crate::expr::bare;
+use crate::expr::numerics::keyed;
 use crate::scope::{Clause, Entry, Level, Scope, means};
 use crate::typed::Typed;
 
@@ -277,7 +278,7 @@ impl Analyzer<'_> {
         let mut plan = project(plan, names.iter().map(String::as_str).zip(exprs))?;
         let columns = plan.schema().columns();
         if is_distinct {
-            plan = LogicalPlan::Distinct(Distinct::All(Arc::new(plan)));
+            plan = super::equal_rows::distinct(plan)?;
         }
         if !keys.is_empty() {
             let of_column = |(at, key): (usize, SortKey)| SortKey {
@@ -347,7 +348,7 @@ impl Analyzer<'_> {
                 block.items[item].value.expr = ident(&name);
             }
             computed.extend(known.is_none().then(|| (key, name.clone())));
-            (value.expr, value.ty.labels) = (ident(name), None);
+            *value = Typed::of_form(ident(name), keyed(value.clone()).ty.form);
         }
         if !computed.is_empty() {
             plan = extended(plan, computed.into_iter().map(|(expr, name)| expr.alias(name)))?;
@@ -425,7 +426,7 @@ impl Analyzer<'_> {
         negative: &'static str,
     ) -> Result<Box<Expr>> {
         let (value, _) = self.within(Level::empty(Clause::Limit), |own| own.expr(tree))?;
-        if !value.ty.form.is_numeric() && !value.ty.is_unknown() {
+        if !value.ty.is_number() && !value.ty.is_unknown() {
             return Err(wrong_argument(clause, "bigint", &value.ty));
         }
         let count = self.convert(value, &self.usual(INT8))?.expr;

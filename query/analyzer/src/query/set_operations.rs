@@ -6,12 +6,13 @@ use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::{DFSchema, JoinType, NullEquality};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::{
-    Distinct, Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, Projection, Union, Window,
+    Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, Projection, Union, Window,
 };
 use datafusion::sql::sqlparser::ast::{SetOperator, SetQuantifier};
 use values::error::{Error, Result};
 
-use super::{Output, Rows};
+use super::equal_rows::{distinct, key_of};
+use super::{Output, Rows, extended};
 use crate::analyzer::Analyzer;
 use crate::errors::refuse;
 use crate::expr::Choice;
@@ -164,27 +165,33 @@ impl Analyzer<'_> {
         places: &[usize],
     ) -> Result<LogicalPlan> {
         let mut side = |mut plan: LogicalPlan| -> Result<_> {
+            let mut keys: Vec<usize> = (0..places.len()).collect();
+            for (at, column) in keys.iter_mut().zip(plan.schema().columns()) {
+                if let Some(key) = key_of(&Expr::Column(column), plan.schema()) {
+                    *at = plan.schema().fields().len();
+                    plan = extended(plan, [key.alias(format!("key_{at}"))])?;
+                }
+            }
             if is_all {
-                let keys = plan.schema().columns().into_iter().take(places.len());
-                let number = row_number().partition_by(keys.map(Expr::Column).collect()).build()?;
+                let all = plan.schema().columns();
+                let number = row_number()
+                    .partition_by(keys.iter().map(|at| Expr::Column(all[*at].clone())).collect())
+                    .build()?;
                 plan = LogicalPlan::Window(Window::try_new(
                     vec![number.alias("copy")],
                     Arc::new(plan),
                 )?);
+                keys.push(all.len());
             }
             let plan = Rows::aliased(plan, &self.unique_name("side"))?;
-            let mut keys = plan.schema().columns();
-            let number = keys.last().filter(|_| is_all).cloned();
-            keys.truncate(places.len());
-            keys.extend(number);
-            Ok((plan, keys))
+            let all = plan.schema().columns();
+            Ok((plan, keys.iter().map(|at| all[*at].clone()).collect::<Vec<_>>()))
         };
         let [left, right] = inputs;
         let ((left, left_keys), (right, right_keys)) = (side(left)?, side(right)?);
         let kind =
             if op == SetOperator::Intersect { JoinType::LeftSemi } else { JoinType::LeftAnti };
-        let left = LogicalPlanBuilder::from(left);
-        let plan = if is_all { left } else { left.distinct()? }
+        let plan = LogicalPlanBuilder::from(if is_all { left } else { distinct(left)? })
             .join_detailed(
                 right,
                 kind,
@@ -211,5 +218,5 @@ fn union([left, right]: [LogicalPlan; 2], is_all: bool) -> Result<LogicalPlan> {
     };
     inputs.push(Arc::new(right));
     let all = LogicalPlan::Union(Union { inputs, schema });
-    Ok(if is_all { all } else { LogicalPlan::Distinct(Distinct::All(Arc::new(all))) })
+    if is_all { Ok(all) } else { distinct(all) }
 }

@@ -252,11 +252,17 @@ impl Analyzer<'_> {
 
     /// Returns the first rows with all digits of a `numeric`, if a step computes more than they have: 100.0 times 1.05.
     fn with_digits_for(&mut self, first: &Rows, step: &Rows) -> Result<Option<Rows>> {
-        let DataType::Decimal128(most, usual) = self.usual(NUMERIC).form else { return Ok(None) };
+        let (most, usual) = values::column_types::NUMERIC_DIGITS;
         let (mut values, mut columns, mut is_wider) =
             (first.values(), first.columns.clone(), false);
         for ((value, column), next) in values.iter_mut().zip(&mut columns).zip(&step.columns) {
-            if let (&DataType::Decimal128(digits, scale), &DataType::Decimal128(more, finer)) =
+            let differs = value.ty.base == NUMERIC
+                && value.ty.form != next.ty.form
+                && !value.ty.element().is_free();
+            if differs && (self.is_postgresql() || next.ty.element().is_free()) {
+                *value = crate::expr::numerics::freed(value.clone());
+                (column.ty, is_wider) = (value.ty.clone(), true);
+            } else if let (&DataType::Decimal128(digits, scale), &DataType::Decimal128(more, finer)) =
                 (&value.ty.form, &next.ty.form)
                 && ((more > digits && digits < most) || (finer > scale && scale < usual))
             {

@@ -36,7 +36,9 @@ pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Rel
             let columns =
                 table.columns.iter().map(|column| attribute(database, table, column)).collect();
             let options = one.hypertable().map(hypertable_options).unwrap_or_default();
-            let has_references = parents.contains(&one.id) || !table.foreign_keys.is_empty();
+            let has_references = parents.contains(&one.id)
+                || !table.foreign_keys.is_empty()
+                || !table.triggers.is_empty();
             (
                 RelationKind::Table,
                 columns,

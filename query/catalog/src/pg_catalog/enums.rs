@@ -19,7 +19,7 @@ pub(crate) struct Enum {
 }
 
 /// Returns the OID of a type. Types share one only if the ids of their databases are half a million apart.
-pub(super) fn enum_oid(database: DatabaseId, own: &EnumType) -> i32 {
+pub fn enum_oid(database: DatabaseId, own: &EnumType) -> i32 {
     let number = (i64::from(database.0) << 10) + i64::from(own.number);
     i32::try_from(FIRST + number % FIRST).unwrap_or(i32::MAX)
 }

@@ -24,6 +24,7 @@ use values::quoting;
 use crate::pg_catalog::comments::{Descriptions, descriptions};
 use crate::pg_catalog::enums::{Enum, enums};
 use crate::pg_catalog::parts::Parts;
+use crate::pg_catalog::routines;
 use crate::pg_catalog::{acl, definitions};
 use crate::temporary::TEMPORARY_SCHEMA;
 use crate::temporary::table::TemporaryTable;
@@ -192,6 +193,8 @@ pub struct Objects {
     pub roles: Vec<acl::Role>,
     pub(crate) descriptions: Descriptions,
     pub(crate) enums: Vec<Enum>,
+    pub(crate) functions: Vec<routines::Function>,
+    pub(crate) triggers: Vec<routines::TableTrigger>,
     /// The places in `relations`, by OID.
     places: HashMap<i32, usize>,
     /// The OIDs of relations, by the OIDs of their indexes and constraints.
@@ -211,6 +214,8 @@ impl Objects {
                 acl: acl::of_schema(&made.roles, database),
             });
             made.enums.extend(enums(database));
+            made.functions.extend(routines::functions(database));
+            made.triggers.extend(routines::triggers(catalog, database));
             let defined = definitions::relations(catalog, database);
             let indexes = defined.iter().flat_map(|one| &one.parts.indexes);
             let tables = catalog.relations(database.id).map(|table| table.name.as_str());

@@ -8,7 +8,7 @@ use crate::functions::datetime_format::{MONTHS, ROMAN, Token, tokens};
 use values::error::{Error, Result};
 
 /// Patterns by which times are written alone.
-const UNREAD: [&str; 10] = ["W", "WW", "CC", "TZ", "tz", "TZH", "TZM", "OF", "of", "Y,YYY"];
+const UNREAD: [&str; 6] = ["CC", "TZ", "tz", "OF", "of", "Y,YYY"];
 
 /// What a text told of an instant.
 #[derive(Default)]
@@ -31,6 +31,9 @@ struct Parts {
     of_day: Option<u32>,
     nanosecond: u32,
     is_bc: bool,
+    /// The size of the offset from UTC, and its side.
+    offset_minutes: Option<u32>,
+    is_west: bool,
 }
 
 fn invalid(text: &str, pattern: &str) -> Error {
@@ -46,6 +49,18 @@ fn out_of_range(text: &str) -> Error {
 /// # Errors
 /// A text that does not follow the pattern; a date that is none.
 pub(super) fn wall_time(text: &str, pattern: &str) -> Result<NaiveDateTime> {
+    read(text, pattern)?.instant(text)
+}
+
+/// Reads how far the clocks are ahead of UTC, if the text tells.
+pub(super) fn offset_minutes(text: &str, pattern: &str) -> Result<Option<i32>> {
+    let parts = read(text, pattern)?;
+    Ok(parts
+        .offset_minutes
+        .map(|minutes| if parts.is_west { -(minutes as i32) } else { minutes as i32 }))
+}
+
+fn read(text: &str, pattern: &str) -> Result<Parts> {
     let tokens = tokens(pattern);
     let mut parts = Parts::default();
     let mut rest = text;
@@ -53,6 +68,10 @@ pub(super) fn wall_time(text: &str, pattern: &str) -> Result<NaiveDateTime> {
         match token {
             Token::Part { name, suffix, .. } => {
                 rest = rest.trim_start();
+                // What the text lacks at its end keeps its default.
+                if rest.is_empty() && at > 0 {
+                    break;
+                }
                 // Digits end where the next number begins.
                 let next_is_number =
                     matches!(tokens.get(at + 1), Some(Token::Part { name, .. }) if !is_word(name));
@@ -66,13 +85,18 @@ pub(super) fn wall_time(text: &str, pattern: &str) -> Result<NaiveDateTime> {
             }
             Token::Char(c) if c.is_alphanumeric() => rest = skip_one(rest),
             Token::Char(_) => {
-                // A separator stands for any, or for none.
-                let skipped = rest.strip_prefix(|c: char| !c.is_alphanumeric() && c != '+');
-                rest = skipped.unwrap_or(rest);
+                // A separator stands for any, or for none. The sign of an offset is none.
+                let before_offset =
+                    matches!(tokens.get(at + 1), Some(Token::Part { name: "TZH", .. }));
+                let follows_part = at > 0 && matches!(tokens[at - 1], Token::Part { .. });
+                let from = if follows_part { rest.trim_start() } else { rest };
+                let is_sign = |c: char| before_offset && matches!(c, '+' | '-');
+                let skipped = from.strip_prefix(|c: char| !c.is_alphanumeric() && !is_sign(c));
+                rest = skipped.or_else(|| rest.strip_prefix(' ')).unwrap_or(rest);
             }
         }
     }
-    parts.instant(text)
+    Ok(parts)
 }
 
 fn skip_one(rest: &str) -> &str {
@@ -120,6 +144,8 @@ impl Parts {
                 None => 2,
             },
         };
+        self.is_west |= name == "TZH" && rest.starts_with('-');
+        let rest = rest.strip_prefix(['+', '-']).filter(|_| name == "TZH").unwrap_or(rest);
         let (value, digits, rest) = number(rest, name, width)?;
         let of_second = |width: usize| value * 10_u32.pow(9 - width as u32);
         match name {
@@ -129,7 +155,7 @@ impl Parts {
             "IYY" | "IY" | "I" => self.iso_year = Some(nearest_year(value, digits)),
             "IW" => self.iso_week = Some(value),
             "ID" => self.iso_day = Some(value),
-            "MM" => self.month = Some(value),
+            "MM" => self.set_month(value)?,
             "DD" => self.day = Some(value),
             "DDD" => self.day_of_year = Some(value),
             "IDDD" => self.iso_day_of_year = Some(value),
@@ -137,6 +163,13 @@ impl Parts {
             "HH24" => self.hour = value,
             "HH12" | "HH" => self.hour12 = Some(value),
             "MI" => self.minute = value,
+            "TZH" if value < 16 => *self.offset_minutes.get_or_insert(0) += value * 60,
+            "TZM" if value < 60 => *self.offset_minutes.get_or_insert(0) += value,
+            "TZH" | "TZM" => {
+                return Err(Error::new("22009", "time zone displacement out of range"));
+            }
+            "WW" => self.day_of_year = Some((value * 7).saturating_sub(6)),
+            "W" => self.day = Some((value * 7).saturating_sub(6)),
             "SS" => self.second = value,
             "SSSSS" | "SSSS" => self.of_day = Some(value),
             // Digits after a point: 5 is 500 ms, 012 is 12 ms.
@@ -151,6 +184,12 @@ impl Parts {
         Ok(rest)
     }
 
+    fn set_month(&mut self, month: u32) -> Result<()> {
+        let conflict =
+            || Error::new("22007", "conflicting values for the month in formatting string");
+        (*self.month.get_or_insert(month) == month).then_some(()).ok_or_else(conflict)
+    }
+
     fn take_word<'a>(&mut self, name: &str, rest: &'a str) -> Result<&'a str> {
         let word: String = rest.chars().take_while(|c| c.is_alphabetic() || *c == '.').collect();
         let lower = word.to_lowercase();
@@ -158,13 +197,13 @@ impl Parts {
         match name.to_ascii_uppercase().as_str() {
             "MONTH" => {
                 let found = MONTHS.iter().position(|month| month.to_lowercase() == lower);
-                self.month = Some(found.ok_or_else(|| invalid(&word, name))? as u32 + 1);
+                self.set_month(found.ok_or_else(|| invalid(&word, name))? as u32 + 1)?;
                 Ok(after(word.len()))
             }
             "MON" => {
                 let found =
                     MONTHS.iter().position(|month| lower.starts_with(&month[..3].to_lowercase()));
-                self.month = Some(found.ok_or_else(|| invalid(&word, name))? as u32 + 1);
+                self.set_month(found.ok_or_else(|| invalid(&word, name))? as u32 + 1)?;
                 Ok(after(3.min(word.len())))
             }
             "AM" | "PM" | "A.M." | "P.M." => {
@@ -187,7 +226,7 @@ impl Parts {
             }
             "RM" => {
                 let found = ROMAN.iter().position(|month| month.eq_ignore_ascii_case(&word));
-                self.month = Some(found.ok_or_else(|| invalid(&word, name))? as u32 + 1);
+                self.set_month(found.ok_or_else(|| invalid(&word, name))? as u32 + 1)?;
                 Ok(after(word.len()))
             }
             // The name of a day is read and told by its date.
@@ -306,7 +345,7 @@ mod tests {
             ("x", "YYYY"),
             ("2024-13-01", "YYYY-MM-DD"),
             ("13 am", "HH12 am"),
-            ("10 +05", "HH24 TZH"),
+            ("10 +05", "HH24 OF"),
         ] {
             assert!(wall_time(text, pattern).is_err(), "{text} {pattern}");
         }

@@ -11,7 +11,7 @@ use values::error::{Error, Result};
 static ALL: [Definition; 8] = [
     of_one("sind", |row| of_angle(row, sine)),
     of_one("cosd", |row| of_angle(row, cosine)),
-    of_one("tand", |row| of_angle(row, |angle| sine(angle) / cosine(angle))),
+    of_one("tand", |row| of_angle(row, |angle| sine(angle) / (cosine(angle) + 0.0))),
     of_one("cotd", |row| of_angle(row, |angle| cosine(angle) / sine(angle))),
     of_one("asind", |row| of_ratio(row, arc_sine)),
     of_one("acosd", |row| of_ratio(row, |ratio| 90.0 - arc_sine(ratio))),

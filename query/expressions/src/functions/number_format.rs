@@ -2,6 +2,7 @@
 
 use crate::functions::datetime_format::unquoted;
 use values::error::{Error, Result};
+use values::numeric::Numeric;
 
 /// The digits that `RN` has room for.
 const ROMAN_WIDTH: usize = 15;
@@ -63,12 +64,16 @@ struct Pattern {
 /// # Errors
 /// A pattern that contradicts itself.
 pub(super) fn by_pattern(number: &Number, pattern: &str) -> Result<String> {
-    let pattern = Pattern::parse(pattern)?;
+    let mut pattern = Pattern::parse(pattern)?;
     if let Some(case) = pattern.roman {
         return Ok(pattern.roman(number, case));
     }
     if pattern.is_scientific {
         return Ok(pattern.scientific(number));
+    }
+    if let (Number::Double(value), true) = (number, number.finite()) {
+        let whole = format!("{:.0}", value.abs()).len();
+        pattern.behind = pattern.behind.min((f64::DIGITS as usize).saturating_sub(whole));
     }
     let fixed = match number.finite() {
         true => number.fixed(pattern.shift, pattern.behind),
@@ -85,6 +90,67 @@ pub(super) fn by_pattern(number: &Number, pattern: &str) -> Result<String> {
         return Ok(Writer::new(&pattern, is_negative, &whole, &behind).write());
     }
     Ok(Writer::new(&pattern, is_negative, whole, behind).write())
+}
+
+/// Returns the digits that a pattern finds in a text, as a numeric is written. Each piece takes one character.
+///
+/// # Errors
+/// A pattern that contradicts itself, or that only writes.
+pub(super) fn read(text: &str, pattern: &str) -> Result<Option<String>> {
+    if pattern.is_empty() {
+        return Ok(None);
+    }
+    let pattern = Pattern::parse(pattern)?;
+    if pattern.roman.is_some() || pattern.is_scientific {
+        return Err(Error::unsupported("RN or EEEE for input"));
+    }
+    let has = |token| pattern.tokens.contains(&token);
+    let (mut rest, mut digits, mut sign) = (text.chars().peekable(), String::new(), None);
+    let is_sign = |c: &char| matches!(c, '+' | '-');
+    let is_filler = |c: &char| !"0123456789.,+-".contains(*c);
+    for token in &pattern.tokens {
+        match token {
+            Token::Digit { .. } | Token::Point => {
+                rest.next_if_eq(&' ');
+                if matches!(digits.as_str(), "" | ".") {
+                    sign = sign.or_else(|| {
+                        rest.next_if(|c| is_sign(c) || (*c == '<' && pattern.has_brackets))
+                    });
+                }
+                let behind = digits.split_once('.').map(|(_, behind)| behind.len());
+                match rest.next() {
+                    Some(digit @ '0'..='9') if behind != Some(pattern.behind) => digits.push(digit),
+                    Some('.') if pattern.has_point && behind.is_none() => digits.push('.'),
+                    other if has(Token::Minus) || has(Token::Plus) || has(Token::Sign) => {
+                        sign = sign.or(other.filter(is_sign))
+                    }
+                    _ => {}
+                }
+                sign = sign.or_else(|| rest.next_if(|c| is_sign(c) && has(Token::Anchored)));
+            }
+            Token::Minus | Token::Plus | Token::Sign => {
+                sign = rest.next_if(|c| is_sign(c) || is_filler(c)).filter(is_sign).or(sign)
+            }
+            Token::Group => {
+                rest.next_if_eq(&',');
+            }
+            Token::Currency => {
+                rest.next_if(is_filler);
+            }
+            Token::Ordinal(_) => {
+                rest.next_if(is_filler);
+                rest.next_if(is_filler);
+            }
+            Token::Text(words) => rest.by_ref().take(words.chars().count()).for_each(drop),
+            Token::Anchored => {}
+        }
+    }
+    let sign = if matches!(sign, Some('-' | '<')) { "-" } else { "" };
+    Ok(Some(if pattern.shift == 0 {
+        format!("{sign}{digits}")
+    } else {
+        format!("{sign}{digits}e-{}", pattern.shift)
+    }))
 }
 
 impl Number {
@@ -261,11 +327,17 @@ impl Pattern {
 
     fn scientific(&self, number: &Number) -> String {
         let value = number.value();
-        if !value.is_finite() {
+        if !number.finite() {
             let point = if self.has_point { "." } else { "" };
             return format!(" {}{point}{}", "#".repeat(self.whole), "#".repeat(self.behind + 4));
         }
-        let text = format!("{value:.*e}", self.behind);
+        let exact = match number {
+            Number::Exact(text) => {
+                Numeric::parse(text).ok().and_then(|exact| exact.scientific(self.behind))
+            }
+            Number::Double(_) => None,
+        };
+        let text = exact.unwrap_or_else(|| format!("{value:.*e}", self.behind));
         let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
         let exponent: i32 = exponent.parse().unwrap_or(0);
         let blank = if mantissa.starts_with('-') { "" } else { " " };

@@ -17,6 +17,7 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use values::numeric::arrays::{self as numerics, is_free};
 
 use crate::functions::datetime_format::{Shown, by_pattern};
 use crate::functions::format::formatted;
@@ -132,6 +133,7 @@ impl Postgres {
                 };
                 Some(vec![number, DataType::Utf8])
             }
+            (Kind::ToChar, [number, DataType::Utf8]) if is_free(number) => Some(found.to_vec()),
             (Kind::ToChar, [time, DataType::Utf8]) => Some(vec![as_time(time)?, DataType::Utf8]),
             (Kind::Age, [later, earlier]) => Some(vec![as_time(later)?, as_time(earlier)?]),
             (Kind::PgTypeof, [value]) => Some(vec![value.clone()]),
@@ -483,6 +485,14 @@ fn to_char(arrays: &[ArrayRef], is_constant: bool) -> Result<StringArray> {
             DataType::Timestamp(..) => {
                 let ns = arrays[0].as_primitive::<TimestampNanosecondType>().value(row);
                 return by_pattern(&shown(ns, zone.as_ref()), pattern).map(Some);
+            }
+            form if is_free(form) => {
+                match numerics::read(&arrays[0].slice(row, 1))?.next().transpose()?.flatten() {
+                    Some(value) if value.finite().is_some() => Number::Exact(value.to_string()),
+                    other => Number::Double(
+                        other.and_then(|value| value.to_string().parse().ok()).unwrap_or(f64::NAN),
+                    ),
+                }
             }
             DataType::Decimal128(..) => {
                 Number::Exact(arrays[0].as_primitive::<Decimal128Type>().value_as_string(row))

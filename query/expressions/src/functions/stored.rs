@@ -22,6 +22,7 @@ use model::sqlstate;
 use model::time::DAY_NS;
 use values::array::parse_nested;
 use values::error::Error;
+use values::numeric::arrays::{self as numerics, is_free};
 use values::text::typed_column;
 use values::time_zone::Zone;
 
@@ -155,6 +156,7 @@ fn parsed(texts: &StringArray, wanted: &DataType) -> Result<ArrayRef> {
         | DataType::Timestamp(..)
         | DataType::Binary
         | DataType::Interval(_) => text_input::read(texts, wanted, &Zone::default()),
+        _ if is_free(wanted) => Ok(numerics::cast(&(Arc::new(texts.clone()) as _), wanted)?),
         // Arrow reads no text as a decimal with a negative scale.
         DataType::Decimal128(_, ..0) => {
             checked_cast(&checked_cast(texts, &DataType::Decimal128(38, 0))?, wanted)

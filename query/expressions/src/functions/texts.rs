@@ -8,7 +8,7 @@ use datafusion::logical_expr::ScalarUDF;
 use crate::functions::by_row::{Definition, Make, Row, Takes, function};
 use values::bytes::with_escapes;
 use values::error::{Error, Result};
-use values::regex::{of_like, of_similar, translated};
+use values::regex::{of_like, of_similar, of_similar_part, translated};
 
 /// A regular expression as the library reads it.
 pub const REGEX_OF: &str = "__regex_of";
@@ -22,7 +22,29 @@ pub const ESCAPED: &str = "__escaped";
 const BYTES: DataType = DataType::Binary;
 const WHOLE: DataType = DataType::Int64;
 
-static ALL: [Definition; 12] = [
+static ALL: [Definition; 16] = [
+    of_texts("__regex_of_part", (2, 2), |row| of_similar_part(row.text(0), row.text(1)).map(Some)),
+    of_texts("__number_by_pattern", (2, 2), |row| {
+        super::number_format::read(row.text(0), row.text(1))
+    }),
+    Definition {
+        name: "__offset_by_pattern",
+        takes: Takes::Texts(2, 2),
+        make: Make::Integer(|row| super::datetime_parse::offset_minutes(row.text(0), row.text(1))),
+    },
+    Definition {
+        name: "__kept_elements",
+        takes: Takes::Types(&[WHOLE, WHOLE], 2),
+        make: Make::BigInt(|row| {
+            let (all, trimmed) =
+                (row.whole(0).unwrap_or_default(), row.whole(1).unwrap_or_default());
+            let message = || format!("number of elements to trim must be between 0 and {all}");
+            (0..=all)
+                .contains(&trimmed)
+                .then(|| Some(all - trimmed))
+                .ok_or_else(|| Error::new("2202E", message()))
+        }),
+    },
     of_texts(REGEX_OF, (1, 1), |row| translated(row.text(0), "").map(Some)),
     of_texts(REGEX_OF_SIMILAR, (2, 2), |row| {
         Ok(Some(of_similar(row.text(0), row.text(1).chars().next())))

@@ -18,6 +18,7 @@ use datafusion::logical_expr::{
     Signature, Volatility, cast,
 };
 use datafusion::optimizer::AnalyzerRule;
+use values::numeric::arrays::is_free;
 
 use crate::functions::{scalar_if, text_input};
 use crate::rules::walk::{columns_read, rewrite_expressions};
@@ -100,18 +101,19 @@ fn written(value: Expr, zone: &Zone, dimensions: u64, as_records: bool) -> Expr 
 
 /// Returns whether PostgreSQL writes values of a type otherwise than Arrow does.
 fn differs(from: &DataType) -> bool {
-    matches!(
-        from,
-        DataType::Float16
-            | DataType::Float32
-            | DataType::Float64
-            | DataType::Timestamp(..)
-            | DataType::Date32
-            | DataType::Interval(_)
-            | DataType::Duration(_)
-            | DataType::List(_)
-            | DataType::Binary
-    )
+    is_free(from)
+        || matches!(
+            from,
+            DataType::Float16
+                | DataType::Float32
+                | DataType::Float64
+                | DataType::Timestamp(..)
+                | DataType::Date32
+                | DataType::Interval(_)
+                | DataType::Duration(_)
+                | DataType::List(_)
+                | DataType::Binary
+        )
 }
 
 /// `text_of_value(zone, x)`: x as text, instants in it as the zone's clocks show them.
@@ -202,11 +204,17 @@ impl ScalarUDFImpl for ArrayOf {
 }
 
 fn texts(values: &ArrayRef, zone: &Zone, dimensions: u64, as_records: bool) -> Result<ArrayRef> {
-    if let Some(records) = values.as_struct_opt().filter(|_| as_records) {
+    if let Some(records) =
+        values.as_struct_opt().filter(|_| as_records && !is_free(values.data_type()))
+    {
         return texts_of_records(records, zone);
     }
     let form = values.data_type();
-    if as_records && dimensions == 0 && matches!(base_type(form), DataType::Struct(_)) {
+    if as_records
+        && dimensions == 0
+        && !is_free(form)
+        && matches!(base_type(form), DataType::Struct(_))
+    {
         return texts(&texts(values, zone, list_ndims(form), true)?, zone, 0, false);
     }
     if let Some(lists) = values.as_list_opt::<i32>().filter(|_| dimensions > 0) {

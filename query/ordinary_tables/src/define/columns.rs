@@ -10,6 +10,7 @@ use super::RowsChange;
 use super::conversions::{is_assignable, is_wider, keeps_values};
 use super::draft::{Draft, Table};
 use super::expressions::{Place, names_column, renamed, sequence_of};
+use super::triggers::{follow_rename, needs};
 
 impl Draft<'_> {
     pub(super) fn add_column(&mut self, id: TableId, column: &NewColumn) -> Result<()> {
@@ -178,7 +179,15 @@ impl Draft<'_> {
                 "another type for a column that the generated column \"{other}\" uses"
             )));
         }
-        let using = using.map(|using| self.expression(&table, using, Place::Using)).transpose()?;
+        let using = using
+            .map(|using| {
+                self.expression(
+                    &table,
+                    &super::conversions::keeping_digits(using, to),
+                    Place::Using,
+                )
+            })
+            .transpose()?;
         if using.is_none() && !is_assignable(&old.column_type, to) {
             let (name, to) = (&old.name, to.sql());
             let message = format!("column \"{name}\" cannot be cast automatically to type {to}");
@@ -236,6 +245,7 @@ impl Draft<'_> {
         for (text, _) in expressions_of(&mut table) {
             *text = renamed(text, from, to)?;
         }
+        table.definition.triggers.iter_mut().try_for_each(|one| follow_rename(one, from, to))?;
         self.save(table)
     }
 
@@ -264,7 +274,17 @@ impl Draft<'_> {
         if table.definition.columns.len() == 1 {
             return Err(Error::unsupported("a table without columns").hint("drop the table"));
         }
-        let column = table.definition.columns.remove(at).id;
+        let dropped = table.definition.columns.remove(at);
+        if let Some(trigger) =
+            table.definition.triggers.iter().find(|one| !cascade && needs(one, &dropped))
+        {
+            return Err(super::draft::has_dependents(
+                &format!("column {name}"),
+                &format!("trigger {}", trigger.name),
+            ));
+        }
+        table.definition.triggers.retain(|one| !needs(one, &dropped));
+        let column = dropped.id;
         let uses_column = |index: &mut Index| {
             index.predicate.as_ref().is_some_and(|text| names_column(text, name))
                 || index.keys.iter().any(|key| match key {

@@ -1,7 +1,9 @@
 //! Which types can be assigned to or compared with which, and the column types that hold the result of a query.
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::sql::sqlparser::ast;
 use model::ordinary::ColumnType;
+use sql::statement::ordinary::FREE_NUMERIC;
 use sql::statement::ordinary::NewColumn;
 use values::error::{Error, Result};
 use values::numeric::arrays::is_free;
@@ -126,4 +128,31 @@ pub(super) fn have_same_keys(one: &ColumnType, other: &ColumnType) -> bool {
                 || (is_text(one) && is_text(other))
         }
     }
+}
+
+/// Returns USING with casts to `numeric` that keep every digit, if its column does. It is read in the dialect `cnosdb`.
+pub(super) fn keeping_digits(using: &ast::Expr, to: &ColumnType) -> ast::Expr {
+    struct FreeCasts;
+    impl ast::VisitorMut for FreeCasts {
+        type Break = ();
+
+        fn post_visit_expr(&mut self, part: &mut ast::Expr) -> std::ops::ControlFlow<()> {
+            use ast::DataType::{Custom, Decimal, Numeric};
+            if let ast::Expr::Cast { data_type, .. } = part
+                && matches!(
+                    data_type,
+                    Numeric(ast::ExactNumberInfo::None) | Decimal(ast::ExactNumberInfo::None)
+                )
+            {
+                *data_type = Custom(vec![ast::Ident::new(FREE_NUMERIC)].into(), Vec::new());
+            }
+            std::ops::ControlFlow::Continue(())
+        }
+    }
+    let mut using = using.clone();
+    if matches!(to, ColumnType::FreeNumeric(_)) {
+        let walked = sql::visit::visit_mut(&mut using, &mut FreeCasts);
+        debug_assert!(walked.is_continue(), "nothing stops the walk");
+    }
+    using
 }

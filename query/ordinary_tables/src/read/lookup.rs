@@ -13,6 +13,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use model::ordinary::{Index, OrdinaryTable, SpaceId};
 use model::{ColumnId, TableId, TableSchema};
 use values::error::{Error, Result};
+use values::numeric::arrays::{KEY_FUNCTION, is_free};
 
 use crate::access::Access;
 use crate::key::{NULL, VALUE, index_prefixes, row_key, space_prefix};
@@ -291,12 +292,17 @@ fn column_and_value(
     let (Expr::Literal(value, _), is_cast) = (value, matches!(column, Expr::Cast(_))) else {
         return None;
     };
-    let column = if let Expr::Cast(cast) = column { &cast.expr } else { column };
+    let column = match column {
+        Expr::Cast(cast) => &cast.expr,
+        Expr::ScalarFunction(call) if call.name() == KEY_FUNCTION => call.args.first()?,
+        other => other,
+    };
     let (_, column) = table.column(&column.try_as_col()?.name)?;
     let fits = match (arrow_type(&column.column_type), value.data_type()) {
         (own, other) if own.is_signed_integer() && other.is_signed_integer() => true,
         (DataType::Utf8, DataType::Utf8 | DataType::Utf8View | DataType::LargeUtf8) => true,
         _ if is_cast => false,
+        (own, DataType::Binary) if is_free(&own) => true,
         (DataType::Timestamp(own, _), DataType::Timestamp(unit, _)) => own == unit,
         (DataType::Interval(_) | DataType::List(_), _) => false,
         (own, other) => own == other,

@@ -16,7 +16,7 @@ pub(super) fn text_of(bytes: &[u8], column_type: &ColumnType) -> Option<String> 
         ColumnType::I64 => long()?.to_string(),
         ColumnType::F32 => format!("{:e}", f32::from_be_bytes(bytes.try_into().ok()?)),
         ColumnType::F64 => format!("{:e}", f64::from_be_bytes(bytes.try_into().ok()?)),
-        ColumnType::Numeric(_) => numeric_text(bytes)?,
+        ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => numeric_text(bytes)?,
         ColumnType::Text
         | ColumnType::Varchar(_)
         | ColumnType::Char(_)

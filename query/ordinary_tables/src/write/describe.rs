@@ -229,16 +229,20 @@ impl<'a> Describer<'a> {
 /// Returns what a parameter for a column is read as, and PostgreSQL's name of its type if that is another.
 fn parameter_type(column_type: &ColumnType) -> (DataType, Option<&'static str>) {
     let name = match column_type {
-        ColumnType::Numeric(_) => "numeric",
+        ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => "numeric",
         ColumnType::Varchar(_) => "varchar",
         ColumnType::Uuid => "uuid",
         ColumnType::Json => "json",
         ColumnType::Jsonb => "jsonb",
         ColumnType::Time => "time",
         ColumnType::Array(element)
-            if matches!(**element, ColumnType::Numeric(_) | ColumnType::Time) =>
+            if matches!(
+                **element,
+                ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) | ColumnType::Time
+            ) =>
         {
-            let name = matches!(**element, ColumnType::Numeric(_)).then_some("_numeric");
+            let name = matches!(**element, ColumnType::Numeric(_) | ColumnType::FreeNumeric(_))
+                .then_some("_numeric");
             return (DataType::new_list(DataType::Utf8, true), name);
         }
         other => return (arrow_type(other), None),

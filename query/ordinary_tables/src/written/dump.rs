@@ -8,6 +8,9 @@ use meta::Catalog;
 use model::hypertable::Hypertable;
 use model::ordinary::{ColumnDefault, IndexKind, OrdinaryColumn, OrdinaryTable, Sequence};
 use model::{DatabaseId, TableId, TableSchema};
+use sql::statement::ordinary::FREE_NUMERIC;
+use values::column_types::arrow_type;
+use values::numeric::arrays::has_free;
 use values::quoting;
 
 use super::{Writer, generation, next_value};
@@ -133,7 +136,11 @@ fn column_type(catalog: &Catalog, table: &OrdinaryTable, column: &OrdinaryColumn
         }
     });
     let not_null = if column.not_null { " NOT NULL" } else { "" };
-    format!("{}{not_null}{}", column.type_sql(), default.unwrap_or_default())
+    // A dump is restored in the dialect `cnosdb`, whose `numeric` would round.
+    let written = column.type_sql();
+    let is_free = has_free(&arrow_type(&column.column_type)) && !written.contains('(');
+    let written = if is_free { written.replace("numeric", FREE_NUMERIC) } else { written };
+    format!("{written}{not_null}{}", default.unwrap_or_default())
 }
 
 fn table_statements(
@@ -190,6 +197,18 @@ fn table_statements(
 
 fn later_parts(catalog: &Catalog, id: TableId, table: &OrdinaryTable, lines: &mut Vec<String>) {
     let (name, writer) = (full_name(catalog, id), writer(table));
+    let database = catalog.table_by_id(id).and_then(|one| catalog.database_by_id(one.database));
+    for trigger in &table.triggers {
+        let function = quoting::dotted(&[
+            database.map(|one| one.name.clone()).unwrap_or_default(),
+            trigger.function.clone(),
+        ]);
+        lines.push(format!("CREATE OR REPLACE {}", writer.trigger(trigger, [&name, &function])));
+        if !trigger.is_enabled {
+            lines
+                .push(format!("ALTER TABLE {name} DISABLE TRIGGER {}", writer.name(&trigger.name)));
+        }
+    }
     let checks = table
         .checks
         .iter()

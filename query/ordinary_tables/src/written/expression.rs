@@ -72,7 +72,7 @@ pub(super) fn literal(text: &str, column_type: &ColumnType) -> Option<String> {
 fn unbounded(column_type: &ColumnType) -> String {
     match column_type {
         ColumnType::Varchar(_) => ColumnType::Varchar(None).sql(),
-        ColumnType::Numeric(_) => ColumnType::Numeric(None).sql(),
+        ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => ColumnType::Numeric(None).sql(),
         ColumnType::Char(_) => "bpchar".to_owned(),
         ColumnType::Array(element) => format!("{}[]", unbounded(element)),
         other => other.sql(),

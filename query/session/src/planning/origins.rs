@@ -3,12 +3,28 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{Schema, SchemaRef};
+use catalog::pg_catalog::enums::enum_oid;
+use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan};
+use values::enums;
 use values::pg_type::{with_modifier, with_origin};
 
 use crate::state::Session;
 use catalog::pg_catalog::objects::relation_oid;
+
+impl Session {
+    /// Returns the OID that clients are told for a column of an enum. The dialect `cnosdb` sends a text.
+    pub fn enum_oid(&self, column: &Field) -> Option<i32> {
+        let definition =
+            enums::definition_of(column).filter(|_| self.dialect() == meta::Dialect::Postgresql)?;
+        let (catalog, tenant) = (self.catalog(), self.identity().tenant);
+        let own = catalog.database(tenant, &self.database_name());
+        own.into_iter().chain(catalog.databases(tenant)).find_map(|database| {
+            let found = database.enums.iter().find(|one| enums::definition(one) == definition)?;
+            Some(enum_oid(database.id, found))
+        })
+    }
+}
 
 /// Notes the origins and the type modifiers in the columns of a plan's result.
 pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> SchemaRef {

@@ -1,13 +1,18 @@
 //! What a query tells before its parameters have values: their types, and its columns.
 
-use analyzer::Parameters;
+use analyzer::{Analyzed, Parameters};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::sql::parser::Statement as DfStatement;
+use execution::table::BoundValues;
+use runtime::database::threads::leave_connection_thread;
 use sql::parameters::with_types;
+use values::date_style::DateOrder;
 use values::error::Result;
+use values::numeric::arrays::{free_form, is_free};
 use values::types::NUMERIC;
 
-use crate::planning::origins;
+use crate::planning::relations::Relations;
+use crate::planning::{files, origins};
 use crate::state::Session;
 
 /// What a client is told of a query.
@@ -25,18 +30,18 @@ impl Session {
         query: &DfStatement,
         declared: &[Option<DataType>],
     ) -> Result<Described> {
-        let (state, dialect) = (self.state()?, self.dialect());
-        let mut analyzed =
-            self.analyze(&state, query, dialect, Parameters::Types(declared)).await?;
+        let mut analyzed = self.analyze_types(query, declared).await?;
         let casts = analyzed.parameters.iter().map(|found| found.told).collect();
         let form = |found: &analyzer::Parameter| {
             found.form.clone().filter(|form| !form.is_null()).unwrap_or(DataType::Utf8)
         };
         let parameters: Vec<DataType> = analyzed.parameters.iter().map(form).collect();
         let known: Vec<_> = parameters.iter().cloned().map(Some).collect();
-        if known != declared {
+        if known != declared
+            && analyzed.parameters.iter().any(|found| found.is_local == Some(false))
+        {
             // The statement will run with values of these types, at each place of a parameter.
-            analyzed = self.analyze(&state, query, dialect, Parameters::Types(&known)).await?;
+            analyzed = self.analyze_types(query, &known).await?;
         }
         Ok(Described {
             parameters,
@@ -45,8 +50,30 @@ impl Session {
         })
     }
 
+    /// Analyzes a query whose plan will not run. Copying the planner's state takes as long as most analyses, so the
+    /// node's own state is tried first. It lacks the session's zone and functions.
+    async fn analyze_types(
+        &self,
+        query: &DfStatement,
+        types: &[Option<DataType>],
+    ) -> Result<Analyzed> {
+        let (zone, dialect, types) = (self.zone(), self.dialect(), Parameters::Types(types));
+        if zone.is_utc() && zone.date_order() == DateOrder::MonthFirst && !files::reads_files(query)
+        {
+            leave_connection_thread().await;
+            let catalogs = self.catalogs(&BoundValues::default());
+            let relations = Relations::new(self, &catalogs);
+            if let Ok(analyzed) =
+                analyzer::analyze(query, (self.database().template(), &relations), dialect, types)
+            {
+                return Ok(analyzed);
+            }
+        }
+        self.analyze(&self.state()?, query, dialect, types).await
+    }
+
     /// Decides how parameters are read that are declared as numerics: exactly where they meet whole numbers, else
-    /// as doubles.
+    /// as doubles. The dialect `postgresql` keeps every digit.
     pub async fn with_numerics(
         &self,
         query: &DfStatement,
@@ -54,6 +81,13 @@ impl Session {
     ) -> Vec<Option<DataType>> {
         let is_numeric = |declared: &Option<DataType>| *declared == Some(NUMERIC);
         if !declared.iter().any(is_numeric) {
+            return declared;
+        }
+        if self.dialect() == meta::Dialect::Postgresql {
+            declared
+                .iter_mut()
+                .filter(|one| is_numeric(one))
+                .for_each(|one| *one = Some(free_form()));
             return declared;
         }
         let open: Vec<_> =
@@ -65,7 +99,9 @@ impl Session {
         let is_exact =
             |found: &DataType| found.is_integer() || matches!(found, DataType::Decimal128(..));
         for (at, one) in declared.iter_mut().enumerate().filter(|(_, one)| is_numeric(one)) {
-            if !inferred.get(at).is_some_and(is_exact) {
+            if inferred.get(at).is_some_and(is_free) {
+                *one = Some(free_form());
+            } else if !inferred.get(at).is_some_and(is_exact) {
                 *one = Some(DataType::Float64);
             }
         }

@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use analyzer::{Catalog, Relation, TimeSteps};
+use analyzer::{Callable, Catalog, Relation, TimeSteps};
+use catalog::routines::Callee;
 use catalog::temporary::qualified;
-use datafusion::catalog::{SchemaProvider, TableProvider};
+use datafusion::catalog::{CatalogProviderList, SchemaProvider, TableProvider};
 use datafusion::common::TableReference;
-use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -35,7 +35,7 @@ type Lookup = BoxFuture<'static, datafusion::error::Result<Option<Found>>>;
 /// again after [`Self::wait`].
 pub(super) struct Relations<'a> {
     session: &'a Session,
-    state: &'a SessionState,
+    catalogs: &'a dyn CatalogProviderList,
     found: Mutex<HashMap<Key, Found>>,
     pending: Mutex<Option<(Key, Lookup)>>,
     /// The histories of its materialized views. They need no privilege: the query of each view is checked.
@@ -64,10 +64,10 @@ fn missing(name: &[String]) -> Error {
 }
 
 impl<'a> Relations<'a> {
-    pub(super) fn new(session: &'a Session, state: &'a SessionState) -> Self {
+    pub(super) fn new(session: &'a Session, catalogs: &'a dyn CatalogProviderList) -> Self {
         Self {
             session,
-            state,
+            catalogs,
             found: Mutex::default(),
             pending: Mutex::default(),
             histories: Mutex::default(),
@@ -85,8 +85,7 @@ impl<'a> Relations<'a> {
     fn database(&self, tenant: &str, database: &str) -> Result<Arc<dyn SchemaProvider>> {
         let no_tenant =
             || Error::new(INVALID_CATALOG_NAME, format!("tenant \"{tenant}\" does not exist"));
-        let found =
-            self.state.catalog_list().catalog(tenant).ok_or_else(no_tenant)?.schema(database);
+        let found = self.catalogs.catalog(tenant).ok_or_else(no_tenant)?.schema(database);
         found.ok_or_else(|| {
             Error::new(INVALID_SCHEMA_NAME, format!("database \"{database}\" does not exist"))
         })
@@ -193,6 +192,26 @@ impl Catalog for Relations<'_> {
             let mut all = catalog.databases(tenant).filter_map(|database| of(database));
             all.next().filter(|_| name.len() == 1 && all.next().is_none())
         })
+    }
+
+    fn routines(&self, name: &[String], is_in_from: bool) -> Vec<Callable> {
+        let (session, catalog) = (self.session, self.session.catalog());
+        let found = session
+            .split_table(name)
+            .ok()
+            .and_then(|(database, _)| catalog.database(session.identity().tenant, &database));
+        let Some(database) = found else { return Vec::new() };
+        let named = database.routines.iter().filter(|one| Some(&one.name) == name.last());
+        named
+            .map(|routine| {
+                let callee = Callee::of(&catalog, database.id, routine);
+                Callable {
+                    routine: routine.clone(),
+                    columns: callee.columns.clone(),
+                    function: session.routines.calls.function(callee, is_in_from),
+                }
+            })
+            .collect()
     }
 
     fn time_steps(&self, steps: TimeSteps) -> Found {

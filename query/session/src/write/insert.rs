@@ -425,9 +425,10 @@ fn with_types(source: &mut ast::Query, target: &Target) {
 /// Returns a number for a `numeric` column as a string, because the planner would take it for a double.
 pub(crate) fn with_all_digits(value: &ast::Expr, column: &Column) -> ast::Expr {
     match (&column.exact_type, literal(value, &[])) {
-        (Some(ColumnType::Numeric(_)), Ok(Some(Literal::Number(digits)))) => {
-            ast::Expr::value(ast::Value::SingleQuotedString(digits.into_owned()))
-        }
+        (
+            Some(ColumnType::Numeric(_) | ColumnType::FreeNumeric(_)),
+            Ok(Some(Literal::Number(digits))),
+        ) => ast::Expr::value(ast::Value::SingleQuotedString(digits.into_owned())),
         _ => value.clone(),
     }
 }
@@ -518,6 +519,9 @@ fn converted_to(
     }
     if array.data_type() == &DataType::Null {
         return Ok(new_null_array(&wanted, array.len()));
+    }
+    if values::numeric::arrays::is_free(array.data_type()) {
+        return values::numeric::arrays::cast(array, &wanted);
     }
     if wanted.is_integer() && array.data_type().is_floating() {
         return Ok(cast_with_options(&round_double(array), &wanted, &options)?);

@@ -6,6 +6,8 @@ use datafusion::sql::sqlparser::ast;
 use model::ordinary::{Action, ColumnType, Timing};
 use values::quoting::{self, dotted};
 
+use crate::statement::routines::TriggerAction;
+
 /// A statement about ordinary tables, indexes or sequences.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ddl {
@@ -194,6 +196,7 @@ pub enum TableAction {
     AlterColumn(String, ColumnAction),
     AddConstraint(Constraint),
     ValidateConstraint(String),
+    Trigger(TriggerAction),
     DropConstraint {
         name: String,
         if_exists: bool,
@@ -267,6 +270,12 @@ impl Ddl {
     pub fn tag(&self) -> &'static str {
         match self {
             Self::CreateTable(_) | Self::CreateHypertable(..) => "CREATE TABLE",
+            Self::AlterTable {
+                action: TableAction::Trigger(TriggerAction::Create { .. }), ..
+            } => "CREATE TRIGGER",
+            Self::AlterTable {
+                action: TableAction::Trigger(TriggerAction::Drop { .. }), ..
+            } => "DROP TRIGGER",
             Self::AlterTable { .. } | Self::MakeHypertable { .. } => "ALTER TABLE",
             Self::CreateIndex(_) => "CREATE INDEX",
             Self::RenameIndex { .. } => "ALTER INDEX",
@@ -354,6 +363,13 @@ impl fmt::Display for TableAction {
                 write!(f, "RENAME CONSTRAINT {} TO {}", quoted(from), quoted(to))
             }
             Self::Rename(to) => write!(f, "RENAME TO {}", quoted(to)),
+            Self::Trigger(TriggerAction::Create { trigger, .. }) => {
+                f.write_str(&quoted(&trigger.name))
+            }
+            Self::Trigger(TriggerAction::Drop { name, .. }) => f.write_str(&quoted(name)),
+            Self::Trigger(TriggerAction::Enable { is_enabled, .. }) => {
+                f.write_str(if *is_enabled { "ENABLE TRIGGER" } else { "DISABLE TRIGGER" })
+            }
             Self::Owner => f.write_str("OWNER"),
         }
     }
@@ -387,3 +403,6 @@ impl HypertableOptions {
         Self { time: Some("time".to_owned()), is_implied: true, ..Self::default() }
     }
 }
+
+/// The name of the type that is a `numeric` of any digits in both dialects.
+pub const FREE_NUMERIC: &str = "cnosdb_numeric";

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use alerts::{Condition, INSTANCES_MAX, Labels, STATE_BYTES_MAX};
 use bytes::BytesMut;
-use datafusion::arrow::datatypes::Schema;
+use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::execution::SendableRecordBatchStream;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
@@ -17,6 +17,7 @@ use session::Session;
 use sql::statement::{READ_ONLY_DEFAULT, Statement};
 use sql::view_dialect;
 use values::error::{Error, Result};
+use values::numeric::arrays::is_free;
 use values::text::{TypedColumn, typed_columns};
 
 use super::error;
@@ -51,7 +52,8 @@ pub(super) fn label_columns(schema: &Schema) -> Result<BTreeMap<String, usize>> 
             return Err(Error::new(sqlstate::DUPLICATE_COLUMN, message));
         }
     }
-    if columns.remove(VALUE).is_some_and(|index| !schema.field(index).data_type().is_numeric()) {
+    let is_number = |form: &DataType| form.is_numeric() || is_free(form);
+    if columns.remove(VALUE).is_some_and(|index| !is_number(schema.field(index).data_type())) {
         return Err(Error::new(
             sqlstate::DATATYPE_MISMATCH,
             "the column \"value\" of an alert must be a number",

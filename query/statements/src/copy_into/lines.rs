@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::arrow::array::{ArrayRef, AsArray};
-use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast;
@@ -29,6 +28,7 @@ use sql::ast::{quoted, select_from, table_as};
 use sql::statement::{CopyInto, LinesOf};
 use tokio::sync::mpsc;
 use values::error::{Error, Result};
+use values::numeric::arrays::cast;
 
 use crate::output::Output;
 
@@ -258,5 +258,5 @@ fn stored_types(batch: &RecordBatch, table: &TableSchema) -> Result<Vec<ArrayRef
     let mut columns = batch.columns().to_vec();
     columns[0] =
         expressions::functions::stored::to_stored(&columns[0], &model::schema::time_type())?;
-    columns.iter().zip(types).map(|(column, to)| Ok(cast(column, &to)?)).collect()
+    columns.iter().zip(types).map(|(column, to)| cast(column, &to)).collect()
 }

@@ -14,7 +14,8 @@ use ordinary_tables::define::{Plan, Scope, Step, UNRESERVED, plan, undecided};
 use sql::ast::parts;
 use sql::parser::fold;
 use sql::statement::Statement;
-use sql::statement::ordinary::{Ddl, NewIndex, ObjectKind};
+use sql::statement::ordinary::{Ddl, NewIndex, ObjectKind, TableAction};
+use sql::statement::routines::TriggerAction;
 use values::error::{Error, Result};
 
 use crate::ddl::tables;
@@ -76,6 +77,14 @@ pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result
         })
     };
     let old = session.relation_named(ddl.first_name());
+    if let Ddl::AlterTable {
+        action: TableAction::Trigger(TriggerAction::Drop { name, if_exists: true }),
+        ..
+    } = ddl
+        && old.as_ref().is_none_or(|old| old.definition().is_none())
+    {
+        return Ok(super::skip(session, "trigger", name, "does not exist", ddl.tag()));
+    }
     in_transaction(session, ddl.first_name(), work).await?;
     if let Ddl::CreateIndex(index) = ddl {
         Box::pin(session::timescale::indexes::build(session, index, old)).await?;

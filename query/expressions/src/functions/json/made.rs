@@ -3,6 +3,7 @@
 use bytes::BytesMut;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{DataType, Fields};
+use values::numeric::arrays::is_free;
 
 use crate::functions::by_row::{Definition, Make, Row, Takes, marked};
 use crate::functions::json::{AS_VALUE, BINARY_OF_PAIRS, BINARY_OF_VALUES, OF_PAIRS, OF_VALUES};
@@ -74,7 +75,7 @@ fn key_of(array: &ArrayRef, row: usize, if_null: &str) -> Result<String> {
     if *array.data_type() == DataType::Null || array.is_null(row) {
         return Err(Error::new("22023", if_null).hint("object keys should be text"));
     }
-    if matches!(array.data_type(), DataType::Struct(_)) {
+    if matches!(array.data_type(), DataType::Struct(_)) && !is_free(array.data_type()) {
         let message = "key value must be scalar, not array, composite, or json";
         return Err(Error::new("22023", message).hint("cast it to text, or use ->> instead of ->"));
     }
@@ -91,7 +92,7 @@ fn of_values(row: &Row<'_>) -> Result<Option<String>> {
     let items = row.arrays[0].as_list::<i32>().value(row.row);
     let is_of_rows =
         matches!(items.data_type(), DataType::Struct(fields) if *fields != marked(AS_VALUE));
-    let between = if is_of_rows { ", \n " } else { ", " };
+    let between = if is_of_rows && !is_free(items.data_type()) { ", \n " } else { ", " };
     let values = (0..items.len()).map(|item| json_of(&items, item)).collect::<Result<Vec<_>>>()?;
     Ok(Some(format!("[{}]", values.join(between))))
 }
@@ -168,7 +169,7 @@ fn json_of(array: &ArrayRef, row: usize) -> Result<String> {
     };
     Ok(match array.data_type() {
         DataType::Boolean => array.as_boolean().value(row).to_string(),
-        found if found.is_numeric() => {
+        found if found.is_numeric() || is_free(found) => {
             let text = text_of(array, row)?;
             // NaN and infinity are no numbers there.
             if text.ends_with(|c: char| c.is_ascii_digit()) { text } else { quoted(&text) }

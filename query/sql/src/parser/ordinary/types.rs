@@ -9,10 +9,8 @@ use model::ordinary::{ColumnType, EnumType, SECOND_DIGITS_MAX};
 use values::error::{Error, Result};
 
 use crate::parser::{Parsed, take, word};
-use crate::statement::ordinary::unknown_type;
+use crate::statement::ordinary::{FREE_NUMERIC, unknown_type};
 
-/// The most digits of a numeric.
-const PRECISION_MAX: u64 = 38;
 /// The greatest declared length of a text, as in PostgreSQL.
 const LENGTH_MAX: u32 = 10_485_760;
 
@@ -75,6 +73,9 @@ pub(in crate::parser) fn converted(written: &DataType) -> Result<ColumnType> {
         Sql::Array(ArrayElemTypeDef::SquareBracket(element, _)) => array_of(element)?,
         Sql::Custom(name, arguments) if arguments.is_empty() => {
             let name = crate::ast::parts(name)?.pop().unwrap_or_default();
+            if name == FREE_NUMERIC {
+                return Ok(ColumnType::FreeNumeric(None));
+            }
             ColumnType::Enum(Box::new(EnumType { name, ..EnumType::default() }))
         }
         other => return Err(unknown_type(other)),
@@ -97,14 +98,7 @@ fn numeric(digits: &ExactNumberInfo) -> Result<ColumnType> {
         ExactNumberInfo::Precision(precision) => (precision, 0),
         ExactNumberInfo::PrecisionAndScale(precision, scale) => (precision, scale),
     };
-    if precision == 0 {
-        return Err(Error::new("22023", "NUMERIC precision 0 must be between 1 and 38"));
-    }
-    if precision > PRECISION_MAX || !u64::try_from(scale).is_ok_and(|scale| scale <= precision) {
-        return Err(Error::unsupported(format!("type numeric({precision},{scale})"))
-            .hint("use a precision of at most 38, and a scale from 0 to the precision"));
-    }
-    Ok(ColumnType::Numeric(Some((precision as u8, scale as i8))))
+    values::column_types::numeric(precision, scale)
 }
 
 fn length(written: &CharacterLength) -> Result<u32> {

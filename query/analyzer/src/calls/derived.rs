@@ -1,0 +1,168 @@
+//! Functions of PostgreSQL that are written with others, by the types of their arguments.
+
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Expr;
+use values::error::{Error, Result};
+use values::pg_type as pg;
+use values::time_zone::{Zone, abbreviated};
+
+use super::Clauses;
+use super::implementations::unfit;
+use crate::analyzer::Analyzer;
+use crate::typed::Typed;
+
+/// The functions behind operators. JDBC programs call those of `?`, which is their placeholder.
+const OPERATORS: [(&str, &str); 10] = [
+    ("booleq", "="),
+    ("boolne", "<>"),
+    ("jsonb_concat", "||"),
+    ("jsonb_contained", "<@"),
+    ("jsonb_contains", "@>"),
+    ("jsonb_delete", "-"),
+    ("jsonb_delete_path", "#-"),
+    ("jsonb_exists", "?"),
+    ("jsonb_exists_all", "?&"),
+    ("jsonb_exists_any", "?|"),
+];
+
+/// The aggregates that tell where a further row would stand.
+pub(super) const HYPOTHETICAL: [&str; 4] = ["cume_dist", "dense_rank", "percent_rank", "rank"];
+
+/// `to_timestamp` with a pattern that may read an offset.
+const WITH_OFFSET: &str = "coalesce(timezone('UTC', __wall_by_pattern($1, $2)) - __offset_by_pattern($1, $2) * interval '1 minute',
+    __wall_by_pattern($1, $2)::timestamptz)";
+
+impl Analyzer<'_> {
+    /// Computes such a function; `None` for any other.
+    pub(super) fn derived(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
+        if let (Some((_, symbol)), [left, right]) =
+            (OPERATORS.iter().find(|(known, _)| *known == name), arguments)
+        {
+            return self.operator(left.clone(), symbol, right.clone()).map(Some);
+        }
+        let types: Vec<i32> = arguments.iter().map(|one| one.ty.oid()).collect();
+        let is_pattern = |value: &Typed| {
+            !value.is_parameter()
+                && (self.is_postgresql()
+                    || value.text().is_some_and(|text| text.trim().parse::<i64>().is_err()))
+        };
+        let text = match (name, types.as_slice()) {
+            ("enum_first" | "enum_last" | "enum_range", _) => {
+                return self.of_enum(name, arguments).map(Some);
+            }
+
+            ("substr" | "substring", [pg::BYTEA, _]) => "__bytes_part($1, $2)",
+            ("substr" | "substring", [pg::BYTEA, _, _]) => "__bytes_part($1, $2, $3)",
+            ("btrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, true, true)",
+            ("ltrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, true, false)",
+            ("rtrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, false, true)",
+            ("substring", [_, pg::TEXT, pg::TEXT]) if is_pattern(&arguments[1]) => {
+                "(regexp_match($1, __regex_of_part($2, $3)))[1]"
+            }
+            ("timezone", [_, _]) => return self.at_abbreviation(&arguments[0], &arguments[1]),
+            ("timestamptz", [pg::DATE, pg::TIME]) => "($1 + $2)::timestamptz",
+            ("to_timestamp", [_, _])
+                if arguments[1]
+                    .text()
+                    .is_none_or(|pattern| pattern.to_uppercase().contains("TZ")) =>
+            {
+                WITH_OFFSET
+            }
+            ("pg_sleep_for", [pg::INTERVAL]) => "pg_sleep(extract(epoch FROM $1))",
+            ("pg_sleep_until", [pg::TIMESTAMPTZ]) => "pg_sleep(extract(epoch FROM $1 - now()))",
+            ("to_number", [_, _]) if self.is_postgresql() => "__number_by_pattern($1, $2)",
+            ("trim_array", [_, _]) if self.is_postgresql() => {
+                "array_slice($1, 1, __kept_elements(coalesce(array_length($1, 1), 0 * cardinality($1)), $2))"
+            }
+            _ => return Ok(None),
+        };
+        self.expand(text, arguments.to_vec()).map(Some)
+    }
+
+    /// `AT TIME ZONE 'PST'`. For released versions, `CET` is the zone with its summer time.
+    fn at_abbreviation(&mut self, zone: &Typed, time: &Typed) -> Result<Option<Typed>> {
+        let name = zone.text().filter(|name| {
+            !zone.is_parameter() && (self.is_postgresql() || Zone::named(name).is_none())
+        });
+        let Some(east) = name.and_then(abbreviated) else { return Ok(None) };
+        let west = east
+            .strip_prefix('+')
+            .map_or_else(|| east.replace('-', "+"), |hours| format!("-{hours}"));
+        self.implementation("timezone", vec![Typed::literal(west), time.clone()]).map(Some)
+    }
+
+    fn of_enum(&mut self, name: &str, arguments: &[Typed]) -> Result<Typed> {
+        let ty = arguments
+            .iter()
+            .map(|one| &one.ty)
+            .find(|ty| ty.labels.is_some() && !ty.is_array())
+            .ok_or_else(|| unfit(name))?;
+        let labels: Vec<Typed> = values::enums::labels(ty.labels.as_deref().unwrap_or_default())
+            .map(|label| Typed::literal(label).with_type(ty.clone()))
+            .collect();
+        let empty = || Error::new("55000", format!("enum {} contains no values", ty.name()));
+        match (name, arguments) {
+            ("enum_first", [_]) => labels.first().cloned().ok_or_else(empty),
+            ("enum_last", [_]) => labels.last().cloned().ok_or_else(empty),
+            ("enum_range", [_]) => self.array(labels),
+            ("enum_range", [from, to]) => {
+                let all = vec![
+                    self.array(labels)?,
+                    self.text_of(from.clone())?,
+                    self.text_of(to.clone())?,
+                ];
+                self.expand("$1[coalesce(array_position($1, $2), 1) : coalesce(array_position($1, $3), cardinality($1))]", all)
+            }
+            _ => Err(unfit(name)),
+        }
+    }
+
+    /// `rank(x) WITHIN GROUP (ORDER BY k)` and its like count the rows before `x`.
+    pub(super) fn hypothetical(
+        &mut self,
+        name: &str,
+        arguments: &[Typed],
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        let ([value, _], [key], None) =
+            (arguments, clauses.within_group.as_slice(), &clauses.window)
+        else {
+            return Err(Error::unsupported(format!(
+                "{name} WITHIN GROUP with several keys, or with OVER"
+            )));
+        };
+        if value.expr.any_column_refs() {
+            return Err(Error::unsupported(format!(
+                "a column as the argument of {name} WITHIN GROUP"
+            )));
+        }
+        let (order, nulls) =
+            (if key.is_ascending { "<" } else { ">" }, if key.has_nulls_first { ">" } else { "<" });
+        let ties = if name == "cume_dist" { "=" } else { "" };
+        let text =
+            format!("coalesce($2 {order}{ties} $1, ($2 IS NULL) {nulls}{ties} ($1 IS NULL))");
+        let is_before = self.expand(&text, arguments.to_vec())?.expr;
+        let all = Clauses { filter: clauses.filter.clone(), ..Clauses::default() };
+        let before = Clauses {
+            filter: Some(all.filter.clone().into_iter().fold(is_before, Expr::and)),
+            ..Clauses::default()
+        };
+        let (one, key) = (Typed::literal(ScalarValue::Int64(Some(1))), &key.value);
+        let mut count = |value: &Typed, clauses: &Clauses| {
+            self.aggregate("count", vec![value.clone()], clauses)
+        };
+        let counts = vec![
+            count(&one, &before)?,
+            count(&one, &all)?,
+            count(key, &before)?,
+            count(key, &Clauses { is_distinct: true, ..before })?,
+        ];
+        let text = match name {
+            "rank" => "$1 + 1",
+            "dense_rank" => "$4 + least($1 - $3, 1) + 1",
+            "percent_rank" => "$1::float8 / greatest($2, 1)",
+            _ => "($1 + 1)::float8 / ($2 + 1)",
+        };
+        self.expand(text, counts)
+    }
+}

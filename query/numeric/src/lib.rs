@@ -1,0 +1,22 @@
+//! Computes with the free form of `numeric`. Each result has the scale that PostgreSQL 15 gives it.
+//!
+//! | module       | holds                                                   |
+//! |--------------|---------------------------------------------------------|
+//! | `arithmetic` | the operators, rounding and divisors                    |
+//! | `powers`     | roots, powers and logarithms                            |
+//! | `floats`     | products of floats that fail on overflow                |
+//! | `scalars`    | those as functions of a plan, with casts and keys       |
+//! | `lists`      | series, and arrays whose equal elements differ in scale |
+//! | `moments`    | `sum`, `avg`, variances and standard deviations         |
+//!
+//! `values::numeric` has the values, and the analyzer decides where they are used.
+
+mod arithmetic;
+mod floats;
+mod lists;
+mod moments;
+mod powers;
+mod scalars;
+
+pub use moments::{aggregate_name, aggregates};
+pub use scalars::{Kernel, function, scalars};

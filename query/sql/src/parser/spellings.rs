@@ -1,0 +1,98 @@
+//! Spellings of PostgreSQL that the parser lacks, rewritten on tokens to others that mean the same.
+//!
+//! | written                            | read as                            |
+//! |------------------------------------|------------------------------------|
+//! | `ORDER BY x USING >`               | `ORDER BY x DESC`                  |
+//! | `trim(LEADING FROM x)`             | `trim(LEADING ' ' FROM x)`         |
+//! | `substring(x SIMILAR p ESCAPE e)`  | `substring(x FROM p FOR e)`        |
+//! | `'1 day'::interval PRECEDING`      | `('1 day')::interval PRECEDING`    |
+//! | `EXCLUDE NO OTHERS`                | nothing                            |
+//! | `x LIKE ALL (a)`                   | `x ~~ ALL (a)`                     |
+
+use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+
+/// The most tokens that a spelling is recognized by.
+const WINDOW: usize = 4;
+
+fn keyword(token: &Token) -> Keyword {
+    if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
+}
+
+pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    use Keyword::{ALL, ESCAPE, EXCLUDE, FOLLOWING, PRECEDING, TRIM, USING};
+    if !tokens.iter().any(|one| {
+        matches!(keyword(&one.token), ALL | ESCAPE | EXCLUDE | FOLLOWING | PRECEDING | TRIM | USING)
+    }) {
+        return tokens;
+    }
+    let (mut rest, mut written) = (tokens.as_slice(), Vec::with_capacity(tokens.len()));
+    // For each open parenthesis, whether it is that of `substring`.
+    let (mut calls, mut before) = (Vec::new(), Keyword::NoKeyword);
+    while let [first, ..] = rest {
+        let mut taken = 1;
+        if matches!(first.token, Token::Whitespace(_)) {
+            written.push(first.clone());
+        } else {
+            let mut places = rest
+                .iter()
+                .enumerate()
+                .filter(|(_, one)| !matches!(one.token, Token::Whitespace(_)));
+            let next: [_; WINDOW] = std::array::from_fn(|_| {
+                places.next().map_or((0, &Token::EOF), |(at, one)| (at, &one.token))
+            });
+            match first.token {
+                Token::LParen => calls.push(before == Keyword::SUBSTRING),
+                Token::RParen => calls.truncate(calls.len().saturating_sub(1)),
+                _ => {}
+            }
+            let found = replacement(next.map(|(_, token)| token), calls.last() == Some(&true));
+            let (count, tokens) = found.unwrap_or_else(|| (1, vec![first.token.clone()]));
+            written
+                .extend(tokens.into_iter().map(|token| TokenWithSpan { token, span: first.span }));
+            (taken, before) = (next[count - 1].0 + 1, keyword(&first.token));
+        }
+        rest = &rest[taken..];
+    }
+    written
+}
+
+/// Returns how many of the next tokens are replaced, and by what.
+fn replacement(next: [&Token; WINDOW], is_in_substring: bool) -> Option<(usize, Vec<Token>)> {
+    use Keyword as K;
+    let word = |text| vec![Token::make_keyword(text)];
+    let is_text = |token: &Token| {
+        matches!(token, Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_))
+            || keyword(token) == K::NULL
+    };
+    Some(match (next.map(keyword), next) {
+        ([K::USING, ..], [_, Token::Lt, ..]) => (2, word("ASC")),
+        ([K::USING, ..], [_, Token::Gt, ..]) => (2, word("DESC")),
+        ([_, K::LEADING | K::TRAILING | K::BOTH, K::FROM, _], [Token::LParen, side, ..]) => {
+            (2, vec![Token::LParen, side.clone(), Token::SingleQuotedString(" ".to_owned())])
+        }
+        ([K::SIMILAR, _, K::ESCAPE, _], [_, pattern, ..])
+            if is_in_substring && is_text(pattern) =>
+        {
+            (3, [word("FROM"), vec![pattern.clone()], word("FOR")].concat())
+        }
+        (
+            [.., K::PRECEDING | K::FOLLOWING],
+            [text @ Token::SingleQuotedString(_), Token::DoubleColon, ..],
+        ) => (1, vec![Token::LParen, text.clone(), Token::RParen]),
+        ([K::EXCLUDE, K::NO, ..], [_, _, Token::Word(last), _])
+            if last.value.eq_ignore_ascii_case("others") =>
+        {
+            (3, Vec::new())
+        }
+        ([K::LIKE, K::ALL, ..], [_, _, Token::LParen, _]) => (1, vec![Token::DoubleTilde]),
+        ([K::ILIKE, K::ALL, ..], [_, _, Token::LParen, _]) => (1, vec![Token::DoubleTildeAsterisk]),
+        ([K::NOT, K::LIKE, K::ALL, _], [.., Token::LParen]) => {
+            (2, vec![Token::ExclamationMarkDoubleTilde])
+        }
+        ([K::NOT, K::ILIKE, K::ALL, _], [.., Token::LParen]) => {
+            (2, vec![Token::ExclamationMarkDoubleTildeAsterisk])
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,114 @@
+"""Under the dialect `postgresql`, numerics have PostgreSQL's digits, and enums their own OIDs.
+
+    numerics.py CNOSDB_BINARY [CLASS]…
+"""
+
+import pathlib
+import random
+import sys
+import unittest
+from decimal import Decimal
+
+import psycopg
+import servers
+from pods import main
+
+DIALECT = "SET cnosdb.dialect = 'postgresql'"
+
+
+def answer(db, statement, parameters=None, binary=False):
+    """Returns the types and the texts of the rows, or the SQLSTATE."""
+    try:
+        cursor = db.execute(statement, parameters, binary=binary)
+    except psycopg.Error as error:
+        return error.sqlstate
+    if not cursor.description:
+        return None
+    rows = [repr(row) for row in cursor]
+    is_ordered = "ORDER BY" in statement.rsplit(")", 1)[-1]
+    return [column.type_code for column in cursor.description], rows if is_ordered else sorted(rows)
+
+
+class BesidePostgres(unittest.TestCase):
+    maxDiff = None
+
+    @classmethod
+    def setUpClass(cls):
+        cls.url = cls.enterClassContext(servers.cnosdb(sys.argv[1]))
+        urls = cls.url, cls.enterClassContext(servers.postgres())
+        cls.db, cls.judge = (cls.enterClassContext(psycopg.connect(url, autocommit=True)) for url in urls)
+        cls.db.execute(DIALECT)
+        for db in cls.db, cls.judge:
+            db.execute("SET TIME ZONE 'UTC'")
+
+    def compare(self, statement, *more):
+        with self.subTest(statement[:200]):
+            self.assertEqual(answer(self.db, statement, *more), answer(self.judge, statement, *more))
+
+    def test_numerics_keep_their_scales_in_every_clause(self):
+        for statement in pathlib.Path(__file__).with_suffix(".sql").read_text().splitlines()[1:]:
+            self.compare(statement)
+
+    def test_random_operands_give_the_same_digits(self):
+        chance = random.Random(46)
+
+        def number():
+            digits = chance.choice([1, 2, 5, 12, 45])
+            return f"{chance.choice('+-')}{chance.randint(1, 10**digits)}e{chance.randint(-digits - 6, 4)}"
+
+        edges = ["NaN", "inf", "-inf", "1", "-0.50", "10000"]
+        pairs = [(a, b) for a in [*edges, "0.0"] for b in edges] + [(number(), number()) for _ in range(200)]
+        self.compare("CREATE TABLE pairs (id serial PRIMARY KEY, a numeric, b numeric)")
+        self.compare("INSERT INTO pairs (a, b) VALUES " + ", ".join(map(repr, pairs)))
+        for items in (
+            "a + b, a - b, a * b, a / b, a % b, div(a, b), a < b, gcd(a, b), lcm(a, b), round(a, 3), trunc(a, -2)",
+            "sqrt(abs(a)), ln(abs(b)), log(abs(b)), log(abs(b) + 1, abs(a) + 0.5)",
+            "exp(a % 50 + 0.3), (b % 7 + 8) ^ (a % 9), (a % 100) ^ 3, (b % 7 + 8) ^ -2",
+        ):
+            self.compare(f"SELECT a, b, {items} FROM pairs")
+
+    def test_parameters_and_binary_results_keep_every_digit(self):
+        self.compare("CREATE TABLE sent (id serial PRIMARY KEY, x numeric)")
+        for text in "1.50", "-0.000", "NaN", "-Infinity", "1" * 70 + ".25", "1e-60":
+            for slot in "%t", "%b":
+                value = [Decimal(text)]
+                self.compare(f"INSERT INTO sent (x) VALUES ({slot}) RETURNING x", value, True)
+                self.compare(f"UPDATE sent SET x = x + {slot} WHERE id = 1 RETURNING x", value)
+                self.compare(f"SELECT {slot} * 2, ARRAY[x] FROM sent WHERE x = {slot} OR id = {slot}", value * 3, True)
+
+    def test_the_default_dialect_computes_with_a_wide_column_exactly(self):
+        with psycopg.connect(self.url, autocommit=True) as db:
+            for statement in (
+                "CREATE TABLE wide (id int PRIMARY KEY, x decimal(65, 30))",
+                "INSERT INTO wide VALUES (1, 0.1), (2, 12345678901234567890.123456789012345678901234567891)",
+                "SELECT x * 1.19, x / 3, round(x, 2), coalesce(x, 0), x = 0.1 FROM wide",
+                "SELECT sum(x), avg(x), max(x) FROM wide",
+                "SELECT 0.1::decimal(65, 30)::text, '12345678901234567890123456789012345678901'::numeric(60, 2)::text",
+            ):
+                self.assertEqual(answer(db, statement), answer(self.judge, statement), statement)
+
+    def test_a_dumped_column_keeps_its_digits_in_the_default_dialect(self):
+        self.db.execute("CREATE TABLE dumped (id int PRIMARY KEY, x numeric)")
+        definition = self.db.execute("SHOW CREATE TABLE dumped").fetchone()[-1]
+        with psycopg.connect(self.url, autocommit=True) as db:
+            db.execute("DROP TABLE dumped")
+            db.execute(definition)
+            self.assertEqual(db.execute("INSERT INTO dumped VALUES (1, 1.50) RETURNING x::text").fetchall(), [("1.50",)])
+
+    def test_an_enum_is_sent_under_its_oid(self):
+        self.db.execute("CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TABLE moods (id serial PRIMARY KEY, m mood)")
+        (oid,) = self.db.execute("SELECT oid FROM pg_type WHERE typname = 'mood'").fetchone()
+        self.assertEqual(answer(self.db, "INSERT INTO moods (m) VALUES (%s) RETURNING m", ["sad"])[0], [oid])
+        self.assertEqual(answer(self.db, "SELECT max(m), max(m)::text FROM moods")[0], [oid, 25])
+        with psycopg.connect(self.url, autocommit=True) as db:
+            self.assertEqual(answer(db, "SELECT m FROM moods")[0], [25])
+
+    def test_a_timeout_ends_pg_sleep(self):
+        with psycopg.connect(self.url, autocommit=True) as db:
+            self.assertEqual(db.execute("SELECT pg_sleep(0), pg_sleep_for('-1 s')").fetchall(), [("", "")])
+            db.execute("SET statement_timeout = 50")
+            self.assertEqual(answer(db, "SELECT pg_sleep(30)"), "57014")
+
+
+if __name__ == "__main__":
+    main()
