@@ -1,7 +1,8 @@
 //! One Raft group of this process: proposals are gathered into entries, one fsync for many.
 //!
 //! openraft 0.9 logs each `client_write` with an fsync of its own, so commands that arrive while one
-//! entry is under way share the next.
+//! entry is under way share the next. With distant members, the next begins before that one is
+//! committed: see `pipeline`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -14,12 +15,14 @@ use openraft::error::{CheckIsLeaderError, ClientWriteError, InitializeError, Raf
 use openraft::{BasicNode, Config, LogIdOptionExt, Raft, SnapshotPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, RwLock, Semaphore, mpsc, oneshot};
+use tokio::task::JoinSet;
 
 use crate::elections::Elections;
 use crate::error::{Error, Result};
 use crate::log::{Durable, LogStore, RaftLog, told};
 use crate::machine::{Files, Machine, RaftMachine};
 use crate::network::{Links, Network, node_entry, node_of};
+use crate::pipeline::{ENTRIES_PER_ROUND_TRIP, LogTail};
 use crate::transfer::{LARGE_BYTES, announce};
 use crate::transport::RoundTrip;
 use crate::types::{Commands, TypeConfig};
@@ -28,6 +31,9 @@ use crate::types::{Commands, TypeConfig};
 const PROPOSALS_MAX: usize = 1_024;
 /// Entries that may be durable here alone while others follow.
 const ENTRIES_AHEAD_MAX: usize = 256;
+/// Entries that may be on their way to distant members.
+const ENTRIES_UNDER_WAY_MAX: usize = 2 * ENTRIES_PER_ROUND_TRIP as usize;
+const DEPOSED_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// An entry is closed at this size.
 const ENTRY_BYTES: usize = 8 << 20;
 /// The same where entries travel: the commands of one entry wait until all of it has arrived.
@@ -142,6 +148,7 @@ pub struct Group {
     /// The index that the snapshot before the last covered: what followers lack is kept from there on.
     covered_before: Mutex<Option<u64>>,
     pub(crate) elections: Arc<Elections>,
+    pub(crate) tail: Weak<LogTail>,
 }
 
 struct Closing {
@@ -186,6 +193,7 @@ impl Group {
         let durable = Durable::default();
         let covered = Some(machine.covered());
         let log = RaftLog {
+            tail: LogTail::new(log.clone()),
             store: log,
             covered,
             durable: durable.clone(),
@@ -193,8 +201,9 @@ impl Group {
             large_until: Arc::default(),
         };
         let elections = Arc::new(Elections::new(config.round_trip));
+        let (network, tail) = (config.network.clone(), Arc::downgrade(&log.tail));
         let links =
-            Links { network: config.network.clone(), member, elections: Arc::clone(&elections) };
+            Links { network, member, elections: Arc::clone(&elections), tail: Weak::clone(&tail) };
         let raft = Raft::new(member, Arc::clone(&config.raft), links, log, machine).await;
         let raft = raft.map_err(|error| Error::Stopped(error.to_string()))?;
         if let Err(error) = begin(&raft, member, origin).await {
@@ -203,12 +212,7 @@ impl Group {
             }
             return Err(error);
         }
-        let resumed = {
-            let metrics = raft.metrics();
-            let metrics = metrics.borrow();
-            let last = metrics.last_log_index.filter(|_| metrics.state.is_leader());
-            last.map(|last| (metrics.current_term, last))
-        };
+        let resumed = resumed_lead(&raft.metrics().borrow());
         let (proposals, queue) = mpsc::channel(PROPOSALS_MAX);
         let (stop, stopped) = oneshot::channel();
         let lead = Arc::<RwLock<()>>::default();
@@ -219,10 +223,10 @@ impl Group {
             lead: Arc::clone(&lead),
             entry_bytes,
             durable,
+            tail: Weak::clone(&tail),
             ahead: Arc::new(Semaphore::new(ENTRIES_AHEAD_MAX)),
         };
-        let proposer = propose_all(stages, queue, stopped);
-        let proposer = tokio::spawn(proposer);
+        let proposer = tokio::spawn(propose_all(stages, queue, stopped));
         let candidate = config.network.clone().map(|network| {
             let (elections, raft) = (Arc::clone(&elections), raft.clone());
             tokio::spawn(async move { elections.watch(raft, member, network).await })
@@ -239,6 +243,7 @@ impl Group {
             resumed,
             covered_before: Mutex::new(None),
             elections,
+            tail,
         })
     }
 
@@ -460,6 +465,12 @@ impl Group {
     }
 }
 
+/// Returns the term and the last index of a lead that a member has taken up again at its start.
+fn resumed_lead(metrics: &Metrics) -> Option<(u64, u64)> {
+    let last = metrics.last_log_index.filter(|_| metrics.state.is_leader());
+    last.map(|last| (metrics.current_term, last))
+}
+
 /// Founds the group where that is still to be done. A member that is alone leads on return.
 async fn begin(raft: &Raft<TypeConfig>, member: u64, origin: &Origin) -> Result<()> {
     let stopped = |error: &dyn std::fmt::Display| Error::Stopped(error.to_string());
@@ -502,6 +513,7 @@ struct Stages {
     lead: Arc<RwLock<()>>,
     entry_bytes: usize,
     durable: Durable,
+    tail: Weak<LogTail>,
     /// Places for entries that are durable here and not committed yet, while others follow.
     ahead: Arc<Semaphore>,
 }
@@ -581,13 +593,18 @@ impl Stages {
     async fn deposed(&self) {
         let mut metrics = self.raft.metrics();
         let term = metrics.borrow().current_term;
-        let gone = |metrics: &Metrics| {
-            !metrics.state.is_leader()
-                || metrics.current_term != term
-                || metrics.running_state.is_err()
-        };
-        if metrics.wait_for(gone).await.is_err() {
+        if metrics.wait_for(|metrics| !leads_in(metrics, term)).await.is_err() {
             tracing::debug!("the group is closed");
+        }
+    }
+
+    /// Returns once another entry may follow an uncommitted one; never, if all members are near.
+    async fn wait_for_next_turn(&self, bytes: usize, under_way: &mut JoinSet<()>) {
+        let pause = self.tail.upgrade().and_then(|tail| tail.pause_after(bytes));
+        let Some(pause) = pause else { return std::future::pending().await };
+        tokio::time::sleep(pause).await;
+        if under_way.len() >= ENTRIES_UNDER_WAY_MAX {
+            under_way.join_next().await;
         }
     }
 
@@ -612,6 +629,7 @@ async fn propose_all(
     mut queue: mpsc::Receiver<Proposal>,
     mut stop: oneshot::Receiver<()>,
 ) {
+    let mut under_way = JoinSet::new();
     loop {
         let first = tokio::select! {
             biased;
@@ -622,8 +640,8 @@ async fn propose_all(
                 continue;
             }
         };
-        let Some(first) = first else { return };
-        let _leads = stages.lead.read().await;
+        let Some(first) = first else { break };
+        let leads = Arc::clone(&stages.lead).read_owned().await;
         let Some(first) = stages.admit(first) else { continue };
         let Gathered { commands, replies, guards, mut durable } = stages.gather(first, &mut queue);
         let (raft, bytes) = (stages.raft.clone(), commands.bytes());
@@ -638,6 +656,7 @@ async fn propose_all(
                 matches!(written, Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))));
             (!(is_removed && may_return)).then_some(written)
         });
+        let term = stages.raft.metrics().borrow().current_term;
         tokio::select! {
             biased;
             written = &mut writing => {
@@ -652,8 +671,34 @@ async fn propose_all(
             () = stages.deposed() => {
                 tokio::spawn(answer_later(stages.raft.clone(), writing, replies, guards));
             }
+            () = stages.wait_for_next_turn(bytes, &mut under_way) => {
+                let raft = stages.raft.clone();
+                under_way.spawn(async move {
+                    let _leads = leads;
+                    tokio::select! {
+                        biased;
+                        written = &mut writing => answer(replies, written),
+                        () = poll_until_deposed(raft.clone(), term) => {
+                            tokio::spawn(answer_later(raft, writing, replies, guards));
+                        }
+                    }
+                });
+            }
             () = stages.announce_lead(bytes) => {}
         }
+    }
+    while under_way.join_next().await.is_some() {}
+}
+
+fn leads_in(metrics: &Metrics, term: u64) -> bool {
+    metrics.state.is_leader() && metrics.current_term == term && metrics.running_state.is_ok()
+}
+
+/// Polls, because each change of the metrics would wake all entries under way, in a random order.
+async fn poll_until_deposed(raft: Raft<TypeConfig>, term: u64) {
+    let leads = || leads_in(&raft.metrics().borrow(), term);
+    while leads() {
+        tokio::time::sleep(DEPOSED_POLL_INTERVAL).await;
     }
 }
 

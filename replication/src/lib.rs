@@ -17,6 +17,7 @@
 //! | `messages`| bytes of what members say to each other                     |
 //! | `network` | openraft's links over a transport, and the service they call |
 //! | `transfer` | appends that take longer than a heartbeat                  |
+//! | `pipeline` | several appends under way to a distant member              |
 //! | `transport` | the seam between nodes: calls and streams to services     |
 //! | `grpc`    | nodes over gRPC, within TLS and behind the cluster's secret |
 //! | `suite`   | openraft's own storage tests, for the owners' logs          |
@@ -37,6 +38,7 @@ mod machine;
 mod members;
 mod messages;
 mod network;
+mod pipeline;
 mod runtime;
 pub mod suite;
 mod transfer;

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use crate::codec;
+use crate::pipeline::LogTail;
 use crate::transfer::{LARGE_BYTES, bytes_of};
 use crate::transport::copy_in_place;
 use crate::types::{Commands, Entry, LogId, StorageError, TypeConfig, Vote};
@@ -124,6 +125,7 @@ impl Durable {
 pub(crate) struct RaftLog<L> {
     pub(crate) store: L,
     pub(crate) durable: Durable,
+    pub(crate) tail: Arc<LogTail>,
     /// What the machine holds; `None` where no machine is asked, in tests of the log alone.
     pub(crate) covered: Option<watch::Receiver<Covered>>,
     /// What this reader has read last, for a while, if it was large. openraft asks for the entries of
@@ -285,9 +287,11 @@ impl<L: LogStore> RaftLogStorage<TypeConfig> for RaftLog<L> {
         if let Some(last) = entries.last().filter(|_| bytes >= LARGE_BYTES) {
             self.large_until.store(last.log_id.index + 1, Ordering::Relaxed);
         }
+        let publish = self.tail.publisher(&entries);
         let entries = copy_in_place(bytes, || entries.into_iter().map(encode).collect());
         let done: Completion = Box::new(move |outcome| {
             if outcome.is_ok() {
+                publish();
                 for one in waiting {
                     if one.send(()).is_err() {
                         tracing::trace!("who waited was answered otherwise");

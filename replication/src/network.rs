@@ -1,7 +1,7 @@
 //! The members of a group over a transport: what openraft says to others, and what others say to it.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,12 +14,14 @@ use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::{AnyError, BasicNode, OptionalSend, Snapshot};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::elections::Elections;
 use crate::error::{Error, Result};
 use crate::group::Group;
 use crate::machine::Image;
 use crate::messages::{self, AppendRequest, Message, Reply};
+use crate::pipeline::{Distance, LogTail, Pipeline};
 use crate::transfer::{self, APPEND_TIMEOUT, Transfer};
 use crate::transport::{Answer, CallError, Service, Transport, copy_in_place};
 use crate::types::{TypeConfig, Vote};
@@ -119,6 +121,7 @@ pub(crate) struct Links {
     pub(crate) network: Option<Network>,
     pub(crate) member: u64,
     pub(crate) elections: Arc<Elections>,
+    pub(crate) tail: Weak<LogTail>,
 }
 
 /// openraft's way to one member.
@@ -127,6 +130,8 @@ pub(crate) struct Link {
     target: Option<(NodeId, u64)>,
     /// Never locked: the mutex only makes the link `Sync`.
     transfer: Mutex<Option<Transfer>>,
+    distance: Distance,
+    pipeline: Option<Pipeline>,
 }
 
 type Failed = RPCError<u64, BasicNode, RaftError<u64>>;
@@ -145,7 +150,8 @@ impl RaftNetworkFactory<TypeConfig> for Links {
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Link {
         let target = node_of(node).map(|node| (node, target));
-        Link { links: self.clone(), target, transfer: Mutex::default() }
+        let distance = Distance::new(self.elections.round_trip, Weak::clone(&self.tail));
+        Link { links: self.clone(), target, transfer: Mutex::default(), distance, pipeline: None }
     }
 }
 
@@ -155,7 +161,7 @@ fn unreachable(error: &CallError) -> Unreachable {
 
 /// Returns whether the entries do not follow one another, or what they are said to follow: the log may
 /// be purged between the moment openraft decides what to send and the moment it reads it.
-fn has_gap(request: &AppendRequest) -> bool {
+pub(crate) fn has_gap(request: &AppendRequest) -> bool {
     let after = request.prev_log_id.as_ref().map_or(0, |before| before.index + 1);
     (after..).zip(&request.entries).any(|(index, entry)| entry.log_id.index != index)
 }
@@ -177,10 +183,25 @@ impl Link {
         request: AppendRequest,
     ) -> std::result::Result<AppendEntriesResponse<u64>, CallError> {
         let (network, target) = self.links.network.as_ref().zip(self.target).ok_or_else(alone)?;
+        // It ends if openraft cancels this call.
+        if let Some(mut pipeline) = self.pipeline.take()
+            && let Some(answer) = pipeline.answer(&request, &mut self.distance).await
+        {
+            self.pipeline = Some(pipeline);
+            return Ok(answer);
+        }
+        let (vote, after, begun) = (request.vote, request.prev_log_id, Instant::now());
         if request.entries.is_empty() {
             // openraft gives up a late heartbeat first. An error from here would also stop the next
             // ones for half a second, which is as long as followers wait for them.
-            return transfer::append(network, target, request, APPEND_TIMEOUT).await;
+            let answer = transfer::append(network, target, request, APPEND_TIMEOUT).await?;
+            self.distance.note(begun.elapsed());
+            if let Some(after) = after.filter(|_| answer.is_success())
+                && self.transfer.get_mut().is_none()
+            {
+                self.pipeline = Pipeline::start(network, target, vote, after, &self.distance);
+            }
+            return Ok(answer);
         }
         let (slot, leader_commit) = (self.transfer.get_mut(), request.leader_commit);
         slot.take_if(|transfer| !transfer.serves(&request));
@@ -189,6 +210,9 @@ impl Link {
         let (answer, is_over) = transfer.progress(network, target, leader_commit).await;
         if is_over {
             *slot = None;
+            if let Ok(AppendEntriesResponse::PartialSuccess(Some(matched))) = answer {
+                self.pipeline = Pipeline::start(network, target, vote, matched, &self.distance);
+            }
         }
         answer
     }
@@ -352,6 +376,7 @@ impl<M: Members> RaftService<M> {
                 if request.vote >= group.raft.metrics().borrow().vote {
                     group.elections.note_leader();
                 }
+                LogTail::wait_for_predecessor(&group.tail, &request).await;
                 let response = group.raft.append_entries(request).await;
                 let response = response.map_err(|error| stopped(&error))?;
                 if !matches!(response, AppendEntriesResponse::HigherVote(_)) {

@@ -6,6 +6,7 @@ use openraft::testing::{StoreBuilder, Suite};
 
 use crate::log::{Durable, LogStore, RaftLog};
 use crate::machine::{Machine, RaftMachine};
+use crate::pipeline::LogTail;
 use crate::types::{StorageError, TypeConfig};
 
 /// Makes a fresh, empty log and machine, and what must outlive them.
@@ -32,6 +33,7 @@ impl<F: Fresh> StoreBuilder<TypeConfig, RaftLog<F::Log>, RaftMachine<F::Machine>
         let (guard, log, machine) = self.0.make().await;
         let (in_use, _) = tokio::sync::mpsc::channel(1);
         let log = RaftLog {
+            tail: LogTail::new(log.clone()),
             store: log,
             covered: None,
             durable: Durable::default(),

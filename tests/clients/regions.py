@@ -77,7 +77,25 @@ class Distance(PodTest):
         write(next(pod for pod in pods if pod is not leader), 1)
         failover = time.monotonic() - begun
         print(f"{ROUND_TRIP_MS} ms: write {lone:.3f} s, in a row {in_a_row:.3f} s, 8 writers {crowded:.3f} s, failover {failover:.1f} s")
+        # A debug build needs some time of its own.
+        self.assertLess(max(lone, in_a_row, crowded), 1.5 * round_trip + 0.03)
         self.assertLess(failover, 4 + 20 * round_trip)
+
+    def test_a_distant_leader_without_followers_answers_no_read_while_it_sends_writes(self):
+        pods = self.pods(3, "round_trip_ms = 60")
+        start(*pods)
+        db = pods[0].connect()
+        db.execute("CREATE TABLE t (v BIGINT); INSERT INTO t VALUES (now(), 0)")
+        eventually(lambda: rows(db, "SHOW REPLICAS")[0]["location"].split(",")[0].endswith("*"))
+        leader = next(pod for pod in pods if pod.id == leaders(db)[0]["node_id"])
+        first, second = (pod for pod in pods if pod is not leader)
+        own = leader.connect(options="-c statement_timeout=3s")
+        for _ in range(20):
+            own.execute("INSERT INTO t VALUES (clock_timestamp(), 1)")
+        own.execute("SET consistency = 'one'")
+        with first.paused(), second.paused():
+            own.execute("INSERT INTO t VALUES (clock_timestamp(), 2)")
+            self.assertRaises(psycopg.OperationalError, own.execute, "SELECT sum(v) FROM t")
 
 
 main()

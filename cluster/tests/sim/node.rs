@@ -14,7 +14,7 @@ use model::{NodeId, VnodeId};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use replication::transport::Services;
+use replication::transport::{RoundTrip, Services};
 use replication::{
     Group, GroupConfig, HoldsGroup, Hosted, Image, Machine, Members, Network, Origin, Pieces,
     Purge, RaftHost, RaftService,
@@ -110,7 +110,9 @@ impl Node {
         let wires = Arc::clone(&around.wires);
         let wire = Wire { wires: Arc::clone(&wires), node: id, power: power.clone() };
         let network = Network::new(Arc::new(wire), SERVICE, id);
-        let host = RaftHost::new(GroupConfig::networked(network.clone()));
+        // Every second node has several appends under way, as between regions.
+        let round_trip = RoundTrip::from_millis(50 + (id.0 + life) % 2);
+        let host = RaftHost::new(GroupConfig::distant(network.clone(), round_trip));
         let tasks = Mutex::default();
         let node = Arc::new(Self { id, power, disk, around, wal, host, tasks });
         let services = Services::default();
