@@ -4,6 +4,7 @@
     bench/schema_changes.py CNOSDB_BINARY [SERIES_ROWS] [ORDINARY_ROWS]
 
 The server is started here, with `memory.bytes` = 512 MiB. The run fails if a write fails or a row is lost.
+Give it 65,536 ordinary rows or more: a smaller table does not pause its writers, so its transaction fails with 40001.
 """
 
 import concurrent.futures

@@ -118,7 +118,8 @@ class Rewrites(Beside):
         self.both("BEGIN", "INSERT INTO items VALUES (-1, 1)", "ALTER TABLE items ADD FOREIGN KEY (kind) REFERENCES kinds", "ROLLBACK")
         self.both(
             "BEGIN", "ALTER TABLE items ADD note text", "INSERT INTO kinds VALUES (2)", "INSERT INTO items VALUES (0, 1, 'own')", "CREATE UNIQUE INDEX ON items (id)",
-            "ALTER TABLE items ADD FOREIGN KEY (kind) REFERENCES kinds", "DELETE FROM items WHERE id = 2", "COMMIT",
+            "ALTER TABLE items ADD FOREIGN KEY (kind) REFERENCES kinds", "DELETE FROM items WHERE id = 2",
+            "SAVEPOINT s", "CREATE UNIQUE INDEX ON items (kind)", "ROLLBACK TO s", "COMMIT",
         )
         self.ours.execute("COMPACT DATABASE public")
         self.both("SELECT * FROM items WHERE id IN (-1, 0, 1, 2) ORDER BY id", "INSERT INTO items VALUES (9, 1)", "INSERT INTO kinds VALUES (3)", "DELETE FROM kinds WHERE id = 2")
@@ -131,12 +132,15 @@ class Rewrites(Beside):
                 "BEGIN", "INSERT INTO twice VALUES (to_timestamp(2), 2, 2)", "ALTER TABLE twice ADD c int DEFAULT 3", "ALTER TABLE twice ALTER a TYPE text, ALTER b TYPE float8",
                 "UPDATE twice SET a = a || '!'", end, "SELECT * FROM twice ORDER BY ts",
             )
+        self.both("CREATE TABLE parents (id int PRIMARY KEY)", "ALTER TABLE twice ADD p int REFERENCES parents INITIALLY DEFERRED")
+        self.assertEqual(outcome(self.ours, "INSERT INTO twice (ts, p) VALUES (now(), 9); ALTER TABLE twice ALTER b TYPE text"), "23503")
         self.both("ALTER TABLE twice ADD id serial", "SELECT count(DISTINCT id) FROM twice")
         eventually(lambda: not copies(self.ours))
 
     def test_a_table_with_tags_becomes_a_hypertable_that_may_upsert(self):
         self.ours.execute("CREATE TABLE tagged (v double, n bigint unsigned, TAGS(host)); INSERT INTO tagged (time, host, v, n) VALUES ('2026-01-01', 'a', 1, 2)")
         self.ours.execute("SELECT create_hypertable('tagged', 'time', migrate_data => true)")
+        self.ours.execute("CREATE TABLE restored (ts timestamptz, v int) WITH (tsdb.hypertable, upsert); ALTER TABLE restored ADD PRIMARY KEY (ts)")
         self.ours.execute("ALTER TABLE tagged RENAME time TO ts")
         self.assertEqual(self.ours.execute("SELECT host, v, n FROM tagged").fetchall(), [("a", 1, 2)])
         for option, expected in ("SET (upsert = true)", "INSERT 0 1"), ("RESET (upsert)", "23505"):
@@ -158,15 +162,18 @@ class Rewrites(Beside):
         for table, rule in itertools.product(("lax", "lax_series"), ("CHECK (n > 0)", "FOREIGN KEY (n) REFERENCES owners")):
             bad, validate = f"INSERT INTO {table} VALUES (now(), 0)", f"ALTER TABLE {table} VALIDATE CONSTRAINT late"
             shown = "SELECT convalidated, pg_get_constraintdef(oid) FROM pg_constraint WHERE conname = 'late'"
-            self.both(bad, f"ALTER TABLE {table} ADD CONSTRAINT late {rule} NOT VALID", bad, shown, validate, f"UPDATE {table} SET n = 1", validate, shown)
+            self.both(bad, f"ALTER TABLE {table} ADD CONSTRAINT late {rule} NOT VALID", f"ALTER TABLE {table} ALTER ts TYPE timestamptz(0)" if "KEY" in rule else f"ALTER TABLE {table} ADD id serial", bad, shown, validate, f"UPDATE {table} SET n = 1", validate, shown)
             self.both(f"ALTER TABLE {table} DROP CONSTRAINT late", validate)
 
     def test_a_generated_column_follows_every_change(self):
         self.both("CREATE TABLE made (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (n * 2) STORED UNIQUE, n int)")
+        with self.ours.cursor() as cursor, cursor.copy("COPY made TO STDOUT CSV HEADER") as copy:
+            self.assertEqual(b"".join(copy), b"id,n\n")
         for change in (
             "INSERT INTO made VALUES (1, DEFAULT, 1), (2, DEFAULT, NULL) RETURNING *", "INSERT INTO made VALUES (3, 3, 3)", "UPDATE made SET twice = 1", "UPDATE made SET n = 1",
             "INSERT INTO made (id, n) VALUES (1, 7) ON CONFLICT (id) DO UPDATE SET n = excluded.twice", "ALTER TABLE made RENAME n TO m", "UPDATE made SET m = id + 4",
             "ALTER TABLE made ADD s text GENERATED ALWAYS AS (m::text || '!') STORED", "ALTER TABLE made ADD r float8 GENERATED ALWAYS AS (random()) STORED",
+            "ALTER TABLE made ADD FOREIGN KEY (twice) REFERENCES made ON DELETE SET NULL",
             "ALTER TABLE made ADD r int GENERATED ALWAYS AS (twice) STORED", "ALTER TABLE made ALTER m TYPE bigint", "ALTER TABLE made DROP m", "ALTER TABLE made DROP m CASCADE",
         ):
             self.both(change, "SELECT * FROM made ORDER BY id")

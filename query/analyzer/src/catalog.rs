@@ -21,8 +21,23 @@ pub trait Catalog {
     /// Returns the definition of an enum type, as `values::enums` writes it.
     fn enum_type(&self, name: &[String]) -> Option<String>;
 
+    /// Returns the users' functions of a name, to be called in FROM or elsewhere.
+    fn routines(&self, _name: &[String], _is_in_from: bool) -> Vec<Callable> {
+        Vec::new()
+    }
+
     /// Returns a table of timestamps, whose rows are made as they are read.
     fn time_steps(&self, steps: TimeSteps) -> Arc<dyn TableProvider>;
+}
+
+/// A user's function.
+pub struct Callable {
+    pub routine: model::routine::Routine,
+    /// The name, which may be empty, and the type of each column of its result.
+    pub columns: Vec<(String, String)>,
+    /// Takes a value that is NULL for rows which do not reach it, then the inputs. In FROM it returns an
+    /// array of rows of strings, elsewhere a string.
+    pub function: Arc<datafusion::logical_expr::ScalarUDF>,
 }
 
 /// What a name in FROM means.

@@ -31,7 +31,7 @@ mod scope;
 mod templates;
 mod typed;
 
-pub use catalog::{Catalog, Relation, TimeSteps, View};
+pub use catalog::{Callable, Catalog, Relation, TimeSteps, View};
 pub use output::{Analyzed, analyze, answer_form, literal_value};
 pub use parameters::{Parameter, Parameters};
 pub use typing::Dialect;

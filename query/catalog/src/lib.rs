@@ -11,6 +11,7 @@ pub mod external;
 pub mod functions;
 mod information_schema;
 pub mod pg_catalog;
+pub mod routines;
 pub mod settings;
 mod system_schemas;
 pub mod temporary;

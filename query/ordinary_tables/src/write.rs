@@ -8,6 +8,7 @@
 //! | `writer`     | rows and index entries; NOT NULL, CHECK and UNIQUE                     |
 //! | `references` | foreign keys and their actions                                         |
 //! | `postponed`  | deferred foreign keys, SET CONSTRAINTS                                 |
+//! | `triggers`   | when row triggers run, and for which rows                              |
 //! | `violations` | the errors of constraints, in PostgreSQL's words                       |
 //! | `insert`     | INSERT; `conflict` has its ON CONFLICT                                 |
 //! | `change`     | UPDATE and DELETE                                                      |
@@ -35,6 +36,7 @@ mod postponed;
 mod redefine;
 mod references;
 mod returning;
+mod triggers;
 mod violations;
 mod writer;
 
@@ -68,6 +70,7 @@ pub use copy::{CopiedRows, Load, ObjectRows};
 pub use describe::{Description, describe};
 pub use postponed::{Postponed, PostponedPosition, check_postponed, set_constraints};
 pub use redefine::redefine;
+pub use triggers::Firing;
 use values::column_types;
 
 /// Rows are converted and written in parts of so many, between which a statement can be cancelled.
@@ -152,6 +155,9 @@ pub trait Host: Send + Sync {
         mode: LockMode,
         is_alone: bool,
     ) -> BoxFuture<'a, Result<()>>;
+
+    /// Runs a trigger. Returns the values of the row that its function returns.
+    fn fire<'a>(&'a self, firing: &'a Firing<'a>) -> BoxFuture<'a, Result<Option<Vec<ArrayRef>>>>;
 
     /// Locks the fence of a table until the transaction ends, before it commits anything ahead.
     fn lock_fence<'a>(&'a self, fence: &'a Bytes) -> BoxFuture<'a, Result<()>>;

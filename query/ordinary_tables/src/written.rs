@@ -8,6 +8,7 @@ use model::ordinary::{
     Action, Check, ColumnDefault, ColumnType, ForeignKey, Index, IndexKey, IndexKind,
     OrdinaryTable, Timing,
 };
+use model::routine::Trigger;
 use values::quoting;
 
 /// Ends a constraint that older rows may violate.
@@ -94,6 +95,24 @@ impl Writer<'_> {
             rest += NOT_VALID;
         }
         [format!("FOREIGN KEY ({}) REFERENCES ", self.columns(key.columns.iter().copied())), rest]
+    }
+
+    /// Writes what follows CREATE for a trigger, given the written names of its table and its function.
+    pub fn trigger(&self, trigger: &Trigger, [table, function]: [&str; 2]) -> String {
+        let mut events =
+            trigger.events.iter().map(|event| event.sql()).collect::<Vec<_>>().join(" OR ");
+        if !trigger.columns.is_empty() {
+            events += &format!(" OF {}", self.columns(trigger.columns.iter().copied()));
+        }
+        let (name, time) =
+            (self.name(&trigger.name), if trigger.is_before { "BEFORE" } else { "AFTER" });
+        let condition =
+            trigger.condition.as_ref().map(|text| format!(" WHEN {text}")).unwrap_or_default();
+        let arguments =
+            trigger.arguments.iter().map(|one| quoting::text(one)).collect::<Vec<_>>().join(", ");
+        format!(
+            "TRIGGER {name} {time} {events} ON {table} FOR EACH ROW{condition} EXECUTE FUNCTION {function}({arguments})"
+        )
     }
 
     /// Writes a stored expression.

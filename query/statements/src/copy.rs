@@ -48,7 +48,7 @@ pub(crate) async fn copy(
     if *to {
         let encoding = options.encoding.unwrap_or_else(|| session.client_encoding());
         session.check(Need::See)?;
-        let rows = planning::answer(session, &query_of(source), params).await?;
+        let rows = planning::answer(session, &query_of(session, source), params).await?;
         // What an export leaves out is easily taken for saved.
         session.warn_of_incomplete();
         let schema = rows.schema();
@@ -97,7 +97,7 @@ pub(crate) async fn copy(
     Ok(Output::CopyIn(Box::new(CopyIn(Destination::Series(Box::new(rows))))))
 }
 
-fn query_of(source: &ast::CopySource) -> Statement {
+fn query_of(session: &Session, source: &ast::CopySource) -> Statement {
     let (table_name, columns) = match source {
         ast::CopySource::Query(query) => return sql::ast::of_query(query.clone()),
         ast::CopySource::Table { table_name, columns } => (table_name, columns),
@@ -105,6 +105,14 @@ fn query_of(source: &ast::CopySource) -> Statement {
     let item =
         |name: &ast::Ident| ast::SelectItem::UnnamedExpr(ast::Expr::Identifier(name.clone()));
     let mut items: Vec<_> = columns.iter().map(item).collect();
+    // COPY FROM takes no generated columns.
+    let table = sql::ast::parts(table_name).ok().and_then(|name| session.relation_named(&name));
+    if let Some(table) =
+        table.as_ref().and_then(|table| table.ordinary()).filter(|_| items.is_empty())
+    {
+        let stored = table.columns.iter().filter(|column| column.generated().is_none());
+        items.extend(stored.map(|column| item(&sql::ast::quoted(&column.name))));
+    }
     if items.is_empty() {
         items.push(ast::SelectItem::Wildcard(ast::WildcardAdditionalOptions::default()));
     }

@@ -14,6 +14,7 @@ use crate::audit;
 use crate::backups;
 use crate::ddl::ordinary::truncate_tables;
 use crate::ddl::undecided;
+use crate::functions;
 use crate::output::Output;
 use crate::supervision::Supervision;
 use crate::{
@@ -87,7 +88,7 @@ async fn execute_supervised(
         if needs_catalog(session, statement) {
             session.confirm_catalog().await?;
         }
-        let output = run_refreshed(session, statement, params).await?;
+        let output = functions::run_outermost(session, statement, params).await?;
         if matches!(statement, Statement::Definition(_) | Statement::Timescale(_)) {
             // With IF EXISTS it may have relied on a change that is not acknowledged yet.
             session.database.meta().publish().await;
@@ -239,6 +240,7 @@ async fn run_by_kind(
         Statement::Timescale(statement) => {
             Box::pin(timescale::run(session, statement, params)).await
         }
+        Statement::Routine(statement) => functions::run(session, statement).await,
         Statement::Backup(statement) => backups::run(session, statement).await,
         Statement::Compact(what) => show::compact(session, what).await,
         Statement::ExplainExecute(asked) => Box::pin(explain::explain(session, asked)).await,

@@ -23,6 +23,7 @@ pub(crate) fn text_of(statement: &Statement) -> (&'static str, String) {
         Statement::Insert(insert) => ("INSERT", format!("INSERT INTO {} …", insert.table)),
         Statement::Delete(delete) => ("DELETE", delete.to_string()),
         Statement::Update(update) => ("UPDATE", update.to_string()),
+        Statement::Routine(statement) => (statement.tag(), statement.summary()),
         Statement::Truncate(truncate) => ("TRUNCATE", truncate.to_string()),
         Statement::Copy(copy) => ("COPY", copy.to_string()),
         Statement::CopyInto(_) => ("COPY", "COPY INTO …".to_owned()),

@@ -36,6 +36,7 @@ pub struct Supervision {
 impl Supervision {
     /// Lists a statement as running and starts its `statement_timeout`. Other users may see `text`.
     pub fn begin(session: &Session, kind: &'static str, mut text: String) -> Result<Self> {
+        session.routines.interpreter.get_or_init(|| crate::functions::interpret);
         let token = CancellationToken::new();
         *session.running.lock() = token.clone();
         session.check_not_terminated()?;

@@ -152,7 +152,7 @@ fn shards_grow_with_their_series() {
 #[test]
 fn sources_store_each_message_of_a_broker() {
     let is_long = std::env::var_os("CNOSDB_SOURCE_KILLS").is_some();
-    run_script("sources.py", if is_long { &[] } else { &["OneNode", "Kills"] });
+    run_script("sources.py", if is_long { &[] } else { &["OneNode"] });
 }
 
 /// Runs some tests of a script on moto, or all of them in the long run on MinIO.

@@ -11,6 +11,7 @@ use crate::functions::lookups::{Answer, Call, Lookup};
 use crate::pg_catalog::exported::{FunctionRow, PG_CATALOG_OID, exported};
 use crate::pg_catalog::listings::{full_name, index_definition, own_index_definition};
 use crate::pg_catalog::relations::{NEXT_VALUE, PG_CLASS};
+use crate::pg_catalog::routines::Function;
 use crate::pg_catalog::rows::text_array;
 use crate::pg_catalog::types;
 
@@ -45,16 +46,26 @@ pub(super) const LOOKUPS: &[Lookup] = &[
         Err(error.hint("read last_value of pg_sequences"))
     }),
     Lookup::new("pg_get_function_arguments", (1, 1), TEXT, |call| {
-        of_function(call, |found| Ok(types::function_arguments(exported()?, found, true)))
+        of_function(
+            call,
+            |own| own.arguments(true),
+            |found| Ok(types::function_arguments(exported()?, found, true)),
+        )
     }),
     Lookup::new("pg_get_function_identity_arguments", (1, 1), TEXT, |call| {
-        of_function(call, |found| Ok(types::function_arguments(exported()?, found, false)))
+        of_function(
+            call,
+            |own| own.arguments(false),
+            |found| Ok(types::function_arguments(exported()?, found, false)),
+        )
     }),
     Lookup::new("pg_get_function_result", (1, 1), TEXT, |call| {
-        of_function(call, |found| Ok(types::function_result(exported()?, found)))
+        of_function(call, Function::result, |found| Ok(types::function_result(exported()?, found)))
     }),
     Lookup::new("pg_get_functiondef", (1, 1), TEXT, |call| {
-        of_function(call, |found| types::function_definition(exported()?, found))
+        of_function(call, Function::statement, |found| {
+            types::function_definition(exported()?, found)
+        })
     }),
     Lookup::new("pg_indexam_has_property", (2, 2), BOOL, index_method_property),
     Lookup::new("pg_describe_object", (3, 3), TEXT, describe_object),
@@ -90,7 +101,14 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("pg_get_ruledef", (1, 2), TEXT, |_| Ok(None)),
     Lookup::new("pg_get_statisticsobjdef", (1, 1), TEXT, |_| Ok(None)),
     Lookup::new("pg_get_statisticsobjdef_columns", (1, 1), TEXT, |_| Ok(None)),
-    Lookup::new("pg_get_triggerdef", (1, 2), TEXT, |_| Ok(None)),
+    Lookup::new("pg_get_triggerdef", (1, 2), TEXT, |call| {
+        let objects = call.session.names.system.objects();
+        Ok(objects
+            .triggers
+            .iter()
+            .find(|one| Some(one.oid) == call.number(0))
+            .map(|one| one.statement.clone()))
+    }),
     Lookup::new("pg_get_function_sqlbody", (1, 1), TEXT, |_| Ok(None)),
     // All of PostgreSQL's own are found by their names alone.
     visible("pg_collation_is_visible"),
@@ -232,7 +250,22 @@ fn view_definition(call: &Call<'_>) -> Answer {
     Ok(definition.map(|definition| format!(" {definition};")))
 }
 
-fn of_function(call: &Call<'_>, write: impl Fn(&FunctionRow) -> Result<String, Error>) -> Answer {
+fn of_function(
+    call: &Call<'_>,
+    write_own: fn(&Function) -> String,
+    write: impl Fn(&FunctionRow) -> Result<String, Error>,
+) -> Answer {
+    if let Some(own) = call
+        .session
+        .names
+        .system
+        .objects()
+        .functions
+        .iter()
+        .find(|one| Some(one.oid) == call.number(0))
+    {
+        return Ok(Some(write_own(own)));
+    }
     exported()?.function_by_oid(call.number(0).unwrap_or_default()).map(write).transpose()
 }
 

@@ -59,6 +59,8 @@ pub(super) fn add(
             objects.relations.iter().for_each(|one| row_type(rows, one));
             enums::types(rows, &objects.enums);
         }
+        "pg_proc" => super::routines::add_functions(rows, objects, exported),
+        "pg_trigger" => super::routines::add_triggers(rows, objects),
         "pg_enum" => enums::labels(rows, &objects.enums),
         "pg_attrdef" => objects.relations.iter().for_each(|one| defaults(rows, one)),
         "pg_index" => constraints::indexes(rows, &objects.relations, exported),

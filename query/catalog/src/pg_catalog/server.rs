@@ -57,14 +57,14 @@ pub(super) fn add(
                 ]);
             }
         }
-        "pg_extension" if has_timescale(system) => rows.add([
-            ("oid", TIMESCALE_OID.into()),
-            ("extname", "timescaledb".into()),
-            ("extowner", 10.into()),
-            ("extnamespace", 11.into()),
-            ("extrelocatable", false.into()),
-            ("extversion", timescale::VERSION.into()),
-        ]),
+        "pg_extension"
+            if system
+                .catalog()
+                .tenant_by_id(system.identity.tenant)
+                .is_some_and(|one| one.has_timescale || !one.extensions.is_empty()) =>
+        {
+            extensions(rows, system, exported)
+        }
         "pg_available_extension_versions" => rows.add([
             ("name", "plpgsql".into()),
             ("version", "1.0".into()),
@@ -78,6 +78,32 @@ pub(super) fn add(
         _ => return false,
     }
     true
+}
+
+fn extensions(rows: &mut Rows<'_>, system: &SystemCatalog, exported: &Exported) {
+    let catalog = system.catalog();
+    let others = catalog
+        .tenant_by_id(system.identity.tenant)
+        .into_iter()
+        .flat_map(|tenant| &tenant.extensions);
+    let others = others.zip(TIMESCALE_OID + 1..).map(|(name, oid)| (oid, name.as_str(), "1.0"));
+    let built_in = exported
+        .fields("pg_extension", [0])
+        .filter_map(|[oid]| Some((oid.parse::<i32>().ok()?, "plpgsql", "1.0")));
+    for (oid, name, version) in built_in.chain(others).chain(has_timescale(system).then_some((
+        TIMESCALE_OID,
+        "timescaledb",
+        timescale::VERSION,
+    ))) {
+        rows.add([
+            ("oid", oid.into()),
+            ("extname", name.into()),
+            ("extowner", 10.into()),
+            ("extnamespace", 11.into()),
+            ("extrelocatable", false.into()),
+            ("extversion", version.into()),
+        ]);
+    }
 }
 
 fn has_timescale(system: &SystemCatalog) -> bool {

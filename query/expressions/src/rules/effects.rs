@@ -25,10 +25,13 @@ const COLUMN: &str = "__effect_";
 
 /// Returns whether a node has such calls within other expressions.
 pub(super) fn are_nested_in(plan: &LogicalPlan) -> bool {
-    let is_nested = |expr: &Expr| match expr {
-        Expr::Alias(alias) => !is_effect(&alias.expr) && has_effect(expr),
-        expr => !is_effect(expr) && has_effect(expr),
-    };
+    fn is_nested(expr: &Expr) -> bool {
+        match expr {
+            Expr::Alias(alias) => is_nested(&alias.expr),
+            Expr::ScalarFunction(call) => call.args.iter().any(has_effect),
+            other => has_effect(other),
+        }
+    }
     match plan {
         LogicalPlan::Projection(node) => node.expr.iter().any(is_nested),
         LogicalPlan::Filter(node) => has_effect(&node.predicate),
@@ -84,7 +87,7 @@ pub(super) fn kept(mut node: SubqueryAlias) -> Result<Transformed<LogicalPlan>> 
         for (at, expr) in list.expr.iter().enumerate() {
             if expr.exists(acts)? {
                 let column = Expr::Column(Column::from(list.schema.qualified_field(at)));
-                conditions.push(cast(column.is_null(), DataType::Int32).gt_eq(lit(0_i32)));
+                conditions.push(reading(column));
             }
         }
     }
@@ -93,6 +96,11 @@ pub(super) fn kept(mut node: SubqueryAlias) -> Result<Transformed<LogicalPlan>> 
     };
     node.input = Arc::new(LogicalPlan::Filter(Filter::try_new(condition, node.input)?));
     Ok(Transformed::yes(LogicalPlan::SubqueryAlias(node)))
+}
+
+/// Returns a condition that always holds, and needs a column.
+fn reading(column: Expr) -> Expr {
+    cast(column.is_null(), DataType::Int32).gt_eq(lit(0_i32))
 }
 
 fn is_effect(expr: &Expr) -> bool {
@@ -171,9 +179,16 @@ impl Below {
         {
             reached = self.fix(filter, &reached)?.is_true();
         }
+        let width = self.input.schema().fields().len();
         expr = expr.map_children(|part| self.lower(part, &reached).map(Transformed::yes))?.data;
         if !is_effect(&expr) {
             return Ok(expr);
+        }
+        // The optimizer would merge the calls among its arguments back into it.
+        let inner = self.input.schema().columns().into_iter().skip(width);
+        if let Some(condition) = conjunction(inner.map(Expr::Column).map(reading)) {
+            self.input =
+                LogicalPlan::Filter(Filter::try_new(condition, Arc::new(take(&mut self.input)))?);
         }
         if let Expr::ScalarFunction(call) = &mut expr {
             call.args[0] = when(reached, take(&mut call.args[0])).end()?;

@@ -38,7 +38,10 @@ impl Draft<'_> {
                 Rule::Unique(key) => {
                     self.add_key(table, name, (IndexKind::UniqueConstraint, &key))?;
                 }
-                Rule::ForeignKey(reference) => self.add_foreign_key(table, name, &reference)?,
+                Rule::ForeignKey(reference) => {
+                    check_actions(&table, &reference)?;
+                    self.add_foreign_key(table, name, &reference)?;
+                }
             }
         }
         Ok(())
@@ -476,6 +479,20 @@ fn check_types(child: &Table, key: &ForeignKey, parent: &Table) -> Result<()> {
                 .detail(detail)
                 .hint("give both the same type"));
         }
+    }
+    Ok(())
+}
+
+/// Refuses an action that would have to assign to a generated column.
+fn check_actions(table: &Table, reference: &Reference) -> Result<()> {
+    use model::ordinary::Action::{Cascade, SetDefault, SetNull};
+    let assigns = matches!(reference.on_delete, SetNull | SetDefault)
+        || matches!(reference.on_update, SetNull | SetDefault | Cascade);
+    let mut columns = reference.columns.iter().filter_map(|name| table.definition.column(name));
+    if assigns && columns.any(|(_, column)| column.generated().is_some()) {
+        return Err(Error::syntax(
+            "invalid action for foreign key constraint containing generated column",
+        ));
     }
     Ok(())
 }

@@ -20,7 +20,8 @@ use super::draft::{Draft, Table};
 
 /// Functions that are not immutable, although the planner may not say so.
 const SPELLINGS_OF_STATE: &str = "age clock_timestamp current_catalog current_date current_role current_schema current_time \
-    current_timestamp current_user localtime localtimestamp session_user statement_timestamp to_char transaction_timestamp user";
+    current_timestamp current_user localtime localtimestamp session_user statement_timestamp to_char transaction_timestamp user \
+    gen_random_uuid uuid_generate_v4";
 
 /// Where an expression stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -176,6 +177,15 @@ impl Draft<'_> {
         Ok(text)
     }
 
+    fn is_routine(&self, table: &Table, name: &str) -> bool {
+        let catalog = self.scope.catalog;
+        let databases = catalog
+            .database_by_id(table.database)
+            .into_iter()
+            .flat_map(|own| catalog.databases(own.tenant));
+        databases.flat_map(|database| &database.routines).any(|one| one.name == name)
+    }
+
     fn check_part(&self, table: &Table, part: &Expr, place: &Place) -> Result<()> {
         let refused = |sqlstate, what: &str| {
             Err(Error::new(sqlstate, format!("cannot use {what} in {}", place.name())))
@@ -200,6 +210,11 @@ impl Draft<'_> {
                     || SPELLINGS_OF_STATE.split_whitespace().any(|other| other == name);
                 if matches!(function.args, ast::FunctionArguments::Subquery(_)) {
                     refused("0A000", "subquery")
+                } else if scalar.is_none()
+                    && !matches!(place, Place::Default(_))
+                    && self.is_routine(table, &name)
+                {
+                    refused("0A000", "a function of CREATE FUNCTION")
                 } else if function.over.is_some() {
                     refused("42P20", "window functions")
                 } else if scalar.is_none() && state.aggregate_functions().contains_key(&name) {
@@ -362,7 +377,7 @@ fn each_part(expression: &Expr, call: &mut dyn FnMut(&Expr)) {
     debug_assert!(walked.is_continue(), "nothing stops the walk");
 }
 
-fn change(expression: &mut Expr, call: &mut dyn FnMut(&mut Expr)) {
+pub(super) fn change(expression: &mut Expr, call: &mut dyn FnMut(&mut Expr)) {
     struct Parts<'a>(&'a mut dyn FnMut(&mut Expr));
 
     impl VisitorMut for Parts<'_> {

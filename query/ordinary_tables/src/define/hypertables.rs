@@ -122,7 +122,11 @@ impl Draft<'_> {
         {
             hypertable.layout = best;
         }
-        if hypertable.upserts() && !hypertable.has_only_stored_key() {
+        // A dump adds the key after the option.
+        if hypertable.upserts()
+            && hypertable.unique_indexes().count() > 0
+            && !hypertable.has_only_stored_key()
+        {
             let what = format!("upsert for the keys of \"{}\"", table.name);
             return Err(Error::unsupported(what)
                 .hint("it needs a single key that is the time and the tags"));

@@ -90,6 +90,7 @@ pub fn needs_hypertable(action: &TableAction) -> bool {
 /// Returns the table that a statement makes ordinary if it is undecided, and whether it does so even if that declares `time`.
 pub fn table_decided_by(ddl: &Ddl) -> Option<(&[String], bool)> {
     match ddl {
+        Ddl::AlterTable { name, action: TableAction::Trigger(_) } => Some((name, false)),
         Ddl::CreateIndex(index) => Some((&index.table, false)),
         Ddl::CreateSequence { options, .. } | Ddl::AlterSequence { options, .. } => {
             options.owner.as_ref()?.as_ref().map(|(table, _)| (table.as_slice(), true))

@@ -66,6 +66,10 @@ pub(super) fn deleted_from(delete: &ast::Delete) -> &[ast::TableWithJoins] {
 }
 
 impl Assignments {
+    pub(super) fn columns(&self, table: &Table<'_>) -> Vec<model::ColumnId> {
+        self.0.iter().map(|(at, _)| table.definition.columns[*at].id).collect()
+    }
+
     pub(super) fn of(table: &Table<'_>, assignments: &[ast::Assignment]) -> Result<Self> {
         let mut all: Vec<(usize, Expr)> = Vec::new();
         for ast::Assignment { target, value } in assignments {
@@ -193,7 +197,34 @@ impl<'a> Change<'a> {
                 writer = Some(unchanged(ctx, table, (&keys, &stored)).await?);
             }
         }
-        let mut outcome = Outcome { count: count as u64, returned: None };
+        self.write(ctx, Matches { stored, old, values, others, writer }, new, params).await
+    }
+
+    async fn write(
+        &self,
+        ctx: &'a Context<'a>,
+        matches: Matches<'a>,
+        mut new: RecordBatch,
+        params: &[ScalarValue],
+    ) -> Result<Outcome> {
+        let (table, Matches { mut old, mut others, mut writer, .. }) = (self.table, matches);
+        if let Some(writer) = writer.as_mut().filter(|_| !table.definition.triggers.is_empty()) {
+            writer.assigned =
+                self.assignments.as_ref().map(|all| all.columns(table)).unwrap_or_default();
+            let (positions, written) = Box::pin(writer.replace_each(
+                table,
+                &old,
+                self.assignments.is_some().then_some(&new),
+            ))
+            .await?;
+            for (_, rows) in &mut others {
+                *rows = take_rows(rows, positions.iter().copied())?;
+            }
+            // None is left to write.
+            (new, old.ids) = (written, Vec::new());
+        }
+        let kept = self.assignments.is_some().then_some(&new);
+        let mut outcome = Outcome { count: new.num_rows() as u64, returned: None };
         // First, because the subqueries of RETURNING do not see what the statement writes.
         if let Some(items) = self.returning {
             let mut relations = vec![(self.alias.clone(), new.clone())];

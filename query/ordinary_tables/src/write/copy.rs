@@ -129,10 +129,14 @@ impl Load {
                 return Ok(self.count);
             }
             let mut writer = Writer::open(ctx, self.table.database).await?;
+            let mut written = 0;
             for (given, count) in &self.parts {
-                writer.insert(&table, &ctx.completed(&table, given.clone(), *count).await?).await?;
+                written += writer
+                    .insert_each(&table, ctx.completed(&table, given.clone(), *count).await?)
+                    .await?
+                    .num_rows();
             }
-            writer.finish().await.map(|()| self.count)
+            writer.finish().await.map(|()| written as u64)
         })
     }
 

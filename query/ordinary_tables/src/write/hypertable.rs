@@ -20,6 +20,7 @@ use foldhash::HashSet;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
+use model::hypertable::{Hypertable, UPSERT};
 use model::ordinary::{Action, ForeignKey, Index, OrdinaryColumn, SpaceId};
 use model::{ColumnId, TableSchema, sqlstate};
 use sql::fragment::Fragment;
@@ -128,6 +129,16 @@ pub fn copy_rows<'a>(
         }
         Ok(())
     })
+}
+
+/// Returns the definition under which a copy gets its rows. They may violate what is NOT VALID, and
+/// must not replace each other if their keys become equal.
+pub fn while_copied(table: &Hypertable) -> Hypertable {
+    let mut table = table.clone();
+    table.definition.checks.retain(|check| !check.is_unvalidated);
+    table.definition.foreign_keys.retain(|key| !key.is_unvalidated);
+    table.options.remove(UPSERT);
+    table
 }
 
 /// Pauses the writers of an ordinary table until the transaction ends, and returns its rows; `None`

@@ -20,6 +20,7 @@ use crate::write::assign::assign;
 use crate::write::conflict::OnConflict;
 use crate::write::given::{Given, is_own_type};
 use crate::write::returning::numbered_items;
+use crate::write::triggers::Changed;
 use crate::write::violations::generated_always;
 use crate::write::writer::{Found, Writer};
 use crate::write::{Context, LOCKED_KEYS_MAX, Outcome, Table};
@@ -75,6 +76,9 @@ pub(super) async fn insert<'a>(
     }
     ctx.lock_references(table, None, Some(&rows)).await?;
     let Unwritten { mut writer, replaced, inserted, all } = match &insert.on_conflict {
+        _ if !table.definition.triggers.is_empty() => {
+            Box::pin(insert.triggered(ctx, rows, params)).await?
+        }
         Some(on_conflict) => Box::pin(on_conflict.run(ctx, &insert.alias, &rows, params)).await?,
         None => {
             let writer = Writer::open(ctx, table.schema.database).await?;
@@ -146,6 +150,43 @@ impl<'a> Insert<'a> {
             _ => return Err(Error::unsupported("this form of INSERT").hint("use ON CONFLICT")),
         };
         Ok(Self { table, statement, targets, alias, on_conflict })
+    }
+
+    /// Writes rows through the table's triggers, and leaves only the end of the statement to do.
+    async fn triggered(
+        &self,
+        ctx: &'a Context<'a>,
+        rows: RecordBatch,
+        params: &[ScalarValue],
+    ) -> Result<Unwritten<'a>> {
+        let (table, count, inserted) = (self.table, rows.num_rows(), rows.slice(0, 0));
+        let mut writer = Writer::open(ctx, table.schema.database).await?;
+        let Some(on_conflict) = &self.on_conflict else {
+            let all = writer.insert_each(table, rows).await?;
+            return Ok(Unwritten { writer, replaced: None, inserted, all });
+        };
+        writer.assigned =
+            on_conflict.update.as_ref().map(|(all, _)| all.columns(table)).unwrap_or_default();
+        let (proposed, mut all) = (
+            Changed { table: table.clone(), old: None, new: Some(rows), assigned: Vec::new() },
+            Vec::new(),
+        );
+        for row in 0..count {
+            let Some(new) = proposed.before(ctx, row).await? else { continue };
+            let one = on_conflict.run(ctx, &self.alias, &new, params).await?;
+            writer.access = one.writer.access;
+            if let Some((old, new)) = &one.replaced {
+                all.push(writer.replace_each(table, old, Some(new)).await?.1);
+            }
+            writer.insert(table, &one.inserted).await?;
+            all.push(one.inserted);
+        }
+        Ok(Unwritten {
+            writer,
+            replaced: None,
+            inserted,
+            all: concat_batches(&table.columns, &all)?,
+        })
     }
 
     /// Returns the rows of VALUES, if they are the source as they stand.

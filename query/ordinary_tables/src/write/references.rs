@@ -144,7 +144,10 @@ impl<'a> Writer<'a> {
             let action = if new.is_some() { foreign_key.on_update } else { foreign_key.on_delete };
             let keys = taken(&keys, &rows)?;
             // The default may be the very key that has gone.
-            if matches!(action, Action::NoAction | Action::SetDefault) {
+            // A trigger may skip the action.
+            if matches!(action, Action::NoAction | Action::SetDefault)
+                || child.has_before_triggers()
+            {
                 self.references.push(Reference::of(
                     &child,
                     foreign_key,
@@ -232,7 +235,11 @@ impl<'a> Writer<'a> {
         }
         let (ctx, references) = (self.ctx, std::mem::take(&mut self.references));
         let due = ctx.postponed.defer(ctx.catalog, references);
-        Box::pin(self.check(&due)).await
+        Box::pin(self.check(&due)).await?;
+        for changed in &self.changed {
+            Box::pin(changed.after(ctx)).await?;
+        }
+        Ok(())
     }
 
     /// Refuses keys that rows refer to and no parent has.
@@ -337,9 +344,10 @@ impl<'a> Writer<'a> {
             return Err(Error::new("54001", message).hint("change the deepest rows first"));
         }
         self.depth = depth;
+        self.assigned.clone_from(&foreign_key.columns);
         let old = self.read(&child, ids).await?;
         if action == Action::Cascade && new_keys.is_none() {
-            return self.replace(&child, &old, None).await;
+            return self.replace_each(&child, &old, None).await.map(drop);
         }
         let (mut columns, count) = (old.rows.columns().to_vec(), parents.len());
         for (part, id) in foreign_key.columns.iter().enumerate() {
@@ -355,7 +363,7 @@ impl<'a> Writer<'a> {
             };
         }
         let new = self.ctx.generated(&child, child.batch(columns, count)?).await?;
-        self.replace(&child, &old, Some(&new)).await
+        self.replace_each(&child, &old, Some(&new)).await.map(drop)
     }
 
     /// Finds the rows that refer to distinct keys, each with the position of its key.

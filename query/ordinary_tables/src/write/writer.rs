@@ -10,7 +10,7 @@ use bytes::Bytes;
 use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::record_batch::RecordBatch;
 use model::ordinary::{Index, IndexKey};
-use model::{DatabaseId, TableId};
+use model::{ColumnId, DatabaseId, TableId};
 use values::error::Result;
 
 use crate::access::Access;
@@ -18,6 +18,7 @@ use crate::key::{IndexPrefix, index_prefixes, row_key};
 use crate::row::{RowId, StoredRow, decode_rows, encode_rows};
 use crate::write::compiled::evaluated;
 use crate::write::references::{Orphans, Reference};
+use crate::write::triggers::Changed;
 use crate::write::violations::{self, Shown};
 use crate::write::{Context, PART_ROWS, Table, stale};
 
@@ -32,6 +33,10 @@ pub(super) struct Writer<'a> {
     pub(super) depth: usize,
     /// Keys to check once the actions have run.
     pub(super) references: Vec<Reference>,
+    /// The columns that the running UPDATE sets.
+    pub(super) assigned: Vec<ColumnId>,
+    /// The rows whose AFTER triggers are still to run.
+    pub(super) changed: Vec<Changed<'a>>,
     entered: HashSet<TableId>,
 }
 
@@ -147,8 +152,18 @@ impl<'a> Writer<'a> {
     /// Takes a snapshot. Locks must be taken before.
     pub(super) async fn open(ctx: &'a Context<'a>, database: DatabaseId) -> Result<Self> {
         let access = Access::open(ctx.cluster, database, Arc::clone(&ctx.changes)).await?;
-        let (orphans, references, entered) = Default::default();
-        Ok(Self { ctx, access, redefined: None, orphans, depth: 0, references, entered })
+        let (orphans, references, assigned, changed, entered) = Default::default();
+        Ok(Self {
+            ctx,
+            access,
+            redefined: None,
+            orphans,
+            depth: 0,
+            references,
+            assigned,
+            changed,
+            entered,
+        })
     }
 
     /// Makes the commit depend on the definition of a table. Waits while that is changed in parts.
@@ -242,6 +257,14 @@ impl<'a> Writer<'a> {
                 self.ctx.host.account(0, 0).await?;
                 table.row_keys(ids).into_iter().try_for_each(|key| self.access.delete(key))?;
             }
+        }
+        if table.definition.triggers.iter().any(|one| !one.is_before) {
+            self.changed.push(Changed {
+                table: table.clone(),
+                old: old.cloned(),
+                new: new.cloned(),
+                assigned: self.assigned.clone(),
+            });
         }
         self.note_references(table, old, new)
     }

@@ -359,7 +359,7 @@ impl Session {
     }
 
     /// Undoes what a statement has done since a savepoint of its own. Its locks stay until it has to wait for another.
-    pub(crate) async fn start_again(&self, savepoint: &Savepoint) {
+    pub async fn start_again(&self, savepoint: &Savepoint) {
         self.actor.owner.loosen_rows_after(savepoint.locked_rows_count);
         self.drop_created(self.restore(savepoint)).await;
     }

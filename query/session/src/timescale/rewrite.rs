@@ -16,9 +16,10 @@ use execution::storage_error::storage_error;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use meta::{AlterTable, Command};
-use model::hypertable::{Hypertable, UPSERT};
+use model::hypertable::Hypertable;
 use model::ordinary::{ColumnType, OrdinaryColumn, Relation};
 use model::{ColumnId, TableId, TableSchema, TimeRange};
+use ordinary_tables::write::hypertable::while_copied;
 use ordinary_tables::write::hypertable::written_times::WrittenTimes;
 use sql::fragment::Fragment;
 use sql::statement::Statement;
@@ -98,10 +99,10 @@ impl Rewrite<'_> {
         }
         let id = session.reserve_ids(1).await?;
         let (database, name) = (self.old.database, copy_name(session.database().cluster(), id));
-        let mut hidden = Hypertable { drop_after: None, ..new.clone() };
+        let mut hidden = Hypertable { drop_after: None, ..while_copied(new) };
         // The old table sees to its foreign keys until the swap.
         hidden.definition.foreign_keys.clear();
-        hidden.options.remove(UPSERT);
+
         let renamed = hidden.definition.indexes.iter_mut().map(|index| {
             let own = format!("{name}_{}_", index.id);
             (own.clone(), std::mem::replace(&mut index.name, own))
@@ -127,7 +128,7 @@ impl Rewrite<'_> {
             .cloned()
             .ok_or_else(|| Error::internal("it was created"))?;
         let copied = match paused {
-            Some(rows) => self.copy_ahead(session, &copy, None, rows).await,
+            Some(rows) => self.copy_ahead(session, &copy, None, rows).await.map(drop),
             None => self.copy_in_rounds(session, &copy).await,
         };
         copied.map_err(|mut error| {
@@ -148,15 +149,15 @@ impl Rewrite<'_> {
         Ok(Some((id, commands)))
     }
 
-    /// Commits rows to the copy in parts, in the place of those that it has at the `replaced` times.
+    /// Commits rows to the copy in parts, in the place of those that it has at the `replaced` times. Returns their number.
     async fn copy_ahead(
         &self,
         session: &Arc<Session>,
         copy: &TableSchema,
         mut replaced: Option<TimeRange>,
         mut rows: BoxStream<'static, Result<RecordBatch>>,
-    ) -> Result<()> {
-        let mut has_more = true;
+    ) -> Result<usize> {
+        let (mut has_more, mut count) = (true, 0);
         while has_more {
             let (_aside, mut bytes) = (session.aside(), 0);
             delete(session, copy, replaced.take())?;
@@ -164,6 +165,7 @@ impl Rewrite<'_> {
                 && let Some(batch) = rows.try_next().await?
             {
                 bytes += batch.get_array_memory_size();
+                count += batch.num_rows();
                 copy_rows(session, self.old, copy, Some(stream::iter([Ok(batch)]).boxed())).await?;
             }
             has_more = bytes >= PART_BYTES;
@@ -171,29 +173,27 @@ impl Rewrite<'_> {
             commit(session).await?;
             session.allow_cancel();
         }
-        Ok(())
+        Ok(count)
     }
 
     async fn copy_in_rounds(&self, session: &Arc<Session>, copy: &TableSchema) -> Result<()> {
         let (cluster, database) = (session.database().cluster(), self.old.database);
         let mut written =
             WrittenTimes::begin(cluster, database, self.old.id).await.map_err(storage_error)?;
+        let (mut table_rows, mut last) = (0, Duration::MAX);
         for round in 0..ROUNDS_MAX {
             let begun = Instant::now();
             let ranges = if round == 0 {
                 vec![TimeRange::ALL]
             } else {
-                written.take().await.map_err(storage_error)?
+                written.take(table_rows).await.map_err(storage_error)?
             };
             let copied = async {
                 for times in ranges {
-                    self.copy_ahead(
-                        session,
-                        copy,
-                        (round > 0).then_some(times),
-                        self.rows(session, times).await?,
-                    )
-                    .await?;
+                    let rows = self.rows(session, times).await?;
+                    table_rows = table_rows.max(
+                        self.copy_ahead(session, copy, (round > 0).then_some(times), rows).await?,
+                    );
                 }
                 Ok::<_, Error>(())
             };
@@ -201,12 +201,14 @@ impl Rewrite<'_> {
             copied = copied => copied?,
             error = written.follow() => return Err(storage_error(error)),
             }
-            if begun.elapsed() < SHORT_ROUND {
+            // Rounds that get no shorter never catch up.
+            if begun.elapsed() < SHORT_ROUND || begun.elapsed() >= last {
                 break;
             }
+            last = begun.elapsed();
         }
         let lock = session.lock_sets(&[(database, TimeRange::ALL)], &[]).await?;
-        for times in written.take().await.map_err(storage_error)? {
+        for times in written.take(table_rows).await.map_err(storage_error)? {
             delete(session, copy, Some(times))?;
             copy_rows(session, self.old, copy, Some(self.rows(session, times).await?)).await?;
         }

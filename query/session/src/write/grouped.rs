@@ -81,7 +81,7 @@ fn may_join(session: &Session, insert: &ast::Insert, target: &Target, proposed: 
     };
     let has_own_timeout = session.settings.lock().lock_timeout().is_some();
     !has_own_timeout
-        && proposed.rows() <= ROWS_FEW
+        && !session.routines.calls.are_planned() && proposed.rows() <= ROWS_FEW
         && size(proposed).1 <= BYTES_MAX
         && target.intake.consistency == Consistency::Quorum
         && has_no_checks(session)

@@ -69,7 +69,9 @@ pub(super) fn append<'a>(
         if skips && keys.len() > 1 {
             rows = free_in_all_keys(session, &target, &keys, &rows).await?;
         }
-        for key in keys.into_iter().filter(|_| !hypertable.upserts()) {
+        for key in
+            keys.into_iter().filter(|_| !(hypertable.upserts() && hypertable.has_only_stored_key()))
+        {
             rows = with_free_keys(session, &target, key, rows, skips).await?;
         }
         let mut changed = ChangedRows::counted(rows.num_rows() as u64);

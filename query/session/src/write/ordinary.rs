@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use analyzer::{Dialect, Parameters};
 use bytes::Bytes;
+use catalog::routines::{Answer, Invocation};
 use cluster::{LockMode, RowChanges, Transaction};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -28,7 +29,9 @@ use model::ordinary::ForeignKey;
 use model::{DatabaseId, TableSchema};
 use ordinary_tables::define::Step;
 
-use ordinary_tables::write::{Clock, Context, Host, Outcome, Relation, is_stale, target_name};
+use ordinary_tables::write::{
+    Clock, Context, Firing, Host, Outcome, Relation, is_stale, target_name,
+};
 use sql::ast::{parts, select_from_all, table_as};
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -226,7 +229,7 @@ pub(crate) async fn paused_rows(
 }
 
 /// Checks the deferred foreign keys of a transaction that commits.
-pub(super) async fn check_deferred(session: &Arc<Session>) -> Result<()> {
+pub async fn check_deferred(session: &Arc<Session>) -> Result<()> {
     if session.transaction.lock().postponed.is_empty() {
         return Ok(());
     }
@@ -412,6 +415,14 @@ impl Host for Writing<'_> {
         is_alone: bool,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(self.session.lock_rows(keys, mode, is_alone))
+    }
+
+    fn fire<'a>(&'a self, firing: &'a Firing<'a>) -> BoxFuture<'a, Result<Option<Vec<ArrayRef>>>> {
+        Box::pin(async move {
+            self.account(0, 0).await?;
+            let answer = self.session.invoke(Invocation::Trigger(firing)).await?;
+            Ok(if let Answer::Row(row) = answer { row } else { None })
+        })
     }
 
     fn lock_fence<'a>(&'a self, fence: &'a Bytes) -> BoxFuture<'a, Result<()>> {

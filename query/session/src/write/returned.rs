@@ -123,7 +123,7 @@ impl Session {
 }
 
 /// Computes expressions over rows in the session's zone, or over none. `None` if that takes a query.
-pub(super) fn by_formulas(
+pub fn by_formulas(
     session: &Session,
     relations: &[Relation],
     expressions: &[&ast::Expr],

@@ -89,7 +89,7 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
         "SEQUENCE" => sequences::create(p),
         "TYPE" => enums::create(p),
         "DOMAIN" => Err(refused("CREATE DOMAIN", "use a built-in type with a CHECK constraint")),
-        "TRIGGER" => Err(refused("CREATE TRIGGER", "use defaults and foreign key actions")),
+
         "EXTERNAL" => external::create(p),
         "VIEW" => create_view(p, false),
         "OR" if take_all(p, &["REPLACE", "VIEW"]) => create_view(p, true),

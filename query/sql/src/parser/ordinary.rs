@@ -287,6 +287,9 @@ fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
         let (if_exists, name) = (if_exists(p), name(p)?);
         return Ok(TableAction::DropColumn { name, if_exists, cascade: cascade(p) });
     }
+    if let Some(action) = super::routines::enable_trigger(p)? {
+        return Ok(TableAction::Trigger(action));
+    }
     if take_all(p, &["VALIDATE", "CONSTRAINT"]) {
         return name(p).map(TableAction::ValidateConstraint);
     }
@@ -343,6 +346,9 @@ fn column_action(p: &mut Parser<'_>) -> Parsed<ColumnAction> {
     }
     if word(p, 1) == "DEFAULT" && take(p, "SET") {
         return Ok(ColumnAction::Default(default_value(p)?));
+    }
+    if take_all(p, &["DROP", "EXPRESSION"]) {
+        return Err(refused("DROP EXPRESSION", "copy the values to a new column"));
     }
     if take_all(p, &["DROP", "IDENTITY"]) {
         return Ok(ColumnAction::DropIdentity { if_exists: if_exists(p) });

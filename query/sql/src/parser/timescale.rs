@@ -107,7 +107,7 @@ fn extension(p: &mut Parser<'_>) -> Parsed<()> {
     match name(p)?.as_str() {
         "timescaledb" => Ok(()),
         other => Err(Error::unsupported(format!("the extension \"{other}\""))
-            .hint("the only extension is timescaledb")
+            .hint("the extensions are timescaledb, plpgsql, pgcrypto and uuid-ossp")
             .into()),
     }
 }

@@ -9,11 +9,11 @@ use cluster::Fill;
 use datafusion::sql::sqlparser::ast;
 use futures::{StreamExt, TryStreamExt};
 use meta::{AlterTable, Command, Formats};
-use model::hypertable::{Hypertable, UPSERT};
+use model::hypertable::Hypertable;
 use model::ordinary::{ColumnDefault, OrdinaryColumn, Relation};
 use model::{ColumnId, TableId, TableSchema};
 use ordinary_tables::define::{RowsChange, Step, define_as, keeps_fields};
-use ordinary_tables::write::hypertable::{keys_query, violations_of};
+use ordinary_tables::write::hypertable::{keys_query, violations_of, while_copied};
 use runtime::access::{Need, Object};
 use session::Session;
 use session::state::notice::Notice;
@@ -25,7 +25,7 @@ use session::write::change;
 use session::write::coalesce::coalesce_batches;
 use session::write::fill::{self, fill_of};
 use session::write::first_row::has_rows;
-use session::write::ordinary::{check_foreign_key, copy_rows, redefine};
+use session::write::ordinary::{check_deferred, check_foreign_key, copy_rows, redefine};
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
 
@@ -185,6 +185,8 @@ async fn replace(
     if old.definition().is_none() {
         refuse_nanoseconds(session, old, &name_of(session, old)?, "a hypertable").await?;
     }
+    // COMMIT would not find the table that these checks are for.
+    Box::pin(check_deferred(session)).await?;
     let (rewrite, _leaders) = (Rewrite { old, new, using }, ReadingLeaders::begin(session));
     // An empty table is not worth the commits of a copy beside writers.
     let is_empty = old.definition().is_none()
@@ -223,10 +225,7 @@ async fn copy_at_once(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<Ta
     let (id, database) = (session.reserve_ids(1).await?, old.database);
     let aside = TableSchema { name: format!("__replaced_{id}"), ..old.clone() };
     let defined = new.hypertable().ok_or_else(|| Error::internal("a hypertable is defined"))?;
-    // Rows whose keys become equal must not replace each other.
-    let mut strict = defined.clone();
-    strict.options.remove(UPSERT);
-    let relation = Box::new(Relation::Hypertable(strict));
+    let relation = Box::new(Relation::Hypertable(while_copied(defined)));
     let mut commands = put_aside(old, &aside.name);
     commands.push(Command::CreateRelation { id, database, name: new.name.clone(), relation });
     session.submit_all(commands).await?;
@@ -244,7 +243,7 @@ async fn copy_at_once(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<Ta
         false => None,
     };
     copy_rows(session, old, &copy, selected).await?;
-    if defined.upserts() {
+    if while_copied(defined) != *defined {
         let change = AlterTable::Define(Box::new(Relation::Hypertable(defined.clone())));
         session.submit_all(vec![Command::AlterTable { table: id, change }]).await?;
     }

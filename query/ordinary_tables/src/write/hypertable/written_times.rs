@@ -11,6 +11,9 @@ use model::{DatabaseId, TableId, TimeRange};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Beyond so many ranges, the closest ones are joined.
 const RANGES_MAX: usize = 4_096;
+/// A range takes a query and a commit, so a table gets one for so many of its rows, or else a few.
+const ROWS_OF_RANGE: usize = 32_768;
+const RANGES_MIN: usize = 16;
 
 /// The times that were written until a mark, and have not been taken yet.
 pub struct WrittenTimes<'a> {
@@ -35,17 +38,22 @@ impl<'a> WrittenTimes<'a> {
 
     /// Gathers times until it is dropped, or fails.
     pub async fn follow(&mut self) -> Error {
+        let mut pause = POLL_INTERVAL;
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            if let Err(error) = self.ask().await {
+            tokio::time::sleep(pause).await;
+            let begun = tokio::time::Instant::now();
+            if let Err(error) = self.ask(RANGES_MAX).await {
                 return error;
             }
+            // Asking must leave most of the time to the copy.
+            pause = POLL_INTERVAL.max(begun.elapsed() * 4);
         }
     }
 
-    /// Returns the ranges that were written since the last call, in order.
-    pub async fn take(&mut self) -> Result<Vec<TimeRange>> {
-        self.ask().await.map(|()| std::mem::take(&mut self.ranges))
+    /// Returns ranges, in order, with all that was written since the last call to a table of so many rows.
+    pub async fn take(&mut self, table_rows: usize) -> Result<Vec<TimeRange>> {
+        let most = (table_rows / ROWS_OF_RANGE).clamp(RANGES_MIN, RANGES_MAX);
+        self.ask(most).await.map(|()| std::mem::take(&mut self.ranges))
     }
 
     /// Returns the mark until which it knows all writes.
@@ -53,7 +61,7 @@ impl<'a> WrittenTimes<'a> {
         self.mark
     }
 
-    async fn ask(&mut self) -> Result<()> {
+    async fn ask(&mut self, ranges_max: usize) -> Result<()> {
         let next = self.cluster.mark(self.database, self.table).await?;
         self.ranges.extend(self.cluster.written_times(&self.mark).await?);
         self.mark = next;
@@ -66,7 +74,7 @@ impl<'a> WrittenTimes<'a> {
                 }
                 is_near
             });
-            if self.ranges.len() <= RANGES_MAX {
+            if self.ranges.len() <= ranges_max {
                 break;
             }
         }

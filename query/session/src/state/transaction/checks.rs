@@ -183,9 +183,12 @@ impl Session {
         });
         let lock = Arc::new(Mutex::new(Some(lock)));
         let expiring = Arc::downgrade(&lock);
+        // Without BEGIN, the commit does not wait for the client.
+        let wait =
+            COMMIT_WAIT_MAX * if transaction.state == TransactionState::Explicit { 1 } else { 10 };
         transaction.series_lock = Some(lock);
         tokio::spawn(async move {
-            tokio::time::sleep(COMMIT_WAIT_MAX).await;
+            tokio::time::sleep(wait).await;
             expiring.upgrade().map(|lock| lock.lock().take().is_some())
         });
     }

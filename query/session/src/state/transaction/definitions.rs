@@ -111,13 +111,14 @@ impl Session {
             Command::AlterTable { table: id, change },
         ];
         self.submit_now(commands).await.map_err(catalog_conflict)?;
-        if let Some(mut commands) = deferred.map(|deferred| deferred.commands()) {
+        let followed = |deferred: &Arc<Deferred>| {
+            let mut commands = deferred.commands();
             ordinary_tables::define::follow_reservation(&mut commands, id, next_space);
-            self.system.set_deferred(Some(Arc::new(Deferred::extended(
-                None,
-                &self.database.catalog(),
-                commands,
-            )?)));
+            Deferred::extended(None, &self.database.catalog(), commands).map(Arc::new)
+        };
+        self.system.set_deferred(deferred.as_ref().map(followed).transpose()?);
+        for (_, saved) in &mut self.transaction.lock().savepoints {
+            saved.scope.deferred = saved.scope.deferred.as_ref().map(followed).transpose()?;
         }
         Ok(())
     }

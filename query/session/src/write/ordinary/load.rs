@@ -211,5 +211,5 @@ pub(crate) async fn store<'a>(session: &'a Arc<Session>, load: &'a Load) -> Resu
             load.insert(&writing.context()?).await
         })
     };
-    atomically(session, load.table().database, work).await
+    session.serving_calls(atomically(session, load.table().database, work)).await
 }

@@ -1,0 +1,69 @@
+//! The versions of formats that a node reads.
+
+use serde::{Deserialize, Serialize};
+
+/// The newest version of each format that a node reads. What older nodes do not read is written only once all
+/// nodes do; nodes of package version 0.1.0 say nothing of it, which is 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Formats {
+    /// Commands of the catalog. 1: CREATE TABLE says where `time` stands. 2: it makes tables without a key; who reads
+    /// that reads their rows. 3: columns have defaults, and fields refuse NULL. 4: transactions and ordinary
+    /// tables, here and in vnodes. 5: what needs [`crate::Command::EnableFormats`].
+    pub catalog: u32,
+}
+
+impl Formats {
+    /// What this version reads.
+    pub const OWN: Self = Self { catalog: Self::TTL_GRACE };
+    /// Since which version of the catalog there are tables without a key.
+    pub const KEYLESS: u32 = 2;
+    /// Since which version of the catalog columns have defaults and fields refuse NULL.
+    pub const CONSTRAINTS: u32 = 3;
+    /// The first version in which tags and text fields may have another SQL type.
+    pub const DECLARED_TYPES: u32 = 4;
+    /// The first version with comments.
+    pub const COMMENTS: u32 = 4;
+    /// The first version with transactions.
+    pub const TRANSACTIONS: u32 = 4;
+    /// The first version in which names of tables and columns may contain a slash.
+    pub const SLASHES: u32 = 4;
+    /// The first version with retention policies.
+    pub const RETENTION_POLICIES: u32 = 4;
+    /// The first version with schedules.
+    pub const SCHEDULES: u32 = 4;
+    /// The first version with window states, downsampling and materialized views.
+    pub const WINDOW_STATES: u32 = 4;
+    /// The first version in which a database has a grace period after a shorter TTL.
+    pub const TTL_GRACE: u32 = 5;
+    /// The first version in which a downsampled bucket keeps a window set for some of a view's fields.
+    pub const PARTIAL_SETS: u32 = 5;
+    /// The first version in which long buckets do not count against the limit of a minute.
+    pub const LONG_BUCKETS: u32 = 5;
+    /// The first version in which only the limit of columns bounds the tags of a table.
+    pub const MANY_TAGS: u32 = 5;
+    /// The first version in which users and tenants have a default dialect.
+    pub const DIALECTS: u32 = 5;
+    /// The first version whose nodes use TLS. Once it is enabled, plain connections are refused.
+    pub const NODE_TLS: u32 = 5;
+    /// The first version in which nodes are replaced, retire, and return under their old number.
+    pub const SUCCESSION: u32 = 5;
+    /// The first version in which a placement policy names the data center of the leaders.
+    pub const LEADER_REGION: u32 = 5;
+    /// The first version in which users have API tokens and a login method.
+    pub const TOKENS: u32 = 5;
+    /// The first version whose nodes take part in shuffles.
+    pub const SHUFFLES: u32 = 5;
+    /// The first version with `SHARD 'auto'`.
+    pub const AUTO_SHARDS: u32 = 5;
+    /// The first version with hypertables, and with fields of PostgreSQL's other types.
+    pub const HYPERTABLES: u32 = 5;
+    /// The first version in which views have owners and follow renames.
+    pub const VIEW_CHANGES: u32 = 5;
+    /// The first version with alerts.
+    pub const ALERTS: u32 = 5;
+    /// The first version with sources.
+    pub const SOURCES: u32 = 5;
+    /// The first version with Iceberg schedules, changed times in summaries, and cold storage.
+    pub const LAKE: u32 = 5;
+}

@@ -1,0 +1,205 @@
+//! Calls of users' functions, and the variables in their statements.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::logical_expr::{Expr, lit};
+use datafusion::sql::sqlparser::ast;
+use model::routine::{TRIGGER, Volatility};
+use model::sqlstate::{AMBIGUOUS_COLUMN, AMBIGUOUS_FUNCTION, UNDEFINED_FUNCTION};
+use sql::ast::parts;
+use sql::statement::routines::{UNLESS_COLUMN, VARIABLE, read_type};
+use sql::written::read_expression;
+use typing::common_type;
+use values::error::{Error, Result};
+use values::pg_type as pg;
+
+use super::name_and_value;
+use crate::analyzer::{Analyzer, Nested};
+use crate::catalog::Callable;
+use crate::errors::refuse;
+use crate::query::{Rows, project};
+use crate::typed::Typed;
+
+/// An argument, with its name if one is written.
+type Given = (Option<String>, Typed);
+
+impl Analyzer<'_> {
+    /// Analyzes a variable, or a call of a user's function; `None` for any other call.
+    pub(super) fn routine_call(
+        &mut self,
+        called: &str,
+        call: &ast::Function,
+    ) -> Result<Option<Typed>> {
+        if [VARIABLE, UNLESS_COLUMN].contains(&called)
+            && let Some((_, arguments)) = sql::ast::call(call)
+            && let [name, value] = arguments.as_slice()
+        {
+            return match self.expr(name) {
+                Err(error) if error.names_unknown() => self.expr(value),
+                Ok(_) if called == VARIABLE => Err(Error::new(
+                    AMBIGUOUS_COLUMN,
+                    format!("column reference \"{name}\" is ambiguous"),
+                )
+                .detail("It could refer to either a PL/pgSQL variable or a table column.")),
+                column => column,
+            }
+            .map(Some);
+        }
+        let ast::FunctionArguments::List(list) = &call.args else { return Ok(None) };
+        let Some((callable, text)) = self.routine(&call.name, &list.args, false)? else {
+            return Ok(None);
+        };
+        let has_clauses = call.over.is_some()
+            || call.filter.is_some()
+            || !call.within_group.is_empty()
+            || !list.clauses.is_empty()
+            || list.duplicate_treatment.is_some();
+        refuse(&[
+            (has_clauses, "a clause of aggregates for a user's function"),
+            (
+                callable.routine.returns_set || callable.columns.len() > 1,
+                "a function that returns rows outside of FROM",
+            ),
+        ])?;
+        self.cast(Typed::of_form(text, DataType::Utf8), &read_type(&callable.columns[0].1)?)
+            .map(Some)
+    }
+
+    /// Analyzes a user's function in FROM; `None` for any other. A column without a name gets `own_name`.
+    pub(crate) fn routine_rows(
+        &mut self,
+        name: &ast::ObjectName,
+        list: &[ast::FunctionArg],
+        own_name: &str,
+    ) -> Result<Option<Rows>> {
+        let Some((callable, all)) = self.routine(name, list, true)? else { return Ok(None) };
+        let form = DataType::new_list(DataType::new_list(DataType::Utf8, true), true);
+        let row = self.rows_of(Typed::of_form(all, form), own_name)?;
+        let rows = self.without_table(vec![("?row?".to_owned(), row)])?;
+        let mut list = Vec::new();
+        for ((name, ty), at) in callable.columns.iter().zip(1_i64..) {
+            let text = self.implementation(
+                "array_element",
+                vec![rows.values().swap_remove(0), Typed::literal(at)],
+            )?;
+            list.push((
+                if name.is_empty() { own_name } else { name.as_str() },
+                self.cast(text, &read_type(ty)?)?,
+            ));
+        }
+        let columns =
+            list.iter().map(|(name, value)| self.output((*name).to_owned(), value)).collect();
+        let plan = project(rows.plan, list.into_iter().map(|(name, value)| (name, value.expr)))?;
+        Ok(Some(Rows { plan, columns }.into_relation()))
+    }
+
+    /// Chooses among the users' functions of a name that no built-in function has.
+    fn routine(
+        &mut self,
+        name: &ast::ObjectName,
+        list: &[ast::FunctionArg],
+        is_in_from: bool,
+    ) -> Result<Option<(Callable, Expr)>> {
+        let path = parts(name)?;
+        let is_built_in = |name: &str| {
+            typing::has_function(name)
+                || self.state.scalar_functions().contains_key(name)
+                || self.state.aggregate_functions().contains_key(name)
+        };
+        if self.context.arguments.is_some()
+            || matches!(path.as_slice(), [name] if is_built_in(name))
+        {
+            return Ok(None);
+        }
+        let candidates = self.catalog.routines(&path, is_in_from);
+        if candidates.is_empty() {
+            return Ok(None);
+        }
+        self.is_specific = true;
+        let (mut given, mut fitting) = (Vec::new(), Vec::new());
+        for argument in list {
+            let (name, tree) = name_and_value(argument)?;
+            given.push((
+                name,
+                self.expr(tree.map_err(|_| Error::unsupported("a row as an argument"))?)?,
+            ));
+        }
+        for candidate in candidates {
+            fitting
+                .extend(self.distance(&candidate, &given)?.map(|distance| (distance, candidate)));
+        }
+        fitting.sort_by_key(|(distance, _)| *distance);
+        let failure = |sqlstate, what: &str| {
+            let types: Vec<String> = given.iter().map(|(_, value)| value.ty.name()).collect();
+            Err(Error::new(
+                sqlstate,
+                format!("function {}({}) {what}", path.join("."), types.join(", ")),
+            ))
+        };
+        let chosen = match fitting.as_slice() {
+            [] => return failure(UNDEFINED_FUNCTION, "does not exist"),
+            [best, next, ..] if best.0 == next.0 => {
+                return failure(AMBIGUOUS_FUNCTION, "is not unique");
+            }
+            _ => fitting.swap_remove(0).1,
+        };
+        refuse(&[(chosen.routine.returns == TRIGGER, "a call of a trigger function")])?;
+        // Equal calls share one result.
+        let mut arguments = vec![lit(if chosen.routine.volatility == Volatility::Volatile {
+            self.unique_name("?call")
+        } else {
+            String::new()
+        })];
+        for (at, input) in chosen.routine.inputs().enumerate() {
+            let value = match given_for(&given, at, &input.name) {
+                Some(value) => value.clone(),
+                None => self.nested(Nested::Views, |own| {
+                    own.expr(&read_expression(input.default.as_deref().unwrap_or("NULL"))?)
+                })?,
+            };
+            arguments.push(self.cast(value, &read_type(&input.type_name)?)?.expr);
+        }
+        let call = chosen.function.call(arguments);
+        Ok(Some((chosen, call)))
+    }
+
+    /// Returns how far the arguments are from a function's inputs; `None` if it does not take them.
+    fn distance(&mut self, candidate: &Callable, given: &[Given]) -> Result<Option<usize>> {
+        let (mut distance, mut taken) = (0, 0);
+        for (at, input) in candidate.routine.inputs().enumerate() {
+            let Some(value) = given_for(given, at, &input.name) else {
+                if input.default.is_none() {
+                    return Ok(None);
+                }
+                continue;
+            };
+            let wanted = self.cast(Typed::null(), &read_type(&input.type_name)?)?.ty;
+            let (from, to) = (value.ty.oid(), wanted.oid());
+            distance += if from == to {
+                0
+            } else if value.ty.is_unknown() {
+                usize::from(to != pg::TEXT)
+            } else if common_type(&[to, from]) == Ok(to) {
+                if [pg::TEXT, pg::FLOAT8, pg::TIMESTAMPTZ].contains(&to) { 2 } else { 3 }
+            }
+            // The dialect `cnosdb` widens numbers, and has strings for JSON.
+            else if (!self.is_postgresql() || value.is_parameter())
+                && (value.ty.form == wanted.form
+                    || (from, to) == (pg::INT8, pg::INT4)
+                    || (from, to) == (pg::FLOAT8, pg::NUMERIC))
+            {
+                4
+            } else {
+                return Ok(None);
+            };
+            taken += 1;
+        }
+        Ok((taken == given.len()).then_some(distance))
+    }
+}
+
+fn given_for<'g>(given: &'g [Given], at: usize, name: &str) -> Option<&'g Typed> {
+    let by_place = given.get(at).filter(|(name, _)| name.is_none());
+    by_place
+        .or_else(|| given.iter().find(|(own, _)| own.as_deref() == Some(name)))
+        .map(|(_, value)| value)
+}

@@ -1,0 +1,191 @@
+//! Users' functions and triggers in `pg_proc` and `pg_trigger`, and their definitions as text.
+
+use model::routine::{Argument, Event, Language, Mode, Routine, Trigger, Volatility};
+use ordinary_tables::written::Writer;
+use values::quoting;
+
+use crate::pg_catalog::exported::Exported;
+use crate::pg_catalog::names::{is_plain, quoted};
+use crate::pg_catalog::objects::{OWNER_OID, Objects, place, relation_oid, schema_oid};
+use crate::pg_catalog::rows::{Cell, Rows};
+use crate::pg_catalog::types;
+
+/// Where their OIDs begin. Each of the two tables counts by itself.
+const FIRST: i64 = 1 << 28;
+
+/// A function of a tenant.
+#[derive(Debug)]
+pub struct Function {
+    pub(crate) oid: i32,
+    schema: i32,
+    pub(crate) schema_name: String,
+    defined: Routine,
+}
+
+/// A trigger of a tenant.
+#[derive(Debug)]
+pub(crate) struct TableTrigger {
+    pub(crate) oid: i32,
+    pub(crate) statement: String,
+    table: i32,
+    function: i32,
+    places: Vec<i16>,
+    defined: Trigger,
+}
+
+fn oid_of(number: i64) -> i32 {
+    i32::try_from(FIRST + number % FIRST).unwrap_or(i32::MAX)
+}
+
+fn function_oid(database: &meta::Database, routine: &Routine) -> i32 {
+    oid_of((i64::from(database.id.0) << 10) + i64::from(routine.number))
+}
+
+/// Returns the functions of a database.
+pub fn functions(database: &meta::Database) -> impl Iterator<Item = Function> {
+    database.routines.iter().map(|one| Function {
+        oid: function_oid(database, one),
+        schema: schema_oid(database.id),
+        schema_name: database.name.clone(),
+        defined: one.clone(),
+    })
+}
+
+pub(super) fn triggers(catalog: &meta::Catalog, database: &meta::Database) -> Vec<TableTrigger> {
+    let (mut all, full) =
+        (Vec::new(), |name: &str| format!("{}.{}", quoted(&database.name), quoted(name)));
+    for (relation, table) in
+        catalog.relations(database.id).filter_map(|one| Some((one, one.definition()?)))
+    {
+        let writer = Writer { table, is_plain, is_pretty: false };
+        all.extend(table.triggers.iter().zip(0_i64..).map(|(one, at)| {
+            TableTrigger {
+                oid: oid_of((i64::from(relation.id.0) << 6) + at),
+                statement: format!(
+                    "CREATE {}",
+                    writer.trigger(one, [&full(&relation.name), &full(&one.function)])
+                ),
+                table: relation_oid(relation.id),
+                function: database
+                    .routines
+                    .iter()
+                    .find(|routine| routine.serves(one))
+                    .map_or(0, |routine| function_oid(database, routine)),
+                places: one
+                    .columns
+                    .iter()
+                    .filter_map(|id| table.position(*id))
+                    .map(place)
+                    .collect(),
+                defined: one.clone(),
+            }
+        }));
+    }
+    all
+}
+
+fn listed<'a>(arguments: impl Iterator<Item = &'a Argument>, with_defaults: bool) -> String {
+    let written = |one: &Argument| {
+        let mode = match one.mode {
+            Mode::Out => "OUT ",
+            Mode::InOut => "INOUT ",
+            Mode::In | Mode::Table => "",
+        };
+        let name = if one.name.is_empty() { String::new() } else { quoted(&one.name) + " " };
+        let default =
+            one.default.as_ref().filter(|_| with_defaults).map(|text| format!(" DEFAULT {text}"));
+        format!("{mode}{name}{}{}", one.type_name, default.unwrap_or_default())
+    };
+    arguments.map(written).collect::<Vec<_>>().join(", ")
+}
+
+impl Function {
+    pub(crate) fn arguments(&self, with_defaults: bool) -> String {
+        listed(self.defined.arguments.iter().filter(|one| one.mode != Mode::Table), with_defaults)
+    }
+
+    pub(crate) fn result(&self) -> String {
+        let columns =
+            listed(self.defined.arguments.iter().filter(|one| one.mode == Mode::Table), false);
+        if !columns.is_empty() {
+            return format!("TABLE({columns})");
+        }
+        format!("{}{}", if self.defined.returns_set { "SETOF " } else { "" }, self.defined.returns)
+    }
+
+    /// Returns the statement that creates it.
+    pub fn statement(&self) -> String {
+        let name = format!("{}.{}", quoted(&self.schema_name), quoted(&self.defined.name));
+        let (strict, body) = (
+            if self.defined.is_strict { " STRICT" } else { "" },
+            quoting::text(&self.defined.body),
+        );
+        format!(
+            "CREATE OR REPLACE FUNCTION {name}({}) RETURNS {} LANGUAGE {} {}{strict} AS {body}",
+            self.arguments(true),
+            self.result(),
+            self.language(),
+            self.volatility()
+        )
+    }
+
+    fn language(&self) -> &'static str {
+        if self.defined.language == Language::Sql { "sql" } else { "plpgsql" }
+    }
+
+    fn volatility(&self) -> &'static str {
+        match self.defined.volatility {
+            Volatility::Immutable => "immutable",
+            Volatility::Stable => "stable",
+            Volatility::Volatile => "volatile",
+        }
+    }
+}
+
+pub(super) fn add_functions(rows: &mut Rows<'_>, objects: &Objects, exported: &Exported) {
+    let type_oid = |name: &str| types::find(exported, name).unwrap_or(values::pg_type::TEXT);
+    for one in &objects.functions {
+        let (defined, language) = (
+            &one.defined,
+            exported.fields("pg_language", [0, 1]).find(|[_, name]| name == one.language()),
+        );
+        rows.add([
+            ("oid", one.oid.into()),
+            ("proname", (&defined.name).into()),
+            ("pronamespace", one.schema.into()),
+            ("proowner", OWNER_OID.into()),
+            ("prolang", language.and_then(|[oid, _]| oid.parse::<i32>().ok()).unwrap_or(0).into()),
+            ("procost", 100_i32.into()),
+            ("prorows", (1_000 * i32::from(defined.returns_set)).into()),
+            ("prokind", "f".into()),
+            ("proisstrict", defined.is_strict.into()),
+            ("proretset", defined.returns_set.into()),
+            ("provolatile", one.volatility()[..1].into()),
+            ("proparallel", "u".into()),
+            ("pronargs", defined.inputs().count().into()),
+            ("prorettype", type_oid(&defined.returns).into()),
+            ("proargtypes", Cell::vector(defined.input_types().into_iter().map(type_oid))),
+            ("prosrc", (&defined.body).into()),
+        ]);
+    }
+}
+
+pub(super) fn add_triggers(rows: &mut Rows<'_>, objects: &Objects) {
+    for one in &objects.triggers {
+        let events = one.defined.events.iter().map(|event| match event {
+            Event::Insert => 4,
+            Event::Delete => 8,
+            Event::Update => 16,
+        });
+        rows.add([
+            ("oid", one.oid.into()),
+            ("tgrelid", one.table.into()),
+            ("tgname", (&one.defined.name).into()),
+            ("tgfoid", one.function.into()),
+            ("tgtype", (1 + 2 * i32::from(one.defined.is_before) + events.sum::<i32>()).into()),
+            ("tgenabled", if one.defined.is_enabled { "O" } else { "D" }.into()),
+            ("tgnargs", one.defined.arguments.len().into()),
+            ("tgattr", Cell::vector(&one.places)),
+        ]);
+    }
+}

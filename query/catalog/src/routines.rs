@@ -1,0 +1,229 @@
+//! How a plan calls a user's function: it sends the arguments to its statement, which runs the body.
+//!
+//! So calls run one at a time whatever the partitions of the plan, and end with their statement.
+//! Results travel as text, which the plan casts: the form of a type depends on the caller's dialect.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::arrow::array::{ArrayRef, ListBuilder, StringArray, StringBuilder};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::Result as PlanResult;
+use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
+use datafusion::logical_expr::{
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+use futures::SinkExt;
+use futures::channel::{mpsc, oneshot};
+use model::routine::{Routine, VOID};
+use model::{DatabaseId, sqlstate};
+use ordinary_tables::write::Firing;
+use parking_lot::Mutex;
+use values::error::{Error, Result};
+
+/// How many statements may run within each other.
+const DEPTH_MAX: usize = 64;
+
+/// A row of a function's result.
+pub type TextRow = Vec<Option<String>>;
+
+/// A function, with the name and the type of each column of its result.
+#[derive(Debug)]
+pub struct Callee {
+    pub routine: Routine,
+    pub columns: Vec<(String, String)>,
+}
+
+/// What the interpreter is asked to run.
+pub enum Invocation<'a> {
+    Calls(&'a Callee, &'a [ArrayRef]),
+    Trigger(&'a Firing<'a>),
+}
+
+/// What it answers.
+pub enum Answer {
+    /// The rows of each call.
+    Results(Vec<Vec<TextRow>>),
+    Row(Option<Vec<ArrayRef>>),
+}
+
+/// Calls that a plan waits for.
+pub struct Request {
+    pub callee: Arc<Callee>,
+    pub arguments: Vec<ArrayRef>,
+    pub answer: oneshot::Sender<Result<Answer>>,
+}
+
+/// The statements that run within each other in a session, and whether a plan of each has calls.
+#[derive(Default)]
+pub struct Calls(Mutex<Vec<(mpsc::Sender<Request>, bool)>>);
+
+/// The place of a running statement among these.
+pub struct Level<'a> {
+    calls: &'a Calls,
+    pub requests: mpsc::Receiver<Request>,
+}
+
+impl Drop for Level<'_> {
+    fn drop(&mut self) {
+        self.calls.0.lock().pop();
+    }
+}
+
+/// Returns about how much memory a row takes.
+pub fn row_bytes(row: &[Option<String>]) -> usize {
+    size_of::<TextRow>() + size_of_val(row) + row.iter().flatten().map(String::len).sum::<usize>()
+}
+
+impl Callee {
+    /// Finds the columns of a function of a database.
+    pub fn of(catalog: &meta::Catalog, database: DatabaseId, routine: &Routine) -> Self {
+        let named = |(at, one): (usize, &model::routine::Argument)| {
+            (
+                if one.name.is_empty() { format!("column{}", at + 1) } else { one.name.clone() },
+                one.type_name.clone(),
+            )
+        };
+        let mut columns: Vec<_> = routine.outputs().enumerate().map(named).collect();
+        let table = routine.returns.strip_prefix('"').and_then(|name| {
+            catalog.relation(database, &name.strip_suffix('"')?.replace("\"\"", "\""))?.definition()
+        });
+        if let Some(table) = table {
+            columns = table.columns.iter().map(|one| (one.name.clone(), one.type_sql())).collect();
+        } else if columns.is_empty() {
+            columns.push((
+                String::new(),
+                if routine.returns == VOID { "text" } else { &routine.returns }.to_owned(),
+            ));
+        }
+        Self { routine: routine.clone(), columns }
+    }
+}
+
+impl Calls {
+    /// Begins a statement.
+    pub fn enter(&self) -> Result<Level<'_>> {
+        let (mut levels, (sender, requests)) = (self.0.lock(), mpsc::channel(0));
+        if levels.len() == DEPTH_MAX {
+            return Err(Error::new(
+                sqlstate::STATEMENT_TOO_COMPLEX,
+                format!("functions and triggers are nested more than {DEPTH_MAX} deep"),
+            ));
+        }
+        levels.push((sender, false));
+        Ok(Level { calls: self, requests })
+    }
+
+    /// Returns whether the innermost statement has planned a call.
+    pub fn are_planned(&self) -> bool {
+        self.0.lock().last().is_some_and(|(_, is_used)| *is_used)
+    }
+
+    /// Returns a function for the innermost statement. It gives a string, or `as_rows` an array of rows of strings.
+    pub fn function(&self, callee: Callee, as_rows: bool) -> Arc<ScalarUDF> {
+        let statement = self.0.lock().last_mut().map(|(sender, is_used)| {
+            *is_used = true;
+            sender.clone()
+        });
+        let (name, signature) = (
+            format!("function {}", callee.routine.name),
+            Signature::variadic_any(Volatility::Volatile),
+        );
+        Arc::new(
+            AsyncScalarUDF::new(Arc::new(Function {
+                name,
+                signature,
+                callee: Arc::new(callee),
+                as_rows,
+                statement,
+            }))
+            .into_scalar_udf(),
+        )
+    }
+}
+
+#[derive(Debug)]
+struct Function {
+    name: String,
+    signature: Signature,
+    callee: Arc<Callee>,
+    as_rows: bool,
+    statement: Option<mpsc::Sender<Request>>,
+}
+
+impl Function {
+    fn misplaced(&self) -> Error {
+        Error::unsupported(format!("{} at this place", self.name))
+            .hint("call it in the select list or in WHERE, and not in a cursor")
+    }
+}
+
+impl PartialEq for Function {
+    fn eq(&self, other: &Self) -> bool {
+        self.callee.routine == other.callee.routine && self.as_rows == other.as_rows
+    }
+}
+
+impl Eq for Function {}
+
+impl std::hash::Hash for Function {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        self.name.hash(state);
+    }
+}
+
+impl ScalarUDFImpl for Function {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _: &[DataType]) -> PlanResult<DataType> {
+        Ok(if self.as_rows {
+            DataType::new_list(DataType::new_list(DataType::Utf8, true), true)
+        } else {
+            DataType::Utf8
+        })
+    }
+
+    fn invoke_with_args(&self, _: ScalarFunctionArgs) -> PlanResult<ColumnarValue> {
+        Err(self.misplaced().into())
+    }
+}
+
+#[async_trait]
+impl AsyncScalarUDFImpl for Function {
+    async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> PlanResult<ColumnarValue> {
+        let arguments = args
+            .args
+            .iter()
+            .map(|one| one.to_array(args.number_rows))
+            .collect::<PlanResult<_>>()?;
+        let (mut statement, (answer, answered)) =
+            (self.statement.clone().ok_or_else(|| self.misplaced())?, oneshot::channel());
+        statement
+            .send(Request { callee: Arc::clone(&self.callee), arguments, answer })
+            .await
+            .map_err(|_| self.misplaced())?;
+        let Answer::Results(results) = answered.await.map_err(|_| self.misplaced())?? else {
+            return Err(Error::internal("results were expected").into());
+        };
+        if !self.as_rows {
+            let values: StringArray =
+                results.into_iter().map(|mut rows| rows.pop()?.pop()?).collect();
+            return Ok(ColumnarValue::Array(Arc::new(values)));
+        }
+        let mut all = ListBuilder::new(ListBuilder::new(StringBuilder::new()));
+        for mut rows in results {
+            if !self.callee.routine.returns_set {
+                rows.resize(1, vec![None; self.callee.columns.len()]);
+            }
+            rows.into_iter().for_each(|row| all.values().append_value(row));
+            all.append(true);
+        }
+        Ok(ColumnarValue::Array(Arc::new(all.finish())))
+    }
+}

@@ -1,0 +1,166 @@
+//! Row triggers. The host runs their functions.
+//!
+//! With BEFORE triggers, rows are written one by one, so that each trigger sees the rows before its
+//! own. AFTER triggers run once the foreign keys of the statement are checked.
+
+use datafusion::arrow::compute::concat_batches;
+use datafusion::arrow::record_batch::RecordBatch;
+use model::routine::{Event, Trigger};
+use model::{ColumnId, TableSchema, sqlstate};
+use values::error::{Error, Result};
+
+use crate::write::assign::assign;
+use crate::write::writer::{Found, Writer};
+use crate::write::{Context, Table};
+
+/// A trigger and one row.
+pub struct Firing<'a> {
+    pub table: &'a TableSchema,
+    pub trigger: &'a Trigger,
+    pub event: Event,
+    pub old: Option<RecordBatch>,
+    pub new: Option<RecordBatch>,
+}
+
+/// Rows that change.
+pub(super) struct Changed<'a> {
+    pub(super) table: Table<'a>,
+    pub(super) old: Option<RecordBatch>,
+    pub(super) new: Option<RecordBatch>,
+    /// The columns that an UPDATE sets.
+    pub(super) assigned: Vec<ColumnId>,
+}
+
+impl Table<'_> {
+    pub(super) fn has_before_triggers(&self) -> bool {
+        self.definition.triggers.iter().any(|one| one.is_before && one.is_enabled)
+    }
+}
+
+impl<'a> Changed<'a> {
+    /// Returns the triggers that run for a row.
+    fn firings(&self, row: usize, is_before: bool) -> Vec<Firing<'a>> {
+        let event = match (&self.old, &self.new) {
+            (None, _) => Event::Insert,
+            (_, None) => Event::Delete,
+            _ => Event::Update,
+        };
+        let applies = |one: &&Trigger| {
+            let is_named = event != Event::Update
+                || one.columns.is_empty()
+                || one.columns.iter().any(|id| self.assigned.contains(id));
+            one.is_enabled && one.is_before == is_before && one.events.contains(&event) && is_named
+        };
+        let one = |rows: &Option<RecordBatch>| rows.as_ref().map(|rows| rows.slice(row, 1));
+        let firing = |trigger| Firing {
+            table: self.table.schema,
+            trigger,
+            event,
+            old: one(&self.old),
+            new: one(&self.new),
+        };
+        self.table.definition.triggers.iter().filter(applies).map(firing).collect()
+    }
+
+    /// Returns what the BEFORE triggers make of a row; of a deleted one, that row. `None` if one skips it.
+    pub(super) async fn before(
+        &self,
+        ctx: &Context<'_>,
+        row: usize,
+    ) -> Result<Option<RecordBatch>> {
+        let (table, mut new) = (&self.table, self.new.as_ref().map(|rows| rows.slice(row, 1)));
+        for firing in self.firings(row, true) {
+            let Some(values) = ctx.host.fire(&Firing { new: new.clone(), ..firing }).await? else {
+                return Ok(None);
+            };
+            if values.len() != table.definition.columns.len() {
+                return Err(Error::new(
+                    sqlstate::DATATYPE_MISMATCH,
+                    "returned row structure does not match the structure of the triggering table",
+                ));
+            }
+            let Some(new) = &mut new else { continue };
+            let mut columns = new.columns().to_vec();
+            for ((own, value), column) in
+                columns.iter_mut().zip(&values).zip(&table.definition.columns)
+            {
+                if !std::sync::Arc::ptr_eq(own, value) {
+                    *own = assign(value, column, &ctx.clock.zone)?;
+                }
+            }
+            *new = ctx.generated(table, table.batch(columns, 1)?).await?;
+        }
+        Ok(new.or_else(|| self.old.as_ref().map(|rows| rows.slice(row, 1))))
+    }
+
+    /// Runs the AFTER triggers.
+    pub(super) async fn after(&self, ctx: &Context<'_>) -> Result<()> {
+        for row in 0..self.new.as_ref().or(self.old.as_ref()).map_or(0, RecordBatch::num_rows) {
+            for firing in self.firings(row, false) {
+                ctx.host.fire(&firing).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Writer<'a> {
+    /// Inserts rows through their BEFORE triggers. Returns them as they were written.
+    pub(super) async fn insert_each(
+        &mut self,
+        table: &Table<'a>,
+        rows: RecordBatch,
+    ) -> Result<RecordBatch> {
+        if !table.has_before_triggers() {
+            return self.insert(table, &rows).await.map(|()| rows);
+        }
+        let (count, mut written) = (rows.num_rows(), Vec::new());
+        let changed =
+            Changed { table: table.clone(), old: None, new: Some(rows), assigned: Vec::new() };
+        for row in 0..count {
+            let Some(new) = changed.before(self.ctx, row).await? else { continue };
+            self.insert(table, &new).await?;
+            written.push(new);
+        }
+        Ok(concat_batches(&table.columns, &written)?)
+    }
+
+    /// Replaces or deletes rows through their BEFORE triggers. Returns the positions of those that
+    /// were not skipped, and what RETURNING sees of them.
+    pub(super) async fn replace_each(
+        &mut self,
+        table: &Table<'a>,
+        old: &Found,
+        new: Option<&RecordBatch>,
+    ) -> Result<(Vec<usize>, RecordBatch)> {
+        if !table.has_before_triggers() {
+            self.replace(table, old, new).await?;
+            return Ok(((0..old.ids.len()).collect(), new.unwrap_or(&old.rows).clone()));
+        }
+        let (ctx, keys) = (self.ctx, table.row_keys(&old.ids));
+        let own_write = |row: usize| ctx.changes.written(table.schema.database, &keys[row]);
+        let seen: Vec<_> = (0..keys.len()).map(own_write).collect();
+        let changed = Changed {
+            table: table.clone(),
+            old: Some(old.rows.clone()),
+            new: new.cloned(),
+            assigned: self.assigned.clone(),
+        };
+        let (mut positions, mut written) = (Vec::new(), Vec::new());
+        for (row, seen) in seen.into_iter().enumerate() {
+            let Some(result) = changed.before(ctx, row).await? else { continue };
+            if own_write(row) != seen {
+                let error = Error::new(
+                    "27000",
+                    "a trigger has changed a row that its statement is about to change",
+                );
+                return Err(error.hint("change other rows in an AFTER trigger"));
+            }
+            let one = Found { ids: vec![old.ids[row]], rows: old.rows.slice(row, 1) };
+            self.replace(table, &one, new.map(|_| &result)).await?;
+            positions.push(row);
+            written.push(result);
+        }
+        Ok((positions, concat_batches(&table.columns, &written)?))
+    }
+}

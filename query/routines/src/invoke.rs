@@ -1,0 +1,259 @@
+//! Runs a function for its calls, a trigger for a row, or a DO block.
+
+use std::sync::Arc;
+
+use catalog::routines::{Answer, Callee, Invocation, TextRow, row_bytes};
+use datafusion::arrow::array::{ArrayRef, ListBuilder, StringBuilder};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::execution::memory_pool::MemoryConsumer;
+use futures::future::{BoxFuture, poll_fn};
+use model::ordinary::OrdinaryColumn;
+use model::routine::{Language, Routine, VOID, Volatility};
+use model::sqlstate;
+use ordinary_tables::write::Firing;
+use session::Session;
+use sql::statement::Statement;
+use sql::statement::routines::read_type;
+use sql::written::read_expression;
+use values::error::{Error, Result};
+
+use crate::conditions::NO_RETURN;
+use crate::control::{Flow, no_rows};
+use crate::frame::{Executor, Frame};
+use crate::parser::{self, only_expression};
+use crate::program::Block;
+use crate::variables::{Content, Value};
+
+/// The stack that a nested statement may need, and how much is added if less is left.
+const STACK_BYTES_MIN: usize = 1 << 20;
+const STACK_STEP_BYTES: usize = 8 << 20;
+
+pub(crate) enum Body {
+    Sql(Vec<Statement>),
+    Plpgsql(Block),
+}
+
+impl Body {
+    pub(crate) fn of(routine: &Routine) -> Result<Self> {
+        match routine.language {
+            Language::Sql => sql::parser::parse(&routine.body).map(Self::Sql),
+            Language::Plpgsql => parser::parse(&routine.body).map(Self::Plpgsql),
+        }
+        .map_err(without_place)
+    }
+}
+
+/// Polls nested work with enough stack, however deep it is.
+pub(crate) fn with_stack<'a, T: 'a>(mut work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
+    Box::pin(poll_fn(move |context| {
+        stacker::maybe_grow(STACK_BYTES_MIN, STACK_STEP_BYTES, || work.as_mut().poll(context))
+    }))
+}
+
+/// A place in a body means nothing in the client's statement.
+fn without_place(mut error: Error) -> Error {
+    (error.position, error.place) = (None, None);
+    error
+}
+
+/// Runs the body of DO in the open transaction.
+pub fn run_block<'a>(
+    session: &'a Arc<Session>,
+    execute: Executor,
+    body: &'a str,
+) -> BoxFuture<'a, Result<()>> {
+    with_stack(Box::pin(async move {
+        let block = parser::parse(body).map_err(without_place)?;
+        Frame::new(session, execute, None).block(&block).await.map(drop).map_err(without_place)
+    }))
+}
+
+/// Runs a function or a trigger.
+pub fn invoke<'a>(
+    session: &'a Arc<Session>,
+    execute: Executor,
+    invocation: Invocation<'a>,
+) -> BoxFuture<'a, Result<Answer>> {
+    with_stack(Box::pin(async move {
+        match invocation {
+            Invocation::Calls(callee, arguments) => {
+                calls(session, execute, callee, arguments).await.map(Answer::Results)
+            }
+            Invocation::Trigger(firing) => fire(session, execute, firing).await.map(Answer::Row),
+        }
+        .map_err(without_place)
+    }))
+}
+
+/// The first of the `arguments` is NULL for the rows that do not reach the call.
+async fn calls(
+    session: &Arc<Session>,
+    execute: Executor,
+    callee: &Callee,
+    arguments: &[ArrayRef],
+) -> Result<Vec<Vec<TextRow>>> {
+    let (routine, mut results) = (&callee.routine, Vec::new());
+    let body = Body::of(routine)?;
+    let types = routine
+        .arguments
+        .iter()
+        .map(|one| read_type(&one.type_name))
+        .collect::<Result<Vec<_>>>()?;
+    let columns = callee
+        .columns
+        .iter()
+        .filter(|_| routine.returns != VOID)
+        .map(|(_, name)| read_type(name))
+        .collect::<Result<Vec<_>>>()?;
+    let memory =
+        MemoryConsumer::new("results of a function").register(&session.runtime().memory_pool);
+    for row in 0..arguments[0].len() {
+        let checked = if routine.is_strict { arguments } else { &arguments[..1] };
+        if checked.iter().any(|values| values.is_null(row)) {
+            results.push(Vec::new());
+            continue;
+        }
+        let mut frame = Frame::new(session, execute, Some(routine.volatility));
+        (frame.columns, frame.returns_set) = (columns.clone(), routine.returns_set);
+        frame.variables.prefers_columns = routine.language == Language::Sql;
+        let mut inputs = arguments[1..].iter();
+        for (argument, ty) in routine.arguments.iter().zip(&types) {
+            let mut value = Value::null(Some(ty.clone()));
+            if argument.is_input()
+                && let Some(values) = inputs.next()
+            {
+                value.array = values.slice(row, 1);
+            } else if routine.language == Language::Sql {
+                continue;
+            }
+            let at = frame.variables.all.len();
+            frame.variables.numbered.push(at);
+            frame.outputs.extend((argument.mode != model::routine::Mode::In).then_some(at));
+            frame.variables.add_value(&argument.name, value);
+        }
+        frame.variables.labels.push((routine.name.clone(), frame.variables.all.len()));
+        Box::pin(run_body(&mut frame, &body)).await?;
+        if routine.returns == VOID {
+            frame.rows = vec![vec![Some(String::new())]];
+        }
+        memory.try_grow(frame.rows.iter().map(|row| row_bytes(row)).sum())?;
+        results.push(frame.rows);
+    }
+    Ok(results)
+}
+
+async fn run_body(frame: &mut Frame<'_>, body: &Body) -> Result<()> {
+    let statements = match body {
+        Body::Sql(statements) => statements,
+        Body::Plpgsql(block) => {
+            frame.block(block).await?;
+            let is_done = frame.returns_set || frame.columns.is_empty() || !frame.rows.is_empty();
+            return if is_done {
+                Ok(())
+            } else if frame.outputs.is_empty() {
+                Err(no_return())
+            } else {
+                frame.emit(None).await
+            };
+        }
+    };
+    let (before, last) = statements
+        .split_at(statements.len().saturating_sub(usize::from(!frame.columns.is_empty())));
+    for statement in before {
+        frame.run_statement(statement, &frame.variables, 0).await?;
+    }
+    let [last] = last else { return Ok(()) };
+    if !frame.returns_set
+        && frame.columns.len() == 1
+        && let Some(only) = sql::locking::tree(last).and_then(only_expression)
+    {
+        return frame.emit(Some(only)).await;
+    }
+    let outcome = frame
+        .run_statement(last, &frame.variables, if frame.returns_set { u64::MAX } else { 1 })
+        .await?;
+    let rows = outcome.rows.as_ref().ok_or_else(no_rows)?;
+    let count = if frame.returns_set { rows.num_rows() } else { rows.num_rows().min(1) };
+    frame.emit_rows(&rows.slice(0, count)).await
+}
+
+fn no_return() -> Error {
+    Error::new(NO_RETURN, "control reached end of function without RETURN")
+}
+
+/// Returns the row that goes on to be written; `None` if the trigger skips it.
+async fn fire(
+    session: &Arc<Session>,
+    execute: Executor,
+    firing: &Firing<'_>,
+) -> Result<Option<Vec<ArrayRef>>> {
+    let Firing { table, trigger, event, old, new } = firing;
+    let (catalog, columns) =
+        (session.catalog(), table.definition().map_or(&[][..], |table| &table.columns));
+    let database = catalog.database_by_id(table.database);
+    let found = database.and_then(|database| {
+        Some((database, database.routines.iter().find(|one| one.serves(trigger))?))
+    });
+    let missing = || {
+        Error::new(
+            sqlstate::UNDEFINED_FUNCTION,
+            format!(
+                "function {}() of trigger \"{}\" does not exist",
+                trigger.function, trigger.name
+            ),
+        )
+    };
+    let (database, routine) = found.ok_or_else(missing)?;
+    let mut frame = Frame::new(session, execute, Some(Volatility::Volatile));
+    frame.variables.add("old", record(columns, old.as_ref())?);
+    frame.variables.add("new", record(columns, new.as_ref())?);
+    if let Some(condition) = &trigger.condition
+        && !frame.holds(&read_expression(condition)?).await?
+    {
+        return Ok(new.as_ref().or(old.as_ref()).map(|row| row.columns().to_vec()));
+    }
+    for (name, text) in [
+        ("tg_name", trigger.name.as_str()),
+        ("tg_when", if trigger.is_before { "BEFORE" } else { "AFTER" }),
+        ("tg_level", "ROW"),
+        ("tg_op", event.sql()),
+        ("tg_table_name", &table.name),
+        ("tg_relname", &table.name),
+        ("tg_table_schema", &database.name),
+    ] {
+        frame.variables.add_value(name, Value::text(text));
+    }
+    let mut arguments = ListBuilder::new(StringBuilder::new());
+    arguments.append_value(trigger.arguments.iter().map(Some));
+    frame.variables.add_value(
+        "tg_argv",
+        Value { array: Arc::new(arguments.finish()), ty: Some(read_type("text[]")?) },
+    );
+    frame.variables.add_value(
+        "tg_nargs",
+        Value::integer(trigger.arguments.len().try_into().unwrap_or(i32::MAX)),
+    );
+    frame.volatility = Some(routine.volatility);
+    let Flow::Return(row) = frame.block(&parser::parse(&routine.body)?).await? else {
+        return Err(no_return());
+    };
+    Ok(row.map(|row| row.into_iter().map(|(_, value)| value.array).collect()))
+}
+
+fn record(columns: &[OrdinaryColumn], row: Option<&RecordBatch>) -> Result<Content> {
+    let field = |(at, column): (usize, &OrdinaryColumn)| {
+        let null = Value::null(Some(read_type(&column.type_sql())?));
+        Ok((
+            column.name.clone(),
+            match row {
+                Some(row) => Value { array: Arc::clone(row.column(at)), ..null },
+                None => null,
+            },
+        ))
+    };
+    Ok(Content::Record {
+        fields: columns.iter().enumerate().map(field).collect::<Result<_>>()?,
+        is_null: row.is_none(),
+        is_typed: true,
+    })
+}

@@ -1,0 +1,27 @@
+//! Runs users' functions, DO blocks and triggers in the session of their caller.
+//!
+//! | module       | holds                                                       |
+//! |--------------|-------------------------------------------------------------|
+//! | `program`    | the syntax tree of PL/pgSQL                                 |
+//! | `parser`     | from a body to that tree                                    |
+//! | `variables`  | values, and how a statement gets them as parameters         |
+//! | `frame`      | one run of a body: its expressions, its SQL and its limits  |
+//! | `control`    | blocks, branches, loops and RAISE                           |
+//! | `conditions` | the names of errors                                         |
+//! | `invoke`     | a call, a trigger or a DO block, from arguments to result   |
+//! | `define`     | CREATE FUNCTION and DROP FUNCTION                           |
+//!
+//! Invariant: every expression and statement goes the way of a client's, so it means the same and
+//! needs the same privileges.
+
+mod conditions;
+mod control;
+pub mod define;
+mod frame;
+mod invoke;
+mod parser;
+mod program;
+mod variables;
+
+pub use frame::{Executed, Executor};
+pub use invoke::{invoke, run_block};

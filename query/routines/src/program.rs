@@ -1,0 +1,106 @@
+//! The syntax tree of PL/pgSQL.
+
+use datafusion::sql::sqlparser::ast::{DataType, Expr};
+use sql::statement::Statement;
+use values::error::Result;
+
+/// A variable, or a record and its field.
+pub(crate) type Target = Vec<String>;
+/// A label, if one is written.
+pub(crate) type Label = Option<String>;
+
+pub(crate) struct Block {
+    pub label: Label,
+    pub declarations: Vec<Declaration>,
+    pub body: Vec<Step>,
+    /// Each with the SQLSTATEs that it catches; an empty one is OTHERS.
+    pub handlers: Vec<(Vec<&'static str>, Vec<Step>)>,
+}
+
+pub(crate) struct Declaration {
+    pub name: String,
+    pub declared: Declared,
+    pub is_constant: bool,
+    pub not_null: bool,
+    pub default: Option<Box<Expr>>,
+}
+
+pub(crate) enum Declared {
+    Type(DataType),
+    Record,
+    /// `table%ROWTYPE`.
+    RowOf(Vec<String>),
+    /// `table.column%TYPE` or `variable%TYPE`.
+    TypeOf(Vec<String>),
+}
+
+pub(crate) enum Step {
+    Block(Block),
+    Assign(Target, Box<Expr>),
+    /// IF and CASE. Without `otherwise` a branch must be taken.
+    Branch {
+        subject: Option<Box<Expr>>,
+        branches: Vec<(Box<Expr>, Vec<Step>)>,
+        otherwise: Option<Vec<Step>>,
+    },
+    Loop(Label, Repetition, Vec<Step>),
+    /// EXIT and CONTINUE.
+    Leave {
+        continues: bool,
+        label: Label,
+        condition: Option<Box<Expr>>,
+    },
+    Return(Option<Box<Expr>>),
+    ReturnNext(Option<Box<Expr>>),
+    ReturnQuery(Source),
+    Raise(Raise),
+    /// RAISE alone, in a handler.
+    RaiseAgain,
+    Run(Source, Destination),
+}
+
+pub(crate) enum Repetition {
+    While(Option<Box<Expr>>),
+    Range {
+        name: String,
+        first: Box<Expr>,
+        last: Box<Expr>,
+        by: Option<Box<Expr>>,
+        is_reverse: bool,
+    },
+    Rows(Vec<Target>, Source),
+}
+
+/// A statement of SQL.
+pub(crate) enum Source {
+    /// One that is not supported fails only if it is reached.
+    Written(Box<Result<Statement>>),
+    /// EXECUTE, with the values of USING.
+    Computed(Box<Expr>, Vec<Expr>),
+}
+
+/// Where the rows of a statement go.
+pub(crate) enum Destination {
+    /// It must have none.
+    Missing,
+    Discarded,
+    Variables {
+        targets: Vec<Target>,
+        is_strict: bool,
+    },
+}
+
+pub(crate) struct Raise {
+    /// In lower case.
+    pub level: String,
+    pub sqlstate: Option<&'static str>,
+    /// The parts of the format, between which the arguments go.
+    pub format: Vec<String>,
+    pub arguments: Vec<Expr>,
+    pub options: Vec<(String, Box<Expr>)>,
+}
+
+/// The variable that has the subject of a CASE.
+pub(crate) const SUBJECT: &str = "?subject";
+/// The variable that GET DIAGNOSTICS reads.
+pub(crate) const ROW_COUNT: &str = "?row_count";

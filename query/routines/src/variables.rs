@@ -1,0 +1,496 @@
+//! The values of variables. A statement gets those that it names as parameters, never as text.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::array::{BooleanArray, Int32Array, StringArray};
+use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast::{
+    self, Expr, FunctionArg, FunctionArgExpr, SelectItem, VisitMut, VisitorMut,
+};
+use model::sqlstate;
+use sql::ast::{cast_to, parts, quoted, template};
+use sql::fragment::Fragment;
+use sql::parser::fold;
+use sql::statement::routines::{UNLESS_COLUMN, VARIABLE, read_type};
+use sql::visit::visit_mut;
+use typing::SqlType;
+use values::error::{Error, Result};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Value {
+    /// It has one row.
+    pub array: ArrayRef,
+    /// `None` if it has no name in SQL.
+    pub ty: Option<ast::DataType>,
+}
+
+pub(crate) type Fields = Vec<(String, Value)>;
+
+#[derive(Clone, Debug)]
+pub(crate) enum Content {
+    Scalar(Value),
+    /// One that `is_typed` keeps its fields when it gets another row.
+    Record {
+        fields: Fields,
+        is_null: bool,
+        is_typed: bool,
+    },
+}
+
+pub(crate) struct Variable {
+    pub name: String,
+    pub content: Content,
+    pub is_constant: bool,
+    pub not_null: bool,
+}
+
+/// The variables that a place sees, the innermost last.
+#[derive(Default)]
+pub(crate) struct Variables {
+    pub all: Vec<Variable>,
+    /// The variables that `$1` and so on mean.
+    pub numbered: Vec<usize>,
+    /// The names of the function and of blocks, each with the end of its variables.
+    pub labels: Vec<(String, usize)>,
+    /// Whether a column hides a variable, as in functions in SQL. Otherwise the name is ambiguous.
+    pub prefers_columns: bool,
+}
+
+impl Value {
+    pub(crate) fn text(text: &str) -> Self {
+        Self { array: Arc::new(StringArray::from(vec![text])), ty: Some(ast::DataType::Text) }
+    }
+
+    pub(crate) fn integer(number: i32) -> Self {
+        Self {
+            array: Arc::new(Int32Array::from(vec![number])),
+            ty: Some(ast::DataType::Integer(None)),
+        }
+    }
+
+    pub(crate) fn boolean(value: bool) -> Self {
+        Self { array: Arc::new(BooleanArray::from(vec![value])), ty: Some(ast::DataType::Boolean) }
+    }
+
+    pub(crate) fn null(ty: Option<ast::DataType>) -> Self {
+        Self { array: Arc::new(StringArray::new_null(1)), ty }
+    }
+
+    pub(crate) fn is_null(&self) -> bool {
+        self.array.logical_null_count() > 0
+    }
+
+    pub(crate) fn scalar(&self) -> Result<ScalarValue> {
+        Ok(ScalarValue::try_from_array(&self.array, 0)?)
+    }
+
+    /// Adds it to the parameters of a statement, and returns what stands for it there.
+    pub(crate) fn bind(&self, params: &mut Vec<ScalarValue>) -> Result<Expr> {
+        let value = if self.is_null() {
+            ast::Value::Null
+        } else {
+            params.push(self.scalar()?);
+            ast::Value::Placeholder(format!("${}", params.len()))
+        };
+        Ok(self.ty.iter().cloned().fold(Expr::value(value), cast_to))
+    }
+}
+
+fn type_of(field: &Field) -> Option<ast::DataType> {
+    let ty = SqlType::of_field(field);
+    match ty.base {
+        typing::ENUM if !ty.is_array() => {
+            Some(ast::DataType::Custom(vec![quoted(&ty.name())].into(), Vec::new()))
+        }
+        typing::UNKNOWN | typing::RECORD | typing::ENUM => None,
+        // Its name would mean one character.
+        typing::BPCHAR => (ty.form == DataType::Utf8).then_some(ast::DataType::Text),
+        _ => read_type(&ty.name()).ok(),
+    }
+}
+
+/// Returns a row of a result; NULLs if there is no such row.
+pub(crate) fn fields_of(rows: &RecordBatch, row: usize) -> Fields {
+    let field = |(field, values): (&Arc<Field>, &ArrayRef)| {
+        let ty = type_of(field);
+        (
+            field.name().clone(),
+            if row < values.len() {
+                Value { array: values.slice(row, 1), ty }
+            } else {
+                Value::null(ty)
+            },
+        )
+    };
+    rows.schema_ref().fields().iter().zip(rows.columns()).map(field).collect()
+}
+
+pub(crate) fn no_field(record: &str, field: &str) -> Error {
+    Error::new(sqlstate::UNDEFINED_COLUMN, format!("record \"{record}\" has no field \"{field}\""))
+}
+
+impl Variables {
+    pub(crate) fn add(&mut self, name: &str, content: Content) {
+        self.all.push(Variable {
+            name: name.to_owned(),
+            content,
+            is_constant: false,
+            not_null: false,
+        });
+    }
+
+    pub(crate) fn add_value(&mut self, name: &str, value: Value) {
+        self.add(name, Content::Scalar(value));
+    }
+
+    /// Changes one of the variables that every body has.
+    pub(crate) fn set(&mut self, name: &str, value: Value) {
+        if let Some(found) = self.all.iter_mut().find(|one| one.name == name) {
+            found.content = Content::Scalar(value);
+        }
+    }
+
+    /// Returns the position of the variable that a dotted name means, and the field that it names.
+    pub(crate) fn find<'n>(&self, name: &'n [String]) -> Option<(usize, Option<&'n String>)> {
+        let before = |end: usize, name: &'n [String]| {
+            let at = self.all[..end].iter().rposition(|one| Some(&one.name) == name.first())?;
+            let is_record = matches!(self.all[at].content, Content::Record { .. });
+            (name.len() <= 1 + usize::from(is_record)).then_some((at, name.get(1)))
+        };
+        before(self.all.len(), name).or_else(|| {
+            let (_, end) = self.labels.iter().rfind(|(label, _)| Some(label) == name.first())?;
+            before(*end, &name[1..])
+        })
+    }
+
+    /// Returns the fields of the record that an expression is, and whether it is NULL.
+    pub(crate) fn record(&self, expression: &Expr) -> Option<(&Fields, bool)> {
+        match expression {
+            Expr::Nested(inner) => self.record(inner),
+            Expr::Function(call) => {
+                let (_, arguments) = sql::ast::call(call).filter(|(name, _)| name == "coalesce")?;
+                let records = arguments
+                    .into_iter()
+                    .map(|one| self.record(one))
+                    .collect::<Option<Vec<_>>>()?;
+                records.into_iter().min_by_key(|(_, is_null)| *is_null)
+            }
+            Expr::QualifiedWildcard(name, _) => self.record_named(&parts(name).ok()?),
+            other => self.record_named(&name_of(other)?),
+        }
+    }
+
+    fn record_named(&self, name: &[String]) -> Option<(&Fields, bool)> {
+        let (at, None) = self.find(name)? else { return None };
+        let Content::Record { fields, is_null, .. } = &self.all[at].content else { return None };
+        Some((fields, *is_null))
+    }
+
+    /// Replaces the variables of a tree by parameters, and returns their values. `has_table` is true for a write.
+    pub(crate) fn bind(
+        &self,
+        tree: &mut impl VisitMut,
+        has_table: bool,
+    ) -> Result<Vec<ScalarValue>> {
+        let mut binding = Binding {
+            variables: self,
+            params: Vec::new(),
+            tables: vec![has_table],
+            pending: Vec::new(),
+        };
+        visit_mut(tree, &mut binding).break_value().map_or(Ok(binding.params), Err)
+    }
+}
+
+fn name_of(expression: &Expr) -> Option<Vec<String>> {
+    match expression {
+        Expr::Identifier(name) => Some(vec![fold(name)]),
+        Expr::CompoundIdentifier(names) => Some(names.iter().map(fold).collect()),
+        _ => None,
+    }
+}
+
+fn call(name: &str, arguments: Vec<Expr>) -> Expr {
+    let args =
+        arguments.into_iter().map(|one| FunctionArg::Unnamed(FunctionArgExpr::Expr(one))).collect();
+    Expr::Function(ast::Function {
+        name: vec![quoted(name)].into(),
+        uses_odbc_syntax: false,
+        parameters: ast::FunctionArguments::None,
+        args: ast::FunctionArguments::List(ast::FunctionArgumentList {
+            duplicate_treatment: None,
+            args,
+            clauses: Vec::new(),
+        }),
+        filter: None,
+        null_treatment: None,
+        over: None,
+        within_group: Vec::new(),
+    })
+}
+
+struct Binding<'a> {
+    variables: &'a Variables,
+    params: Vec<ScalarValue>,
+    /// For each query around the present place, whether it may have columns.
+    tables: Vec<bool>,
+    /// For each expression around it, what takes its place when the walk leaves it.
+    pending: Vec<Option<Expr>>,
+}
+
+impl Binding<'_> {
+    fn replacement(&mut self, expression: &Expr) -> Result<Option<Expr>> {
+        let variables = self.variables;
+        if let Some((fields, is_null)) = variables.record(expression) {
+            let values = fields.iter().map(|(_, value)| value.bind(&mut self.params));
+            return Ok(Some(if is_null {
+                Expr::value(ast::Value::Null)
+            } else {
+                call("row", values.collect::<Result<_>>()?)
+            }));
+        }
+        let name = name_of(expression).unwrap_or_default();
+        let found = match expression {
+            Expr::Function(function) => return self.as_json(function),
+            Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) => {
+                let at = values::parameter::placeholder(name)
+                    .and_then(|number| variables.numbered.get(number - 1));
+                Some((
+                    *at.ok_or_else(|| {
+                        Error::new(
+                            sqlstate::UNDEFINED_PARAMETER,
+                            format!("there is no parameter {name}"),
+                        )
+                    })?,
+                    None,
+                ))
+            }
+            _ => variables.find(&name),
+        };
+        let Some((at, field)) = found else { return Ok(None) };
+        let value = match (&variables.all[at].content, field) {
+            (Content::Scalar(value), _) => value,
+            (Content::Record { fields, .. }, Some(field)) => {
+                &fields
+                    .iter()
+                    .find(|(own, _)| own == field)
+                    .ok_or_else(|| no_field(&name[0], field))?
+                    .1
+            }
+            (Content::Record { .. }, None) => return Ok(None),
+        };
+        let value = value.bind(&mut self.params)?;
+        let may_be_column = self.tables.contains(&true)
+            && name.first().is_some_and(|first| first != "new" && first != "old");
+        let marker = if variables.prefers_columns { UNLESS_COLUMN } else { VARIABLE };
+        Ok(Some(if may_be_column { call(marker, vec![expression.clone(), value]) } else { value }))
+    }
+
+    /// Gives the functions that write a record as JSON the names of its fields.
+    fn as_json(&mut self, function: &ast::Function) -> Result<Option<Expr>> {
+        let Some((name, arguments)) = sql::ast::call(function) else { return Ok(None) };
+        let ("to_json" | "to_jsonb" | "row_to_json", [only]) =
+            (name.as_str(), arguments.as_slice())
+        else {
+            return Ok(None);
+        };
+        let Some((fields, is_null)) = self.variables.record(only) else { return Ok(None) };
+        if is_null {
+            return Ok(Some(cast_to(
+                Expr::value(ast::Value::Null),
+                if name == "to_jsonb" { ast::DataType::JSONB } else { ast::DataType::JSON },
+            )));
+        }
+        let mut row = template();
+        if let ast::SetExpr::Select(select) = row.body.as_mut() {
+            let item = |(name, value): &(String, Value)| {
+                Ok(SelectItem::ExprWithAlias {
+                    expr: value.bind(&mut self.params)?,
+                    alias: quoted(name),
+                })
+            };
+            select.projection = fields.iter().map(item).collect::<Result<_>>()?;
+        }
+        let mut query = Fragment::fill(
+            "WITH {1} AS (SELECT 1) SELECT {0}({1}) FROM {1}",
+            &[&Fragment::name(&name), &Fragment::name("?record")],
+        )
+        .query()?;
+        if let Some(with) = &mut query.with {
+            *with.cte_tables[0].query = row;
+        }
+        Ok(Some(Expr::Subquery(query)))
+    }
+
+    /// Returns the fields that `record.*` stands for.
+    fn spread(&self, name: &ast::ObjectName) -> Option<Vec<Expr>> {
+        let name = parts(name).ok()?;
+        let field = |(field, _): &(String, Value)| {
+            Expr::CompoundIdentifier(name.iter().chain([field]).map(|part| quoted(part)).collect())
+        };
+        Some(self.variables.record_named(&name)?.0.iter().map(field).collect())
+    }
+
+    /// Rewrites the forms whose parts the walk would misread.
+    fn respell(&self, expression: &mut Expr) {
+        match expression {
+            Expr::Function(ast::Function {
+                name,
+                args: ast::FunctionArguments::List(list),
+                ..
+            }) => {
+                let is_row = name.to_string().eq_ignore_ascii_case("row");
+                let plain = |value| FunctionArg::Unnamed(FunctionArgExpr::Expr(value));
+                list.args = std::mem::take(&mut list.args)
+                    .into_iter()
+                    .flat_map(|argument| match argument {
+                        FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(ref name))
+                            if let Some(fields) = self.spread(name) =>
+                        {
+                            let whole = Expr::CompoundIdentifier(
+                                name.0.iter().filter_map(|part| part.as_ident().cloned()).collect(),
+                            );
+                            if is_row {
+                                fields.into_iter().map(plain).collect()
+                            } else {
+                                vec![plain(whole)]
+                            }
+                        }
+                        FunctionArg::ExprNamed { name: Expr::Identifier(name), arg, operator } => {
+                            vec![FunctionArg::Named { name, arg, operator }]
+                        }
+                        other => vec![other],
+                    })
+                    .collect();
+            }
+            Expr::CompoundFieldAccess { root, access_chain } => {
+                match (root.as_ref(), access_chain.as_mut_slice()) {
+                    (
+                        Expr::Identifier(record),
+                        [ast::AccessExpr::Dot(Expr::Identifier(field)), _, ..],
+                    ) => {
+                        **root = Expr::CompoundIdentifier(vec![record.clone(), field.clone()]);
+                        access_chain.remove(0);
+                    }
+                    // Its subscripts begin at 0.
+                    (
+                        Expr::Identifier(name),
+                        [ast::AccessExpr::Subscript(ast::Subscript::Index { index })],
+                    ) if fold(name) == "tg_argv" => {
+                        *index = Expr::BinaryOp {
+                            left: Box::new(index.clone()),
+                            op: ast::BinaryOperator::Plus,
+                            right: Box::new(sql::ast::number(1)),
+                        };
+                    }
+                    _ => {}
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns the name that a column of a select list has in ORDER BY.
+fn output_name(item: &SelectItem) -> Option<String> {
+    match item {
+        SelectItem::ExprWithAlias { alias, .. } => Some(fold(alias)),
+        SelectItem::UnnamedExpr(value) => name_of(value)?.pop(),
+        _ => None,
+    }
+}
+
+impl VisitorMut for Binding<'_> {
+    type Break = Error;
+
+    fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<Error> {
+        self.tables.push(query.body.as_select().is_none_or(|select| !select.from.is_empty()));
+        if let ast::SetExpr::Values(values) = query.body.as_mut() {
+            for row in &mut values.rows {
+                let spread = |value: Expr| match &value {
+                    Expr::QualifiedWildcard(name, _) if let Some(fields) = self.spread(name) => {
+                        fields
+                    }
+                    _ => vec![value],
+                };
+                row.content =
+                    std::mem::take(&mut row.content).into_iter().flat_map(spread).collect();
+            }
+        }
+        // In ORDER BY the name of an output comes before a variable.
+        if let (
+            Some(select),
+            Some(ast::OrderBy { kind: ast::OrderByKind::Expressions(keys), .. }),
+        ) = (query.body.as_select(), &mut query.order_by)
+        {
+            let is_single = |item: &&SelectItem| {
+                matches!(item, SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. })
+            };
+            for key in keys {
+                if let Expr::Identifier(name) = &key.expr
+                    && let Some(at) = select
+                        .projection
+                        .iter()
+                        .take_while(is_single)
+                        .position(|item| output_name(item) == Some(fold(name)))
+                {
+                    key.expr = sql::ast::number(at as u64 + 1);
+                }
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &mut ast::Query) -> ControlFlow<Error> {
+        self.tables.pop();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Error> {
+        let spread = |item: SelectItem| match &item {
+            SelectItem::QualifiedWildcard(
+                ast::SelectItemQualifiedWildcardKind::ObjectName(name),
+                _,
+            ) if let Some(fields) = self.spread(name) => {
+                fields.into_iter().map(SelectItem::UnnamedExpr).collect()
+            }
+            _ => vec![item],
+        };
+        let named = |item: SelectItem| match (output_name(&item), item) {
+            (Some(name), SelectItem::UnnamedExpr(expr)) => {
+                SelectItem::ExprWithAlias { expr, alias: quoted(&name) }
+            }
+            (_, item) => item,
+        };
+        select.projection = std::mem::take(&mut select.projection)
+            .into_iter()
+            .flat_map(spread)
+            .map(named)
+            .collect();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Error> {
+        self.respell(expression);
+        let replacement = match self.replacement(expression) {
+            Ok(replacement) => replacement,
+            Err(error) => return ControlFlow::Break(error),
+        };
+        if replacement.is_some() {
+            *expression = Expr::value(ast::Value::Null);
+        }
+        self.pending.push(replacement);
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Error> {
+        if let Some(Some(replacement)) = self.pending.pop() {
+            *expression = replacement;
+        }
+        ControlFlow::Continue(())
+    }
+}

@@ -1,0 +1,316 @@
+//! Reads DO, and the statements about functions, triggers and PostgreSQL's own extensions.
+
+use datafusion::sql::sqlparser::ast::DataType;
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+use model::ordinary::ColumnType;
+use model::routine::{
+    Argument, Event, Language, Mode, RECORD, Routine, TRIGGER, Trigger, VOID, Volatility,
+};
+use values::error::Error;
+
+use crate::parser::definition::{cascade, if_exists, if_not_exists};
+use crate::parser::ordinary::refused;
+use crate::parser::ordinary::types::converted;
+use crate::parser::{Parsed, expect, name, object_name, take, take_all, word};
+use crate::statement::ordinary::{Ddl, TableAction};
+use crate::statement::routines::{RoutineStatement, Signature, TriggerAction};
+use crate::statement::{Definition, Statement};
+use crate::written::written_expression;
+
+/// The extensions whose functions are built in.
+const EXTENSIONS: [&str; 3] = ["plpgsql", "pgcrypto", "uuid-ossp"];
+/// Clauses of CREATE FUNCTION.
+const WITHOUT_EFFECT: [&[&str]; 4] = [
+    &["CALLED", "ON", "NULL", "INPUT"],
+    &["SECURITY", "INVOKER"],
+    &["NOT", "LEAKPROOF"],
+    &["LEAKPROOF"],
+];
+const VOLATILITIES: [(&str, Volatility); 3] = [
+    ("IMMUTABLE", Volatility::Immutable),
+    ("STABLE", Volatility::Stable),
+    ("VOLATILE", Volatility::Volatile),
+];
+
+pub(super) fn is_next(p: &Parser<'_>) -> bool {
+    let is_extension = |at| matches!(&p.peek_nth_token_ref(at).token, Token::Word(word) if EXTENSIONS.contains(&word.value.to_lowercase().as_str()));
+    match (word(p, 0).as_str(), word(p, if word(p, 1) == "OR" { 3 } else { 1 }).as_str()) {
+        ("DO", _) | (_, "FUNCTION") | ("CREATE" | "DROP", "TRIGGER") => true,
+        ("CREATE" | "DROP", "EXTENSION") => (2..)
+            .find(|at| !["IF", "NOT", "EXISTS"].contains(&word(p, *at).as_str()))
+            .is_some_and(is_extension),
+        _ => false,
+    }
+}
+
+pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
+    if take(p, "DO") {
+        let (before, body) = (language(p)?, string(p)?);
+        if before.or(language(p)?) == Some(Language::Sql) {
+            return Err(refused("DO in the language sql", "use plpgsql"));
+        }
+        return Ok(Statement::Routine(Box::new(RoutineStatement::Do(body))));
+    }
+    let (verb, may_replace, object) = (name(p)?, take_all(p, &["OR", "REPLACE"]), name(p)?);
+    Ok(Statement::Routine(Box::new(match (verb.as_str(), object.as_str()) {
+        ("create", "trigger") => return create_trigger(p, may_replace),
+        (_, "trigger") => {
+            let (if_exists, name) = (if_exists(p), name(p)?);
+            expect(p, "ON")?;
+            let table = object_name(p)?;
+            cascade(p);
+            return Ok(of_table(table, TriggerAction::Drop { name, if_exists }));
+        }
+        (_, "extension") => {
+            let (may_skip, name) = (if_not_exists(p) || if_exists(p), name(p)?);
+            take(p, "WITH");
+            while take(p, "SCHEMA") || take(p, "VERSION") {
+                p.advance_token();
+            }
+            cascade(p);
+            RoutineStatement::Extension { name, is_created: verb == "create", may_skip }
+        }
+        ("create", _) => {
+            let name = object_name(p)?;
+            RoutineStatement::Create {
+                routine: function(p, name.last().cloned().unwrap_or_default())?,
+                name,
+                may_replace,
+            }
+        }
+        ("drop", _) => RoutineStatement::Drop {
+            if_exists: if_exists(p),
+            functions: list(p, signature)?,
+            cascade: cascade(p),
+        },
+        _ => {
+            let function = signature(p)?;
+            if !take_all(p, &["OWNER", "TO"]) {
+                return Err(refused("this ALTER FUNCTION", "use CREATE OR REPLACE FUNCTION"));
+            }
+            name(p).map(|_| RoutineStatement::Owner(function))?
+        }
+    })))
+}
+
+fn list<T>(p: &mut Parser<'_>, item: fn(&mut Parser<'_>) -> Parsed<T>) -> Parsed<Vec<T>> {
+    let mut items = vec![item(p)?];
+    while p.consume_token(&Token::Comma) {
+        items.push(item(p)?);
+    }
+    Ok(items)
+}
+
+fn in_parentheses<T>(p: &mut Parser<'_>, item: fn(&mut Parser<'_>) -> Parsed<T>) -> Parsed<Vec<T>> {
+    p.expect_token(&Token::LParen)?;
+    let items = if p.peek_token_ref().token == Token::RParen { Vec::new() } else { list(p, item)? };
+    p.expect_token(&Token::RParen)?;
+    Ok(items)
+}
+
+/// Reads a string, a number or a name as a string.
+fn string(p: &mut Parser<'_>) -> Parsed<String> {
+    if matches!(p.peek_token_ref().token, Token::Word(_)) {
+        return name(p);
+    }
+    let value = p.parse_value()?.value;
+    Ok(value.clone().into_string().unwrap_or_else(|| value.to_string()))
+}
+
+fn language(p: &mut Parser<'_>) -> Parsed<Option<Language>> {
+    if !take(p, "LANGUAGE") {
+        return Ok(None);
+    }
+    match string(p)?.to_lowercase().as_str() {
+        "sql" => Ok(Some(Language::Sql)),
+        "plpgsql" => Ok(Some(Language::Plpgsql)),
+        other => Err(refused(format!("the language \"{other}\""), "use sql or plpgsql")),
+    }
+}
+
+fn type_name(written: &DataType) -> Parsed<String> {
+    fn bare(of: ColumnType) -> ColumnType {
+        match of {
+            ColumnType::Varchar(_) | ColumnType::Char(_) => ColumnType::Varchar(None),
+            ColumnType::Numeric(_) => ColumnType::Numeric(None),
+            ColumnType::Array(element) => ColumnType::Array(Box::new(bare(*element))),
+            other => other,
+        }
+    }
+    if *written == DataType::Regclass {
+        return Ok("regclass".to_owned());
+    }
+    Ok(bare(converted(written)?).sql())
+}
+
+fn argument(p: &mut Parser<'_>) -> Parsed<Argument> {
+    if take(p, "VARIADIC") {
+        return Err(refused("VARIADIC", "take an array"));
+    }
+    let modes = [("IN", Mode::In), ("OUT", Mode::Out), ("INOUT", Mode::InOut)];
+    let mode = modes.into_iter().find(|(word, _)| take(p, word)).map_or(Mode::In, |(_, mode)| mode);
+    let unnamed = p.maybe_parse(|p| {
+        let written = p.parse_data_type()?;
+        let ends = matches!(p.peek_token_ref().token, Token::Comma | Token::RParen | Token::Eq)
+            || word(p, 0) == "DEFAULT";
+        if ends { Ok(written) } else { p.expected("the end of an argument", p.peek_token()) }
+    })?;
+    let (name, written) = match unnamed {
+        Some(written) => (String::new(), written),
+        None => (name(p)?, p.parse_data_type()?),
+    };
+    let has_default = take(p, "DEFAULT") || p.consume_token(&Token::Eq);
+    let default = if has_default { Some(written_expression(&p.parse_expr()?)?) } else { None };
+    Ok(Argument { name, mode, type_name: type_name(&written)?, default })
+}
+
+fn signature(p: &mut Parser<'_>) -> Parsed<Signature> {
+    let name = object_name(p)?;
+    let arguments = (p.peek_token_ref().token == Token::LParen)
+        .then(|| in_parentheses(p, argument))
+        .transpose()?;
+    Ok(Signature {
+        name,
+        inputs: arguments.map(|all| {
+            all.into_iter().filter(Argument::is_input).map(|one| one.type_name).collect()
+        }),
+    })
+}
+
+fn function(p: &mut Parser<'_>, name: String) -> Parsed<Routine> {
+    let mut arguments = in_parentheses(p, argument)?;
+    let (mut returns, mut written_in, mut body) = (None, None, None);
+    let (mut returns_set, mut is_strict, mut volatility) = (false, false, Volatility::Volatile);
+    while !word(p, 0).is_empty() {
+        if take(p, "STRICT") || take_all(p, &["RETURNS", "NULL", "ON", "NULL", "INPUT"]) {
+            is_strict = true;
+        } else if take_all(p, &["RETURNS", "TABLE"]) {
+            arguments.extend(
+                in_parentheses(p, argument)?
+                    .into_iter()
+                    .map(|one| Argument { mode: Mode::Table, ..one }),
+            );
+            returns_set = true;
+        } else if take(p, "RETURNS") {
+            returns_set = take(p, "SETOF");
+            let special =
+                [VOID, TRIGGER, RECORD].into_iter().find(|one| take(p, &one.to_uppercase()));
+            returns = Some(match special {
+                Some(special) => special.to_owned(),
+                None => type_name(&p.parse_data_type()?)?,
+            });
+        } else if let Some(found) = language(p)? {
+            written_in = Some(found);
+        } else if take(p, "AS") {
+            body = Some(string(p)?);
+        } else if take(p, "RETURN") {
+            (written_in, body) = (
+                Some(Language::Sql),
+                Some(format!("SELECT {}", written_expression(&p.parse_expr()?)?)),
+            );
+        } else if let Some((_, found)) = VOLATILITIES.iter().find(|(word, _)| take(p, word)) {
+            volatility = *found;
+        } else if take(p, "PARALLEL") || take(p, "COST") || take(p, "ROWS") {
+            p.advance_token();
+        } else if !WITHOUT_EFFECT.iter().any(|words| take_all(p, words)) {
+            let hint =
+                "give the body with AS; it runs with the privileges and settings of its caller";
+            return Err(refused(format!("{} {} in CREATE FUNCTION", word(p, 0), word(p, 1)), hint));
+        }
+    }
+    let returns =
+        match arguments.iter().filter(|one| one.mode != Mode::In).collect::<Vec<_>>().as_slice() {
+            [] => returns,
+            [only] => Some(only.type_name.clone()),
+            _ => Some(RECORD.to_owned()),
+        };
+    let (Some(returns), Some(language), Some(body)) = (returns, written_in, body) else {
+        return Err(Error::new("42P13", "a function needs RETURNS, LANGUAGE and AS").into());
+    };
+    Ok(Routine {
+        name,
+        number: 0,
+        arguments,
+        returns,
+        returns_set,
+        language,
+        volatility,
+        is_strict,
+        body,
+    })
+}
+
+fn create_trigger(p: &mut Parser<'_>, may_replace: bool) -> Parsed<Statement> {
+    let other_kind = || {
+        refused(
+            "this kind of trigger",
+            "use BEFORE or AFTER INSERT, UPDATE or DELETE … FOR EACH ROW",
+        )
+    };
+    let (own, is_before, mut events, mut columns) =
+        (name(p)?, take(p, "BEFORE"), Vec::new(), Vec::new());
+    if !is_before && !take(p, "AFTER") {
+        return Err(other_kind());
+    }
+    while events.is_empty() || take(p, "OR") {
+        let event = [Event::Insert, Event::Update, Event::Delete]
+            .into_iter()
+            .find(|one| take(p, one.sql()));
+        events.push(event.ok_or_else(other_kind)?);
+        if event == Some(Event::Update) && take(p, "OF") {
+            columns = list(p, name)?;
+        }
+    }
+    events.sort_unstable();
+    events.dedup();
+    expect(p, "ON")?;
+    let table = object_name(p)?;
+    if !take_all(p, &["FOR", "EACH", "ROW"]) && !take_all(p, &["FOR", "ROW"]) {
+        return Err(other_kind());
+    }
+    let mut condition = None;
+    if take(p, "WHEN") {
+        // Its parentheses stay: without them, `OLD.*` would be read as a select list.
+        condition = Some(written_expression(&p.parse_expr()?)?);
+    }
+    expect(p, "EXECUTE")?;
+    if !take(p, "PROCEDURE") {
+        expect(p, "FUNCTION")?;
+    }
+    let (function, arguments) = (object_name(p)?, in_parentheses(p, string)?);
+    let trigger = Box::new(Trigger {
+        name: own,
+        is_before,
+        events,
+        columns: Vec::new(),
+        condition,
+        function: String::new(),
+        arguments,
+        is_enabled: true,
+    });
+    Ok(of_table(table, TriggerAction::Create { trigger, columns, function, may_replace }))
+}
+
+fn of_table(name: Vec<String>, action: TriggerAction) -> Statement {
+    Statement::Definition(Box::new(Definition::Ordinary(Ddl::AlterTable {
+        name,
+        action: TableAction::Trigger(action),
+    })))
+}
+
+/// Reads ENABLE TRIGGER or DISABLE TRIGGER, if it comes next.
+pub(super) fn enable_trigger(p: &mut Parser<'_>) -> Parsed<Option<TriggerAction>> {
+    let is_enabled = take_all(p, &["ENABLE", "TRIGGER"]);
+    if !is_enabled && !take_all(p, &["DISABLE", "TRIGGER"]) {
+        return Ok(None);
+    }
+    if !is_enabled && word(p, 0) == "ALL" {
+        return Err(refused(
+            "DISABLE TRIGGER ALL",
+            "foreign keys are always checked: use DISABLE TRIGGER USER",
+        ));
+    }
+    let name = if take(p, "ALL") || take(p, "USER") { None } else { Some(name(p)?) };
+    Ok(Some(TriggerAction::Enable { name, is_enabled }))
+}

@@ -1,0 +1,256 @@
+//! DO, the definitions of functions and extensions, and the statements that run within a function.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use catalog::routines::{Answer, Invocation};
+use datafusion::common::ScalarValue;
+use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::future::BoxFuture;
+use futures::{StreamExt, TryStreamExt, stream};
+use meta::{Command, Formats, TenantChange};
+use model::routine::Volatility;
+use model::sqlstate;
+use routines::{Executed, define};
+use runtime::access::Need;
+use session::Session;
+use session::write::copy::CopyOut;
+use sql::statement::Statement;
+use sql::statement::ordinary::{Ddl, TableAction};
+use sql::statement::routines::{RoutineStatement, Signature, TriggerAction};
+use values::error::{Error, Result};
+
+use crate::ddl::ordinary::{apply_ddl, in_transaction};
+use crate::ddl::skip;
+use crate::execute::run_refreshed;
+use crate::nodes::require_formats;
+use crate::output::Output;
+use crate::{audit, transaction};
+
+pub(crate) fn interpret<'a>(
+    session: &'a Arc<Session>,
+    invocation: Invocation<'a>,
+) -> BoxFuture<'a, Result<Answer>> {
+    routines::invoke(session, run_nested, invocation)
+}
+
+/// Runs a client's statement with the functions that it calls.
+pub(crate) async fn run_outermost(
+    session: &Arc<Session>,
+    statement: &Statement,
+    params: &[ScalarValue],
+) -> Result<Output> {
+    let may_begin = matches!(statement, Statement::Query(_)) && !session.is_in_block();
+    session.routines.may_begin.store(may_begin, Ordering::Relaxed);
+    let output = run_with_calls(session, statement, params).await?;
+    if may_begin && session.is_in_block() {
+        run_with_calls(session, &Statement::Commit, &[]).await?;
+    }
+    Ok(output)
+}
+
+/// Rows that need a function are all computed before the statement returns.
+async fn run_with_calls(
+    session: &Arc<Session>,
+    statement: &Statement,
+    params: &[ScalarValue],
+) -> Result<Output> {
+    session
+        .serving_calls(Box::pin(async move {
+            let mut output = run_refreshed(session, statement, params).await?;
+            if let Output::Rows(rows) | Output::CopyOut(CopyOut { rows, .. }) = &mut output
+                && session.routines.calls.are_planned()
+            {
+                let (memory, mut batches) = (
+                    MemoryConsumer::new("rows with functions")
+                        .register(&session.runtime().memory_pool),
+                    Vec::new(),
+                );
+                while let Some(batch) = rows.try_next().await? {
+                    memory.try_grow(batch.get_array_memory_size())?;
+                    batches.push(batch);
+                }
+                let batches = stream::iter(batches).map(move |batch| {
+                    memory.shrink(batch.get_array_memory_size());
+                    Ok(batch)
+                });
+                *rows = Box::pin(RecordBatchStreamAdapter::new(rows.schema(), batches));
+            }
+            Ok(output)
+        }))
+        .await
+}
+
+fn run_nested<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a Statement,
+    params: &'a [ScalarValue],
+    volatility: Option<Volatility>,
+) -> BoxFuture<'a, Result<Executed>> {
+    Box::pin(async move {
+        admit_nested(session, statement, volatility)?;
+        let output = run_with_calls(session, statement, params).await;
+        audit::audit(session, statement, &output);
+        Ok(match output? {
+            Output::Rows(rows) | Output::Returned(_, rows) => Executed::Rows(rows),
+            Output::Affected(_, count) => Executed::Changed(count),
+            _ => Executed::Done,
+        })
+    })
+}
+
+/// A function changes no definitions: its statement relies on them, and its author may have fewer privileges than its caller.
+fn admit_nested(
+    session: &Session,
+    statement: &Statement,
+    volatility: Option<Volatility>,
+) -> Result<()> {
+    use Statement as Sql;
+    match statement {
+        Sql::Query(_) | Sql::Show(_) => Ok(()),
+        Sql::Insert(_) | Sql::Update(_) | Sql::Delete(_) | Sql::Channel(_) => {
+            if volatility.is_some_and(|one| one != Volatility::Volatile) {
+                return Err(Error::unsupported("a write in a function that is not VOLATILE"));
+            }
+            if session.fixed_now_ns().is_some() {
+                let error = Error::unsupported(
+                    "a function that writes in a statement that COMMIT may run again",
+                );
+                return Err(
+                    error.hint("call it in a SELECT without FOR UPDATE, under READ COMMITTED")
+                );
+            }
+            session.begin_for_routine();
+            session.is_in_block().then_some(()).ok_or_else(|| {
+                Error::new(
+                    sqlstate::NO_ACTIVE_SQL_TRANSACTION,
+                    "a function that writes needs a transaction block here",
+                )
+            })
+        }
+        Sql::Definition(_)
+        | Sql::Routine(_)
+        | Sql::Timescale(_)
+        | Sql::Truncate(_)
+        | Sql::CreateTableAs(_)
+        | Sql::CreateTemporary(_)
+        | Sql::Set(..)
+        | Sql::SetLocal(..)
+        | Sql::SetConstraints { .. }
+        | Sql::Lock(_)
+        | Sql::Maintain(..)
+            if volatility.is_none() && !transaction::commits_by_itself(session, statement) =>
+        {
+            Ok(())
+        }
+        _ => Err(Error::unsupported(if volatility.is_some() {
+            "this statement in a function"
+        } else {
+            "this statement in DO"
+        })
+        .hint("run it by itself")),
+    }
+}
+
+pub(crate) fn run<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a RoutineStatement,
+) -> BoxFuture<'a, Result<Output>> {
+    Box::pin(async move {
+        session.check(Need::See)?;
+        let work = || -> BoxFuture<'a, _> { Box::pin(apply(session, statement)) };
+        in_transaction(session, &[String::new()], work)
+            .await
+            .map(|()| Output::Done(statement.tag()))
+    })
+}
+
+async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<()> {
+    let command = match statement {
+        RoutineStatement::Do(body) => return routines::run_block(session, run_nested, body).await,
+        RoutineStatement::Owner(function) => return define::find(session, function).map(drop),
+        RoutineStatement::Create { name, routine, may_replace } => {
+            define::create(session, name, routine, *may_replace).await?
+        }
+        RoutineStatement::Drop { functions, if_exists, cascade } => {
+            for function in functions {
+                match drop_function(session, function, *cascade).await {
+                    Err(error)
+                        if *if_exists
+                            && (error.sqlstate == sqlstate::UNDEFINED_FUNCTION
+                                || error.names_unknown()) =>
+                    {
+                        skip(session, "function", &function.name.join("."), "does not exist", "");
+                    }
+                    other => other?,
+                }
+            }
+            return Ok(());
+        }
+        RoutineStatement::Extension { name, is_created, may_skip } => {
+            let tenant = session.identity().tenant;
+            let exists = name == "plpgsql"
+                || session
+                    .catalog()
+                    .tenant_by_id(tenant)
+                    .is_some_and(|one| one.extensions.contains(name));
+            let (sqlstate, state) = if exists {
+                (sqlstate::DUPLICATE_OBJECT, "already exists")
+            } else {
+                (sqlstate::UNDEFINED_OBJECT, "does not exist")
+            };
+            match (exists == *is_created, may_skip) {
+                (true, false) => {
+                    return Err(Error::new(sqlstate, format!("extension \"{name}\" {state}")));
+                }
+                (true, true) => {
+                    skip(session, "extension", name, state, "");
+                    return Ok(());
+                }
+                _ if name == "plpgsql" => return Err(Error::unsupported("dropping plpgsql")),
+                _ => session.check(Need::Govern)?,
+            }
+            Command::AlterTenant {
+                tenant,
+                change: TenantChange::Extension(name.clone(), *is_created),
+            }
+        }
+    };
+    require_formats(session, Formats::HYPERTABLES, statement.tag()).await?;
+    session.submit_all(vec![command]).await
+}
+
+async fn drop_function(session: &Arc<Session>, function: &Signature, cascade: bool) -> Result<()> {
+    let ((database, routine), catalog) = (define::find(session, function)?, session.catalog());
+    let mut triggers = Vec::new();
+    for table in catalog.relations(database.id) {
+        let calling = table
+            .definition()
+            .into_iter()
+            .flat_map(|one| &one.triggers)
+            .filter(|one| routine.serves(one));
+        triggers.extend(calling.map(|one| (table.name.clone(), one.name.clone())));
+    }
+    for (table, name) in triggers {
+        if !cascade {
+            let message = format!(
+                "cannot drop function {}() because trigger {name} on table {table} depends on it",
+                routine.name
+            );
+            return Err(
+                Error::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message).hint("add CASCADE")
+            );
+        }
+        let action = TableAction::Trigger(TriggerAction::Drop { name, if_exists: false });
+        apply_ddl(session, &Ddl::AlterTable { name: vec![database.name.clone(), table], action })
+            .await?;
+    }
+    session
+        .submit_all(vec![Command::DefineRoutine {
+            database: database.id,
+            old: Some(Box::new(routine)),
+            new: None,
+        }])
+        .await
+}
