@@ -4,6 +4,7 @@
 //! disagree, the claim of the position lets only one commit.
 
 mod broker;
+mod clock;
 mod debezium;
 mod lines;
 mod rows;

@@ -99,7 +99,7 @@ class Sources(unittest.TestCase):
 class OneNode(Sources):
     def test_a_message_of_line_protocol_is_stored_or_rejected_whole(self):
         messages = ["m,k=a n=1i 1\nm,k=b n=2i 1", "m n=9i 2\nbad", 'm s="open', 'm n=9i" 3', "m n=9i 4\nm n=true 5", None]
-        messages += ["m n=3i", "m n=4i", b"\xff\0", 'm,new=x n=5i,s="two\nlines" 6']
+        messages += ["\ufeffm n=3i", "m n=4i", b"\xff\0", 'm,new=x n=5i,s="two\nlines" 6']
         self.read("lines", messages + [f"m n={n}i {n + 10}" for n in range(6, 300)], "DATABASE d")
         self.assertEqual(self.numbers("m"), list(range(1, 300)))
         self.assertEqual(self.rejects("position"), [(f"0:{offset}",) for offset in (1, 2, 3, 4, 8)])
@@ -137,8 +137,19 @@ class OneNode(Sources):
         self.wait(state="running", messages=3)
         self.assertEqual(self.query("SELECT n, note FROM t ORDER BY n"), [(1, None), (2, "a;b"), (3, None)])
 
+    def test_rows_without_a_time_get_different_ones(self):
+        self.db.execute("CREATE TABLE t (time timestamptz, k text DEFAULT 'a', n bigint, PRIMARY KEY (k, time))")
+        self.db.execute("SELECT create_hypertable('t', 'time')")
+        self.read("timeless", ["n\n" + "\n".join(map(str, range(1500))), "n\n1500"], "t", "format = csv, header")
+        self.kafka.send("timeless", ["n\n1501", "1502"], timestamp=1_700_000_000_001)
+        self.wait(messages=4)
+        self.assertEqual((self.numbers(), self.rejects()), (list(range(1502)), [("0:3", "22P04")]))
+
     def test_events_of_debezium_change_rows_in_their_order(self):
-        self.db.execute("CREATE TABLE t (id int PRIMARY KEY, price numeric(9, 2), day date, at timestamp, doc text NOT NULL)")
+        self.db.execute(
+            "CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, price numeric(9, 2), day date, "
+            "at timestamp, doc text NOT NULL)"
+        )
         self.db.execute("CREATE TABLE m (n BIGINT, TAGS(k))")
         fields = [
             {"field": "price", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "2"}},
@@ -146,14 +157,16 @@ class OneNode(Sources):
             {"field": "at", "name": "io.debezium.time.MicroTimestamp"},
         ]
 
+        unavailable = "__debezium_unavailable_value"
+
         def event(op, table="t", **row):
             payload = {"op": op, "source": {"table": table}, "before" if op == "d" else "after": row or None}
             schema = {"fields": [{"field": "after", "fields": fields}]}
             return json.dumps({"schema": schema, "payload": payload} if table == "t" else payload)
 
         messages = [event("r", id=9, doc=""), event("t"), *(event("c", id=n // 2, doc=f"it's {n}") for n in range(6))]
-        messages += [event("d", id=0), None, event("c", id=5, doc=None), "{}"]
-        messages += [event("u", id=1, price="z8c=", day=-1, at=5, doc="__debezium_unavailable_value")]
+        messages += [event("d", id=0), None, event("c", id=5, doc=None), event("c", id=6, doc=unavailable)]
+        messages += [event("u", id=1, price="z8c=", day=-1, at=5, doc=unavailable)]
         changes = enumerate([("c", "a"), ("c", None), ("u", "a"), ("d", None)])
         messages += [event(op, "m", time="2024-01-01T00:00:00Z", k=k, n=n) for n, (op, k) in changes]
         self.read("changes", messages, "DATABASE d", "format = debezium")
@@ -257,6 +270,12 @@ class OneNode(Sources):
         until(lambda: 252 in self.numbers() or self.pulsar.nudge("codecs"))
         self.assertEqual(self.rejects("message"), [(b"bad",)])
         self.assertEqual(self.numbers(), list(range(253)))
+        # To the source, this looks like a broker that numbers its ledgers anew.
+        self.db.execute("ALTER SOURCE s DISABLE")
+        ahead = {topic: [999, 0, 1] for topic in json.loads(self.shown("s")["position"])}
+        self.db.execute("UPDATE cnosdb_sources SET position = %s", [json.dumps(ahead)])
+        self.db.execute("ALTER SOURCE s ENABLE")
+        until(lambda: "before the position" in self.shown("s")["last_error"] or self.pulsar.nudge("codecs"))
         self.db.execute("DROP SOURCE s")
 
     def test_a_restored_database_goes_on_from_the_position_of_its_rows(self):
@@ -284,6 +303,7 @@ class OneNode(Sources):
             ("22023", "'mqtt' INTO t WITH (topic = 'a/#/b')"),
             ("22023", "'mqtt' INTO t WITH (topic = '+/+', topic_columns = n)"),
             ("42703", "'mqtt' INTO t WITH (topic = '+', topic_columns = x)"),
+            ("42501", "'mqtt' INTO t WITH (topic = a, client_id = other)"),
             ("42P01", "'kafka' INTO none WITH (topic = a)"),
             ("55000", "'kafka' INTO t WITH (topic = a, format = debezium)"),
         ]:
@@ -310,6 +330,18 @@ class Kills(Sources):
         self.nodes[0].start()
         self.db = self.connect(self.nodes[0])
 
+    def catch_up(self, name, count):
+        """Waits as long as messages arrive. The mock of Kafka serves a backlog one small batch at a time."""
+
+        def stored():
+            return self.query(f"SELECT count(DISTINCT n) FROM {name}")[0][0]
+
+        while (before := stored()) < count:
+            try:
+                until(lambda before=before: stored() > before or self.pulsar.nudge("kills"))
+            except AssertionError:
+                self.fail(f"{before} of {count} messages: {self.shown(name)}")
+
     def test_no_message_is_lost_and_only_mqtt_repeats_any(self):
         names, kills, count = ["kafka", "pulsar", "mqtt"], int(os.environ.get("CNOSDB_SOURCE_KILLS", "3")), 0
         self.kafka.create("kills", 4)
@@ -320,7 +352,7 @@ class Kills(Sources):
 
         def produce():
             nonlocal count
-            while not done.wait(0.02):
+            while not done.wait(0.1):
                 for name in names:
                     getattr(self, name).send("kills", numbered(range(count, count + 10)))
                 count += 10
@@ -337,7 +369,7 @@ class Kills(Sources):
         done.set()
         producer.join()
         for name in names:
-            until(lambda name=name: self.query(f"SELECT count(DISTINCT n) FROM {name}") == [(count,)] or self.pulsar.nudge("kills"))
+            self.catch_up(name, count)
             print(f"{name}: {count} messages, {len(self.numbers(name)) - count} repeated after {kills} kills")
         self.assertEqual([len(self.numbers(name)) for name in names[:2]], [count, count])
 

@@ -1,4 +1,12 @@
-//! Clients of the brokers and databases that rows come from.
+//! The connections to other systems, and the clients of brokers. Nothing here knows a table.
+//!
+//! | module                    | holds                                            |
+//! |---------------------------|--------------------------------------------------|
+//! | `connection`, `source`    | what the settings and the catalog say            |
+//! | `consumer`, `compression` | batches with their positions; what brokers share |
+//! | `kafka`, `pulsar`, `mqtt` | one protocol each                                |
+//!
+//! Change a position: also touch docs/formats/sources.md.
 
 mod compression;
 mod connection;

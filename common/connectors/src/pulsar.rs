@@ -36,9 +36,9 @@ const PROBE_EVERY: Duration = Duration::from_secs(5);
 /// A batch grows up to this size while it waits for chunks.
 const CHUNKED_BATCH_BYTES_MAX: usize = BATCH_BYTES + 2 * MESSAGE_BYTES_MAX;
 
-/// The ledger and the number of the last entry of each partition.
+/// The ledger and the number of the last entry of each partition, and the latest time of publication.
 // FORMAT: docs/formats/sources.md, v1
-type Position = BTreeMap<String, (u64, u64)>;
+type Position = BTreeMap<String, (u64, u64, u64)>;
 
 pub(crate) struct PulsarConsumer {
     connection: Arc<Connection>,
@@ -263,9 +263,21 @@ impl PulsarConsumer {
             (Entry::read(&partition.name, id.clone(), bytes)?, (id.ledger, id.entry));
         partition.used_permits = partition.used_permits.saturating_add(entry.permits());
         partition.unacknowledged = Some(id);
-        let is_new = self.position.get(&*partition.name).is_none_or(|last| *last < place);
+        let last = self.position.get(&*partition.name).copied();
+        let is_new = last.is_none_or(|(ledger, number, _)| (ledger, number) < place);
+        let latest_ms = last.map_or(0, |(.., latest_ms)| latest_ms);
         if is_new {
-            self.position.insert(partition.name.to_string(), place);
+            self.position.insert(
+                partition.name.to_string(),
+                (place.0, place.1, latest_ms.max(entry.publish_ms())),
+            );
+        } else if entry.publish_ms() > latest_ms {
+            // It cannot be a repeat, so the broker numbers its ledgers anew.
+            let message = format!(
+                "\"{}\" has new messages before the position: drop the source and create it again",
+                partition.name
+            );
+            return Err(Error::new(model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         Ok(is_new.then_some(entry))
     }

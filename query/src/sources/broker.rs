@@ -9,18 +9,18 @@ use connectors::{Batch, Message};
 use datafusion::execution::memory_pool::MemoryConsumer;
 use futures::FutureExt;
 use meta::Schedule;
-use model::generations::Generations;
 use model::sqlstate;
 use runtime::database::threads::beside_the_network;
 use session::Session;
 use session::write::lines::hold_batches;
 use sql::fragment::Fragment;
 use statements::execute::execute;
-use statements::sources::options::{BrokerOptions, Format};
+use statements::sources::options::{BrokerOptions, Format, Target};
 use statements::sources::run::{Advance, SourceRun};
 use statements::sources::{error, rejects_table};
 use values::error::{Error, Result};
 
+use super::clock::RowClock;
 use super::rows::CopyText;
 use super::{debezium, lines, rows};
 use crate::schedules::tasks::owner_session;
@@ -33,8 +33,8 @@ const MEMORY_FACTOR: usize = 4;
 /// The most that a reject keeps of its message, and of its error.
 const REJECTED_BYTES_MAX: usize = 256 << 10;
 const REASON_BYTES_MAX: usize = 500;
-/// At least so many times of messages are remembered.
-const RECENT_TIMES: usize = 4_096;
+/// The class of the errors that a trigger raises.
+const RAISED: &str = "P0";
 
 struct Writer<'a> {
     run: &'a SourceRun,
@@ -43,8 +43,7 @@ struct Writer<'a> {
     definer: Arc<Session>,
     /// The last that was committed.
     advance: Advance,
-    /// How many messages had each time.
-    recent_times: Generations<i64, i64>,
+    clock: RowClock,
 }
 
 pub(super) async fn read(run: &SourceRun, record: &Schedule) -> Result<()> {
@@ -55,7 +54,7 @@ pub(super) async fn read(run: &SourceRun, record: &Schedule) -> Result<()> {
         options: &options,
         definer,
         advance: Advance::default(),
-        recent_times: Generations::new(RECENT_TIMES),
+        clock: RowClock::new(),
     };
     let mut consumer = options.topics.open(&run.connection, &run.position).await.map_err(error)?;
     let mut polled = consumer.poll().await;
@@ -73,7 +72,7 @@ pub(super) async fn read(run: &SourceRun, record: &Schedule) -> Result<()> {
 
 impl Writer<'_> {
     async fn store(&mut self, batch: Batch) -> Result<()> {
-        let Batch { mut messages, bytes, position, lag, trouble } = batch;
+        let Batch { messages, bytes, position, lag, trouble } = batch;
         let (run, trouble) = (self.run, trouble.map(error));
         if messages.is_empty() && position == self.advance.position && lag == self.advance.lag {
             run.note_trouble(trouble.as_ref()).await;
@@ -81,7 +80,8 @@ impl Writer<'_> {
         }
         let memory = MemoryConsumer::new("source").register(&run.session.runtime().memory_pool);
         memory.try_grow(bytes * MEMORY_FACTOR)?;
-        self.assign_times(&mut messages);
+        self.clock.arrival_ns = run.session.now_ns();
+        self.check_columns().await?;
         run.begin().await?;
         // At COMMIT nobody could tell which message has violated one.
         execute(&run.session, &Fragment::sql("SET CONSTRAINTS ALL IMMEDIATE").statement()?, &[])
@@ -92,22 +92,15 @@ impl Writer<'_> {
         run.commit_despite(self.advance.clone(), trouble.as_ref()).await
     }
 
-    /// Gives each message the time for rows that have none. Brokers count milliseconds, so equal times are set
-    /// a nanosecond apart, or such rows would replace each other.
-    fn assign_times(&mut self, messages: &mut [Message]) {
-        let now_ns = self.run.session.now_ns();
-        for equal in messages.chunk_by_mut(|a, b| a.time_ns == b.time_ns) {
-            let time_ns = equal[0].time_ns.unwrap_or(now_ns);
-            let earlier = self.recent_times.get(&time_ns).unwrap_or(0);
-            self.recent_times.put(time_ns, earlier + equal.len() as i64, 1);
-            for (message, step_ns) in equal.iter_mut().zip(earlier..) {
-                message.time_ns = Some(time_ns.saturating_add(step_ns));
-            }
-        }
+    /// Fails if a column of the options was dropped, which is the fault of no message.
+    async fn check_columns(&self) -> Result<()> {
+        let SourceRun { session, source, .. } = self.run;
+        let Some(table) = &source.table else { return Ok(()) };
+        self.options.check_columns(&Target::find(session, &session.database_name(), table).await?)
     }
 
     /// Returns the number of rejects.
-    async fn hold_or_reject(&self, messages: &[Message]) -> Result<u64> {
+    async fn hold_or_reject(&mut self, messages: &[Message]) -> Result<u64> {
         let (session, mut rejects, mut count) = (&self.run.session, CopyText::default(), 0);
         let mut left = vec![messages];
         while let Some(part) = left.pop().filter(|part| !part.is_empty()) {
@@ -141,19 +134,20 @@ impl Writer<'_> {
         Ok(count)
     }
 
-    async fn hold(&self, messages: &[Message]) -> Result<()> {
+    async fn hold(&mut self, messages: &[Message]) -> Result<()> {
         if let Some(fault) = messages.iter().find_map(|message| message.fault.as_deref()) {
             return Err(Error::new(sqlstate::DATA_EXCEPTION, fault));
         }
         match self.options.format {
             Format::LineProtocol => {
-                let decode = || lines::decode(messages, self.options.precision);
+                let mut decode =
+                    || lines::decode(messages, self.options.precision, &mut self.clock);
                 let batches =
                     if messages.len() > PARTS { beside_the_network(decode) } else { decode() }?;
                 hold_batches(&self.run.session, &self.definer, &batches).boxed().await
             }
             Format::Json | Format::Csv => {
-                rows::hold(self.run, self.options, messages).boxed().await
+                rows::hold(self.run, self.options, messages, &mut self.clock).boxed().await
             }
             Format::Debezium => debezium::hold(self.run, self.options, messages).boxed().await,
         }
@@ -166,7 +160,7 @@ impl Writer<'_> {
             sqlstate::PROGRAM_LIMIT_EXCEEDED
             | sqlstate::STATEMENT_TOO_COMPLEX
             | sqlstate::FEATURE_NOT_SUPPORTED => true,
-            _ => error.is_of_rows(),
+            code => error.is_of_rows() || code.starts_with(RAISED),
         }
     }
 

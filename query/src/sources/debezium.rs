@@ -116,6 +116,7 @@ impl Changes<'_> {
             ("u", before, Some(after)) if is_partial => {
                 self.update(before.as_ref().unwrap_or(&after), &after).await
             }
+            _ if is_partial => Err(lacks("all values of a new row")),
             ("c" | "r" | "u", before, Some(after)) => {
                 let key = self.key_of(&after)?;
                 // The key here need not be that of the origin.
@@ -200,9 +201,11 @@ impl Changes<'_> {
         let template = match self.target.table.definition() {
             None => "INSERT INTO {0} ({1}) VALUES {2}",
             Some(_) if columns.len() == self.key.len() => {
-                "INSERT INTO {0} ({1}) VALUES {2} ON CONFLICT ({3}) DO NOTHING"
+                "INSERT INTO {0} ({1}) OVERRIDING SYSTEM VALUE VALUES {2} ON CONFLICT ({3}) DO NOTHING"
             }
-            Some(_) => "INSERT INTO {0} ({1}) VALUES {2} ON CONFLICT ({3}) DO UPDATE SET {4}",
+            Some(_) => {
+                "INSERT INTO {0} ({1}) OVERRIDING SYSTEM VALUE VALUES {2} ON CONFLICT ({3}) DO UPDATE SET {4}"
+            }
         };
         let parts = [
             &self.target.name,

@@ -5,13 +5,19 @@ use model::{RowBatch, sqlstate};
 use protocols::lines::{Backslashes, Parsed, Precision, parse};
 use values::error::{Error, Result};
 
+use super::clock::RowClock;
+
 /// The time that lines without one get while messages are read together.
 const NO_TIME: i64 = 0;
 /// The most threads that parse one batch.
 const THREADS: usize = 2;
 
 /// Fails if any line is bad.
-pub(super) fn decode(messages: &[Message], precision: Precision) -> Result<Vec<RowBatch>> {
+pub(super) fn decode(
+    messages: &[Message],
+    precision: Precision,
+    clock: &mut RowClock,
+) -> Result<Vec<RowBatch>> {
     if messages.len() > 1
         && let Some(batches) = together(messages, precision)
     {
@@ -20,9 +26,9 @@ pub(super) fn decode(messages: &[Message], precision: Precision) -> Result<Vec<R
     let mut batches = Vec::new();
     for message in messages {
         let parsed = parse(
-            &message.payload,
+            without_mark(message),
             precision,
-            message.time_ns.unwrap_or(NO_TIME),
+            clock.next_ns(message),
             THREADS,
             Backslashes::Escaped,
         );
@@ -41,8 +47,10 @@ pub(super) fn decode(messages: &[Message], precision: Precision) -> Result<Vec<R
 fn together(messages: &[Message], precision: Precision) -> Option<Vec<RowBatch>> {
     let mut body =
         Vec::with_capacity(messages.iter().map(|message| message.payload.len() + 1).sum());
-    for lines in
-        messages.iter().map(|message| message.payload.trim_ascii()).filter(|it| !it.is_empty())
+    for lines in messages
+        .iter()
+        .map(|message| without_mark(message).trim_ascii())
+        .filter(|it| !it.is_empty())
     {
         body.extend_from_slice(lines);
         body.push(b'\n');
@@ -51,6 +59,11 @@ fn together(messages: &[Message], precision: Precision) -> Option<Vec<RowBatch>>
     let has_times = parsed.batches.iter().all(|(batch, _)| !batch.times.contains(&NO_TIME));
     (has_times && parsed.good_count == memchr::memchr_iter(b'\n', &body).count())
         .then(|| batches_of(parsed).collect())
+}
+
+/// Leaves out a byte order mark, which would become part of a table's name.
+fn without_mark(message: &Message) -> &[u8] {
+    message.payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&message.payload)
 }
 
 fn batches_of(parsed: Parsed) -> impl Iterator<Item = RowBatch> {

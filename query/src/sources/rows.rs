@@ -19,6 +19,8 @@ use statements::sources::options::{BrokerOptions, Format, SKIPPED, Target};
 use statements::sources::run::SourceRun;
 use values::error::{Error, Result};
 
+use super::clock::RowClock;
+
 /// Objects that lie deeper are not searched for columns.
 const DEPTH_MAX: usize = 8;
 /// The rows of one COPY take about this much.
@@ -43,6 +45,7 @@ pub(super) async fn hold(
     run: &SourceRun,
     options: &BrokerOptions,
     messages: &[Message],
+    clock: &mut RowClock,
 ) -> Result<()> {
     let (session, table) = (&run.session, run.source.table.as_deref().unwrap_or_default());
     let target = Target::find(session, &session.database_name(), table).await?;
@@ -54,7 +57,7 @@ pub(super) async fn hold(
         for object in maker.objects(&message.payload)? {
             let mut row = maker.row(object?, &message.topic)?;
             if let Some(time) = time {
-                row.entry(time).or_insert_with(|| message.time_ns.and_then(time_text));
+                row.entry(time).or_insert_with(|| time_text(clock.next_ns(message)));
             }
             if !row.keys().eq(&columns) || text.0.len() >= COPY_BYTES {
                 text.store(session, &target.name, &maker.names(&columns)).await?;
@@ -106,9 +109,15 @@ impl RowMaker<'_> {
         if options.format == Format::Json {
             return Ok(Box::new(json_objects(payload)?.map(|object| Ok(object?))));
         }
-        let mut records = csv_records(payload, &options.text)?;
+        let mut records = csv_records(payload, &options.text)?.peekable();
         let header =
             if options.text.header == Some(true) { records.next().transpose()? } else { None };
+        if header.is_some() && records.peek().is_none() {
+            return Err(Error::new(
+                sqlstate::BAD_COPY_FILE_FORMAT,
+                "the message has no record after its header",
+            ));
+        }
         let names: Vec<String> = match header {
             _ if !options.columns.is_empty() => options.columns.clone(),
             Some(header) => {

@@ -269,9 +269,15 @@ impl<'a> Named<'a> {
             }
             system => BrokerOptions::read(self.name, source, system)?,
         };
+        // With the name of another client, a source could take that one's messages.
+        if source.options.contains_key("client_id") {
+            self.session
+                .check(Need::Administer)
+                .map_err(|error| error.hint("only administrators set client_id"))?;
+        }
         if let Some(table) = &source.table {
             let table = options::Target::find(self.session, &self.database.name, table).await?;
-            options.named_columns().try_for_each(|name| table.require(name).map(drop))?;
+            options.check_columns(&table)?;
             if options.format == Format::Debezium {
                 table.key()?;
             }

@@ -45,6 +45,10 @@ impl Entry {
         self.header.batch_count.unwrap_or(1).max(1).unsigned_abs()
     }
 
+    pub(super) fn publish_ms(&self) -> u64 {
+        self.header.publish_ms
+    }
+
     fn message_id(&self, index: u32) -> MessageId {
         MessageId::Pulsar { ledger: self.id.ledger, entry: self.id.entry, index }
     }

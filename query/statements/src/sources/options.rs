@@ -117,15 +117,12 @@ impl BrokerOptions {
         options.check_topics(system).map(|()| options)
     }
 
-    /// Returns the columns that the options name.
-    pub(super) fn named_columns(&self) -> impl Iterator<Item = &String> {
+    /// Fails unless a table has the columns that the options name.
+    pub fn check_columns(&self, table: &Target) -> Result<()> {
         let renamed =
             self.text.names.iter().map(|(_, column)| column).filter(|column| !column.is_empty());
-        self.topic_columns
-            .iter()
-            .chain(&self.columns)
-            .filter(|name| *name != SKIPPED)
-            .chain(renamed)
+        let listed = self.topic_columns.iter().chain(&self.columns).filter(|name| *name != SKIPPED);
+        listed.chain(renamed).try_for_each(|name| table.require(name).map(drop))
     }
 
     fn check_topics(&self, system: System) -> Result<()> {
