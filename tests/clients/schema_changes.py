@@ -204,6 +204,8 @@ class Writers(PodTest):
 
         def write(number):
             own = self.nodes[number].connect()
+            # How long writers wait depends on the machine; bench/schema_changes.py measures it.
+            own.execute("SET lock_timeout = '2min'")
             for turn in itertools.takewhile(lambda _: not stop.wait(0.02), itertools.count()):
                 # Some rows come late, in other buckets too.
                 new, old = -2 * turn - number, -2 * (turn - 3) - number

@@ -39,6 +39,8 @@ const PART_BYTES: usize = 8 << 20;
 /// A round that is this short is followed by the last one. So is the last of `ROUNDS_MAX`.
 const SHORT_ROUND: Duration = Duration::from_millis(500);
 const ROUNDS_MAX: usize = 10;
+/// So many ranges of times share their commits.
+const RANGES_AT_ONCE: usize = 16;
 
 /// A hypertable and what it is to become.
 #[derive(Clone, Copy, Debug)]
@@ -128,7 +130,7 @@ impl Rewrite<'_> {
             .cloned()
             .ok_or_else(|| Error::internal("it was created"))?;
         let copied = match paused {
-            Some(rows) => self.copy_ahead(session, &copy, None, rows).await.map(drop),
+            Some(rows) => self.copy_ahead(session, &copy, &[], rows).await.map(drop),
             None => self.copy_in_rounds(session, &copy).await,
         };
         copied.map_err(|mut error| {
@@ -154,13 +156,15 @@ impl Rewrite<'_> {
         &self,
         session: &Arc<Session>,
         copy: &TableSchema,
-        mut replaced: Option<TimeRange>,
+        mut replaced: &[TimeRange],
         mut rows: BoxStream<'static, Result<RecordBatch>>,
     ) -> Result<usize> {
         let (mut has_more, mut count) = (true, 0);
         while has_more {
             let (_aside, mut bytes) = (session.aside(), 0);
-            delete(session, copy, replaced.take())?;
+            for times in std::mem::take(&mut replaced) {
+                delete(session, copy, *times)?;
+            }
             while bytes < PART_BYTES
                 && let Some(batch) = rows.try_next().await?
             {
@@ -189,11 +193,15 @@ impl Rewrite<'_> {
                 written.take(table_rows).await.map_err(storage_error)?
             };
             let copied = async {
-                for times in ranges {
-                    let rows = self.rows(session, times).await?;
-                    table_rows = table_rows.max(
-                        self.copy_ahead(session, copy, (round > 0).then_some(times), rows).await?,
-                    );
+                for ranges in ranges.chunks(RANGES_AT_ONCE) {
+                    let mut all = Vec::new();
+                    for times in ranges {
+                        all.push(self.rows(session, *times).await?);
+                    }
+                    let (replaced, rows) =
+                        (if round > 0 { ranges } else { &[] }, stream::select_all(all).boxed());
+                    table_rows =
+                        table_rows.max(self.copy_ahead(session, copy, replaced, rows).await?);
                 }
                 Ok::<_, Error>(())
             };
@@ -209,7 +217,7 @@ impl Rewrite<'_> {
         }
         let lock = session.lock_sets(&[(database, TimeRange::ALL)], &[]).await?;
         for times in written.take(table_rows).await.map_err(storage_error)? {
-            delete(session, copy, Some(times))?;
+            delete(session, copy, times)?;
             copy_rows(session, self.old, copy, Some(self.rows(session, times).await?)).await?;
         }
         session.rely_on(self.old, written.into_mark(), lock);
@@ -250,8 +258,8 @@ impl Rewrite<'_> {
     }
 }
 
-fn delete(session: &Session, copy: &TableSchema, times: Option<TimeRange>) -> Result<()> {
-    let Some((holder, times)) = session.holder().zip(times) else { return Ok(()) };
+fn delete(session: &Session, copy: &TableSchema, times: TimeRange) -> Result<()> {
+    let Some(holder) = session.holder() else { return Ok(()) };
     let change =
         RowChange::DeleteMatching { table: copy.id, filter: SeriesFilter::default(), times };
     let delete = vec![UncommittedChange { database: copy.database, change }];
