@@ -178,7 +178,10 @@ impl Analyzer<'_> {
         }
         // `int[][]` is the type `int[]`: a text has its own dimensions.
         let mut ty = if value.ty.form.is_string() { element.ty.array() } else { target.ty.clone() };
-        if target.modifier == Modifier::None && ty.base == pg::NUMERIC {
+        if target.modifier == Modifier::None
+            && ty.base == pg::NUMERIC
+            && (self.is_postgresql() || !ty.element().is_free())
+        {
             ty.form = with_elements(&ty, &self.free_numeric(&value).form);
         }
         self.convert(value, &ty)
@@ -206,7 +209,9 @@ impl Analyzer<'_> {
         let mut ty = target.ty.clone();
         let is_column = matches!(value.expr, Expr::Column(_));
         match (&ty.form, target.modifier) {
-            (form, Modifier::None) if form.is_decimal() || ty.is_free() => {
+            (form, Modifier::None)
+                if form.is_decimal() || (ty.is_free() && self.is_postgresql()) =>
+            {
                 ty = self.free_numeric(&value)
             }
             (DataType::Timestamp(_, zone), Modifier::Precision(digits))
@@ -246,6 +251,9 @@ impl Analyzer<'_> {
             value = Typed::new(cast(value.expr, ty.form.clone()), value.ty);
         }
         match target.modifier {
+            Modifier::None if ty.is_free() && !self.is_postgresql() => {
+                Ok(super::numerics::freed(value))
+            }
             Modifier::None => Ok(value),
             Modifier::Digits => self.convert(value, &ty),
             Modifier::FreeDigits(precision, scale) => super::numerics::free_call(

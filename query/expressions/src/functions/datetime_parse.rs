@@ -69,7 +69,7 @@ fn read(text: &str, pattern: &str) -> Result<Parts> {
             Token::Part { name, suffix, .. } => {
                 rest = rest.trim_start();
                 // What the text lacks at its end keeps its default.
-                if rest.is_empty() && at > 0 {
+                if rest.is_empty() && at > 0 && !matches!(tokens[at - 1], Token::Part { .. }) {
                     break;
                 }
                 // Digits end where the next number begins.
