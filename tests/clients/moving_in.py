@@ -162,8 +162,8 @@ class MoveTest(unittest.TestCase):
         except AssertionError:
             self.fail(self.status())
 
-    def wait_until_equal(self, *tables):
-        self.wait_until(lambda: all(texts(self.new, f"SELECT * FROM {t}") == texts(self.old, f"SELECT * FROM {t}") for t in tables))
+    def wait_until_equal(self, *tables, columns="*"):
+        self.wait_until(lambda: all(texts(self.new, f"SELECT {columns} FROM {t}") == texts(self.old, f"SELECT {columns} FROM {t}") for t in tables))
 
     def create_all_types(self):
         columns = ", ".join(f"c{index} {name}" for index, name in enumerate(SAME_TYPES | CHANGED_TYPES))
@@ -256,6 +256,8 @@ class Copies(MoveTest):
             f"'{self.url}'": "asks for a password",
             f"'{self.url}' CONNECTION = (password = 's3cret')": "authentication failed",
             f"'postgres://reader:s3cret@{self.address}/d'": "without a password",
+            f"'postgresql+psycopg://reader:s3cret@{self.address}/d'": "without a password",
+            "'user=reader password=s3cret'": "without a password",
             f"'{self.url}?password=s3cret'": "without a password",
             f"'{self.url}?sslmode=verify-full'": "offers no TLS",
             f"'{self.url}x' {LOGIN}": "does not exist",
@@ -288,7 +290,7 @@ class Subscriptions(MoveTest):
         self.wait_until_equal("kinds")
 
     def test_random_changes_of_keys_and_large_values_arrive(self):
-        self.old.execute("""CREATE TABLE t (a int, b text, v int, large text, PRIMARY KEY (a, b)); ALTER TABLE t ALTER large SET STORAGE EXTERNAL;
+        self.old.execute("""CREATE TABLE t (a int, b char(5), v int, large text, PRIMARY KEY (a, b)); ALTER TABLE t ALTER large SET STORAGE EXTERNAL;
             CREATE TABLE u (LIKE t INCLUDING ALL); ALTER TABLE u REPLICA IDENTITY FULL""")
         self.subscribe()
         source = random.Random(1)
@@ -299,7 +301,7 @@ class Subscriptions(MoveTest):
             with contextlib.suppress(errors.UniqueViolation):
                 self.old.execute(source.choice([insert, insert, *changes, f"DELETE FROM {table} WHERE a = {a}"] * 15 + [f"TRUNCATE {table}; {insert}"]))
             if step % 57 == 0:
-                self.wait_until_equal("t", "u")
+                self.wait_until_equal("t", "u", columns="a, b::text, v, large")
 
     def test_new_tables_columns_and_labels_follow_and_a_changed_type_needs_a_new_copy(self):
         self.old.execute("CREATE TYPE e AS ENUM ('b'); CREATE TABLE t (id int PRIMARY KEY, gone int NOT NULL, e e); INSERT INTO t VALUES (1, 1)")
@@ -349,8 +351,21 @@ class Subscriptions(MoveTest):
             self.copy()
         self.new.execute(f"DROP SUBSCRIPTION {self.name}.s")
         self.assertFalse(texts(self.old, "SELECT 1 FROM pg_replication_slots WHERE database = current_database()"))
-        self.assertEqual(self.copy().rowcount, 0)
+        self.assertRaisesRegex(psycopg.Error, "omer.*columns differ", self.copy)
+        self.new.execute('DROP TABLE "Cu""st; omer"')
+        self.old.execute("ALTER TABLE orders ADD CHECK (total < 99)")
+        self.assertEqual(self.copy().rowcount, 2)
+        self.assertRaises(errors.CheckViolation, self.new.execute, "UPDATE orders SET total = 99")
         self.assert_shop_works()
+
+    def test_a_renamed_label_and_a_replaced_column_stop_the_subscription(self):
+        self.old.execute("CREATE TYPE e AS ENUM ('a'); CREATE TABLE t AS SELECT 'a'::e AS e, 1 AS n")
+        self.subscribe()
+        self.wait_until_equal("t")
+        self.old.execute("ALTER TYPE e RENAME VALUE 'a' TO 'z'; INSERT INTO t VALUES ('z')")
+        self.wait_until(lambda: "has no label" in self.status())
+        self.old.execute("ALTER TABLE t DROP n, ADD n int")
+        self.wait_until(lambda: "columns differ" in self.status())
 
 
 class Kills(MoveTest):

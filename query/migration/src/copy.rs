@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use connectors::System;
 use futures::future::BoxFuture;
-use model::sqlstate::{DUPLICATE_OBJECT, DUPLICATE_TABLE, INSUFFICIENT_PRIVILEGE, OBJECT_IN_USE};
+use model::sqlstate::{
+    DUPLICATE_OBJECT, DUPLICATE_TABLE, INSUFFICIENT_PRIVILEGE, OBJECT_IN_USE,
+    OBJECT_NOT_IN_PREREQUISITE_STATE,
+};
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
 
 use crate::endpoint::Endpoint;
-use crate::ledger::{Follows, Ledger, State};
+use crate::ledger::{Entry, Follows, Ledger, State};
 use crate::load::Load;
 use crate::options::Options;
 use crate::plan::{Enum, Plan, Step, Table};
@@ -134,7 +137,9 @@ pub(crate) async fn unfinished<'a>(
                 return Err(Error::new(OBJECT_IN_USE, message).hint("DROP SUBSCRIPTION first"));
             }
             Some(entry) if entry.state == State::Loading => tables.push(table),
-            Some(entry) if slot.is_empty() || entry.follows.slot == slot => {}
+            Some(entry) if slot.is_empty() || entry.follows.slot == slot => {
+                check_columns(table, &entry, slot)?
+            }
             _ => {
                 let message = format!("table \"{}\" exists here already", table.name);
                 return Err(Error::new(DUPLICATE_TABLE, message)
@@ -143,6 +148,25 @@ pub(crate) async fn unfinished<'a>(
         }
     }
     Ok(tables)
+}
+
+/// Refuses a followed table whose columns have changed in a way that the stream has not shown.
+fn check_columns(table: &Table, entry: &Entry, slot: &str) -> Result<()> {
+    let is_replaced = entry.types.iter().any(|(column, (_, _, number))| {
+        table.types.get(column).is_some_and(|(_, _, now)| now != number)
+    });
+    let is_behind = slot.is_empty()
+        && table.types.iter().any(|(column, now)| entry.types.get(column) != Some(now));
+    if entry.state < State::Done && (is_replaced || is_behind) {
+        return Err(needs_copy(&table.name, "its columns differ from those in PostgreSQL"));
+    }
+    Ok(())
+}
+
+/// Makes the error of a table that cannot be followed any further.
+pub(crate) fn needs_copy(table: &str, reason: &str) -> Error {
+    Error::new(OBJECT_NOT_IN_PREREQUISITE_STATE, format!("table \"{table}\": {reason}"))
+        .hint("drop the table here, and it is copied again")
 }
 
 /// Creates enums, or adds the labels that they lack.
@@ -154,6 +178,15 @@ pub(crate) async fn define_enums(target: &Arc<dyn Target>, enums: &[Enum]) -> Re
                 created?;
                 continue;
             }
+        }
+        let query = "SELECT label::text FROM unnest(enum_range(NULL::{0})) AS labels (label)";
+        let here = target.run(query, &[&Fragment::name(&one.name)]).await?;
+        if let Some(gone) =
+            here.iter().flatten().flatten().find(|label| !one.labels.contains(label))
+        {
+            let message = format!("enum \"{}\" has no label \"{gone}\" in PostgreSQL", one.name);
+            return Err(Error::new(OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .hint("drop the type and its tables here, and they are copied again"));
         }
         let mut place = Fragment::default();
         for label in one.labels.iter().rev() {
@@ -183,9 +216,12 @@ async fn complete(
     state: State,
 ) -> Result<()> {
     let ledger = Ledger(target.as_ref());
-    if ledger.entry(&table.name).await?.is_some_and(|entry| entry.state >= state) {
+    let Some(entry) = ledger.entry(&table.name).await?.filter(|entry| entry.state < state) else {
         return Ok(());
-    }
+    };
+    // A followed table may have got new defaults, checks and indexes since its copy.
+    let ends_move = state == State::Done && !entry.follows.slot.is_empty();
+    let repeated = if ends_move { table.steps.as_slice() } else { &[] };
     let here = target.relation(&table.name);
     let exists = |name: &String| {
         here.as_ref().and_then(|table| table.definition()).is_some_and(|table| {
@@ -195,7 +231,7 @@ async fn complete(
         })
     };
     let mut notices = String::new();
-    for step in steps {
+    for step in repeated.iter().chain(steps) {
         if !step.creates.as_ref().is_some_and(exists)
             && let Some(notice) = attempt(target, step).await?
         {

@@ -15,7 +15,7 @@ pub(crate) const LOGIN_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(600);
 /// The largest row or description that the other server may send.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
-const SCHEMES: [&str; 4] = ["postgres", "postgresql", "mysql", "mariadb"];
+const SCHEMES: [&str; 3] = ["postgres", "mysql", "mariadb"];
 
 /// A database of PostgreSQL or MySQL. It has no `Debug`, so that no log can show the password.
 pub struct Endpoint {
@@ -28,9 +28,12 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Returns whether a URL is that of a database.
+    /// Returns whether a URL is meant for a database, also in the spelling of some driver.
     pub fn is_url(url: &str) -> bool {
-        url.split_once("://").is_some_and(|(scheme, _)| SCHEMES.contains(&scheme))
+        match url.to_ascii_lowercase().split_once("://") {
+            Some((scheme, _)) => SCHEMES.iter().any(|known| scheme.contains(known)),
+            None => url.contains("password="),
+        }
     }
 
     /// Returns a URL of a database without the parts that might hold a password.

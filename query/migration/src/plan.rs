@@ -12,8 +12,8 @@ use values::quoting::{name, text};
 use crate::options::{Options, Series, names};
 use crate::target::Row;
 
-/// The OID and the modifier of each column's type in PostgreSQL.
-pub(crate) type ColumnTypes = BTreeMap<String, (u32, i32)>;
+/// For each column in PostgreSQL: the OID and the modifier of its type, and its own number.
+pub(crate) type ColumnTypes = BTreeMap<String, (u32, i32, i16)>;
 
 #[derive(Default)]
 pub(crate) struct Plan {

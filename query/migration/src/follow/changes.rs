@@ -9,6 +9,7 @@ use model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE;
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
 
+use crate::copy::needs_copy;
 use crate::load::write_row;
 use crate::postgres::client::malformed;
 use crate::postgres::pgoutput::{Change, Relation};
@@ -24,6 +25,8 @@ pub(super) struct Changes {
     pub(super) relation: Arc<Relation>,
     /// The columns that identify a row; none if rows may be equal.
     key: Vec<usize>,
+    /// The columns of type `char(n)`, which PostgreSQL pads with blanks and CnosDB does not.
+    padded: Vec<usize>,
     deleted: Vec<Row>,
     inserted: HashMap<Row, Row>,
     /// Rows without a key, in COPY's text format.
@@ -43,7 +46,17 @@ impl Changes {
         } else {
             relation.identity.clone()
         };
+        let here = target.relation(&table);
+        let columns = here
+            .as_ref()
+            .and_then(|table| table.definition())
+            .map_or(&[][..], |table| &table.columns);
+        let padded = columns.iter().filter(|column| column.type_sql().starts_with("character("));
+        let padded = padded
+            .filter_map(|column| relation.names.iter().position(|name| *name == column.name))
+            .collect();
         Self {
+            padded,
             target,
             table,
             relation,
@@ -83,7 +96,12 @@ impl Changes {
     pub(super) async fn flush(&mut self) -> Result<()> {
         let keys_max = if self.key.len() == 1 { KEYS_MAX } else { COMPOSITE_KEYS_MAX };
         for keys in std::mem::take(&mut self.deleted).chunks(keys_max) {
-            self.delete_where(&self.has_key_in(keys), Fragment::default()).await?;
+            // Retention may have removed rows of a hypertable.
+            if self.delete_where(&self.has_key_in(keys)).await? < keys.len()
+                && self.target.relation(&self.table).is_some_and(|table| !table.is_series())
+            {
+                return Err(self.missing_row());
+            }
         }
         let mut rows = std::mem::take(&mut self.appended);
         std::mem::take(&mut self.inserted).values().for_each(|row| append(row, &mut rows));
@@ -125,7 +143,8 @@ impl Changes {
             .as_ref()
             .and_then(|table| table.definition())
             .map_or(&[][..], |table| &table.columns);
-        let conditions = self.relation.names.iter().zip(row).map(|(name, value)| {
+        let conditions = self.relation.names.iter().enumerate().map(|(index, name)| {
+            let value = &self.stored(row, index);
             let lacks_equality = columns.iter().any(|one| {
                 one.name == *name && ["json", "json[]"].contains(&one.type_sql().as_str())
             });
@@ -137,27 +156,23 @@ impl Changes {
             Fragment::fill(template, &[&Fragment::name(name), &literal(value)])
         });
         let condition = Fragment::join(" AND ", conditions);
-        let deleted = self.delete_where(&condition, Fragment::sql("RETURNING 1")).await?;
-        if deleted.is_empty() {
+        let deleted_count = self.delete_where(&condition).await?;
+        if deleted_count == 0 {
             return Err(self.missing_row());
         }
-        deleted.iter().skip(1).for_each(|_| append(row, &mut self.appended));
+        (1..deleted_count).for_each(|_| append(row, &mut self.appended));
         Ok(())
     }
 
-    async fn delete_where(&self, condition: &Fragment, returning: Fragment) -> Result<Vec<Row>> {
+    async fn delete_where(&self, condition: &Fragment) -> Result<usize> {
         // An update is a delete here, which must not cascade.
         if self.target.is_referenced(&self.table) {
             let message = format!("a foreign key refers to the followed table \"{}\"", self.table);
             return Err(Error::new(OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 .hint("drop the foreign key until the subscription ends"));
         }
-        self.target
-            .run(
-                "DELETE FROM {0} WHERE {1} {2}",
-                &[&Fragment::name(&self.table), condition, &returning],
-            )
-            .await
+        let parts = [&Fragment::name(&self.table), condition];
+        Ok(self.target.run("DELETE FROM {0} WHERE {1} RETURNING 1", &parts).await?.len())
     }
 
     /// Returns some values of a row, as it is after the changes so far.
@@ -202,7 +217,16 @@ impl Changes {
     }
 
     fn key_of(&self, row: &Row) -> Row {
-        self.key.iter().map(|index| row[*index].clone()).collect()
+        self.key.iter().map(|index| self.stored(row, *index)).collect()
+    }
+
+    /// Returns a value as the table here has it.
+    fn stored(&self, row: &Row, index: usize) -> Option<String> {
+        let value = row[index].as_deref()?;
+        Some(
+            if self.padded.contains(&index) { value.trim_end_matches(' ') } else { value }
+                .to_owned(),
+        )
     }
 
     fn check_width(&self, row: &Row) -> Result<()> {
@@ -212,12 +236,6 @@ impl Changes {
     fn missing_row(&self) -> Error {
         needs_copy(&self.table, "a row that has changed is missing here")
     }
-}
-
-/// Makes the error of a table that cannot be followed any further.
-pub(super) fn needs_copy(table: &str, reason: &str) -> Error {
-    Error::new(OBJECT_NOT_IN_PREREQUISITE_STATE, format!("table \"{table}\": {reason}"))
-        .hint("drop the table here, and it is copied again")
 }
 
 fn literal(value: &Option<String>) -> Fragment {

@@ -6,7 +6,8 @@ use model::sqlstate::{OUT_OF_MEMORY, PROGRAM_LIMIT_EXCEEDED};
 use values::error::Result;
 use values::quoting::name;
 
-use crate::follow::changes::{Changes, needs_copy};
+use crate::copy::needs_copy;
+use crate::follow::changes::Changes;
 use crate::ledger::Ledger;
 use crate::load::is_of_value;
 use crate::plan::{ColumnTypes, Table};
@@ -75,6 +76,7 @@ impl FollowedTable {
             _ if is_of_value(&error) => {
                 error.hint("if this stays, change the column's type here to text")
             }
+            code if code.starts_with("23") => error.hint("drop the constraint here, or the table"),
             _ => error,
         })
     }
@@ -87,8 +89,12 @@ impl FollowedTable {
 
     /// Adds and drops columns, within the open transaction.
     async fn alter(&mut self, relation: &Relation) -> Result<()> {
-        let types: ColumnTypes =
-            relation.names.iter().cloned().zip(relation.types.iter().copied()).collect();
+        // The stream lacks the numbers of columns.
+        let numbered = |(column, (oid, modifier)): (&String, &(u32, i32))| {
+            let known = self.types.get(column).or(self.published.types.get(column));
+            (column.clone(), (*oid, *modifier, known.map_or(0, |(_, _, number)| *number)))
+        };
+        let types: ColumnTypes = relation.names.iter().zip(&relation.types).map(numbered).collect();
         if types == self.types {
             return Ok(());
         }

@@ -68,6 +68,7 @@ pub(super) struct Definition {
 #[derive(Deserialize)]
 struct Attribute {
     name: String,
+    number: i16,
     type_oid: u32,
     modifier: i32,
     declared: String,
@@ -199,7 +200,7 @@ impl Translation<'_> {
         let is_null = column.default.is_none() && !column.is_required;
         let older_rows = column.missing.as_deref().map(text).or(is_null.then(|| "NULL".to_owned()));
         table.comment(Some(&column.name), &column.comment);
-        table.types.insert(column.name.clone(), (column.type_oid, column.modifier));
+        table.types.insert(column.name.clone(), (column.type_oid, column.modifier, column.number));
         table.columns.push(Column {
             name: column.name.clone(),
             type_sql,

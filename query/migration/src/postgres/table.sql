@@ -3,7 +3,7 @@ SELECT
   coalesce(obj_description($1, 'pg_class'), '') AS comment,
   ARRAY(
     SELECT to_json(c) FROM (
-      SELECT a.attname AS name, a.atttypid::bigint AS type_oid, a.atttypmod AS modifier,
+      SELECT a.attname AS name, a.attnum AS number, a.atttypid::bigint AS type_oid, a.atttypmod AS modifier,
         format_type(a.atttypid, a.atttypmod) AS declared, a.attnotnull AS is_required,
         a.attidentity::text AS identity, a.attgenerated <> '' AS is_generated,
         pg_get_expr(d.adbin, d.adrelid) AS "default", (a.attmissingval::text::text[])[1] AS missing,
