@@ -11,7 +11,7 @@ from decimal import Decimal
 
 import psycopg
 import servers
-from pods import main
+from pods import PodTest, eventually, main, start
 
 DIALECT = "SET cnosdb.dialect = 'postgresql'"
 
@@ -108,6 +108,21 @@ class BesidePostgres(unittest.TestCase):
             self.assertEqual(db.execute("SELECT pg_sleep(0), pg_sleep_for('-1 s')").fetchall(), [("", "")])
             db.execute("SET statement_timeout = 50")
             self.assertEqual(answer(db, "SELECT pg_sleep(30)"), "57014")
+
+
+class ThreeNodes(PodTest):
+    def test_other_nodes_read_every_digit_also_after_a_restart(self):
+        pods = self.pods(3)
+        start(*pods)
+        db = pods[0].connect()
+        db.execute(DIALECT)
+        eventually(lambda: answer(db, "CREATE TABLE t (k numeric PRIMARY KEY)") is None)
+        db.execute("INSERT INTO t VALUES (1.50), (1e-40)")
+        pods[0].stop()
+        pods[0].start()
+        wanted = [1700], [repr((Decimal("1.5" + "0" * 38 + "1"),))]
+        eventually(lambda: answer(pods[2].connect(), "SELECT sum(k) FROM t") == wanted)
+        self.assertEqual(answer(pods[1].connect(), "INSERT INTO t VALUES (1.5)"), "23505")
 
 
 if __name__ == "__main__":
