@@ -153,6 +153,16 @@ pub(crate) fn unsigned_zero_function() -> ScalarUDF {
     ScalarUDF::from(CheckedNumbers::new(Checked::UnsignedZero))
 }
 
+/// Returns the functions that replace operators and casts, for the stages of other nodes.
+pub fn checked_functions() -> impl Iterator<Item = ScalarUDF> {
+    use Checked as C;
+    let operators = [C::Add, C::Subtract, C::Multiply, C::Divide, C::DivideNumeric, C::Concat];
+    let signs_and_times = [C::Negate, C::NegateDouble, C::Since, C::Length];
+    let casts = [C::RoundDouble, C::RoundNumeric, C::ToDouble];
+    let all = operators.into_iter().chain(signs_and_times).chain(casts);
+    all.map(|function| CheckedNumbers::new(function).into())
+}
+
 /// Makes 0 of -0.
 pub(super) fn unsigned_zero(number: Expr) -> Expr {
     call(Checked::UnsignedZero, vec![number])
