@@ -9,6 +9,7 @@ mod value_tests;
 mod window_bounds;
 
 use std::borrow::Cow;
+use std::cell::LazyCell;
 use std::sync::{Arc, OnceLock};
 
 use cluster::{
@@ -496,7 +497,7 @@ pub fn bound<'a>(filter: &'a Expr, values: &[ScalarValue]) -> Result<Cow<'a, Exp
 /// # Errors
 /// A constant that cannot be computed.
 pub fn computed(filter: Expr) -> Result<Expr> {
-    let simplifier = ExprSimplifier::new(SimplifyContext::default());
+    let simplifier = LazyCell::new(|| ExprSimplifier::new(SimplifyContext::default()));
     let compute = |expr: Expr| {
         if matches!(expr, Expr::Literal(..)) || expr.any_column_refs() {
             return Ok(Transformed::no(expr));
