@@ -270,7 +270,13 @@ fn numeric(bytes: &[u8]) -> String {
     let whole = digits(0, weight + 1);
     let whole = whole.trim_start_matches('0');
     let whole = if whole.is_empty() { "0" } else { whole };
-    let sign = if word(2) == 0x4000 { "-" } else { "" };
+    let sign = match word(2).cast_unsigned() {
+        0xC000 => return "NaN".to_owned(),
+        0xD000 => return "Infinity".to_owned(),
+        0xF000 => return "-Infinity".to_owned(),
+        0x4000 => "-",
+        _ => "",
+    };
     if behind == 0 {
         return format!("{sign}{whole}");
     }
