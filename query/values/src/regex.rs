@@ -136,8 +136,10 @@ impl<'a> Reader<'a> {
         }
         // A match that reaches the end has one length, so each quantifier keeps its own preference.
         let reaches_end = self.made.ends_with('$') && !self.made.ends_with("\\$");
-        if self.is_lazy == Some(true) && !reaches_end {
-            for end in self.greedy.iter().rev() {
+        let are_all_lazy = self.is_lazy == Some(true) && !reaches_end;
+        for end in self.greedy.iter().rev() {
+            // `{1,1}?` is PostgreSQL's way to make a group lazy.
+            if are_all_lazy || self.made[*end..].starts_with("){1,1}?") {
                 self.made.insert(*end, '?');
             }
         }
@@ -375,6 +377,7 @@ mod tests {
             (r"\mfoo\M\y", "", r"\b{start}foo\b{end}\b"),
             ("Y*?([0-9]{1,3})", "", "Y*?([0-9]{1,3}?)"),
             ("Y*([0-9]{1,3}?)", "", "Y*([0-9]{1,3}?)"),
+            ("(a*?)(b*){1,1}?(c*)$", "", "(a*?)(b*?){1,1}?(c*)$"),
             ("[a&&b[]", "", r"[a\&\&b\[]"),
             ("[^]a[:digit:]]{", "", r"[^\]a[:digit:]]\{"),
             ("***=a.b", "", r"a\.b"),
