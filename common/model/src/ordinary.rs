@@ -334,6 +334,18 @@ impl OrdinaryTable {
         self.indexes.iter().find(|index| index.kind == IndexKind::PrimaryKey)
     }
 
+    /// Returns a unique index of all rows whose key has only chosen columns. Values of these then
+    /// name one row at most. `is_chosen` gets the position of a column.
+    pub fn unique_index_within(&self, is_chosen: impl Fn(usize) -> bool) -> Option<&Index> {
+        let is_within = |key: &IndexKey| match key {
+            IndexKey::Column(id, _) => self.position(*id).is_some_and(&is_chosen),
+            IndexKey::Expression(_) => false,
+        };
+        self.indexes.iter().find(|index| {
+            index.is_unique() && index.predicate.is_none() && index.keys.iter().all(is_within)
+        })
+    }
+
     /// Gives the columns of enums the present definitions of their types.
     ///
     /// # Errors

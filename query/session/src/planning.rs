@@ -211,13 +211,10 @@ impl Session {
                 (parts.pop()?, parts.pop().unwrap_or_else(|| self.database_name()));
             let database = catalog.database(self.identity().tenant, &schema)?;
             let table = catalog.relation(database.id, &name)?.ordinary()?;
-            let is_compared = |at: &usize| {
-                compared.iter().any(|one| one.value.eq_ignore_ascii_case(&table.columns[*at].name))
+            let is_compared = |at: usize| {
+                compared.iter().any(|one| one.value.eq_ignore_ascii_case(&table.columns[at].name))
             };
-            Some(table.indexes.iter().filter(|index| index.is_unique()).any(|index| {
-                let columns = index.leading_columns().filter_map(|id| table.position(id));
-                index.predicate.is_none() && columns.filter(is_compared).count() == index.keys.len()
-            }))
+            Some(table.unique_index_within(is_compared).is_some())
         };
         has_key() == Some(true)
     }

@@ -234,11 +234,11 @@ impl RowScanExec {
     /// Returns whether a node is such a scan, and one of its columns is a unique key by itself.
     pub fn is_unique(node: &Arc<dyn ExecutionPlan>, column: usize) -> bool {
         let Some(Self { request, .. }) = node.downcast_ref::<Self>() else { return false };
-        let (table, position) = (request.table.definition(), request.positions[column]);
-        table.indexes.iter().any(|index| {
-            (index.is_unique() && index.predicate.is_none() && index.keys.len() == 1)
-                && index.leading_columns().any(|id| table.position(id) == Some(position))
-        })
+        request
+            .table
+            .definition()
+            .unique_index_within(|at| at == request.positions[column])
+            .is_some()
     }
 
     /// Gives a plan these scans, in the order they stand.

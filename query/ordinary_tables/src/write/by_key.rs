@@ -9,7 +9,7 @@ use bytes::Bytes;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr};
-use model::ordinary::{ColumnType, Index, OrdinaryColumn};
+use model::ordinary::{ColumnType, OrdinaryColumn};
 use values::error::Result;
 
 use crate::key::{index_prefixes, key_bytes};
@@ -54,16 +54,10 @@ impl KeyCondition {
                 _ => return None,
             }
         }
-        let entry = |index: &Index| {
-            let key = index
-                .leading_columns()
-                .map(|id| values.get(&table.definition.position(id)?).map(Arc::clone));
-            let key =
-                key.collect::<Option<Vec<_>>>().filter(|key| key.len() == index.keys.len())?;
-            Some(index_prefixes(table.schema.id, index.space, &key).ok()?.pop()?.bytes)
-        };
-        let entry =
-            table.unique_indexes().filter(|index| index.predicate.is_none()).find_map(entry)?;
+        let index = table.definition.unique_index_within(|at| values.contains_key(&at))?;
+        let value = |id| values.get(&table.definition.position(id)?).map(Arc::clone);
+        let key = index.leading_columns().map(value).collect::<Option<Vec<_>>>()?;
+        let entry = index_prefixes(table.schema.id, index.space, &key).ok()?.pop()?.bytes;
         Some(Self { values, entry })
     }
 
