@@ -523,6 +523,11 @@ impl Catalog {
 
     /// Returns a table of any kind, or a sequence, by name.
     pub fn relation(&self, database: DatabaseId, name: &str) -> Option<&Arc<Table>> {
+        self.relation_or_copy(database, name).filter(|table| table.copied_by().is_none())
+    }
+
+    /// Finds the unfinished copy of a table too, whose rows may not be committed.
+    pub fn relation_or_copy(&self, database: DatabaseId, name: &str) -> Option<&Arc<Table>> {
         let id = self.table_names.get(&(database, name.to_owned()))?;
         self.tables.get(id)
     }
@@ -557,6 +562,11 @@ impl Catalog {
 
     /// Returns the tables of all kinds and the sequences of a database, by name.
     pub fn relations(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<Table>> {
+        self.relations_and_copies(database).filter(|table| table.copied_by().is_none())
+    }
+
+    /// Returns the unfinished copies of tables too, which clients and backups must not see.
+    pub fn relations_and_copies(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<Table>> {
         let names = self.table_names.range((database, String::new())..);
         let names = names.take_while(move |((of, _), _)| *of == database);
         names.filter_map(|(_, id)| self.tables.get(id))

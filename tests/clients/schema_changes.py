@@ -6,11 +6,13 @@
 import contextlib
 import itertools
 import pathlib
+import re
 import shutil
 import sys
 import threading
 
 import node
+import requests
 from hypertables import TYPES, Beside, outcome
 from pods import PodTest, eventually, main, start
 
@@ -135,7 +137,7 @@ class Rewrites(Beside):
         self.both("CREATE TABLE parents (id int PRIMARY KEY)", "ALTER TABLE twice ADD p int REFERENCES parents INITIALLY DEFERRED")
         self.assertEqual(outcome(self.ours, "INSERT INTO twice (ts, p) VALUES (now(), 9); ALTER TABLE twice ALTER b TYPE text"), "23503")
         self.both("ALTER TABLE twice ADD id serial", "SELECT count(DISTINCT id) FROM twice")
-        eventually(lambda: not copies(self.ours))
+        eventually(lambda: not copies(self.node))
 
     def test_a_table_with_tags_becomes_a_hypertable_that_may_upsert(self):
         self.ours.execute("CREATE TABLE tagged (v double, n bigint unsigned, TAGS(host)); INSERT INTO tagged (time, host, v, n) VALUES ('2026-01-01', 'a', 1, 2)")
@@ -178,16 +180,34 @@ class Rewrites(Beside):
         ):
             self.both(change, "SELECT * FROM made ORDER BY id")
 
+    def test_no_other_session_or_backup_sees_a_copy(self):
+        with node.started(sys.argv[1], "[stores.kept]\nurl = 'FOLDER/kept'") as server, server.connect() as db, server.connect() as other:
+            db.execute("CREATE TABLE h (ts timestamptz, dev int, n int, PRIMARY KEY (ts, dev)) WITH (tsdb.hypertable); INSERT INTO h VALUES ('2026-01-01', 1, 1)")
+            listings = "SELECT relname FROM pg_class ORDER BY 1", "SHOW TABLES", "SELECT count(*) FROM timescaledb_information.hypertables"
+            before = [outcome(other, listing) for listing in listings]
+            db.execute("BEGIN; INSERT INTO h VALUES ('2026-01-01', 2, 777); ALTER TABLE h ALTER n TYPE text")
+            self.assertEqual((copies(server), [outcome(other, listing) for listing in listings]), (1, before))
+            self.assertEqual([series["name"] for series in server.influxql("SELECT * FROM /.*/")], ["h"])
+            names = [f"__rewrite_{table}_1_1" for table in range(30)]
+            self.assertEqual({outcome(other, f"{verb} {name}") for name in names for verb in ("SELECT * FROM", "DELETE FROM", "DROP TABLE")}, {"42P01"})
+            self.assertIn("42P07", (outcome(other, f"CREATE VIEW {name} AS SELECT 1; DROP VIEW {name}") for name in names))
+            other.execute("BACKUP DATABASE public TO 'kept'")
+            db.execute("COMMIT")
+            other.execute("RESTORE DATABASE public AS earlier FROM 'kept'")
+            self.assertEqual(other.execute("SELECT tablename, (SELECT sum(n) FROM earlier.h) FROM pg_tables WHERE schemaname = 'earlier'").fetchall(), [("h", 1)])
+            self.assertEqual(outcome(db, "ALTER TABLE h ALTER dev TYPE text USING 'same'"), "23505")
+
     def test_a_failed_copy_names_its_table_and_leaves_none(self):
         self.create("narrow", "ts timestamptz, n int CONSTRAINT small CHECK (n < 5)")
         self.both("INSERT INTO narrow VALUES (to_timestamp(1), 1)")
         with self.assertRaisesRegex(Exception, 'relation "narrow" violates check constraint "small"'):
             self.ours.execute("ALTER TABLE narrow ALTER n TYPE bigint USING n + 5")
-        eventually(lambda: not copies(self.ours))
+        eventually(lambda: not copies(self.node))
 
 
-def copies(db):
-    return db.execute(r"SELECT relname FROM pg_class WHERE relname LIKE '\_\_rewrite%'").fetchall()
+def copies(server):
+    metrics = requests.get(f"{server.http}/metrics").text
+    return float(re.search(r'catalog_objects\{.*"table_copy".* (\S+)', metrics)[1])
 
 
 class Writers(PodTest):
@@ -243,10 +263,12 @@ class Writers(PodTest):
         self.db.execute(f"INSERT INTO m SELECT to_timestamp(g), g, 1 FROM generate_series(1, {LARGE}) g")
         with self.changing("m") as go_on:
             for change in "ADD site int DEFAULT 7", "ALTER n TYPE numeric(5, 1)", "SET (tsdb.segmentby = 'site'); SELECT 1":
-                self.db.execute(f"ALTER TABLE m {change}")
+                # On a stalled machine, the writers stop waiting for its commit.
+                results = (outcome(self.db, f"ALTER TABLE m {change}") for _ in range(3))
+                self.assertEqual(next((result for result in results if result != "40001"), "40001"), "ALTER TABLE")
                 go_on()
         self.assertEqual(self.db.execute("SELECT count(*) FILTER (WHERE id > 0), bool_and(site IS NOT DISTINCT FROM 7) FROM m").fetchone(), (LARGE, True))
-        self.assertEqual(copies(self.db), [])
+        eventually(lambda: not copies(self.nodes[0]))
 
     def test_an_ordinary_table_is_rewritten_without_a_failed_or_lost_write(self):
         self.db.execute("CREATE TABLE t (id int PRIMARY KEY, ts timestamptz, n int)")
@@ -265,13 +287,13 @@ class Writers(PodTest):
         threads = [threading.Thread(target=outcome, args=(self.nodes[0].connect(), f"ALTER TABLE {table} ALTER n {slow}")) for table in "mt"]
         for thread in threads:
             thread.start()
-        eventually(lambda: copies(other) and outcome(other, "UPDATE t SET n = 1 WHERE id = 1") == "55P03")
+        eventually(lambda: copies(self.nodes[1]) and outcome(other, "UPDATE t SET n = 1 WHERE id = 1") == "55P03")
         self.nodes[0].process.kill()
         self.nodes[0].process.wait()
         for thread in threads:
             thread.join()
         self.nodes[0].start()
-        eventually(lambda: not copies(other) and outcome(other, "UPDATE t SET n = 2 WHERE id = 1") == "UPDATE 1")
+        eventually(lambda: not copies(self.nodes[1]) and outcome(other, "UPDATE t SET n = 2 WHERE id = 1") == "UPDATE 1")
         self.assertEqual(other.execute("SELECT (SELECT count(n + 1) FROM m), (SELECT count(DISTINCT n + 1) FROM t)").fetchone(), (LARGE, LARGE - 1))
 
 

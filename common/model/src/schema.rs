@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::Codec;
 use crate::comments::{Commented, Comments};
 use crate::hypertable::Hypertable;
-use crate::ids::{ColumnId, DatabaseId, TableId};
+use crate::ids::{ColumnId, DatabaseId, NodeId, TableId};
 use crate::ordinary::{ColumnType, IndexKind, OrdinaryTable, Relation, Sequence};
 use crate::shape::Shape;
 
@@ -161,6 +161,21 @@ pub struct TableSchema {
 }
 
 impl TableSchema {
+    const COPY_PREFIX: &str = "__rewrite_";
+
+    /// Returns the name of a *copy*: a hypertable that is filled ahead of the transaction in which
+    /// it replaces another table. The name tells the node that fills it, and which start of that node.
+    pub fn copy_name(id: TableId, node: NodeId, start: u64) -> String {
+        format!("{}{}_{}_{start}", Self::COPY_PREFIX, id.0, node.0)
+    }
+
+    /// Returns the node that fills it, if it is a [copy](Self::copy_name).
+    pub fn copied_by(&self) -> Option<NodeId> {
+        let (id, rest) = self.name.strip_prefix(Self::COPY_PREFIX)?.split_once('_')?;
+        let node = NodeId(rest.split_once('_')?.0.parse().ok()?);
+        (id.parse() == Ok(self.id.0) && self.hypertable().is_some()).then_some(node)
+    }
+
     /// Returns whether its rows are series.
     pub fn is_series(&self) -> bool {
         matches!(

@@ -280,7 +280,7 @@ fn drop_database(catalog: &Catalog, id: DatabaseId, changes: &mut Changes) -> Re
 }
 
 pub(super) fn remove_database(catalog: &Catalog, database: &Database, changes: &mut Changes) {
-    for table in catalog.relations(database.id) {
+    for table in catalog.relations_and_copies(database.id) {
         changes.delete(Key::Table(table.id));
     }
     drop_views(catalog, database.id, changes);

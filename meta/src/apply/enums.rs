@@ -46,7 +46,7 @@ pub(super) fn define_enum(
     if labels.map(String::len).sum::<usize>() > DATABASE_BYTES_MAX {
         return Err(limit("the labels of a database's types are longer than 256 KiB".to_owned()));
     }
-    for table in catalog.relations(database.id) {
+    for table in catalog.relations_and_copies(database.id) {
         if table.definition().is_some_and(|table| table.column_of_enum(&name).is_some()) {
             // Rows stay valid, so the epoch stays and writers go on.
             let mut table = TableSchema { version: table.version + 1, ..TableSchema::clone(table) };

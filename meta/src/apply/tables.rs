@@ -16,7 +16,7 @@ use super::{Changes, check_name};
 
 /// Refuses a name that a table, a sequence, a view or an index has.
 pub(super) fn check_free(catalog: &Catalog, database: DatabaseId, name: &str) -> Result<()> {
-    if catalog.relation(database, name).is_some()
+    if catalog.relation_or_copy(database, name).is_some()
         || catalog.view(database, name).is_some()
         || catalog.table_of_index(database, name).is_some()
     {

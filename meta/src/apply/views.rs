@@ -71,7 +71,7 @@ pub(super) fn create_view(
 }
 
 fn is_of_table(catalog: &Catalog, database: DatabaseId, name: &str) -> bool {
-    catalog.relation(database, name).or(catalog.table_of_index(database, name)).is_some()
+    catalog.relation_or_copy(database, name).or(catalog.table_of_index(database, name)).is_some()
 }
 
 pub(super) fn alter_view(

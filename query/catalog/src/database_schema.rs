@@ -37,7 +37,8 @@ impl SchemaProvider for DatabaseSchema {
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
         let catalog = self.catalogs.system.catalog();
-        if let Some(table) = catalog.table(self.database.id, name) {
+        let found = self.catalogs.system.readable(&catalog, self.database.id, name);
+        if let Some(table) = found.filter(|table| table.is_series()) {
             let object = Object::table(self.database.id, table.id);
             check(&catalog, self.catalogs.identity, Need::Read(object))?;
             let schema = in_zone(&values::declared::schema(table), &self.catalogs.zone);
@@ -49,7 +50,7 @@ impl SchemaProvider for DatabaseSchema {
                 self.catalogs.bound.clone(),
             ))));
         }
-        if let Some(relation) = catalog.relation(self.database.id, name) {
+        if let Some(relation) = found {
             if let Some(rows) = ordinary_rows(&self.catalogs, relation)? {
                 return Ok(Some(Arc::new(rows)));
             }
@@ -86,7 +87,7 @@ impl SchemaProvider for DatabaseSchema {
 
     fn table_exist(&self, name: &str) -> bool {
         let catalog = self.catalogs.system.catalog();
-        catalog.relation(self.database.id, name).is_some()
+        self.catalogs.system.readable(&catalog, self.database.id, name).is_some()
             || catalog.view(self.database.id, name).is_some()
             || (name.starts_with("pg_") && self.catalogs.system.table_exist(name))
     }

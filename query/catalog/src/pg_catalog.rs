@@ -13,6 +13,7 @@
 //! | `sequences` | the rows of `pg_sequence` and `pg_sequences`                             |
 //! | `listings`  | the tenant's rows of `pg_tables`, `pg_views`, `pg_indexes` …             |
 //! | `server`    | users, settings, running statements, extensions, time zones              |
+//! | `prepared`  | the prepared statements of the session                                   |
 //! | `sessions`  | advisory locks, idle connections                                         |
 //! | `names`     | objects by name and by OID: what `regclass` and `regtype` mean           |
 //! | `types`     | types and functions as PostgreSQL writes them                            |
@@ -30,6 +31,7 @@ pub mod listings;
 pub mod names;
 pub mod objects;
 pub mod parts;
+pub mod prepared;
 pub(crate) mod relations;
 pub mod routines;
 pub mod rows;
@@ -47,6 +49,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::{MemTable, SchemaProvider, TableProvider};
 use datafusion::common::Result;
 use meta::Catalog;
+use model::{DatabaseId, TableId, TableSchema};
 use parking_lot::Mutex;
 use values::error::Error;
 
@@ -77,9 +80,12 @@ pub struct SystemCatalog {
     /// The database name of the connection, if it is another: drivers look for it in `pg_database`.
     pub alias: OnceLock<String>,
     pub temporary: Arc<TemporaryTables>,
+    pub prepared: prepared::PreparedTexts,
     settings: Arc<dyn ShownSettings>,
     kept: Mutex<CachedCatalog>,
     deferred: Mutex<Option<Arc<Deferred>>>,
+    /// The unfinished copies of tables that the session fills.
+    copies: Mutex<Vec<TableId>>,
 }
 
 /// What was made of the catalog at one version.
@@ -107,9 +113,11 @@ impl SystemCatalog {
             name,
             alias: OnceLock::new(),
             temporary: Arc::default(),
+            prepared: prepared::PreparedTexts::default(),
             settings,
             kept: Mutex::default(),
             deferred: Mutex::default(),
+            copies: Mutex::default(),
         }
     }
 
@@ -118,6 +126,24 @@ impl SystemCatalog {
     pub fn catalog(&self) -> Arc<Catalog> {
         let shared = self.database.catalog();
         self.deferred().and_then(|deferred| deferred.applied_to(&shared).ok()).unwrap_or(shared)
+    }
+
+    /// Lets the session's queries read a copy that it is going to fill, to check its keys.
+    pub fn own_copy(&self, id: TableId) {
+        let (shared, mut copies) = (self.database.catalog(), self.copies.lock());
+        copies.retain(|old| shared.table_by_id(*old).is_some_and(|old| old.copied_by().is_some()));
+        copies.push(id);
+    }
+
+    /// Returns a relation, or one of the session's own copies.
+    pub(crate) fn readable<'a>(
+        &self,
+        catalog: &'a Catalog,
+        database: DatabaseId,
+        name: &str,
+    ) -> Option<&'a Arc<TableSchema>> {
+        let found = catalog.relation_or_copy(database, name);
+        found.filter(|table| table.copied_by().is_none() || self.copies.lock().contains(&table.id))
     }
 
     pub(crate) fn search_path(&self) -> String {

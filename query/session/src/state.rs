@@ -63,7 +63,7 @@ pub struct Session {
     /// The name the tenant was entered by.
     tenant: String,
     pub settings: Arc<Mutex<Settings>>,
-    system: Arc<SystemCatalog>,
+    pub(crate) system: Arc<SystemCatalog>,
     pub temporary: Arc<TemporaryTables>,
     pub running: Arc<Mutex<CancellationToken>>,
     pub running_now: Mutex<Weak<Running>>,

@@ -2,9 +2,8 @@
 
 use cluster::Cluster;
 use meta::{Command, MetaClient};
-use model::{NodeId, TableId, TableSchema};
+use model::{TableId, TableSchema};
 
-const COPY_PREFIX: &str = "__rewrite_";
 /// Putting a copy to use changes its version.
 const FIRST_VERSION: u32 = 1;
 
@@ -50,23 +49,19 @@ async fn drop_unchanged(meta: &MetaClient, table: TableId, version: u32) {
     }
 }
 
-/// Returns the name of a copy, which tells the node that makes it, and which start of that node.
+/// Returns the name of a copy that this node makes.
 pub(crate) fn copy_name(cluster: &Cluster, id: TableId) -> String {
-    format!("{COPY_PREFIX}{}_{}_{}", id.0, cluster.node().0, cluster.row_session())
+    TableSchema::copy_name(id, cluster.node(), cluster.row_session())
 }
 
 /// Drops the copies that an earlier start of this node has left, or a node that was removed.
 pub async fn drop_abandoned_copies(meta: &MetaClient, cluster: &Cluster) {
-    let maker = |table: &TableSchema| {
-        let (id, rest) = table.name.strip_prefix(COPY_PREFIX)?.split_once('_')?;
-        let node = NodeId(rest.split_once('_')?.0.parse().ok()?);
-        (id.parse() == Ok(table.id.0)).then_some(node)
-    };
     meta.refresh().await;
     let catalog = meta.catalog();
     let databases = catalog.tenants().flat_map(|tenant| catalog.databases(tenant.id));
-    let abandoned = databases.flat_map(|database| catalog.tables(database.id)).filter(|table| {
-        maker(table).is_some_and(|node| match node == cluster.node() {
+    let tables = databases.flat_map(|database| catalog.relations_and_copies(database.id));
+    let abandoned = tables.filter(|table| {
+        table.copied_by().is_some_and(|node| match node == cluster.node() {
             true => table.name != copy_name(cluster, table.id),
             false => catalog.nodes().all(|other| other.id != node),
         })

@@ -121,6 +121,7 @@ impl Rewrite<'_> {
             return Ok(None);
         }
         let unfinished = Unfinished::new(session.database().meta(), id);
+        session.system.own_copy(id);
         session.release_change_locks();
         session.stop_clock();
         session.submit_now(vec![create]).await.map_err(storage_error)?;
