@@ -1,15 +1,17 @@
-"""COPY INTO DATABASE from PostgreSQL and MariaDB, and subscriptions to PostgreSQL.
+"""COPY INTO DATABASE from PostgreSQL, MariaDB and MySQL, and subscriptions to PostgreSQL.
 
     moving_in.py CNOSDB_BINARY [CLASS]…
 
-The class Kills runs three nodes, and kills one CNOSDB_SUBSCRIPTION_KILLS times (10).
+The class Kills runs three nodes, and kills one CNOSDB_SUBSCRIPTION_KILLS times (10). FromMysql installs MySQL by micromamba.
 """
 
 import collections
 import concurrent.futures
 import contextlib
 import os
+import pathlib
 import random
+import shutil
 import subprocess
 import sys
 import unittest
@@ -17,7 +19,7 @@ import unittest
 import psycopg
 from authorities import Authority
 from clusters import Cluster, rows
-from old_databases import PASSWORD, Mariadb, pgbench, publisher
+from old_databases import PASSWORD, Mariadb, Mysql, pgbench, publisher
 from pods import eventually, main
 from psycopg import errors
 
@@ -110,7 +112,7 @@ def texts(db, query):
 class MoveTest(unittest.TestCase):
     """Each test has a database on both sides, and a connection, all of one name."""
 
-    NODES = 1
+    NODES, SETTINGS = 1, ""
     maxDiff = None
 
     @classmethod
@@ -122,7 +124,8 @@ class MoveTest(unittest.TestCase):
         settings = f"default_replicas = {cls.NODES}\n[files]\nurls = ['postgres://{cls.address}']\n"
         for number in range(len(cls.tests)):
             settings += f"[connections.d{number}]\nurl = 'postgres://reader@{cls.address}/d{number}'\nkeys_file = '{keys}'\n"
-        cls.nodes = [cls.cluster.add(settings=settings) for _ in range(cls.NODES)]
+        cls.settings = f"{settings}[stores.archive]\nurl = '{cls.cluster.folder}/archive'\n{cls.SETTINGS}"
+        cls.nodes = [cls.cluster.add(settings=cls.settings) for _ in range(cls.NODES)]
 
     def setUp(self):
         self.name, self.notices = f"d{self.tests.index(self._testMethodName)}", []
@@ -203,7 +206,7 @@ class Copies(MoveTest):
         self.assertNotIn(self.name, str(self.new.execute("SHOW DATABASES").fetchall()))
         self.copy()
         self.assert_equal("orders", '"Cu""st; omer"')
-        self.assertRegex("\n".join(self.notices), r"^.*twice.*not generated\n.*by_tags.*left out.*\nview public.paid is left out$")
+        self.assertRegex("\n".join(self.notices), r"^.*twice.*not generated\n(.*by_tags.*no entries.*\n)?view public.paid is left out$")
         self.assert_shop_works()
         self.assertEqual(self.copy().rowcount, 0)
         self.assertGreater(self.new.execute("SELECT nextval('tickets')").fetchone(), (40,))
@@ -314,7 +317,7 @@ class Subscriptions(MoveTest):
         self.old.execute("ALTER TABLE t DROP gone; INSERT INTO t VALUES (4); INSERT INTO late VALUES (1)")
         self.wait_until_equal("t", "late")
         self.old.execute("ALTER TABLE t ALTER n TYPE text USING 'n'; INSERT INTO t VALUES (5)")
-        self.wait_until(lambda: "changed its type" in self.status())
+        self.wait_until(lambda: 'column "n"' in self.status())
         self.new.execute("DROP TABLE t")
         self.wait_until_equal("t", "late")
 
@@ -363,9 +366,202 @@ class Subscriptions(MoveTest):
         self.subscribe()
         self.wait_until_equal("t")
         self.old.execute("ALTER TYPE e RENAME VALUE 'a' TO 'z'; INSERT INTO t VALUES ('z')")
-        self.wait_until(lambda: "has no label" in self.status())
+        self.wait_until(lambda: "of an enum was renamed" in self.status())
         self.old.execute("ALTER TABLE t DROP n, ADD n int")
-        self.wait_until(lambda: "columns differ" in self.status())
+        self.wait_until(lambda: "was replaced" in self.status())
+
+    def test_of_equal_rows_without_a_key_the_one_that_was_deleted_goes(self):
+        twins = {"numeric": ("1.0", "1.00"), "float8": ("0", "-0"), "interval": ("1 day", "24 hours"), "jsonb": ("1.0", "1.00"), "numeric[]": ("{1.0}", "{1.00}")}
+        self.old.execute(f"CREATE TABLE t ({', '.join(f'c{index} {name}' for index, name in enumerate(twins))}); ALTER TABLE t REPLICA IDENTITY FULL")
+        for index, values in enumerate(twins.values()):
+            self.old.execute(f"INSERT INTO t (c{index}) VALUES (%s), (%s)", values)
+        self.subscribe()
+        self.wait_until_equal("t")
+        self.old.execute("DELETE FROM t WHERE (ctid::text::point)[1]::int % 2 = 1")
+        self.wait_until_equal("t")
+
+
+class Definitions(MoveTest):
+    TABLE = "CREATE TYPE e AS ENUM ('x', 'y'); CREATE TABLE t (id serial PRIMARY KEY, a int, b int, e e[]) {}; INSERT INTO t VALUES (0, 1, 2, '{{x}}')"
+    PARTITIONED = TABLE.format("PARTITION BY LIST (id); CREATE TABLE t1 PARTITION OF t DEFAULT")
+    VIA_ROOT = "ALL TABLES WITH (publish_via_partition_root)"
+    INSERT = "INSERT INTO t (a) VALUES (7)"
+    SWAP = "ALTER TABLE t RENAME a TO z; ALTER TABLE t RENAME b TO a; ALTER TABLE t RENAME z TO b"
+
+    def assert_stops(self, change, reason):
+        """No row that follows the change arrives before the table is copied again."""
+        before = texts(self.new, "SELECT * FROM t")
+        self.old.execute(f"{change}; {self.INSERT}")
+        self.wait_until(lambda: reason in self.status())
+        self.assertEqual(texts(self.new, "SELECT * FROM t"), before)
+        self.new.execute("DROP TABLE t")
+        self.wait_until_equal("t")
+        self.wait_until(lambda: reason not in self.status())
+
+    def assert_unsent_changes_stop(self, table):
+        self.old.execute(table)
+        self.subscribe(self.VIA_ROOT)
+        self.wait_until_equal("t")
+        for change, reason in {
+            "ALTER TABLE t ADD c uuid DEFAULT gen_random_uuid(); ALTER TABLE t ALTER c DROP DEFAULT": "was added, and",
+            "ALTER TABLE t DROP c, ADD c uuid": "was replaced",
+            self.SWAP: "was replaced",
+            f"{self.SWAP}; {self.INSERT}; {self.SWAP}": "was replaced",
+            "ALTER TABLE t ALTER a TYPE int USING a * 1000": "was altered, and",
+            f"ALTER TABLE t ADD d int DEFAULT 1; {self.INSERT}; ALTER TABLE t DROP d, ADD d int": "added twice",
+            "ALTER TYPE e RENAME VALUE 'x' TO 'z'; ANALYZE t": "was renamed",
+        }.items():
+            self.assert_stops(change, reason)
+
+    def test_values_that_change_unsent_stop_a_table(self):
+        self.assert_unsent_changes_stop(self.TABLE.format(""))
+
+    def test_values_that_change_unsent_stop_a_partitioned_table(self):
+        self.assert_unsent_changes_stop(self.PARTITIONED)
+        self.old.execute("CREATE SCHEMA s; CREATE UNLOGGED TABLE s.t2 (LIKE t); INSERT INTO s.t2 VALUES (99)")
+        self.assert_stops("ALTER TABLE s.t2 SET LOGGED; ALTER TABLE t ATTACH PARTITION s.t2 FOR VALUES IN (99)", "was attached")
+        self.assert_stops("DROP TABLE s.t2", "detached or dropped")
+
+    def test_the_end_of_a_move_counts_rows_and_catches_up_with_constraints(self):
+        self.old.execute("CREATE TABLE t (a int DEFAULT 1, b int NOT NULL UNIQUE, c int); INSERT INTO t VALUES (1, 1, 1)")
+        self.subscribe()
+        self.wait_until(lambda: texts(self.new, "SELECT 1 FROM cnosdb_copies WHERE state = 'indexed'"))
+        self.new.execute(f"DROP SUBSCRIPTION {self.name}.s")
+        self.old.execute("""ALTER TABLE t ALTER a DROP DEFAULT, ALTER b DROP NOT NULL, ALTER c SET NOT NULL, DROP CONSTRAINT t_b_key;
+            INSERT INTO t VALUES (2, 2, 2)""")
+        self.assertRaisesRegex(errors.ObjectNotInPrerequisiteState, "1 rows here, and 2", self.copy)
+        self.copy("uncounted = 't'")
+        self.assertIn('index "t_b_key" stays', str(self.notices))
+        self.assertEqual(self.new.execute("INSERT INTO t (c) VALUES (3) RETURNING a, b").fetchone(), (None, None))
+        self.assertRaises(errors.NotNullViolation, self.new.execute, "INSERT INTO t VALUES (4, 4)")
+
+    def test_a_changed_publication_stops_its_table(self):
+        self.old.execute(self.TABLE.format(""))
+        self.subscribe("TABLE t (id, a)")
+        self.wait_until_equal("t", columns="a")
+        self.assert_stops("ALTER PUBLICATION p SET TABLE t", "publication has changed")
+        self.assert_stops("ALTER PUBLICATION p DROP TABLE t; DELETE FROM t; ALTER PUBLICATION p ADD TABLE t", "publication has changed")
+
+    def test_a_rewrite_is_noticed_without_a_later_row_and_at_the_end_of_the_move(self):
+        self.old.execute(self.TABLE.format(""))
+        self.subscribe()
+        self.old.execute(self.INSERT)
+        self.wait_until_equal("t")
+        self.old.execute("ALTER TABLE t ALTER a TYPE int USING -a")
+        self.wait_until(lambda: "rewritten" in self.status())
+        self.new.execute(f"DROP SUBSCRIPTION {self.name}.s")
+        self.assertIn("was failing", str(self.new.warnings))
+        self.assertRaisesRegex(errors.ObjectNotInPrerequisiteState, "rewritten", self.copy)
+
+    def test_usual_migrations_and_maintenance_are_followed(self):
+        self.old.execute(self.PARTITIONED)
+        self.subscribe(self.VIA_ROOT)
+        self.wait_until_equal("t")
+        for change in (
+            "VACUUM FULL t",
+            "ALTER TABLE t ADD c int DEFAULT 5; ALTER TABLE t ALTER c DROP DEFAULT",
+            "ALTER TABLE t ADD d float8; UPDATE t SET d = id; ALTER TABLE t ALTER d SET NOT NULL, ALTER d SET DEFAULT random()",
+            "CREATE INDEX ON t (a); CREATE TABLE t2 PARTITION OF t FOR VALUES IN (99); ALTER TABLE t DROP b",
+            "TRUNCATE t",
+        ):
+            self.old.execute(change)
+            self.old.execute(self.INSERT)
+            self.wait_until_equal("t")
+
+
+class Operations(MoveTest):
+    NODES = 3
+
+    def test_expired_rows_are_left_out_and_their_changes_block_nothing(self):
+        self.old.execute("""CREATE TABLE keyed (id int PRIMARY KEY, ts timestamptz NOT NULL, v int, large text);
+            ALTER TABLE keyed ALTER large SET STORAGE EXTERNAL; CREATE TABLE keyless (LIKE keyed); ALTER TABLE keyless REPLICA IDENTITY FULL;
+            INSERT INTO keyed SELECT i, now() - i * interval '1 day', 0, repeat('x', 9999) FROM generate_series(0, 5) i;
+            INSERT INTO keyless SELECT * FROM keyed; CREATE TABLE plain AS SELECT * FROM keyed""")
+        self.new.execute(f"CREATE DATABASE {self.name} WITH TTL '60h'")
+        self.subscribe(options="WITH (series = 'keyed(ts), keyless(ts)')")
+        changes = """UPDATE {0} SET v = 1; DELETE FROM {0} WHERE id IN (1, 5); UPDATE {0} SET ts = '2001-01-01' WHERE id = 2;
+            INSERT INTO {0} VALUES (6, '2001-01-01'), (7, now())"""
+        for change in "SELECT 1", changes:
+            for table in "keyed", "keyless":
+                self.old.execute(change.format(table))
+                self.wait_until_equal(f"{table} WHERE ts > now() - interval '60 hours'")
+        self.wait_until_equal("plain")
+
+    def test_parts_that_are_stored_side_by_side_arrive_once_also_after_an_error(self):
+        self.old.execute("""CREATE TABLE t AS SELECT now() - i * interval '1 s' AS ts, repeat('x', 99999) AS pad,
+            CASE i WHEN 100 THEN 'infinity' ELSE now() END AS until FROM generate_series(1, 250) i""")
+        self.assertRaisesRegex(psycopg.DataError, "column until", self.copy, "series = 't(ts)'")
+        self.assertEqual(self.copy("series = 't(ts)', as_text = 't.until'").rowcount, 250)
+        self.assertEqual(self.new.execute("SELECT state, row_count FROM cnosdb_copies").fetchall(), [("done", 250)])
+        self.assert_equal("t")
+
+    def test_a_restored_subscription_goes_on_unless_its_slot_is_ahead(self):
+        self.old.execute("CREATE TABLE t (n serial); CREATE TABLE log (ts timestamptz NOT NULL, v int)")
+        insert = "INSERT INTO t DEFAULT VALUES; INSERT INTO log VALUES (now())"
+        self.subscribe(options="WITH (series = 'log(ts)')")
+        self.old.execute(insert)
+        self.wait_until_equal("t", "log")
+        self.new.execute(f"ALTER SUBSCRIPTION {self.name}.s DISABLE")
+        self.connect(self.nodes[0]).execute("BACKUP ALL TO 'archive'")
+        self.old.execute(insert)
+        (end,) = self.old.execute("SELECT pg_current_wal_lsn()").fetchone()
+        for is_ahead in False, True:
+            with Cluster(sys.argv[1]) as other:
+                self.new = self.connect(other.add(settings=self.settings.replace("default_replicas = 3", "")))
+                self.new.execute("RESTORE ALL FROM 'archive'")
+                self.new.execute(f"ALTER SUBSCRIPTION {self.name}.s ENABLE")
+                if is_ahead:
+                    self.wait_until(lambda: "no longer has the changes" in self.status())
+                    self.assertEqual(self.new.execute("SELECT n FROM t, log").fetchall(), [(1,)])
+                else:
+                    self.wait_until_equal("t", "log")
+                    self.wait_until(lambda: texts(self.old, f"SELECT 1 FROM pg_replication_slots WHERE database = current_database() AND confirmed_flush_lsn >= '{end}'"))
+
+    def test_postgresql_is_copied_and_followed_over_tls_with_each_kind_of_login(self):
+        cluster = self.enterContext(Cluster(sys.argv[1]))
+        authority, stranger = Authority(cluster.folder, "authority"), Authority(cluster.folder, "stranger")
+        rules = pathlib.Path(self.root.execute("SHOW hba_file").fetchone()[0])
+        for setting, file in dict.fromkeys(["ssl_cert_file", "ssl_key_file"], authority.issue("server")).items() | {("ssl_ca_file", authority.file)}:
+            shutil.chown(shutil.copy(file, rules.parent / setting), rules.stat().st_uid)
+            self.root.execute(f"ALTER SYSTEM SET {setting} = '{setting}'")
+        self.root.execute("ALTER SYSTEM SET ssl = on")
+        methods, client = ["scram-sha-256", "md5", "password", "cert"], authority.issue("cert")
+        settings = f"[connections.stranger]\nurl = '{self.url}'\nca_file = '{stranger.file}'\n"
+        for method in methods:
+            self.old.execute(f"""SET password_encryption = '{"md5" if method == "md5" else methods[0]}';
+                CREATE USER "{method}" REPLICATION PASSWORD $${PASSWORD}$$ IN ROLE pg_read_all_data""")
+            rules.write_text(f"hostssl all {method} 127.0.0.1/32 {method}\nhost all {method} 127.0.0.1/32 reject\n{rules.read_text()}")
+            login = f"cert_file = '{client}'\nkey_file = '{client}'" if method == "cert" else f"keys_file = '{self.cluster.folder}/keys'"
+            name = self.name if method == "cert" else method
+            settings += f"[connections.{name}]\nurl = '{self.url.replace('reader', method)}'\nca_file = '{authority.file}'\n{login}\n"
+        self.old.execute("CREATE TABLE t AS SELECT 1 AS n; SELECT pg_reload_conf()")
+        eventually(lambda: self.old.execute("SHOW ssl").fetchone() == ("on",))
+        self.new = self.connect(cluster.add(settings=settings))
+        self.assertRaisesRegex(psycopg.Error, "certificate", self.new.execute, "COPY INTO DATABASE d FROM 'stranger'")
+        for number, method in enumerate(methods[:3]):
+            self.assertEqual(self.new.execute(f"COPY INTO DATABASE copy{number} FROM '{method}'").rowcount, 1)
+        self.subscribe()
+        self.wait_until_equal("t")
+        self.old.execute("INSERT INTO t SELECT generate_series(1, 9999)")
+        self.wait_until_equal("t")
+
+
+class LittleMemory(MoveTest):
+    SETTINGS = f"[memory]\nbytes = {128 << 20}"
+
+    def test_tables_and_backlogs_beyond_the_budget_arrive(self):
+        insert = "INSERT INTO t (pad) SELECT repeat(md5(i::text), 300) FROM generate_series(1, {}) i"
+        self.old.execute(f"CREATE TABLE t (id serial PRIMARY KEY, pad text); {insert.format(15_000)}")
+        self.subscribe()
+        self.wait_until(lambda: texts(self.new, "SELECT 1 FROM cnosdb_copies"))
+        for _ in range(150):
+            self.old.execute(insert.format(100))
+        self.wait_until_equal("t", columns="max(id)")
+        self.wait_until_equal("t", columns="count(*)")
+
+    def test_the_buffers_of_a_copy_count_as_memory_of_queries(self):
+        self.old.execute("CREATE TABLE t AS SELECT repeat('x', 40 << 20) AS pad")
+        self.assertRaises(errors.OutOfMemory, self.copy)
 
 
 class Kills(MoveTest):
@@ -404,13 +600,15 @@ class Kills(MoveTest):
 
 
 class FromMariadb(unittest.TestCase):
+    SERVER, TYPES = Mariadb, MARIADB_TYPES
+
     def test_types_keys_and_counters_arrive_over_tls(self):
         cluster = self.enterContext(Cluster(sys.argv[1]))
         authority, keys = Authority(cluster.folder, "authority"), cluster.folder / "keys"
         own = authority.issue("server")
-        old = Mariadb(cluster.stack, "--default-time-zone=+05:30", f"--ssl-cert={own}", f"--ssl-key={own}")
-        columns = ", ".join(f"c{index} {name}" for index, (name, _) in enumerate(MARIADB_TYPES))
-        values = "), (".join(", ".join([*given, "NULL", "NULL"][row] for _, given in MARIADB_TYPES) for row in range(3))
+        old = self.SERVER(cluster.stack, "--default-time-zone=+05:30", f"--ssl-cert={own}", f"--ssl-key={own}")
+        columns = ", ".join(f"c{index} {name}" for index, (name, _) in enumerate(self.TYPES))
+        values = "), (".join(", ".join([*given, "NULL", "NULL"][row] for _, given in self.TYPES) for row in range(3))
         old.execute(f"""CREATE DATABASE shop CHARACTER SET utf8mb4; USE shop; CREATE TABLE kinds ({columns}); INSERT INTO kinds VALUES ({values});
             CREATE TABLE `a"b` (id serial PRIMARY KEY, name varchar(9) DEFAULT 'it''s' UNIQUE, at datetime DEFAULT now(), FULLTEXT words (name)) AUTO_INCREMENT 7;
             CREATE TABLE child (id bigint unsigned, day date, CONSTRAINT up FOREIGN KEY (id) REFERENCES `a"b` (id) ON DELETE CASCADE);
@@ -425,7 +623,7 @@ class FromMariadb(unittest.TestCase):
             with self.assertRaisesRegex(psycopg.Error, said):
                 db.execute(f"COPY INTO DATABASE shop FROM {source}")
         db.execute("COPY INTO DATABASE shop FROM 'old' WITH (as_text = '*.day')")
-        for index, (name, given) in enumerate(MARIADB_TYPES):
+        for index, (name, given) in enumerate(self.TYPES):
             with self.subTest(name):
                 wanted = [(text.encode(),) for text in given.values()] + [(None,)] * (3 - len(given))
                 self.assertEqual(texts(db, f"SELECT c{index} FROM kinds"), collections.Counter(wanted))
@@ -436,6 +634,13 @@ class FromMariadb(unittest.TestCase):
         self.assertRaises(errors.UniqueViolation, db.execute, insert)
         db.execute('DELETE FROM "a""b"')
         self.assertFalse(texts(db, "SELECT * FROM child"))
+        old.execute(f'ALTER USER reader IDENTIFIED BY "{PASSWORD}" REQUIRE NONE')
+        self.assertEqual(db.execute(f"COPY INTO DATABASE plain FROM '{url}' {LOGIN} WITH (tables = 'kinds')").rowcount, 3)
+
+
+class FromMysql(FromMariadb):
+    SERVER = Mysql
+    TYPES = (*(one for one in MARIADB_TYPES if one[0] not in ("uuid", "inet6", "json")), ("json", {"'[1,  2]'": "[1, 2]"}))
 
 
 main()

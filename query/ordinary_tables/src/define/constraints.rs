@@ -340,10 +340,6 @@ impl Draft<'_> {
     pub(super) fn create_index(&mut self, new: &NewIndex) -> Result<()> {
         let mut table = self.table(self.allowed_table(&new.table)?)?;
         let (database, is_series) = (table.database, self.get(table.id)?.is_series());
-        if let Some(method) = new.method.as_ref().filter(|_| !is_series) {
-            return Err(Error::unsupported(format!("index method {method}"))
-                .hint("use btree, or leave USING out"));
-        }
         let name = match &new.name {
             Some(name) if new.if_not_exists && self.skips(database, name) => return Ok(()),
             Some(name) => self.check_free(database, name).map(|()| name.clone())?,
@@ -359,8 +355,14 @@ impl Draft<'_> {
             });
         }
         let predicate = new.predicate.as_ref();
-        let predicate =
+        let mut predicate =
             predicate.map(|one| self.expression(&table, one, Place::Predicate)).transpose()?;
+        if let Some(method) = new.method.as_ref().filter(|_| !is_series) {
+            predicate = Some("false".to_owned());
+            self.notice(format!(
+                "index \"{name}\" is listed, but has no entries: CnosDB has no {method}"
+            ));
+        }
         let is_only_listed =
             new.method.is_some() || matches!(keys.first(), Some(IndexKey::Expression(_)));
         if is_series && !new.is_unique && is_only_listed {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
+use datafusion::arrow::compute::{not, nullif};
 use datafusion::arrow::record_batch::RecordBatch;
 use model::ordinary::{Index, IndexKey};
 use model::{ColumnId, DatabaseId, TableId};
@@ -94,6 +95,12 @@ impl Context<'_> {
                     }
                 }
             });
+        }
+        // The values of the rows that it leaves out may be too long for a key.
+        if let Some(left_out) = selected.as_ref().map(not).transpose()? {
+            for column in &mut values {
+                *column = nullif(column.as_ref(), &left_out)?;
+            }
         }
         let prefixes =
             index_prefixes(table.schema.id, index.space, &values)?.into_iter().enumerate();

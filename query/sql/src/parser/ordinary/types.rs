@@ -72,11 +72,19 @@ pub(in crate::parser) fn converted(written: &DataType) -> Result<ColumnType> {
         Sql::JSONB => ColumnType::Jsonb,
         Sql::Array(ArrayElemTypeDef::SquareBracket(element, _)) => array_of(element)?,
         Sql::Custom(name, arguments) if arguments.is_empty() => {
-            let name = crate::ast::parts(name)?.pop().unwrap_or_default();
-            if name == FREE_NUMERIC {
-                return Ok(ColumnType::FreeNumeric(None));
+            let mut parts = crate::ast::parts(name)?;
+            let name = parts.pop().unwrap_or_default();
+            match (name.as_str(), parts.is_empty()) {
+                (FREE_NUMERIC, _) => ColumnType::FreeNumeric(None),
+                // They are no keywords of PostgreSQL, so pg_dump may quote them.
+                ("bytea", true) => ColumnType::Bytes,
+                ("date", true) => ColumnType::Date,
+                ("json", true) => ColumnType::Json,
+                ("jsonb", true) => ColumnType::Jsonb,
+                ("text", true) => ColumnType::Text,
+                ("uuid", true) => ColumnType::Uuid,
+                _ => ColumnType::Enum(Box::new(EnumType { name, ..EnumType::default() })),
             }
-            ColumnType::Enum(Box::new(EnumType { name, ..EnumType::default() }))
         }
         other => return Err(unknown_type(other)),
     })
