@@ -13,6 +13,7 @@ mod import;
 mod input;
 mod output;
 mod password;
+mod pg_dump;
 mod plot;
 mod progress;
 mod quoting;
@@ -100,6 +101,11 @@ enum Task {
         #[arg(required = true)]
         files: Vec<String>,
     },
+    /// Restores a plain pg_dump of a PostgreSQL or TimescaleDB database.
+    RestorePgDump {
+        /// The dump.
+        file: String,
+    },
 }
 
 fn main() -> ExitCode {
@@ -156,6 +162,9 @@ async fn run(arguments: Arguments) -> ExitCode {
     match task {
         Some(Task::Generate(wanted)) => return done(generate::run(shell.client, wanted).await),
         Some(Task::DumpDdl { tenant }) => return done(shell.dump_ddl(&tenant).await),
+        Some(Task::RestorePgDump { file }) => {
+            return done(pg_dump::restore(&shell.client, &file).await);
+        }
         Some(Task::RestoreDumpDdl { files }) => {
             for path in &files {
                 well = well && run_file(&mut shell, path).await;

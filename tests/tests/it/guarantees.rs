@@ -90,6 +90,11 @@ fn defaults_and_rewrites_answer_as_postgresql_does() {
 }
 
 #[test]
+fn a_dump_of_timescaledb_is_restored_as_it_is() {
+    run_script("timescale_dump.py", &["Restores"]);
+}
+
+#[test]
 fn functions_triggers_and_do_answer_as_postgresql_does() {
     run_script("routines.py", &["Routines", "Nodes"]);
 }
@@ -106,7 +111,7 @@ fn large_tables_change_beside_writers_and_survive_a_kill() {
 
 #[test]
 fn formulas_cached_columns_and_cached_plans_change_no_answer() {
-    run_script("shortcuts.py", &["Formulas", "Reads"]);
+    run_script("shortcuts.py", &["Formulas", "Reads", "ListedKeys"]);
 }
 
 #[test]

@@ -1,0 +1,217 @@
+//! TimescaleDB's catalog, as the rows of a dump have it. Columns are read by name, because each
+//! version has others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::COPY_INSTEAD;
+use super::file::Dump;
+use super::syntax::{Name, elements, field, find, identifier, is_in_word, unquoted};
+use crate::quoting;
+
+/// The functions that a dump names with the schema of the extension.
+const FUNCTIONS: [&str; 7] =
+    ["first", "histogram", "interpolate", "last", "locf", "time_bucket", "time_bucket_gapfill"];
+
+#[derive(Default)]
+pub(super) struct Catalog {
+    /// The schema of the extension.
+    schema: Option<String>,
+    pub(super) hypertables: BTreeMap<Name, Hypertable>,
+    pub(super) aggregates: BTreeMap<Name, Aggregate>,
+    /// Tables and aggregates, with the age at which their chunks are dropped.
+    pub(super) retention: Vec<(Name, String)>,
+    /// The names of the jobs that do something which CnosDB does not.
+    pub(super) other_jobs: Vec<String>,
+}
+
+pub(super) struct Hypertable {
+    pub(super) time: String,
+    pub(super) time_type: String,
+    chunk_us: String,
+    segment_by: Vec<String>,
+}
+
+/// A continuous aggregate.
+pub(super) struct Aggregate {
+    pub(super) create: String,
+    /// The hypertable of its windows.
+    pub(super) stored: Name,
+}
+
+/// A row of the catalog. NULL and missing columns are empty strings.
+struct Row(BTreeMap<String, String>);
+
+impl Catalog {
+    pub(super) fn of(dump: &Dump) -> Result<Self, String> {
+        let schema = dump.statements.iter().find_map(|statement| {
+            let (name, rest) =
+                identifier(statement.text.strip_prefix("CREATE EXTENSION IF NOT EXISTS ")?)?;
+            Some(
+                identifier(rest.strip_prefix(" WITH SCHEMA ").filter(|_| name == "timescaledb")?)?
+                    .0,
+            )
+        });
+        let mut catalog = Self { schema, ..Self::default() };
+        let named = |row: &Row| (row.get("id").to_owned(), row.name("schema_name", "table_name"));
+        let mut names: BTreeMap<_, _> = rows(dump, "hypertable")?.iter().map(named).collect();
+        catalog.check_rows(dump, &names.values().collect())?;
+        catalog.read_hypertables(dump, &names)?;
+        for row in rows(dump, "continuous_agg")? {
+            let view = row.name("user_view_schema", "user_view_name");
+            let direct = dump.views.get(&row.name("direct_view_schema", "direct_view_name"));
+            let query = direct.and_then(|text| Some(&text[find(text, &[" AS"])?..]));
+            // From here on the id stands for the view, as in its retention policy.
+            let stored = names.insert(row.get("mat_hypertable_id").to_owned(), view.clone());
+            let (query, stored) = query.zip(stored).ok_or_else(partial)?;
+            let create =
+                format!("CREATE MATERIALIZED VIEW {view} WITH (timescaledb.continuous){query}");
+            catalog.aggregates.insert(view, Aggregate { create, stored });
+        }
+        for job in rows(dump, "bgw_job")?.iter().filter(|job| job.get("scheduled") != "f") {
+            let config: serde_json::Value =
+                serde_json::from_str(job.get("config")).unwrap_or_default();
+            let procedure = job.name("proc_schema", "proc_name");
+            let policy = names.get(job.get("hypertable_id")).zip(config["drop_after"].as_str());
+            match (procedure.is_internal(), procedure.relation == "policy_retention", policy) {
+                (true, true, Some((table, age))) => {
+                    catalog.retention.push((table.clone(), age.to_owned()))
+                }
+                (true, false, _) => {}
+                _ => catalog.other_jobs.push(job.get("application_name").to_owned()),
+            }
+        }
+        Ok(catalog)
+    }
+
+    /// Takes the schema off the calls of TimescaleDB's functions, which are built in here.
+    pub(super) fn unqualified(&self, statement: &str) -> String {
+        let (mut text, mut copied) = (String::new(), 0);
+        let declares = |at: usize| statement[..at].ends_with("FUNCTION");
+        for (at, before) in
+            unquoted(statement).filter(|(at, one)| !is_in_word(*one) && !declares(*at))
+        {
+            let start = at + before.len_utf8();
+            if let Some((name, rest)) = Name::split(&statement[start..])
+                && start >= copied
+                && rest.starts_with('(')
+                && self.schema.as_ref() == Some(&name.schema)
+                && FUNCTIONS.contains(&name.relation.as_str())
+            {
+                text.extend([&statement[copied..start], &name.relation]);
+                copied = statement.len() - rest.len();
+            }
+        }
+        text + &statement[copied..]
+    }
+
+    /// Refuses a dump with rows that would reach no table.
+    fn check_rows(&self, dump: &Dump, hypertables: &BTreeSet<&Name>) -> Result<(), String> {
+        if (self.schema.is_some() || dump.has_internal_trigger)
+            && !dump.rows.iter().any(|rows| is_catalog(&rows.table, "hypertable"))
+        {
+            return Err(partial());
+        }
+        for rows in dump.rows.iter().filter(|rows| !rows.bytes.is_empty()) {
+            if rows.columns.iter().any(|column| column.trim_matches('"') == "_ts_meta_count") {
+                return Err(format!(
+                    "the chunk {} is compressed; call decompress_chunk and dump again, or {COPY_INSTEAD}",
+                    rows.table
+                ));
+            }
+            let table = dump.parents.get(&rows.table).unwrap_or(&rows.table);
+            let is_bookkeeping = table.is_internal() && !table.relation.ends_with("_chunk");
+            if !is_bookkeeping && !dump.tables.contains_key(table) {
+                return Err(format!(
+                    "it has rows of {table}, but not its definition; dump the whole database, with --exclude-table-data for the tables of other extensions"
+                ));
+            }
+        }
+        match dump.parents.iter().find(|(_, parent)| !hypertables.contains(parent)) {
+            Some((child, _)) if child.is_internal() => Err(partial()),
+            Some((child, parent)) => Err(format!("{child} inherits from {parent}; {COPY_INSTEAD}")),
+            None => Ok(()),
+        }
+    }
+
+    fn read_hypertables(
+        &mut self,
+        dump: &Dump,
+        names: &BTreeMap<String, Name>,
+    ) -> Result<(), String> {
+        let mut dimensions = rows(dump, "dimension")?;
+        dimensions.sort_by_key(|row| row.get("id").parse::<u32>().ok());
+        for row in dimensions.iter().filter(|row| !row.get("interval_length").is_empty()) {
+            let name = names.get(row.get("hypertable_id")).ok_or_else(partial)?;
+            self.hypertables.entry(name.clone()).or_insert_with(|| Hypertable {
+                time: row.get("column_name").to_owned(),
+                time_type: row.get("column_type").to_owned(),
+                chunk_us: row.get("interval_length").to_owned(),
+                segment_by: Vec::new(),
+            });
+        }
+        for row in rows(dump, "compression_settings")? {
+            let name = Name::split(row.get("relid"));
+            if let Some(table) = name.and_then(|(name, _)| self.hypertables.get_mut(&name)) {
+                table.segment_by = elements(row.get("segmentby"));
+            }
+        }
+        // Older versions have a row for each column instead.
+        for row in rows(dump, "hypertable_compression")? {
+            let name = names.get(row.get("hypertable_id"));
+            if let Some(table) = name.and_then(|name| self.hypertables.get_mut(name))
+                && !row.get("segmentby_column_index").is_empty()
+            {
+                table.segment_by.push(row.get("attname").to_owned());
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Hypertable {
+    /// Returns its options for CREATE TABLE; `None` if no hypertable can have its type of time.
+    pub(super) fn options(&self) -> Option<String> {
+        let (time, chunk) =
+            (quoting::text(&self.time), quoting::text(&format!("{} microseconds", self.chunk_us)));
+        let mut options = format!(
+            "tsdb.hypertable, tsdb.partition_column = {time}, tsdb.chunk_interval = {chunk}"
+        );
+        if !self.segment_by.is_empty() {
+            let columns: Vec<_> = self.segment_by.iter().map(|name| quoting::name(name)).collect();
+            options.extend([", tsdb.segmentby = ", &quoting::text(&columns.join(", "))]);
+        }
+        (self.time_type.starts_with("timestamp") || self.time_type.trim_matches('"') == "date")
+            .then_some(options)
+    }
+}
+
+impl Row {
+    fn get(&self, column: &str) -> &str {
+        self.0.get(column).map_or("", String::as_str)
+    }
+
+    fn name(&self, schema: &str, relation: &str) -> Name {
+        Name { schema: self.get(schema).to_owned(), relation: self.get(relation).to_owned() }
+    }
+}
+
+fn is_catalog(table: &Name, name: &str) -> bool {
+    table.is_internal() && table.relation == name
+}
+
+fn rows(dump: &Dump, table: &str) -> Result<Vec<Row>, String> {
+    let mut all = Vec::new();
+    for rows in dump.rows.iter().filter(|rows| is_catalog(&rows.table, table)) {
+        let names = || rows.columns.iter().map(|name| name.trim_matches('"').to_owned());
+        for part in dump.parts(rows)? {
+            let row = |line: &str| Row(names().zip(line.split('\t').map(field)).collect());
+            all.extend(String::from_utf8_lossy(&part?).lines().map(row));
+        }
+    }
+    Ok(all)
+}
+
+fn partial() -> String {
+    "TimescaleDB's catalog is missing or incomplete; dump the whole database with its rows"
+        .to_owned()
+}
