@@ -42,6 +42,15 @@ class Renames(unittest.TestCase):
         ):
             for step in statement, "SELECT * FROM w ORDER BY 1":
                 self.assertEqual(outcome(self.db, step), outcome(judge, step), (statement, step))
+        queries = (
+            "SELECT * FROM u UNION ALL SELECT 2, 3", "SELECT b FROM (SELECT 5 AS b) s WHERE EXISTS (SELECT 1 FROM u WHERE b = 5)", "SELECT * FROM u, (SELECT 4 AS z) s",
+            "SELECT c FROM u NATURAL JOIN (SELECT 7 AS c, 8 AS z) s", "SELECT row_to_json(s)::text FROM (SELECT x.* FROM u x) s", "SELECT u.*, max(z) FROM u, (SELECT 1 AS z) s GROUP BY key",
+        )
+        for db in self.db, judge:
+            db.execute(";".join(f"CREATE VIEW later{at} AS {query}" for at, query in enumerate(queries)))
+        for change in "ADD z int, ADD b int", "RENAME z TO y", "DROP b", "ADD z text":
+            for step in f"ALTER TABLE u {change}", *(f"SELECT * FROM later{at} ORDER BY 1" for at in range(len(queries))):
+                self.assertEqual(outcome(self.db, step), outcome(judge, step), (change, step))
 
     def test_a_view_reads_the_table_that_takes_its_old_name(self):
         self.db.execute("CREATE TABLE m (n BIGINT, TAGS(host)); INSERT INTO m VALUES (1, 'a', 1); CREATE VIEW v AS SELECT host, n FROM m")

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use meta::{AlterTable, Catalog, Command, Formats, GrantObject, Renamed, View, ViewChange};
 use model::{DatabaseId, TableSchema};
 use runtime::access::Need;
+use sql::view_sources::later_columns::{has_inner_wildcard, hidden_name, is_hidden};
 use sql::view_sources::{mentions, prefers_names, reading};
 use values::error::{Error, Result};
 
@@ -17,6 +18,7 @@ pub enum SourceChange<'a> {
     Rename(&'a str),
     RenameColumn(&'a str, &'a str),
     DropColumn(&'a str),
+    AddColumn(&'a str),
 }
 
 impl<'a> SourceChange<'a> {
@@ -40,6 +42,8 @@ impl<'a> SourceChange<'a> {
                 None => Self::DropColumn(&column.name),
             });
         }
+        let added = new.columns.iter().filter(|column| old.position(column.id).is_none());
+        changes.extend(added.map(|column| Self::AddColumn(&column.name)));
         changes
     }
 }
@@ -77,8 +81,21 @@ impl Consequences {
                     if prefers_names(view) && mentions(view, to) {
                         let view = &view.name;
                         self.warnings.push(format!("view \"{view}\" has the name \"{to}\" already, so it does not follow the column \"{from}\""));
-                    } else if mentions(view, &old) || mentions(view, to) {
+                    } else if is_hidden(&old) || mentions(view, &old) || mentions(view, to) {
                         note.columns.push((old, to.to_owned()));
+                    }
+                }
+                SourceChange::AddColumn(column) => {
+                    if !mentions(view, column) && !has_inner_wildcard(view) {
+                        continue;
+                    }
+                    if prefers_names(view) {
+                        let view = &view.name;
+                        self.warnings
+                            .push(format!("view \"{view}\" may read the new column \"{column}\""));
+                    } else {
+                        let hidden = hidden_name(&note);
+                        note.columns.push((hidden, column.to_owned()));
                     }
                 }
                 SourceChange::DropColumn(column) => {

@@ -3,6 +3,8 @@
 //! A view keeps its text, and the catalog notes what was renamed since. In the dialect `cnosdb`, whatever has taken an
 //! old name is read instead, because programs swap tables under views.
 
+pub mod later_columns;
+
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
@@ -111,6 +113,7 @@ fn rewritten(catalog: &Catalog, view: &View) -> Result<Option<String>> {
         alias.columns.extend(unnamed.map(column));
         Ok(())
     })?;
+    later_columns::keep_out_of_wildcards(&mut query);
     // An alias has no database.
     let ControlFlow::Continue(()) = ast::visit_expressions_mut(&mut query, |expr| {
         if let ast::Expr::CompoundIdentifier(parts) = expr
