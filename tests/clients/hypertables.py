@@ -142,7 +142,15 @@ class BesidePostgres(Beside):
             with self.ours.cursor().copy(f"COPY typed FROM STDIN (FORMAT {form})") as rows:
                 rows.write(sent)
             self.both(everything)
+        self.node.process.kill()
+        self.node.process.wait()
+        self.node.start()
+        self.setUp()
+        self.both(everything)
         self.ours.execute("COMPACT DATABASE public")
+        self.both(everything)
+        dumped = subprocess.check_output(["pg_dump", "--no-owner", "--clean", "--table=public.typed", self.node.url])
+        subprocess.run(["psql", "-qX", "-v", "ON_ERROR_STOP=1", self.node.url], check=True, input=dumped, stdout=subprocess.DEVNULL)
         self.both(everything)
         # Beside TAGS, the types that series tables had before stay wide.
         exact = [f"c{at}" for at, name in enumerate(TYPES) if name not in ("smallint", "integer", "real", "varchar(3)", "numeric(18, 0)")]

@@ -76,18 +76,14 @@ fn script(path: &str, classes: &[&str]) -> bool {
     run(&python, &[&[path, server.as_str()][..], classes].concat(), &[])
 }
 
-fn main() -> ExitCode {
-    let task = std::env::args().nth(1).unwrap_or_default();
-    let done = match task.as_str() {
-        "ci" => run(".ci/run", &[], &[]),
-        "clients" => clients(),
-        "long" => {
-            let test = |name: &str, envs: &[(&str, &str)]| {
-                let arguments = ["test", "--workspace", "--test", "*", name, "--"];
-                let options = ["--nocapture", "--include-ignored"];
-                run("cargo", &[&arguments[..], &options].concat(), envs)
-            };
-            run("cargo", &["build", "--workspace", "--all-targets"], &[])
+/// Runs the tests that take too long for `make test`.
+fn long() -> bool {
+    let test = |name: &str, envs: &[(&str, &str)]| {
+        let arguments = ["test", "--workspace", "--test", "*", name, "--"];
+        let options = ["--nocapture", "--include-ignored"];
+        run("cargo", &[&arguments[..], &options].concat(), envs)
+    };
+    run("cargo", &["build", "--workspace", "--all-targets"], &[])
                 && test("no_crash_loses", &[("CNOSDB_CRASH_SEEDS", "200")])
                 && test("states_equal_those", &[("CNOSDB_WINDOW_SEEDS", "500")])
                 && test("closed_replicas_answer", &[("CNOSDB_WINDOW_SEEDS", "500")])
@@ -123,7 +119,8 @@ fn main() -> ExitCode {
                 && script("tests/clients/cold_azure.py", &[])
                 && test("no_fault_loses_a_row", &[("CNOSDB_COLD_SEEDS", "2000")])
                 && test("in_a_store", &[("CNOSDB_MINIO", MINIO), ("CNOSDB_COLD_STEPS", "200")])
-                && script("tests/clients/healing.py", &["Shrinking"])
+                && script("tests/clients/healing.py", &["Shrinking", "Founding"])
+                && script("tests/clients/hypertable_kills.py", &["Retention", "Constraints"])
                 && script("tests/clients/regions.py", &["Distance"])
                 && test("the_scripts_of_native", &[])
                 && script("tests/clients/native_histograms.py", &["Nodes"])
@@ -134,13 +131,20 @@ fn main() -> ExitCode {
                 && test("caches_and_commit_groups", &[("CNOSDB_SHORTCUT_ROUNDS", "100")])
                 && test("replicas_move_side", &[("CNOSDB_MOVED_SETS", "48")])
                 && script("tests/clients/scale.py", &["Throttle", "RandomShuffles"])
-                && script("tests/clients/moving_in.py", &["Kills"])
+                && script("tests/clients/moving_in.py", &[])
                 // These three skip themselves without CNOSDB_OLD_BINARY.
                 && script("tests/clients/guarantees.py", &["RollingUpgrade"])
                 && script("tests/clients/encryption.py", &["Upgrade"])
                 && script("tests/clients/logins.py", &["Upgrade"])
                 && script("tests/kubernetes/chart.py", &[])
-        }
+}
+
+fn main() -> ExitCode {
+    let task = std::env::args().nth(1).unwrap_or_default();
+    let done = match task.as_str() {
+        "ci" => run(".ci/run", &[], &[]),
+        "clients" => clients(),
+        "long" => long(),
         "package" => package(std::env::args().nth(2)),
         _ => {
             eprintln!("{USAGE}");
