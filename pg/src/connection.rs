@@ -505,9 +505,9 @@ pub(crate) async fn close_fatally(socket: &mut Socket, error: PgWireError) {
 
 /// Ends when the client has gone away.
 async fn gone(watch: &std::net::TcpStream, connection: &Connection) {
-    let mut round = tokio::time::interval(GONE_ROUND);
     loop {
-        round.tick().await;
+        // Looking at once would cost each write a timer that fires, and a system call.
+        tokio::time::sleep(GONE_ROUND).await;
         // A commit keeps its advisory locks until it is done.
         if connection.session.get().is_some_and(|session| session.applies()) {
             continue;

@@ -10,6 +10,7 @@ pub mod metrics;
 pub mod notifications;
 pub mod plans;
 pub mod quotas;
+pub mod row_changes;
 mod rules;
 pub mod running;
 mod sleep;
@@ -29,7 +30,9 @@ use datafusion::error::DataFusionError;
 use datafusion::execution::cache::cache_manager::CacheManagerConfig;
 use datafusion::execution::config::SessionConfig;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
-use datafusion::execution::memory_pool::{FairSpillPool, TrackConsumersPool};
+use datafusion::execution::memory_pool::{
+    FairSpillPool, GreedyMemoryPool, MemoryPool, TrackConsumersPool,
+};
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults};
 use execution::apply::TakesParameters;
@@ -67,6 +70,8 @@ pub struct DatabaseConfig {
     pub memory_bytes: usize,
     /// Bytes of memory for decoded columns of ordinary tables.
     pub column_cache_bytes: usize,
+    /// Bytes of memory for the formulas of all sessions.
+    pub formula_bytes: usize,
     /// Bytes of disk all queries may spill to.
     pub spill_bytes: u64,
     /// Where they spill.
@@ -135,6 +140,7 @@ pub struct QueryRuntime {
     /// What part of queries other nodes do; `None` where there are none.
     stages: Option<Stages>,
     plans: PlanCache,
+    formula_memory: Arc<dyn MemoryPool>,
     commit_queues: commit_groups::Queues,
     listeners: Arc<Listeners>,
     backends: Arc<Backends>,
@@ -193,6 +199,7 @@ impl QueryRuntime {
             quotas,
             stages,
             plans: PlanCache::default(),
+            formula_memory: Arc::new(GreedyMemoryPool::new(config.formula_bytes)),
             commit_queues: commit_groups::Queues::default(),
             listeners,
             backends,
@@ -253,6 +260,10 @@ impl QueryRuntime {
 
     pub fn sequences(&self) -> &Arc<Sequences> {
         &self.sequences
+    }
+
+    pub fn formula_memory(&self) -> &Arc<dyn MemoryPool> {
+        &self.formula_memory
     }
 
     pub fn plans(&self) -> &PlanCache {

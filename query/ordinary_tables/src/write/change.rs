@@ -250,23 +250,32 @@ impl<'a> Change<'a> {
         if !self.others.is_empty() || !ctx.host.may_skip_query(table.schema) {
             return Ok(None);
         }
-        let none = table.decode(&[])?;
         let relation = |found: &Found| [(self.alias.clone(), found.rows.clone())];
-        let Some(values) = ctx.by_formulas(&relation(&none), computed, params).await? else {
-            return Ok(None);
+        let found = |stored, old, writer| Matches {
+            stored,
+            old,
+            values: Vec::new(),
+            others: Vec::new(),
+            writer,
         };
-        let empty =
-            Matches { stored: Vec::new(), old: none, values, others: Vec::new(), writer: None };
         let key = self
             .selection
             .and_then(|selection| KeyCondition::of(ctx, table, &self.alias, selection, params));
         let matches = match key {
-            None => self.by_query(ctx, &[], params).await?,
-            Some(key) => match key.lock_row(ctx, table).await? {
-                Some((row, old, writer)) => {
-                    Matches { stored: vec![row], old, writer: Some(writer), ..empty }
+            None => {
+                // A trial without rows spares a second query.
+                if ctx
+                    .by_formulas(&relation(&table.decode(&[])?), computed, params)
+                    .await?
+                    .is_none()
+                {
+                    return Ok(None);
                 }
-                None => return Ok(Some(empty)),
+                self.by_query(ctx, &[], params).await?
+            }
+            Some(key) => match key.lock_row(ctx, table).await? {
+                Some((row, old, writer)) => found(vec![row], old, Some(writer)),
+                None => found(Vec::new(), table.decode(&[])?, None),
             },
         };
         let values = ctx.by_formulas(&relation(&matches.old), computed, params).await?;

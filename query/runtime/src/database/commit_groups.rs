@@ -24,6 +24,7 @@ use values::error::{Error, Result};
 
 use crate::database::QueryRuntime;
 use crate::database::commit_groups::keyed_rows::{KeyedRows, RowKey, keys};
+use crate::database::row_changes::merged;
 use crate::database::threads::caught;
 
 /// The most statements of a group. Others run alone.
@@ -178,11 +179,9 @@ impl Committer {
         let rows = KeyedRows::read(cluster, table, wanted).await?;
         let mut contributions = take_turns(members, rows).await;
         let references = Some(merged_references(&mut contributions)).filter(|all| !all.is_empty());
+        let changes = contributions.iter_mut().flat_map(|one| std::mem::take(&mut one.changes));
         let transaction = Transaction {
-            changes: contributions
-                .iter_mut()
-                .flat_map(|one| std::mem::take(&mut one.changes))
-                .collect(),
+            changes: merged(changes.collect())?,
             rows: references.map(|all| (table.database, all)).into_iter().collect(),
             lock: Some(lock),
             made_for: vec![Arc::clone(table)],

@@ -13,11 +13,12 @@ use cluster::{ChangeLock, Consistency, RowChange, Transaction, UncommittedChange
 use execution::storage_error::{LOCK_LOST, storage_error};
 use futures::future::BoxFuture;
 use model::{DatabaseId, ErrorKind, TableId, TimeRange};
+use runtime::database::row_changes::{is_write, merged, points_of};
 use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::state::transaction::TransactionState;
-use crate::state::transaction::held::{WriteSet, is_write, merged, points_of};
+use crate::state::transaction::held::WriteSet;
 use crate::write::ordinary::check_deferred;
 use catalog::deferred::catalog_conflict;
 use model::sqlstate;

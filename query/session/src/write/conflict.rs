@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
 use datafusion::arrow::compute::{
-    filter_record_batch, interleave, interleave_record_batch, take, take_record_batch,
+    filter_record_batch, interleave, interleave_record_batch, take_record_batch,
 };
 use datafusion::arrow::datatypes::UInt64Type;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -19,6 +19,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use model::{Column, ColumnKind, Points, TimeRange, series_key};
 use ordinary_tables::write::Relation;
+use runtime::database::row_changes::points_of;
 use sql::ast::{parts, quoted, select_from_all, table_as};
 use sql::parser::fold;
 use sql::statement::Statement;
@@ -27,7 +28,7 @@ use values::error::{Error, Result};
 use crate::planning;
 use crate::state::Session;
 use crate::state::transaction::checks::{Expected, Matched, Reading, ReadingLeaders};
-use crate::state::transaction::held::{points_of, shrunk, writes};
+use crate::state::transaction::held::{shrunk, writes};
 use crate::write::change::changed::Assignments;
 use crate::write::change::{Computed, converted, keys};
 use crate::write::coalesce::coalesce_batches;
@@ -61,18 +62,15 @@ struct Insertion<'a> {
     /// What the statement calls the table.
     name: ast::Ident,
     params: &'a [ScalarValue],
+    has_returning: bool,
 }
 
-/// What is to be stored, and the rows as they will be.
+/// What is to be stored.
 struct Outcome {
     written: Vec<Points>,
-    rows: RecordBatch,
-}
-
-/// The rows that are there: as points, which have their keys, and as rows.
-struct Present {
-    points: Vec<Points>,
-    rows: RecordBatch,
+    count: usize,
+    /// The rows as they will be, if RETURNING asks for them.
+    rows: Option<RecordBatch>,
 }
 
 /// Reads ON CONFLICT.
@@ -233,19 +231,23 @@ pub(super) fn resolve_among<'a>(
     present: Vec<Points>,
 ) -> BoxFuture<'a, Result<Computed>> {
     Box::pin(async move {
-        let insertion = Insertion { target, name: name_of(insert, target), params };
-        let present = Present { rows: rows_of(&target.table, &present)?, points: present };
-        let Outcome { written, rows } = match on_conflict(insert.on.as_ref(), target)? {
-            OnConflict::Merge => merged(target, points, &present)?,
-            OnConflict::Nothing => new_ones(target, points, &present)?,
+        let (name, has_returning) = (name_of(insert, target), insert.returning.is_some());
+        let insertion = Insertion { target, name, params, has_returning };
+        let Outcome { written, count, rows } = match on_conflict(insert.on.as_ref(), target)? {
+            OnConflict::Merge => {
+                insertion.storing(points.to_vec(), |all| merged(target, all, &present))?
+            }
+            OnConflict::Nothing => {
+                insertion.storing(new_ones(points, &present), |new| rows_of(&target.table, new))?
+            }
             OnConflict::Update(update) => {
                 session.updated(&insertion, update, points, &present).await?
             }
         };
-        let count = rows.num_rows() as u64;
-        let returned = match &insert.returning {
+        let count = count as u64;
+        let returned = match insert.returning.as_ref().zip(rows) {
             None => None,
-            Some(items) => {
+            Some((items, rows)) => {
                 let rows = vec![NamedRows { name: insertion.name, rows }];
                 Some(session.returned(rows, items, params).await?)
             }
@@ -303,10 +305,10 @@ impl Session {
         insertion: &Insertion<'_>,
         update: &ast::DoUpdate,
         points: &[Points],
-        present: &Present,
+        present: &[Points],
     ) -> Result<Outcome> {
         let target = insertion.target;
-        let (places, proposed) = (present.places(), rows_of(&target.table, points)?);
+        let (places, proposed) = (places(present), rows_of(&target.table, points)?);
         let mut seen = HashSet::new();
         // For each row, where the one is that has its key.
         let mut conflicts: Vec<Option<u32>> = Vec::with_capacity(proposed.num_rows());
@@ -325,10 +327,14 @@ impl Session {
         };
         let (fresh, met) = (numbers(Option::is_none), numbers(Option::is_some));
         let mut written = selected(points, &fresh);
-        let there = UInt32Array::from_iter_values(conflicts.iter().flatten().copied());
-        let there = take_record_batch(&present.rows, &there)?;
-        let excluded = take_record_batch(&proposed, &UInt32Array::from(met.clone()))?;
-        let changed = self.assigned(insertion, update, (there, excluded)).await?;
+        let there: Vec<u32> = conflicts.iter().flatten().copied().collect();
+        let there = picked(&rows_of(&target.table, present)?, &there)?;
+        let changed = self.assigned(insertion, update, (there, picked(&proposed, &met)?)).await?;
+        let count = fresh.len() + changed.numbers.len();
+        written.extend(changed.written);
+        let Some(updated) = changed.rows.filter(|_| insertion.has_returning) else {
+            return Ok(Outcome { written, count, rows: None });
+        };
         // In the order in which they were to be inserted.
         let mut order: Vec<(u32, (usize, usize))> =
             fresh.iter().map(|row| (*row, (0, *row as usize))).collect();
@@ -336,9 +342,8 @@ impl Session {
         order.extend(places.map(|(at, number)| (met[*number], (1, at))));
         order.sort_unstable_by_key(|(row, _)| *row);
         let order: Vec<(usize, usize)> = order.into_iter().map(|(_, place)| place).collect();
-        let rows = interleave_record_batch(&[&proposed, &changed.rows], &order)?;
-        written.extend(changed.written);
-        Ok(Outcome { written, rows })
+        let rows = interleave_record_batch(&[&proposed, &updated], &order)?;
+        Ok(Outcome { written, count, rows: Some(rows) })
     }
 
     /// Evaluates SET and WHERE of DO UPDATE for rows that are there and those that were to be inserted.
@@ -361,33 +366,31 @@ impl Session {
                 Some(computed) => computed,
                 None => insertion.by_query(self, relations, selection, &values).await?,
             };
-        let picks = UInt32Array::from_iter_values(numbers.iter().map(|number| *number as u32));
+        let there = picked(&there, &Vec::from_iter(numbers.iter().map(|number| *number as u32)))?;
         let key = target.table.columns.iter().enumerate().filter(|(_, column)| is_key(column));
         let mut names = Vec::new();
         let mut arrays: Vec<ArrayRef> = Vec::new();
         for (at, column) in key {
             names.push(column.name.clone());
-            arrays.push(take(there.column(at), &picks, None)?);
+            arrays.push(Arc::clone(there.column(at)));
         }
         names.extend(assignments.all.iter().map(|(name, _)| name.clone()));
         arrays.extend(values);
         let (database, table) = (Arc::clone(&target.database), Arc::clone(&target.table));
         let into = Target::new(database, table, &names, target.intake.clone())?;
         let written = into.new_points(&converted(&into, &arrays)?, i64::MIN)?;
-        let new = rows_of(&target.table, &written)?;
-        let columns = target.table.columns.iter().enumerate().map(|(at, column)| {
-            let is_set = names.contains(&column.name);
-            let column = if is_set {
-                Arc::clone(new.column(at))
-            } else {
-                take(there.column(at), &picks, None)?
-            };
-            Ok(column)
-        });
-        let rows = RecordBatch::try_new(there.schema(), columns.collect::<Result<_>>()?)?;
-        if has_row_constraints(&target.table) {
+        let whole_rows = || {
+            let new = rows_of(&target.table, &written)?;
+            let columns = target.table.columns.iter().enumerate().map(|(at, column)| {
+                Arc::clone(if names.contains(&column.name) { &new } else { &there }.column(at))
+            });
+            Ok::<_, Error>(RecordBatch::try_new(there.schema(), columns.collect())?)
+        };
+        let is_checked = has_row_constraints(&target.table);
+        let rows = (is_checked || insertion.has_returning).then(whole_rows).transpose()?;
+        if let Some(rows) = rows.as_ref().filter(|_| is_checked) {
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            check_hypertable_rows(self, &target.table, &rows, &names).await?;
+            check_hypertable_rows(self, &target.table, rows, &names).await?;
         }
         let written = if assignments.all.is_empty() { Vec::new() } else { written };
         Ok(Assigned { numbers, written, rows })
@@ -401,6 +404,16 @@ struct NewValues {
 }
 
 impl Insertion<'_> {
+    /// Returns the outcome of writing rows, of which `whole` tells all columns.
+    fn storing(
+        &self,
+        written: Vec<Points>,
+        whole: impl FnOnce(&[Points]) -> Result<RecordBatch>,
+    ) -> Result<Outcome> {
+        let rows = self.has_returning.then(|| whole(&written)).transpose()?;
+        Ok(Outcome { count: written.iter().map(Points::rows).sum(), written, rows })
+    }
+
     fn by_formulas(
         &self,
         session: &Session,
@@ -458,14 +471,20 @@ struct Assigned {
     /// Which of those it was asked for.
     numbers: Vec<usize>,
     written: Vec<Points>,
-    rows: RecordBatch,
+    /// Their whole rows, if RETURNING or a constraint reads them.
+    rows: Option<RecordBatch>,
 }
 
-impl Present {
-    /// Returns where the row of each key is.
-    fn places(&self) -> HashMap<(&[u8], i64), u32> {
-        self.points.iter().flat_map(keys).zip(0..).collect()
+/// Returns where the row of each key is.
+fn places(points: &[Points]) -> HashMap<(&[u8], i64), u32> {
+    points.iter().flat_map(keys).zip(0..).collect()
+}
+
+fn picked(rows: &RecordBatch, numbers: &[u32]) -> Result<RecordBatch> {
+    if numbers.iter().copied().eq(0..rows.num_rows() as u32) {
+        return Ok(rows.clone());
     }
+    Ok(take_record_batch(rows, &UInt32Array::from(numbers.to_vec()))?)
 }
 
 /// Returns the condition that holds for all rows with the keys of others, and for few besides, with its parameters.
@@ -520,19 +539,17 @@ fn selected(points: &[Points], rows: &[u32]) -> Vec<Points> {
 }
 
 /// Leaves out rows whose keys are taken, by those that are there or by others before them.
-fn new_ones(target: &Target, points: &[Points], present: &Present) -> Result<Outcome> {
-    let mut taken: HashSet<(&[u8], i64)> = present.points.iter().flat_map(keys).collect();
+fn new_ones(points: &[Points], present: &[Points]) -> Vec<Points> {
+    let mut taken: HashSet<(&[u8], i64)> = present.iter().flat_map(keys).collect();
     let rows = points.iter().flat_map(keys).zip(0..);
     let rows: Vec<u32> = rows.filter(|(key, _)| taken.insert(*key)).map(|(_, row)| row).collect();
-    let written = selected(points, &rows);
-    let rows = rows_of(&target.table, &written)?;
-    Ok(Outcome { written, rows })
+    selected(points, &rows)
 }
 
 /// Returns rows as each is once it is stored: columns that are not inserted keep the value of the row with its key.
-fn merged(target: &Target, points: &[Points], present: &Present) -> Result<Outcome> {
-    let (places, proposed) = (present.places(), rows_of(&target.table, points)?);
-    let columns = &target.table.columns;
+fn merged(target: &Target, points: &[Points], present: &[Points]) -> Result<RecordBatch> {
+    let (places, proposed) = (places(present), rows_of(&target.table, points)?);
+    let (there, columns) = (rows_of(&target.table, present)?, &target.table.columns);
     let stored: Vec<bool> =
         columns.iter().map(|column| target.stored().any(|one| one.id == column.id)).collect();
     // Where each row's other columns are: in the row there was, else they are NULL as in the first of its key.
@@ -549,9 +566,8 @@ fn merged(target: &Target, points: &[Points], present: &Present) -> Result<Outco
         if *is_stored {
             return Ok(Arc::clone(new));
         }
-        let values: [&dyn Array; 2] = [present.rows.column(at).as_ref(), new.as_ref()];
+        let values: [&dyn Array; 2] = [there.column(at).as_ref(), new.as_ref()];
         Ok(interleave(&values, &from)?)
     });
-    let rows = RecordBatch::try_new(proposed.schema(), columns.collect::<Result<_>>()?)?;
-    Ok(Outcome { written: points.to_vec(), rows })
+    Ok(RecordBatch::try_new(proposed.schema(), columns.collect::<Result<_>>()?)?)
 }

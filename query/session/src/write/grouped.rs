@@ -15,11 +15,11 @@ use meta::RateGroup;
 use model::Points;
 use runtime::access::Need;
 use runtime::database::commit_groups::{self, Outcome};
+use runtime::database::row_changes::points_of;
 use sql::visit::visit_expressions;
 use values::error::Result;
 
 use crate::state::Session;
-use crate::state::transaction::held::points_of;
 use crate::write::change::{Computed, keys};
 use crate::write::commit::with_hint;
 use crate::write::conflict::resolve_among;

@@ -22,13 +22,14 @@ use model::points::{POINTS_ROWS_MAX, PointsColumn, array_bytes};
 use model::schema::TIME_ZONE;
 use model::time::{DAY_NS, Span};
 use model::{Column, ColumnKind, Points, TableSchema};
+use runtime::database::row_changes::points_bytes;
 use values::error::{Error, Result, nearest};
 use values::floats::with_one_nan;
 use values::geometry;
 use values::time_zone::Zone;
 
 use crate::state::Session;
-use crate::state::transaction::held::{Holder, LOAD_BYTES_MAX, points_bytes, writes};
+use crate::state::transaction::held::{Holder, LOAD_BYTES_MAX, writes};
 use crate::write::defaults::Defaults;
 use crate::write::insert::{convert, in_column};
 use catalog::deferred::catalog_conflict;

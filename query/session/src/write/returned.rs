@@ -137,6 +137,7 @@ pub fn by_formulas(
         zone: session.zone(),
         dialect: session.dialect(),
         template: session.database().template(),
+        memory: session.database().formula_memory(),
         state: &|| session.state().ok(),
     };
     let compute = || session.formulas.compute(expressions, &scope);
@@ -146,6 +147,9 @@ pub fn by_formulas(
 /// Returns rows whose instants are in the session's zone.
 pub(super) fn in_zone(session: &Session, rows: &RecordBatch) -> Result<RecordBatch> {
     let schema = catalog::in_zone(&rows.schema(), &session.zone());
+    if Arc::ptr_eq(&schema, rows.schema_ref()) {
+        return Ok(rows.clone());
+    }
     let columns = rows.columns().iter().zip(schema.fields());
     let columns = columns.map(|(values, field)| cast(values, field.data_type()));
     let columns = columns.collect::<std::result::Result<_, _>>()?;
@@ -236,9 +240,11 @@ pub fn rows_of(table: &TableSchema, points: &[Points]) -> Result<RecordBatch> {
     let schema = values::declared::schema(table);
     let typed =
         columns.zip(schema.fields()).zip(&table.columns).map(|((stored, field), column)| {
+            let stored = stored?;
             Ok(match column.exact_type {
-                Some(_) => from_stored(&stored?, field.data_type())?,
-                None => cast(&stored?, field.data_type())?,
+                Some(_) => from_stored(&stored, field.data_type())?,
+                None if stored.data_type() == field.data_type() => stored,
+                None => cast(&stored, field.data_type())?,
             })
         });
     let columns = typed.collect::<Result<Vec<_>>>()?;
@@ -246,7 +252,7 @@ pub fn rows_of(table: &TableSchema, points: &[Points]) -> Result<RecordBatch> {
 }
 
 fn tag_values(tag: ColumnId, points: &[Points]) -> ArrayRef {
-    let mut texts = StringBuilder::new();
+    let mut texts = StringBuilder::with_capacity(points.iter().map(Points::rows).sum(), 0);
     for points in points {
         let of_series: Vec<Option<&str>> =
             points.series.iter().map(|key| series_key::tag(key, tag)).collect();

@@ -12,12 +12,13 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use execution::table::context::{OpenedScan, ScanObserver, TransactionScans};
 use model::{Points, TableId, TableSchema, TimeRange};
 use parking_lot::Mutex;
+use runtime::database::row_changes::points_bytes;
 use sql::statement::Statement;
 use values::error::Result;
 
 use crate::state::Session;
 use crate::state::transaction::digest::Digest;
-use crate::state::transaction::held::{points_bytes, reserve};
+use crate::state::transaction::held::reserve;
 use crate::state::transaction::{Scope, TransactionState};
 
 /// How long the writers of a database wait for the COMMIT of a transaction that has copied a table.

@@ -7,9 +7,8 @@ use cluster::UncommittedChange;
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::arrow::row::{RowConverter, SortField};
+use runtime::database::row_changes::{is_write, points_of};
 use values::error::Result;
-
-use crate::state::transaction::held::{is_write, points_of};
 
 /// Up to so many rows can be looked for one by one. More can only be compared as a whole.
 const HASHES_MAX: usize = 1 << 20;

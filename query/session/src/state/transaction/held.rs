@@ -7,13 +7,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cluster::{Cluster, Consistency, RowChange, SpillFile, UncommittedChange};
-use datafusion::arrow::array::Array;
-use datafusion::arrow::compute::concat;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use execution::storage_error::storage_error;
-use model::points::{POINTS_ROWS_MAX, PointsColumn, SeriesDictionary, array_bytes};
 use model::{DatabaseId, Points, TableId, TableSchema};
 use parking_lot::{Mutex, MutexGuard};
+use runtime::database::row_changes::{bytes_of, merged, points_of};
 use values::error::{Error, Result};
 
 /// The most bytes that a transaction holds in memory.
@@ -26,12 +24,8 @@ const SPILLED_BYTES_MIN: usize = 1 << 20;
 pub(crate) const LOAD_BYTES_MAX: usize = 128 << 20;
 /// Small batches are merged whenever so many have come.
 const UNMERGED_MAX: usize = 256;
-/// The most bytes of a merged batch.
-const MERGED_BYTES_MAX: usize = 4 << 20;
 /// Arrow's builders allocate room for so many rows at least.
 const BUILDER_ROWS: usize = 1_024;
-/// About what an array takes beside its values.
-const ARRAY_BYTES: usize = 192;
 /// The hint for a transaction that is too large.
 const SMALLER: &str = "commit more often, or load with autocommit on";
 
@@ -306,90 +300,4 @@ pub(crate) fn shrunk(points: Points) -> Points {
         return points;
     }
     points.select(&(0..points.rows() as u32).collect::<Vec<_>>())
-}
-
-/// Returns the rows that a change names one by one.
-pub(crate) fn points_of(change: &UncommittedChange) -> Option<&Points> {
-    match &change.change {
-        RowChange::Write(points) | RowChange::DeleteRows(points) => Some(points),
-        RowChange::Spilled(_) | RowChange::DeleteMatching { .. } | RowChange::Fill { .. } => None,
-    }
-}
-
-/// Returns a change of the same kind with other rows.
-pub(crate) fn with_points(change: &UncommittedChange, points: Points) -> UncommittedChange {
-    let kind = if is_write(change) { RowChange::Write } else { RowChange::DeleteRows };
-    UncommittedChange { database: change.database, change: kind(Arc::new(points)) }
-}
-
-pub(crate) fn is_write(change: &UncommittedChange) -> bool {
-    matches!(change.change, RowChange::Write(_))
-}
-
-fn bytes_of(change: &UncommittedChange) -> usize {
-    match &change.change {
-        RowChange::Spilled(rows) => ARRAY_BYTES + rows.memory_bytes(),
-        _ => points_of(change).map_or(ARRAY_BYTES, points_bytes),
-    }
-}
-
-/// Returns about how much memory a batch takes.
-pub(crate) fn points_bytes(points: &Points) -> usize {
-    let fields = points.fields.iter().map(|field| array_bytes(&field.values) + ARRAY_BYTES);
-    let keys = points.series.iter().map(|key| key.len() + size_of::<Box<[u8]>>());
-    let rows = points.rows() * (size_of::<i64>() + size_of::<u32>());
-    fields.chain(keys).sum::<usize>() + rows + ARRAY_BYTES
-}
-
-/// Merges consecutive small changes of a table that are of one kind and name the same columns.
-pub(crate) fn merged(mut changes: Vec<UncommittedChange>) -> Result<Vec<UncommittedChange>> {
-    changes.sort_by_key(UncommittedChange::table);
-    let (mut all, mut rest) = (Vec::new(), changes.as_slice());
-    while let Some(first) = rest.first() {
-        let (mut rows, mut bytes) = (0, 0);
-        let alike = rest.iter().take_while(|next| are_alike(first, next)).filter_map(points_of);
-        let fitting = alike.take_while(|points| {
-            rows += points.rows();
-            bytes += points_bytes(points);
-            rows <= POINTS_ROWS_MAX && bytes <= MERGED_BYTES_MAX
-        });
-        let run: Vec<&Points> = fitting.collect();
-        all.push(if run.len() > 1 {
-            with_points(first, concatenated(&run)?)
-        } else {
-            first.clone()
-        });
-        rest = &rest[run.len().max(1)..];
-    }
-    Ok(all)
-}
-
-fn are_alike(one: &UncommittedChange, other: &UncommittedChange) -> bool {
-    let (Some(left), Some(right)) = (points_of(one), points_of(other)) else { return false };
-    let id = |field: &PointsColumn| field.id;
-    is_write(one) == is_write(other)
-        && left.table == right.table
-        && left.fields.iter().map(id).eq(right.fields.iter().map(id))
-}
-
-fn concatenated(run: &[&Points]) -> Result<Points> {
-    let mut series = SeriesDictionary::default();
-    let mut row_series = Vec::new();
-    for points in run {
-        let numbers: Vec<u32> = points.series.iter().map(|key| series.number(key)).collect();
-        row_series.extend(points.row_series.iter().map(|number| numbers[*number as usize]));
-    }
-    let fields = run[0].fields.iter().enumerate().map(|(at, field)| {
-        let values: Vec<&dyn Array> =
-            run.iter().map(|points| points.fields[at].values.as_ref()).collect();
-        Ok(PointsColumn { values: concat(&values)?, ..field.clone() })
-    });
-    Ok(Points {
-        table: run[0].table,
-        keyless: run[0].keyless,
-        series: series.into_keys(),
-        row_series,
-        times: run.iter().flat_map(|points| points.times.iter().copied()).collect(),
-        fields: fields.collect::<Result<_>>()?,
-    })
 }
