@@ -1,4 +1,4 @@
-"""PostgreSQL and MariaDB as databases to move from, each on a free port and in a directory of its own."""
+"""PostgreSQL, MariaDB and MySQL as databases to move from, each on a free port and in a directory of its own."""
 
 import contextlib
 import getpass
@@ -14,6 +14,7 @@ import psycopg
 import servers
 
 PASSWORD = "it's s3cret"
+MYSQL = pathlib.Path.home() / ".cache/cnosdb/mysql"
 
 
 @contextlib.contextmanager
@@ -35,24 +36,50 @@ def pgbench(db, *arguments):
 
 
 class Mariadb:
+    SERVER, CLIENT = "sbin/mariadbd", "bin/mariadb"
+
     def __init__(self, stack, *options):
-        installer = shutil.which("mariadb-install-db", path=f"{os.environ['PATH']}:{servers.UNPACKED}/usr/bin")
-        assert installer, "make test installs MariaDB"
-        self.base = pathlib.Path(installer).resolve().parent.parent
+        self.base = self.find()
         folder = stack.enter_context(tempfile.TemporaryDirectory())
         reserved = stack.enter_context(socket.socket())
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         reserved.bind(("127.0.0.1", 0))
         self.port, self.socket = reserved.getsockname()[1], f"{folder}/socket"
         common = ["--no-defaults", f"--basedir={self.base}", f"--datadir={folder}/data", f"--tmpdir={folder}"]
-        common += ["--innodb-log-file-size=4M", "--innodb-use-native-aio=0", "--skip-name-resolve"]
-        subprocess.run([installer, *common, "--auth-root-authentication-method=normal", "--skip-test-db", "--force"], check=True, capture_output=True)
+        common += ["--innodb-use-native-aio=0", "--skip-name-resolve"]
+        common += self.initialize(common)
         listen = ["--bind-address=127.0.0.1", f"--port={self.port}", f"--socket={self.socket}", f"--user={getpass.getuser()}"]
-        server = stack.enter_context(subprocess.Popen([self.base / "sbin/mariadbd", *common, *listen, *options], stderr=subprocess.PIPE, text=True))
+        server = stack.enter_context(subprocess.Popen([self.base / self.SERVER, *common, *listen, *options], stderr=subprocess.PIPE, text=True))
         stack.callback(server.kill)
         assert any("ready for connections" in line for line in server.stderr)
         threading.Thread(target=server.stderr.read, daemon=True).start()
 
+    def find(self):
+        installer = shutil.which("mariadb-install-db", path=f"{os.environ['PATH']}:{servers.UNPACKED}/usr/bin")
+        assert installer, "make test installs MariaDB"
+        return pathlib.Path(installer).resolve().parent.parent
+
+    def initialize(self, common):
+        """Makes the data directory. Returns further options of the server."""
+        own = ["--innodb-log-file-size=4M"]
+        options = ["--auth-root-authentication-method=normal", "--skip-test-db", "--force"]
+        subprocess.run([self.base / "bin/mariadb-install-db", *common, *own, *options], check=True, capture_output=True)
+        return own
+
     def execute(self, statements):
-        client = [self.base / "bin/mariadb", "--no-defaults", f"--socket={self.socket}", "--user=root", "--default-character-set=utf8mb4"]
+        client = [self.base / self.CLIENT, "--no-defaults", f"--socket={self.socket}", "--user=root", "--default-character-set=utf8mb4"]
         subprocess.run(client, input=statements.encode(), check=True)
+
+
+class Mysql(Mariadb):
+    SERVER, CLIENT = "bin/mysqld", "bin/mysql"
+
+    def find(self):
+        if not (MYSQL / self.SERVER).exists():
+            channel = ["--override-channels", "-c", "conda-forge"]
+            subprocess.run(["micromamba", "create", "-y", "-q", "-p", MYSQL, *channel, "mysql-server", "mysql-client"], check=True)
+        return MYSQL
+
+    def initialize(self, common):
+        subprocess.run([self.base / self.SERVER, *common, "--initialize-insecure"], check=True, capture_output=True)
+        return ["--mysqlx=off", "--sql-mode="]

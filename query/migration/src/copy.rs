@@ -18,7 +18,7 @@ use crate::options::Options;
 use crate::plan::{Enum, Plan, Step, Table};
 use crate::postgres::client::{Client, Mode};
 use crate::target::{Row, Target};
-use crate::{mysql, postgres};
+use crate::{cut_over, mysql, postgres};
 
 /// The classes of SQLSTATE by which CnosDB refuses a definition for good.
 const REFUSALS: [&str; 6] = ["0A", "22", "23", "3F", "42", "54"];
@@ -93,11 +93,19 @@ impl Snapshot {
         }
         if let Reader::Postgres(client) = &mut reader {
             postgres::lock(client, &unfinished).await?;
+            if follows.slot.is_empty() {
+                for table in &plan.tables {
+                    cut_over::compare_counts(target.as_ref(), client, table).await?;
+                }
+            }
         }
         define_enums(target, &plan.enums).await?;
         let mut rows_count = 0;
         for table in unfinished {
             table.notices.iter().for_each(|notice| tell(target, table, notice));
+            if table.series.is_some() && target.oldest_kept_ns().is_some() {
+                tell(target, table, "rows that are older than the database's TTL are left out");
+            }
             let mut load = Load::begin(target, table, &follows).await?;
             let read = match &mut reader {
                 Reader::Postgres(client) => client.copy_out(&table.query, &mut load).await,
@@ -152,12 +160,13 @@ pub(crate) async fn unfinished<'a>(
 
 /// Refuses a followed table whose columns have changed in a way that the stream has not shown.
 fn check_columns(table: &Table, entry: &Entry, slot: &str) -> Result<()> {
-    let is_replaced = entry.types.iter().any(|(column, (_, _, number))| {
-        table.types.get(column).is_some_and(|(_, _, now)| now != number)
-    });
-    let is_behind = slot.is_empty()
-        && table.types.iter().any(|(column, now)| entry.types.get(column) != Some(now));
-    if entry.state < State::Done && (is_replaced || is_behind) {
+    if entry.state == State::Done {
+        return Ok(());
+    }
+    if !entry.follows.slot.is_empty() {
+        entry.revision.check(&table.revision).map_err(|reason| needs_copy(&table.name, &reason))?;
+    }
+    if slot.is_empty() && entry.types != table.types {
         return Err(needs_copy(&table.name, "its columns differ from those in PostgreSQL"));
     }
     Ok(())
@@ -181,10 +190,14 @@ pub(crate) async fn define_enums(target: &Arc<dyn Target>, enums: &[Enum]) -> Re
         }
         let query = "SELECT label::text FROM unnest(enum_range(NULL::{0})) AS labels (label)";
         let here = target.run(query, &[&Fragment::name(&one.name)]).await?;
+        let mut theirs = one.labels.iter();
         if let Some(gone) =
-            here.iter().flatten().flatten().find(|label| !one.labels.contains(label))
+            here.iter().flatten().flatten().find(|label| !theirs.any(|other| other == *label))
         {
-            let message = format!("enum \"{}\" has no label \"{gone}\" in PostgreSQL", one.name);
+            let message = format!(
+                "in PostgreSQL, enum \"{}\" has no label \"{gone}\" at its place",
+                one.name
+            );
             return Err(Error::new(OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 .hint("drop the type and its tables here, and they are copied again"));
         }
@@ -231,7 +244,15 @@ async fn complete(
         })
     };
     let mut notices = String::new();
-    for step in repeated.iter().chain(steps) {
+    let mut column_steps = Vec::new();
+    if let Some(here) = here.as_ref().filter(|_| ends_move) {
+        column_steps = cut_over::column_steps(here, table);
+        for notice in cut_over::surplus_notices(here, table) {
+            tell(target, table, &notice);
+            notices.extend([&notice, "\n"]);
+        }
+    }
+    for step in column_steps.iter().chain(repeated).chain(steps) {
         if !step.creates.as_ref().is_some_and(exists)
             && let Some(notice) = attempt(target, step).await?
         {

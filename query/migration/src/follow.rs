@@ -2,13 +2,14 @@
 //!
 //! Invariants: a batch is whole transactions of the publisher, and commits here as one, with its
 //! position. The slot is told only positions that are committed here. Each table skips the
-//! transactions that its own copy has, so tables may be copied at different times.
+//! transactions that its own copy has, so tables may be copied at different times. No change
+//! that follows an `ALTER TABLE` commits before the revisions of the tables are checked.
 
 mod changes;
 pub(crate) mod subscription;
 mod table;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,13 +23,17 @@ use crate::endpoint::{LOGIN_TIMEOUT, silent_for, within};
 use crate::postgres::catalog::hypertable_of;
 use crate::postgres::client::{Client, Mode, malformed};
 use crate::postgres::pgoutput::{self, Change, Lsn, Message, Relation};
-use crate::postgres::wait_until_visible;
+use crate::postgres::{revision, wait_until_visible};
 use crate::target::Target;
 
 /// A batch ends with the first transaction that exceeds one of these.
 const BATCH_TIME: Duration = Duration::from_millis(200);
 const BATCH_BYTES: usize = 8 << 20;
+/// Changes are in memory so many times: as values, and as the text of a statement.
+const MEMORY_FACTOR: usize = 2;
+const RESERVATION_STEP: usize = 256 << 10;
 /// How often the publisher is asked for a sign of life, and a position without changes is stored.
+/// Revisions are checked at least as often, while the log grows.
 const STATUS_INTERVAL: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 const LOG_END: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
@@ -47,6 +52,7 @@ pub struct Batch {
 /// A running stream of changes. Its user repeats: `wait`, BEGIN, `write_batch`, COMMIT, `confirm`.
 pub struct Follower<'a> {
     subscription: &'a Subscription,
+    target: Arc<dyn Target>,
     stream: Client,
     queries: Client,
     tables: BTreeMap<u32, FollowedTable>,
@@ -60,8 +66,11 @@ pub struct Follower<'a> {
     stored: Lsn,
     /// Whether the publisher has a table or a column that needs a new start.
     is_outdated: bool,
-    /// The first commit, also an empty one, shows that the last error is over.
-    has_committed: bool,
+    /// The transactions of this batch that have described a relation, as the first after an `ALTER TABLE` does.
+    describing: BTreeSet<u32>,
+    /// Whether the last batch has checked the revisions. If not, another one follows, also an empty one.
+    is_checked: bool,
+    check_due: Instant,
     status_due: Instant,
     unanswered: Duration,
 }
@@ -83,6 +92,7 @@ impl<'a> Follower<'a> {
             Ok(Self {
                 subscription,
                 stream: subscription.stream(stored, &mut queries).await?,
+                target,
                 queries,
                 tables,
                 relations: HashMap::new(),
@@ -92,7 +102,9 @@ impl<'a> Follower<'a> {
                 received: stored,
                 stored,
                 is_outdated: false,
-                has_committed: false,
+                describing: BTreeSet::new(),
+                is_checked: false,
+                check_due: Instant::now(),
                 status_due: Instant::now(),
                 unanswered: Duration::ZERO,
             })
@@ -106,7 +118,7 @@ impl<'a> Follower<'a> {
             let mut deadline = Instant::now() + STATUS_INTERVAL;
             while self.open.is_none() {
                 if Instant::now() >= deadline {
-                    if self.received > self.stored || !self.has_committed {
+                    if self.received > self.stored || !self.is_checked {
                         break;
                     }
                     deadline = Instant::now() + STATUS_INTERVAL;
@@ -129,20 +141,27 @@ impl<'a> Follower<'a> {
                     .await?
                 {
                     Some(Message::Change(oid, change)) => {
+                        let reserved = usize::next_multiple_of(bytes, RESERVATION_STEP);
                         bytes += self.change(oid, change).await?;
+                        if bytes > reserved {
+                            self.target.reserve(
+                                bytes.next_multiple_of(RESERVATION_STEP) * MEMORY_FACTOR,
+                            )?;
+                        }
                         changes_count += 1;
                     }
                     Some(Message::Truncate(oids)) => self.truncate(&oids).await?,
                     _ => {}
                 }
                 if self.is_outdated {
-                    return Ok(None);
+                    return self.target.reserve(0).map(|()| None);
                 }
                 if bytes >= BATCH_BYTES {
                     self.flush().await?;
                     (deadline, bytes) = (Instant::now(), 0);
                 }
             }
+            self.check_revisions().await?;
             self.flush().await?;
             let end = within(LOGIN_TIMEOUT, self.queries.value(LOG_END)).await??;
             let lag_bytes =
@@ -153,8 +172,25 @@ impl<'a> Follower<'a> {
 
     /// Tells the publisher that the last batch is committed.
     pub async fn confirm(&mut self) -> Result<()> {
-        (self.stored, self.has_committed) = (self.received, true);
+        self.stored = self.received;
         self.send_status().await
+    }
+
+    async fn check_revisions(&mut self) -> Result<()> {
+        self.is_checked = !self.describing.is_empty() || Instant::now() >= self.check_due;
+        if !self.is_checked {
+            return Ok(());
+        }
+        for transaction_id in std::mem::take(&mut self.describing) {
+            wait_until_visible(&mut self.queries, transaction_id).await?;
+        }
+        let oids: Vec<_> = self.tables.keys().copied().collect();
+        let publications = &self.subscription.publications;
+        for (oid, now) in revision::read(&mut self.queries, &oids, publications).await? {
+            self.tables.get_mut(&oid).ok_or_else(malformed)?.revise(now).await?;
+        }
+        self.check_due = Instant::now() + STATUS_INTERVAL;
+        Ok(())
     }
 
     async fn send_status(&mut self) -> Result<()> {
@@ -192,6 +228,7 @@ impl<'a> Follower<'a> {
             Message::Relation(oid, relation) => {
                 self.relations.insert(oid, Arc::new(relation));
                 self.parents.remove(&oid);
+                self.describing.insert(self.transaction_id);
             }
             Message::Ignored => {}
             change => return Ok(Some(change)),
@@ -252,6 +289,6 @@ impl<'a> Follower<'a> {
         for table in self.tables.values_mut() {
             table.flush().await?;
         }
-        Ok(())
+        self.target.reserve(0)
     }
 }

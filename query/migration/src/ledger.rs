@@ -10,10 +10,12 @@ use values::error::{Error, Result};
 
 use crate::plan::{ColumnTypes, Table};
 use crate::postgres::pgoutput::Lsn;
+use crate::postgres::revision::Revision;
 use crate::target::{Row, Target};
 
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS cnosdb_copies (table_name text PRIMARY KEY, \
-    state text, row_count bigint, notices text, origin text, attempt text, slot text, lsn text, column_types text) USING heap";
+    state text, row_count bigint, notices text, origin text, attempt text, slot text, lsn text, \
+    column_types text, revision text) USING heap";
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum State {
@@ -47,6 +49,7 @@ pub(crate) struct Entry {
     pub(crate) origin: String,
     pub(crate) follows: Follows,
     pub(crate) types: ColumnTypes,
+    pub(crate) revision: Revision,
 }
 
 #[derive(Clone, Copy)]
@@ -61,7 +64,7 @@ impl Ledger<'_> {
     }
 
     pub(crate) async fn entry(self, table: &str) -> Result<Option<Entry>> {
-        let query = "SELECT state, origin, slot, lsn, column_types FROM cnosdb_copies WHERE table_name = {0}";
+        let query = "SELECT state, origin, slot, lsn, column_types, revision FROM cnosdb_copies WHERE table_name = {0}";
         let rows = self.0.run(query, &[&Fragment::text(table)]).await?;
         let damaged = || {
             Error::new(
@@ -84,10 +87,11 @@ impl Ledger<'_> {
             &follows.slot,
             &follows.from.to_string(),
             &types,
+            &serde_json::json!(table.revision).to_string(),
         ]
         .map(|value| Fragment::text(value));
         let insert = "INSERT INTO cnosdb_copies VALUES \
-            ({0}, 'loading', 0, {1}, {2}, gen_random_uuid()::text, {3}, {4}, {5}) RETURNING attempt";
+            ({0}, 'loading', 0, {1}, {2}, gen_random_uuid()::text, {3}, {4}, {5}, {6}) RETURNING attempt";
         self.0.run("DELETE FROM cnosdb_copies WHERE table_name = {0}", &[&values[0]]).await?;
         Ok(self.0.run(insert, &values.each_ref()).await?.into_iter().flatten().flatten().collect())
     }
@@ -129,10 +133,18 @@ impl Ledger<'_> {
         let types = Fragment::text(&serde_json::json!(types).to_string());
         self.0.run(update, &[&types, &Fragment::text(table)]).await.map(drop)
     }
+
+    pub(crate) async fn set_revision(self, table: &str, revision: &Revision) -> Result<()> {
+        let update = "UPDATE cnosdb_copies SET revision = {0} WHERE table_name = {1}";
+        let revision = Fragment::text(&serde_json::json!(revision).to_string());
+        self.0.run(update, &[&revision, &Fragment::text(table)]).await.map(drop)
+    }
 }
 
 fn decode(row: &Row) -> Option<Entry> {
-    let [Some(state), Some(origin), Some(slot), Some(lsn), Some(types)] = row.as_slice() else {
+    let [Some(state), Some(origin), Some(slot), Some(lsn), Some(types), Some(revision)] =
+        row.as_slice()
+    else {
         return None;
     };
     let states = [State::Loading, State::Loaded, State::Indexed, State::Done];
@@ -141,5 +153,6 @@ fn decode(row: &Row) -> Option<Entry> {
         origin: origin.clone(),
         follows: Follows { slot: slot.clone(), from: Lsn::parse(lsn).ok()? },
         types: serde_json::from_str(types).ok()?,
+        revision: serde_json::from_str(revision).ok()?,
     })
 }

@@ -1,4 +1,4 @@
-//! Stores the rows of one table in parts. The next part is read while one is stored.
+//! Stores the rows of one table in parts. The next part is read while others are stored.
 
 use std::sync::Arc;
 
@@ -13,15 +13,21 @@ use crate::target::Target;
 
 /// Rows are stored each time their text has so many bytes.
 pub(crate) const PART_BYTES: usize = 4 << 20;
+/// With room for the row that fills it.
+const PART_CAPACITY: usize = PART_BYTES + (64 << 10);
 
 pub(crate) struct Load {
     /// Rows in COPY's text format.
     pub(crate) part: Vec<u8>,
-    destination: Arc<Destination>,
-    storing: JoinSet<Result<u64>>,
+    target: Arc<dyn Target>,
+    /// Each stores one part at a time, and returns from `storing`.
+    idle: Vec<Destination>,
+    storing: JoinSet<Result<(Destination, u64)>>,
+    largest_part_bytes: usize,
     rows_count: u64,
 }
 
+#[derive(Clone)]
 struct Destination {
     target: Arc<dyn Target>,
     table: String,
@@ -36,6 +42,7 @@ impl Load {
         table: &Table,
         follows: &Follows,
     ) -> Result<Self> {
+        target.reserve(PART_CAPACITY)?;
         let ledger = Ledger(target.as_ref());
         if target.relation(&table.name).is_some()
             && ledger.entry(&table.name).await?.is_some_and(|entry| entry.state == State::Loading)
@@ -50,9 +57,16 @@ impl Load {
         let columns = table.columns.iter().map(|column| column.name.clone()).collect();
         let destination =
             Destination { target: Arc::clone(target), table: table.name.clone(), columns, attempt };
+        let mut idle = vec![destination.clone()];
+        // Such parts cannot conflict, so one is parsed while another commits.
+        if table.series.is_some() && table.key.is_empty() {
+            idle.push(Destination { target: target.another()?, ..destination });
+        }
         Ok(Self {
-            part: Vec::new(),
-            destination: Arc::new(destination),
+            part: Vec::with_capacity(PART_CAPACITY),
+            target: Arc::clone(target),
+            idle,
+            largest_part_bytes: PART_BYTES,
             storing: JoinSet::new(),
             rows_count: 0,
         })
@@ -61,32 +75,50 @@ impl Load {
     /// Notes that the part ends with a whole row.
     pub(crate) async fn end_row(&mut self) -> Result<()> {
         if self.part.len() >= PART_BYTES {
-            self.settle().await?;
-            let (destination, part) =
-                (Arc::clone(&self.destination), std::mem::take(&mut self.part));
-            self.storing.spawn(async move { destination.store(&part, State::Loading).await });
+            let destination = self.take_idle().await?;
+            self.largest_part_bytes = self.largest_part_bytes.max(self.part.len());
+            // A row that overfills a part has also grown the buffer of the connection.
+            let excess = self.largest_part_bytes - PART_BYTES;
+            let storing_bytes = (self.storing.len() + 1) * self.largest_part_bytes;
+            self.target.reserve(storing_bytes + excess + PART_CAPACITY)?;
+            let part = std::mem::replace(&mut self.part, Vec::with_capacity(PART_CAPACITY));
+            self.storing.spawn(destination.store(part, State::Loading));
         }
         Ok(())
     }
 
     /// Stores the last rows if all were `read`. Returns the number of all.
-    pub(crate) async fn finish(mut self, read: Result<()>) -> Result<u64> {
-        self.settle().await?;
+    pub(crate) async fn finish(mut self, mut read: Result<()>) -> Result<u64> {
+        while !self.storing.is_empty() {
+            read = read.and(self.settle_one().await);
+        }
         read?;
-        Ok(self.rows_count + self.destination.store(&self.part, State::Loaded).await?)
+        let destination = self.take_idle().await?;
+        let (_, last_count) = destination.store(self.part, State::Loaded).await?;
+        self.target.reserve(0)?;
+        Ok(self.rows_count + last_count)
     }
 
-    async fn settle(&mut self) -> Result<()> {
+    async fn take_idle(&mut self) -> Result<Destination> {
+        if self.idle.is_empty() {
+            self.settle_one().await?;
+        }
+        self.idle.pop().ok_or_else(|| Error::internal("a load goes on after its error"))
+    }
+
+    async fn settle_one(&mut self) -> Result<()> {
         if let Some(stored) = self.storing.join_next().await {
-            self.rows_count += stored.map_err(Error::internal)??;
+            let (destination, count) = stored.map_err(Error::internal)??;
+            self.idle.push(destination);
+            self.rows_count += count;
         }
         Ok(())
     }
 }
 
 impl Destination {
-    async fn store(&self, part: &[u8], state: State) -> Result<u64> {
-        let Self { target, table, columns, attempt } = self;
+    async fn store(self, part: Vec<u8>, state: State) -> Result<(Self, u64)> {
+        let Self { target, table, columns, attempt } = &self;
         target.run("BEGIN", &[]).await?;
         let count = target.store(table, columns, part).await.map_err(|error| {
             if !is_of_value(&error) {
@@ -98,7 +130,7 @@ impl Destination {
         })?;
         Ledger(target.as_ref()).add_rows(table, attempt, count, state).await?;
         target.run("COMMIT", &[]).await?;
-        Ok(count)
+        Ok((self, count))
     }
 }
 

@@ -10,6 +10,8 @@ pub struct Options {
     pub(crate) tables: Vec<String>,
     /// Patterns of `table.column`.
     as_text: Vec<String>,
+    /// Patterns of tables whose number of rows may differ at the end of a move.
+    pub(crate) uncounted: Vec<String>,
     pub(crate) series: Vec<(String, Series)>,
 }
 
@@ -28,6 +30,7 @@ impl Options {
             "tables" if list(value).is_empty() => return Err(invalid("tables names no table")),
             "tables" => self.tables = list(value),
             "as_text" => self.as_text = list(value),
+            "uncounted" => self.uncounted = list(value),
             "series" => {
                 let all = value.trim().split_inclusive(')').map(series).collect::<Option<_>>();
                 self.series = all.ok_or_else(|| {
@@ -36,8 +39,9 @@ impl Options {
                 })?;
             }
             _ => {
-                return Err(invalid(format!("unknown option: {name}"))
-                    .hint("options are tables, series, as_text and, for a copy, preview"));
+                return Err(invalid(format!("unknown option: {name}")).hint(
+                    "options are tables, series, as_text and, for a copy, preview and uncounted",
+                ));
             }
         }
         Ok(())

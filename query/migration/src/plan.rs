@@ -10,6 +10,7 @@ use values::error::{Error, Result};
 use values::quoting::{name, text};
 
 use crate::options::{Options, Series, names};
+use crate::postgres::revision::Revision;
 use crate::target::Row;
 
 /// For each column in PostgreSQL: the OID and the modifier of its type, and its own number.
@@ -43,6 +44,8 @@ pub(crate) struct Table {
     pub(crate) origin: String,
     pub(crate) columns: Vec<Column>,
     pub(crate) types: ColumnTypes,
+    pub(crate) revision: Revision,
+    pub(crate) is_uncounted: bool,
     pub(crate) key: Vec<String>,
     pub(crate) key_name: Option<String>,
     pub(crate) series: Option<Series>,
@@ -59,10 +62,10 @@ pub(crate) struct Column {
     pub(crate) name: String,
     pub(crate) type_sql: String,
     pub(crate) is_required: bool,
+    /// An identity counts as one.
+    pub(crate) has_default: bool,
     /// `GENERATED … AS IDENTITY`, with a leading blank.
     pub(crate) identity: String,
-    /// What rows hold that are older than the column, as SQL, if that is known.
-    pub(crate) older_rows: Option<String>,
 }
 
 /// Statements that take effect together, and may be repeated.

@@ -4,6 +4,7 @@ pub(crate) mod catalog;
 pub(crate) mod client;
 mod definitions;
 pub(crate) mod pgoutput;
+pub(crate) mod revision;
 
 use std::time::Duration;
 

@@ -8,11 +8,15 @@ use sql::fragment::Fragment;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
+use crate::expiry::Expiry;
+
 /// The values of a row as strings.
 pub type Row = Vec<Option<String>>;
 
 /// A session in the receiving database, in PostgreSQL's dialect and in UTC.
 pub trait Target: Send + Sync {
+    /// Opens another such session.
+    fn another(&self) -> Result<Arc<dyn Target>>;
     /// Runs a statement, and returns its rows.
     fn execute(&self, statement: Statement) -> BoxFuture<'_, Result<Vec<Row>>>;
     /// Runs `COPY … FROM STDIN`, and returns the number of rows.
@@ -23,6 +27,10 @@ pub trait Target: Send + Sync {
     fn is_referenced(&self, name: &str) -> bool;
     /// Returns whether a subscription of the database has this slot.
     fn has_subscription(&self, slot: &str) -> bool;
+    /// Returns the time before which rows of hypertables have expired, if the database has a TTL.
+    fn oldest_kept_ns(&self) -> Option<i64>;
+    /// Sets how much of the memory of queries the rows take that wait to be stored.
+    fn reserve(&self, bytes: usize) -> Result<()>;
     /// Tells the user something.
     fn notice(&self, message: String);
 }
@@ -54,9 +62,17 @@ impl dyn Target {
         })
     }
 
-    /// Stores rows in COPY's text format.
-    pub(crate) async fn store(&self, table: &str, columns: &[String], rows: &[u8]) -> Result<u64> {
+    /// Stores rows in COPY's text format, without the expired ones.
+    pub(crate) async fn store(
+        &self,
+        table: &str,
+        columns: &[String],
+        mut rows: Vec<u8>,
+    ) -> Result<u64> {
+        if let Some(expiry) = Expiry::of(self, table, columns) {
+            expiry.remove_from(&mut rows);
+        }
         let parts = [&Fragment::name(table), &Fragment::names(columns)];
-        self.copy(Fragment::fill("COPY {0} ({1}) FROM STDIN", &parts).statement()?, rows).await
+        self.copy(Fragment::fill("COPY {0} ({1}) FROM STDIN", &parts).statement()?, &rows).await
     }
 }

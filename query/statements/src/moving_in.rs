@@ -8,12 +8,14 @@ use connectors::{Source, System};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use intake::options::switch;
 use migration::{Endpoint, Follower, Options, Row, Snapshot, Subscription, Target};
 use model::TableSchema;
 use model::sqlstate::{ACTIVE_SQL_TRANSACTION, INVALID_PARAMETER_VALUE};
+use model::time::Span;
 use runtime::access::{Need, Object};
 use runtime::database::running::CopyProgress;
 use session::Session;
@@ -36,6 +38,7 @@ struct TargetSession {
     session: Arc<Session>,
     /// The session that waits for a copy, and what it shows of it.
     client: Option<(Arc<Session>, Arc<CopyProgress>)>,
+    memory: MemoryReservation,
 }
 
 /// Returns whether a statement names another database, by its URL or its connection.
@@ -89,20 +92,9 @@ pub(crate) fn copy<'a>(
             return Ok(rows(RecordBatch::try_new(schema, columns)?));
         }
         // Its own session, so that neither settings nor a transaction stay with the client.
-        let tenant = client.tenant_names().pop();
-        let session = Arc::new(Session::connect(
-            client.database(),
-            client.user_name(),
-            name,
-            tenant.as_deref(),
-        )?);
-        session.set("search_path", Some(&values::quoting::name(name)))?;
+        let session = session_in(client, name)?;
         let progress = client.begin_copy(("COPY FROM", "PROGRAM"), 0);
-        let target = TargetSession {
-            session: Arc::clone(&session),
-            client: Some((Arc::clone(client), progress)),
-        }
-        .set_up()?;
+        let target = TargetSession::open(&session, Some((Arc::clone(client), progress)))?;
         if database.is_none() {
             target
                 .execute(
@@ -114,6 +106,15 @@ pub(crate) fn copy<'a>(
         session.roll_back().await;
         Ok(Output::Affected("COPY", copied?))
     })
+}
+
+/// Opens a session of the same user in a database.
+fn session_in(client: &Session, name: &str) -> Result<Arc<Session>> {
+    let tenant = client.tenant_names().pop();
+    let session =
+        Arc::new(Session::connect(client.database(), client.user_name(), name, tenant.as_deref())?);
+    session.set("search_path", Some(&values::quoting::name(name)))?;
+    Ok(session)
 }
 
 async fn endpoint(session: &Session, copy: &CopyInto) -> Result<Endpoint> {
@@ -148,7 +149,7 @@ pub fn follow(run: &SourceRun) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
         let subscription =
             Subscription::new(&run.name, &run.source, Arc::clone(&run.connection)).await?;
-        let target = TargetSession { session: Arc::clone(&run.session), client: None }.set_up()?;
+        let target = TargetSession::open(&run.session, None)?;
         let mut position = run.position.clone();
         if position.is_empty() {
             position = subscription.create_slot().await?;
@@ -172,13 +173,22 @@ pub fn follow(run: &SourceRun) -> BoxFuture<'_, Result<()>> {
 }
 
 impl TargetSession {
-    fn set_up(self) -> Result<Arc<dyn Target>> {
-        SETTINGS.iter().try_for_each(|(name, value)| self.session.set(name, Some(value)))?;
-        Ok(Arc::new(self))
+    fn open(
+        session: &Arc<Session>,
+        client: Option<(Arc<Session>, Arc<CopyProgress>)>,
+    ) -> Result<Arc<dyn Target>> {
+        SETTINGS.iter().try_for_each(|(name, value)| session.set(name, Some(value)))?;
+        let memory = MemoryConsumer::new("rows of another database")
+            .register(&session.runtime().memory_pool);
+        Ok(Arc::new(Self { session: Arc::clone(session), client, memory }))
     }
 }
 
 impl Target for TargetSession {
+    fn another(&self) -> Result<Arc<dyn Target>> {
+        Self::open(&session_in(&self.session, &self.session.database_name())?, self.client.clone())
+    }
+
     fn execute(&self, statement: Statement) -> BoxFuture<'_, Result<Vec<Row>>> {
         Box::pin(async move {
             let output = execute(&self.session, &statement, &[]).await;
@@ -241,6 +251,17 @@ impl Target for TargetSession {
                 && Source::decode(&record.text)
                     .is_ok_and(|source| source.client_name(&record.name) == slot)
         })
+    }
+
+    fn oldest_kept_ns(&self) -> Option<i64> {
+        match self.session.user_database(&self.session.database_name()).ok()?.options.ttl {
+            Span::Infinite => None,
+            Span::Ns(ttl) => Some(self.session.database().now_ns().saturating_sub(ttl)),
+        }
+    }
+
+    fn reserve(&self, bytes: usize) -> Result<()> {
+        Ok(self.memory.try_resize(bytes)?)
     }
 
     fn notice(&self, message: String) {

@@ -220,6 +220,10 @@ impl<'a> Named<'a> {
             .boxed()
         };
         atomically(session, self.database.id, work).await?;
+        if let Some(error) = &old.progress.error {
+            let message = format!("\"{}\" was failing, so rows may be missing: {error}", self.name);
+            session.notice(Notice::warning(sqlstate::WARNING, message));
+        }
         let (source, mut reason) =
             (Source::decode(&old.definition.text).map_err(error)?, "it does not answer".to_owned());
         for attempt in 0..RELEASE_ATTEMPTS {

@@ -10,6 +10,7 @@ use sql::fragment::Fragment;
 use values::error::{Error, Result};
 
 use crate::copy::needs_copy;
+use crate::expiry::Expiry;
 use crate::load::write_row;
 use crate::postgres::client::malformed;
 use crate::postgres::pgoutput::{Change, Relation};
@@ -18,6 +19,9 @@ use crate::target::{Row, Target};
 /// The most keys of one DELETE. A list of keys with several columns becomes a chain of operators.
 const KEYS_MAX: usize = 1_000;
 const COMPOSITE_KEYS_MAX: usize = 100;
+/// Types that lack `=`, or in which it takes different values as equal: 1.0 and 1.00, 0 and -0, a day and 24 hours.
+const COMPARED_AS_TEXT: [&str; 6] =
+    ["json", "jsonb", "numeric", "real", "double precision", "interval"];
 
 pub(super) struct Changes {
     target: Arc<dyn Target>,
@@ -82,6 +86,9 @@ impl Changes {
             }
         }
         if !unchanged.is_empty() {
+            if self.has_expired(&new) {
+                return self.delete(old.as_ref().unwrap_or(&new)).await.map(|()| bytes_of(&new));
+            }
             let values =
                 self.current(self.key_of(old.as_ref().unwrap_or(&new)), &unchanged).await?;
             for (index, value) in unchanged.into_iter().zip(values) {
@@ -106,7 +113,7 @@ impl Changes {
         let mut rows = std::mem::take(&mut self.appended);
         std::mem::take(&mut self.inserted).values().for_each(|row| append(row, &mut rows));
         if !rows.is_empty() {
-            self.target.store(&self.table, &self.relation.names, &rows).await?;
+            self.target.store(&self.table, &self.relation.names, rows).await?;
         }
         Ok(())
     }
@@ -144,20 +151,12 @@ impl Changes {
             .and_then(|table| table.definition())
             .map_or(&[][..], |table| &table.columns);
         let conditions = self.relation.names.iter().enumerate().map(|(index, name)| {
-            let value = &self.stored(row, index);
-            let lacks_equality = columns.iter().any(|one| {
-                one.name == *name && ["json", "json[]"].contains(&one.type_sql().as_str())
-            });
-            let template = match value {
-                None => "{0} IS NULL",
-                Some(_) if lacks_equality => "{0}::text = {1}",
-                Some(_) => "{0} = {1}",
-            };
-            Fragment::fill(template, &[&Fragment::name(name), &literal(value)])
+            let type_sql = columns.iter().find(|one| one.name == *name).map(|one| one.type_sql());
+            is_identical(name, &type_sql.unwrap_or_default(), &self.stored(row, index))
         });
         let condition = Fragment::join(" AND ", conditions);
         let deleted_count = self.delete_where(&condition).await?;
-        if deleted_count == 0 {
+        if deleted_count == 0 && !self.has_expired(row) {
             return Err(self.missing_row());
         }
         (1..deleted_count).for_each(|_| append(row, &mut self.appended));
@@ -229,6 +228,11 @@ impl Changes {
         )
     }
 
+    fn has_expired(&self, row: &Row) -> bool {
+        Expiry::of(self.target.as_ref(), &self.table, &self.relation.names)
+            .is_some_and(|expiry| expiry.has_passed(row))
+    }
+
     fn check_width(&self, row: &Row) -> Result<()> {
         if row.len() == self.relation.names.len() { Ok(()) } else { Err(malformed()) }
     }
@@ -236,6 +240,19 @@ impl Changes {
     fn missing_row(&self) -> Error {
         needs_copy(&self.table, "a row that has changed is missing here")
     }
+}
+
+/// Returns the condition that a column has exactly this value.
+fn is_identical(column: &str, type_sql: &str, value: &Option<String>) -> Fragment {
+    let element = COMPARED_AS_TEXT.into_iter().find(|one| *one == type_sql.trim_end_matches("[]"));
+    let template = match (value, element) {
+        (None, _) => "{0} IS NULL",
+        (_, None) => "{0} = {1}",
+        _ if type_sql.ends_with("[]") => "{0}::text = CAST({1} AS {2}[])::text",
+        _ => "{0}::text = CAST({1} AS {2})::text",
+    };
+    let element = element.map(Fragment::sql).unwrap_or_default();
+    Fragment::fill(template, &[&Fragment::name(column), &literal(value), &element])
 }
 
 fn literal(value: &Option<String>) -> Fragment {

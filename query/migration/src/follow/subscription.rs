@@ -22,7 +22,7 @@ use crate::target::Target;
 /// What `CREATE SUBSCRIPTION` has asked for.
 pub struct Subscription {
     endpoint: Endpoint,
-    publications: Vec<String>,
+    pub(super) publications: Vec<String>,
     options: Options,
     /// Only lower-case letters, digits and underscores.
     slot: String,

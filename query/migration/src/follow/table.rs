@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::sqlstate::{OUT_OF_MEMORY, PROGRAM_LIMIT_EXCEEDED};
 use values::error::Result;
-use values::quoting::name;
+use values::quoting::{name, text};
 
 use crate::copy::needs_copy;
 use crate::follow::changes::Changes;
@@ -12,6 +12,7 @@ use crate::ledger::Ledger;
 use crate::load::is_of_value;
 use crate::plan::{ColumnTypes, Table};
 use crate::postgres::pgoutput::{Change, Lsn, Relation};
+use crate::postgres::revision::Revision;
 use crate::target::Target;
 
 pub(super) struct FollowedTable {
@@ -21,6 +22,7 @@ pub(super) struct FollowedTable {
     /// Its copy has the transactions that committed before this.
     pub(super) from: Lsn,
     types: ColumnTypes,
+    revision: Revision,
     changes: Option<Changes>,
 }
 
@@ -34,6 +36,7 @@ impl FollowedTable {
             published,
             from: entry.follows.from,
             types: entry.types,
+            revision: entry.revision,
             changes: None,
         })
     }
@@ -47,6 +50,17 @@ impl FollowedTable {
 
     pub(super) fn has_columns_of(&self, table: &Table) -> bool {
         self.published.types == table.types
+    }
+
+    /// Notes the publisher's present revision in the open transaction, unless rows may have changed unseen.
+    pub(super) async fn revise(&mut self, now: Revision) -> Result<()> {
+        let table = &self.published.name;
+        let now = self.revision.advanced(now).map_err(|reason| needs_copy(table, &reason))?;
+        if now != self.revision {
+            Ledger(self.target.as_ref()).set_revision(table, &now).await?;
+            self.revision = now;
+        }
+        Ok(())
     }
 
     /// Takes a change. Returns about how many bytes of memory it needs.
@@ -95,10 +109,14 @@ impl FollowedTable {
             (column.clone(), (*oid, *modifier, known.map_or(0, |(_, _, number)| *number)))
         };
         let types: ColumnTypes = relation.names.iter().zip(&relation.types).map(numbered).collect();
+        let table = &self.published.name;
+        let numbers = relation.names.iter().map(|column| types[column].2);
+        if !numbers.filter(|number| *number > 0).is_sorted() {
+            return Err(needs_copy(table, "in PostgreSQL, a column was replaced by another one"));
+        }
         if types == self.types {
             return Ok(());
         }
-        let table = &self.published.name;
         for action in self.actions(&types).map_err(|reason| needs_copy(table, &reason))? {
             self.target.define(&format!("ALTER TABLE {} {action}", name(table))).await?;
         }
@@ -129,9 +147,9 @@ impl FollowedTable {
         for column in &self.published.columns {
             if types.contains_key(&column.name) && !self.types.contains_key(&column.name) {
                 let quoted = name(&column.name);
-                let unknown =
-                    || format!("PostgreSQL does not send what older rows have in column {quoted}");
-                let value = column.older_rows.as_ref().ok_or_else(unknown)?;
+                let revisions = [&self.revision, &self.published.revision];
+                let value = revisions.into_iter().find_map(|one| one.older_rows(&column.name));
+                let value = value.map_or_else(|| "NULL".to_owned(), text);
                 actions.push(format!("ADD COLUMN {quoted} {} DEFAULT {value}", column.type_sql));
             }
         }

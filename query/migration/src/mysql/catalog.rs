@@ -16,7 +16,8 @@ const TABLES: &str = "SELECT table_name, table_type, engine, table_comment
 /// MariaDB quotes the strings of defaults, and MySQL does not.
 const COLUMNS: &str = "SELECT table_name, column_name, column_type, is_nullable,
       IF(VERSION() LIKE '%MariaDB%' OR extra LIKE '%DEFAULT_GENERATED%' OR data_type = 'bit'
-        OR column_default LIKE 'CURRENT_TIMESTAMP%', column_default, QUOTE(column_default)),
+        OR column_default LIKE 'CURRENT_TIMESTAMP%', column_default,
+        CONCAT('''', REPLACE(column_default, '''', ''''''), '''')),
       LOWER(extra), column_comment
     FROM information_schema.columns WHERE table_schema = DATABASE() ORDER BY ordinal_position";
 const INDEXES: &str = "SELECT table_name, index_name, column_name, non_unique, index_type, sub_part
@@ -124,8 +125,8 @@ fn add_column(table: &mut Table, column: [String; 6], options: &Options) {
         name: column,
         type_sql: mapping.type_sql,
         is_required: is_nullable == "NO",
+        has_default: !default.is_empty(),
         identity: String::new(),
-        older_rows: None,
     });
 }
 

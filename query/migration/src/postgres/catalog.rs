@@ -11,6 +11,7 @@ use crate::options::{Options, Series};
 use crate::plan::{Plan, Step, Table, name_clash, name_list};
 use crate::postgres::client::{Client, malformed};
 use crate::postgres::definitions::{Definition, Relation, Sequence, Translation};
+use crate::postgres::revision;
 
 const TABLE: &str = include_str!("table.sql");
 /// Relations and functions, without those of the system and of extensions.
@@ -95,6 +96,8 @@ pub(crate) async fn read(
     if publications.is_empty() {
         plan_sequences(client, &mut sequences, &mut plan).await?;
     }
+    let oids: Vec<_> = relations.iter().map(|one| one.oid).collect();
+    let mut revisions = revision::read(client, &oids, publications).await?;
     let hypertables = hypertables(client).await?;
     let mut translation =
         Translation { options, relations: &relations, sequences: &sequences, enums: Vec::new() };
@@ -104,6 +107,7 @@ pub(crate) async fn read(
             definition.keep_published(first.attnames.as_deref());
         }
         let mut table = translation.table(relation, &definition);
+        table.revision = revisions.remove(&relation.oid).unwrap_or_default();
         let hypertable = hypertables.iter().find(|one| one.qualified == relation.qualified);
         plan_rows(&mut table, relation, hypertable, published)?;
         if table.columns.is_empty() {

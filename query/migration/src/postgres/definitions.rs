@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use values::quoting::{name, text};
 
-use crate::options::Options;
+use crate::options::{Options, names};
 use crate::plan::{Column, Enum, Step, Table, name_list};
 
 const SAME_TYPES: [&str; 16] = [
@@ -85,7 +85,6 @@ struct Attribute {
     default: Option<String>,
     /// The relations that the default names.
     uses: Vec<u32>,
-    missing: Option<String>,
     comment: String,
 }
 
@@ -151,6 +150,11 @@ impl Translation<'_> {
             schema: relation.schema.clone(),
             name: relation.name.clone(),
             origin: format!("{}.{}, OID {}", relation.database, relation.qualified, relation.oid),
+            is_uncounted: self
+                .options
+                .uncounted
+                .iter()
+                .any(|one| names(one, &relation.schema, &relation.name)),
             series: self.options.series_of(&relation.name),
             notices: definition.left_out.iter().map(|what| format!("{what} is left out")).collect(),
             ..Table::default()
@@ -197,16 +201,14 @@ impl Translation<'_> {
             let step = table.default_of(&column.name, &default);
             if used.is_empty() { table.steps.push(step) } else { table.final_steps.push(step) }
         }
-        let is_null = column.default.is_none() && !column.is_required;
-        let older_rows = column.missing.as_deref().map(text).or(is_null.then(|| "NULL".to_owned()));
         table.comment(Some(&column.name), &column.comment);
         table.types.insert(column.name.clone(), (column.type_oid, column.modifier, column.number));
         table.columns.push(Column {
             name: column.name.clone(),
             type_sql,
             is_required: column.is_required,
+            has_default: column.default.is_some() || !identity.is_empty(),
             identity,
-            older_rows,
         });
     }
 

@@ -6,7 +6,7 @@ SELECT
       SELECT a.attname AS name, a.attnum AS number, a.atttypid::bigint AS type_oid, a.atttypmod AS modifier,
         format_type(a.atttypid, a.atttypmod) AS declared, a.attnotnull AS is_required,
         a.attidentity::text AS identity, a.attgenerated <> '' AS is_generated,
-        pg_get_expr(d.adbin, d.adrelid) AS "default", (a.attmissingval::text::text[])[1] AS missing,
+        pg_get_expr(d.adbin, d.adrelid) AS "default",
         coalesce(col_description(a.attrelid, a.attnum), '') AS comment,
         CASE WHEN e.typnamespace = 'pg_catalog'::regnamespace THEN e.typname ELSE '' END AS element,
         e.oid <> base.oid AS is_array, base.modifier AS base_modifier, format_type(base.oid, base.modifier) AS base,
