@@ -157,10 +157,28 @@ async fn own_replicas_problem(cluster: &Cluster) -> Option<String> {
     if cluster.catalog().awaits_replicas(cluster.node()) {
         return Some("taking over the replicas of the node that it replaces".to_owned());
     }
+    if let Some(set) = stranded_set(&cluster.catalog(), cluster.node()) {
+        return Some(format!(
+            "replica set {0} has lost its majority with the node that this one replaces; replace no other node \
+             before you have saved its rows with read_from = 'unconfirmed' and run REPLICA DESTROY REPLICA_ID {0}",
+            set.id.0
+        ));
+    }
     match cluster.lagging_replicas().await {
         0 => None,
         lagging => Some(format!("replicas that have not caught up: {lagging}")),
     }
+}
+
+/// Returns a set of a node's predecessor that still has a copy elsewhere. The next replacement might destroy that.
+fn stranded_set(catalog: &Catalog, successor: NodeId) -> Option<&ReplicaSet> {
+    let name = &catalog.node(successor)?.name;
+    catalog.replica_sets().map(|(_, set)| set).find(|set| {
+        let counting = set.vnodes.iter().filter(|place| place.state.counts());
+        let mut hosts = counting.filter_map(|place| catalog.node(place.node));
+        hosts.clone().any(|host| host.is_replaced && host.name == *name && host.id != successor)
+            && hosts.any(|host| !host.is_replaced)
+    })
 }
 
 fn peer_metrics(database: &QueryRuntime, peers: &BTreeMap<NodeId, LastAnswer>) -> Vec<Metric> {

@@ -2,18 +2,22 @@
 
     healing.py CNOSDB_BINARY [CLASS]…
 
-The class Shrinking is a long run. With CNOSDB_WHOLE_REPLACEMENT=1, every directory is replaced instead of two, and an
+Shrinking and Founding are long runs. With CNOSDB_WHOLE_REPLACEMENT=1, every directory is replaced instead of two, and an
 old one rejoins.
 """
 
 import os
+import random
+import re
 import signal
+import time
+import urllib.error
 import urllib.parse
 import urllib.request
 
 import psycopg
 from clusters import rows
-from pods import Pod, PodTest, eventually, main, start
+from pods import NEVER, Pod, PodTest, eventually, main, start
 
 IS_WHOLE = bool(os.environ.get("CNOSDB_WHOLE_REPLACEMENT"))
 SOON_LOST = "silence_seconds = 2\nrebuild_seconds = 0"
@@ -200,6 +204,47 @@ class Shrinking(PodTest):
             (lost.folder / "old").rename(found.folder / "data")
             found.start()
         self.assertEqual(db.execute("SELECT count(*) FROM single.t").fetchone(), (30,))
+
+    def test_a_successor_is_unready_until_the_other_of_two_copies_is_saved(self):
+        pods = self.pods(3)
+        start(*pods)
+        db = pods[0].connect()
+        db.execute("CREATE DATABASE two WITH REPLICA 2; CREATE TABLE two.t (v BIGINT); SET consistency = 'all'")
+        db.execute("INSERT INTO two.t VALUES (now(), 7)")
+        lost, left = (pod for pod in pods if pod.id in [vnode["node_id"] for vnode in rows(db, "SHOW VNODES")])
+        lost.wipe()
+        lost.start()
+
+        def remedy():
+            with self.assertRaises(urllib.error.HTTPError) as unready:
+                urllib.request.urlopen(f"http://127.0.0.1:{lost.status_port}/health/ready")
+            return re.search(r"REPLICA DESTROY REPLICA_ID \d+", unready.exception.read().decode())
+
+        eventually(remedy)
+        self.assertEqual(left.connect(options="-c read_from=unconfirmed").execute("SELECT v FROM two.t").fetchall(), [(7,)])
+        left.connect().execute(remedy()[0])
+        eventually(lost.is_ready)
+
+
+class Founding(PodTest):
+    def test_equal_nodes_that_start_in_any_order_and_are_killed_found_one_cluster(self):
+        slowest = 0
+        for seed in range(int(os.environ.get("CNOSDB_FOUNDINGS", "20"))):
+            pods, source = self.pods(3), random.Random(seed)
+            for pod in source.sample(pods, 3) + source.choices(pods, k=seed % 4):
+                NEVER.wait(source.uniform(0, 0.6))
+                pod.stop()
+                pod.launch()
+            begun = time.monotonic()
+            for pod in pods:
+                pod.wait_until_started()
+                eventually(pod.is_ready)
+            slowest = max(slowest, time.monotonic() - begun)
+            for pod in pods:
+                self.assertEqual([node["node_id"] for node in pod.nodes()], sorted(one.id for one in pods), seed)
+            self.doCleanups()
+        print(f"ready at most {slowest:.1f} s after the last start")
+        self.assertLess(slowest, 20)
 
 
 class Addresses(PodTest):
