@@ -2,7 +2,7 @@
 
     regions.py CNOSDB_BINARY [CLASS]…
 
-The class Distance takes a minute, and prints its figures. CNOSDB_ROUND_TRIP_MS (250) is its round trip.
+The class Distance takes up to two minutes, and prints its figures. CNOSDB_ROUND_TRIP_MS (250) is its round trip.
 """
 
 import concurrent.futures
@@ -19,6 +19,15 @@ ROUND_TRIP_MS = int(os.environ.get("CNOSDB_ROUND_TRIP_MS", "250"))
 
 def leaders(db):
     return [vnode for vnode in rows(db, "SHOW VNODES") if vnode["role"] == "leader"]
+
+
+def lead_of_new_table(pods):
+    """Creates the table t with one row. Returns the node that leads it, and then the others."""
+    db = pods[0].connect()
+    db.execute("CREATE TABLE t (v BIGINT); INSERT INTO t VALUES (now(), 0)")
+    eventually(lambda: rows(db, "SHOW REPLICAS")[0]["location"].split(",")[0].endswith("*"))
+    (vnode,) = leaders(db)
+    return sorted(pods, key=lambda pod: pod.id != vnode["node_id"])
 
 
 class Preferences(PodTest):
@@ -53,11 +62,8 @@ class Distance(PodTest):
         for pod in pods:
             pod.put_behind_link(round_trip)
         start(*pods)
-        db = pods[0].connect()
-        db.execute("CREATE TABLE t (v BIGINT); INSERT INTO t VALUES (now(), 0)")
-        eventually(lambda: rows(db, "SHOW REPLICAS")[0]["location"].split(",")[0].endswith("*"))
+        leader, db = lead_of_new_table(pods)[0], pods[0].connect()
         (before,) = leaders(db)
-        leader = next(pod for pod in pods if pod.id == before["node_id"])
 
         def write(pod, count, pause=0):
             own, times = pod.connect(), []
@@ -81,21 +87,53 @@ class Distance(PodTest):
         self.assertLess(max(lone, in_a_row, crowded), 1.5 * round_trip + 0.03)
         self.assertLess(failover, 4 + 20 * round_trip)
 
-    def test_a_distant_leader_without_followers_answers_no_read_while_it_sends_writes(self):
-        pods = self.pods(3, "round_trip_ms = 60")
+    def test_one_distant_replica_keeps_up_and_slows_no_write(self):
+        zones, round_trip = ["paris/a", "lyon/a", "sydney/a"], ROUND_TRIP_MS / 1_000
+        pods = paris, lyon, sydney = self.pods(3, f"round_trip_ms = {ROUND_TRIP_MS}", zones)
+        for pod in pods:
+            pod.seeds = [] if pod is paris else [paris]
+        sydney.put_behind_link(round_trip)
         start(*pods)
-        db = pods[0].connect()
-        db.execute("CREATE TABLE t (v BIGINT); INSERT INTO t VALUES (now(), 0)")
-        eventually(lambda: rows(db, "SHOW REPLICAS")[0]["location"].split(",")[0].endswith("*"))
-        leader = next(pod for pod in pods if pod.id == leaders(db)[0]["node_id"])
-        first, second = (pod for pod in pods if pod is not leader)
-        own = leader.connect(options="-c statement_timeout=3s")
-        for _ in range(20):
-            own.execute("INSERT INTO t VALUES (clock_timestamp(), 1)")
+        db, times = paris.connect(), []
+        db.execute("CREATE PLACEMENT POLICY home WITH rule dc_aware leader 'paris'")
+        db.execute("CREATE DATABASE d WITH PLACEMENT_POLICY home; CREATE TABLE d.t (v BIGINT); INSERT INTO d.t VALUES (now(), 0)")
+        eventually(lambda: [vnode["node_id"] for vnode in leaders(db)] == [paris.id])
+        (before,), end = leaders(db), time.monotonic() + 10
+        while (begun := time.monotonic()) < end:
+            first = 100 * len(times)
+            db.execute(f"INSERT INTO d.t SELECT current_date::timestamp + i * interval '1 microsecond', 1 FROM generate_series({first}, {first + 99}) g(i)")
+            times.append(time.monotonic() - begun)
+        # Now a write commits only once the distant replica has all earlier ones.
+        lyon.stop()
+        db.execute("INSERT INTO d.t VALUES (now(), 0)")
+        behind = time.monotonic() - begun
+        print(f"one replica at {ROUND_TRIP_MS} ms: {len(times)} writes of {statistics.median(times):.4f} s, all there after {behind:.2f} s")
+        self.assertLess(statistics.median(times), round_trip)
+        self.assertLess(behind, 1 + 8 * round_trip)
+        self.assertEqual([vnode["term"] for vnode in leaders(db)], [before["term"]])
+        paris.stop()
+        lyon.start()
+        self.assertEqual(sydney.connect().execute("SELECT sum(v) FROM d.t").fetchone(), (100 * len(times),))
+
+    def test_a_distant_leader_that_is_cut_off_answers_no_read_while_it_sends_writes(self):
+        pods = self.pods(3, f"round_trip_ms = {ROUND_TRIP_MS}")
+        for pod in pods:
+            pod.put_behind_link(ROUND_TRIP_MS / 1_000)
+        start(*pods)
+        leader, *others = lead_of_new_table(pods)
+        own, insert = leader.connect(options="-c statement_timeout=3s"), "INSERT INTO t VALUES (clock_timestamp(), %s)"
+        for _ in range(10):
+            own.execute(insert, [1])
+        self.assertEqual(own.execute("SELECT max(v) FROM t").fetchone(), (1,))
         own.execute("SET consistency = 'one'")
-        with first.paused(), second.paused():
-            own.execute("INSERT INTO t VALUES (clock_timestamp(), 2)")
-            self.assertRaises(psycopg.OperationalError, own.execute, "SELECT sum(v) FROM t")
+        leader.link.is_lost = lambda _: True
+        for pod in others:
+            pod.link.cut_off(leader)
+        # At first it has no successor. Then one has acknowledged a row that it lacks.
+        for value in 2, 3:
+            own.execute(insert, [1])
+            self.assertRaises(psycopg.OperationalError, own.execute, "SELECT max(v) FROM t")
+            others[0].connect().execute(insert, [value])
 
 
 main()
