@@ -1,4 +1,4 @@
-"""Resident memory with a tenth of some cold rows, and with all: cold_memory.py CNOSDB_BINARY [GB]
+"""Resident memory with a tenth of some cold rows, and with all: cold_memory.py CNOSDB_BINARY [GB] [FIELDS]
 
 The rows are copies of one restored backup, in a directory. Each measurement starts the node, and queries all copies
 within one statement, so all stubs are open. Below 10 GB the growth is extrapolated.
@@ -11,7 +11,8 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "tests/clients"))
 import clusters
 
-FIELDS, SERIES, SERIES_ROWS = 10, 80, 86_400
+FIELDS = int(sys.argv[3]) if len(sys.argv) > 3 else 10
+SERIES, SERIES_ROWS = 80, 864_000 // FIELDS
 
 
 def load(node: clusters.Node) -> int:

@@ -58,7 +58,7 @@ const SERIES_COUNTED_MAX: usize = 4_096;
 #[derive(Clone)]
 struct FileSource {
     file: Arc<TsmFile>,
-    groups: Vec<usize>,
+    groups: Arc<Vec<usize>>,
     masks: Masks,
 }
 
@@ -208,7 +208,7 @@ impl RowReader {
             let of_table = one.file.groups_of(table);
             counts.groups_all += of_table.len();
             let inside = |number: &usize| one.file.groups()[*number].times.overlaps(&times);
-            let groups: Vec<usize> = of_table.filter(inside).collect();
+            let groups = Arc::new(of_table.filter(inside).collect::<Vec<_>>());
             if !groups.is_empty() {
                 counts.files += 1;
                 let masks = masks_of(pinned.file_masks(&one.entry, table), &fields);
@@ -294,7 +294,7 @@ impl RowReader {
             for (column, field) in counts.columns.iter_mut().zip(of_file) {
                 *column = source.file.fold_total(self.table, *field, *column)?;
             }
-            for number in &source.groups {
+            for number in source.groups.iter() {
                 let group = &source.file.groups()[*number];
                 let masked = source.masks.iter().any(|one| one.touches(group.series, &group.times));
                 if masked || group.times.intersect(&self.times) != group.times {
@@ -336,7 +336,7 @@ impl RowReader {
     pub(crate) fn narrow(&mut self, times: TimeRange) {
         self.times = self.times.intersect(&times);
         for FileSource { file, groups, .. } in &mut self.files {
-            groups.retain(|number| file.groups()[*number].times.overlaps(&times));
+            Arc::make_mut(groups).retain(|number| file.groups()[*number].times.overlaps(&times));
         }
         self.files.retain(|source| !source.groups.is_empty());
         self.runs.retain(|source| source.extent.times.overlaps(&times));

@@ -4,13 +4,14 @@
 //! The crate `encodings` packs values; `footer` is the map of a file, `layers` its part about window states;
 //! `value_index` finds row groups by values; `write` makes one, `read` reads it.
 
-mod column_list;
 mod footer;
 pub(crate) mod last_rows;
 mod layers;
+mod page_list;
 mod read;
 mod renumber;
 pub(crate) mod stub;
+mod stub_parts;
 mod value_index;
 mod write;
 

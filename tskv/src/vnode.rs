@@ -39,7 +39,6 @@ use crate::sessions::{Seen, Sessions};
 use crate::snapshot::Sources;
 use crate::summary::{self, Summary, VersionEdit};
 use crate::tombstone::{Deleted, Masks, Tombstone};
-use crate::tsm::{Layer, RowGroup, TsmFile};
 use crate::version::{Version, remove_orphans};
 
 /// A change of rows without a key looks through so many times as many rows in memory for those that it replaces.
@@ -531,12 +530,7 @@ impl Vnode {
     /// Returns the bytes that a table's rows take, in files and in memory.
     pub fn table_bytes(&self, table: TableId) -> u64 {
         let pinned = Sources::of(&self.state.lock()).pin(table);
-        let in_file = |file: &TsmFile| -> u64 {
-            let groups = file.groups().get(file.groups_of(table)).unwrap_or_default();
-            let states = file.layers(table).iter().map(Layer::bytes);
-            groups.iter().map(RowGroup::bytes).chain(states).sum()
-        };
-        let in_files = pinned.version.files.iter().map(|one| in_file(&one.file));
+        let in_files = pinned.version.files.iter().map(|one| one.file.bytes_of_table(table));
         let in_memory = pinned.runs.iter().map(|one| one.run.bytes() as u64);
         let rows = self.state.lock().pin_rows();
         in_files.chain(in_memory).sum::<u64>() + rows.table_bytes(table)

@@ -4,6 +4,8 @@
 //! nothing else holds rows of that series within its times: so that it can be left out of a reading
 //! without a trace.
 
+use std::sync::Arc;
+
 use model::{ColumnId, TimeRange, ValueType};
 
 use super::{FileSource, RowReader, groups_with};
@@ -69,7 +71,7 @@ impl RowReader {
         asked.sort_unstable();
         let mut known = Vec::new();
         for (file, source) in self.files.iter().enumerate() {
-            for number in &source.groups {
+            for number in source.groups.iter() {
                 let group = &source.file.groups()[*number];
                 let (id, last) = group.series;
                 if id != last || !self.has_all(group) || known.len() == most {
@@ -113,7 +115,8 @@ impl RowReader {
         let mut places: Vec<(usize, usize)> = known.iter().map(|one| one.place).collect();
         places.sort_unstable();
         for (file, source) in self.files.iter_mut().enumerate() {
-            source.groups.retain(|number| places.binary_search(&(file, *number)).is_err());
+            Arc::make_mut(&mut source.groups)
+                .retain(|number| places.binary_search(&(file, *number)).is_err());
         }
     }
 }

@@ -8,8 +8,8 @@ use model::wire::{Decoded, Reader, Write, malformed};
 use model::{ColumnId, TableId, TimeRange, ValueType};
 use runs::ValueTest;
 
-use super::column_list::{ColumnList, ListUnloader};
 use super::layers::{self, TableStates};
+use super::page_list::{GroupPages, ListUnloader, PageList};
 use super::value_index::Section;
 
 /// First bytes of a file.
@@ -105,16 +105,13 @@ pub(crate) struct RowGroup {
     /// Lowest and highest series.
     pub(crate) series: (u32, u32),
     pub(crate) times: TimeRange,
-    pub(super) series_page: Page,
-    pub(super) time_page: Page,
-    pub(super) columns: ColumnList,
-    /// The last row of each series, where that is much less than all rows.
-    pub(super) last_rows: Option<Page>,
     /// Whether the table has no key, so that each row is kept.
     pub(crate) keyless: bool,
-    /// The value index of this row group and the next ones.
-    pub(super) index: Option<Box<Section>>,
+    pub(super) pages: PageList,
 }
+
+// The memory of cold rows is mostly this.
+const _: () = assert!(size_of::<RowGroup>() <= 64);
 
 impl ColumnPages {
     /// Returns whether one of its `rows` may be a NaN, which has no order.
@@ -132,23 +129,16 @@ impl ColumnPages {
 
 /// If the columns of a stub cannot be read, these methods know nothing. Reading the rows then reports the error.
 impl RowGroup {
-    /// Returns the bytes of its pages.
-    pub(crate) fn bytes(&self) -> u64 {
-        let pages = [self.series_page, self.time_page].into_iter().chain(self.last_rows);
-        let of_index = self.index.iter().flat_map(|section| section.pages()).map(|one| one.page);
-        self.columns.pages_bytes()
-            + pages.chain(of_index).map(|page| u64::from(page.len)).sum::<u64>()
-    }
-
     /// Returns about how many bytes the named columns take once decoded.
     pub(crate) fn value_bytes(&self, columns: &[(ColumnId, ValueType)]) -> usize {
         let mut bytes = self.rows as usize * 8 * columns.len();
         let is_number =
             |value_type| matches!(value_type, ValueType::I64 | ValueType::U64 | ValueType::F64);
         if !columns.iter().all(|(_, value_type)| is_number(*value_type))
-            && let Ok(own) = self.columns.decoded()
+            && let Ok(own) = self.pages.decoded()
         {
-            let wanted = own.iter().filter(|column| columns.iter().any(|(id, _)| *id == column.id));
+            let wanted =
+                own.columns.iter().filter(|column| columns.iter().any(|(id, _)| *id == column.id));
             bytes += wanted.map(|column| column.text_bytes as usize).sum::<usize>();
         }
         bytes
@@ -161,7 +151,7 @@ impl RowGroup {
         id: ColumnId,
         (nulls, range): (usize, Option<(u64, u64)>),
     ) -> Option<(usize, Option<(u64, u64)>)> {
-        match self.columns.decoded().ok()?.find(id) {
+        match self.pages.decoded().ok()?.find(id) {
             None => Some((nulls + self.rows as usize, range)),
             Some(column) if column.has_nan(self.rows) => None,
             Some(column) => Some((nulls + column.nulls as usize, column.widen(range))),
@@ -170,19 +160,19 @@ impl RowGroup {
 
     /// Returns whether any row has a column.
     pub(crate) fn has_column(&self, id: ColumnId) -> bool {
-        self.columns.types().any(|(own, _)| own == id)
+        self.pages.types().any(|(own, _)| own == id)
     }
 
     /// Returns what is known of a column.
     pub(crate) fn statistics(&self, id: ColumnId) -> Option<ColumnStatistics> {
         let &ColumnPages { value_type, nulls, extremes, ends, .. } =
-            self.columns.decoded().ok()?.find(id)?;
+            self.pages.decoded().ok()?.find(id)?;
         Some(ColumnStatistics { value_type, nulls: nulls as usize, extremes, ends })
     }
 
     /// Returns whether no row can pass a test.
     pub(crate) fn fails(&self, test: &ValueTest) -> bool {
-        let Ok(columns) = self.columns.decoded() else { return false };
+        let Ok(columns) = self.pages.decoded() else { return false };
         let Some(column) = columns.find(test.column) else { return true };
         if column.value_type != test.number.value_type() {
             return false;
@@ -199,8 +189,8 @@ impl RowGroup {
     /// Returns whether a vector of the named columns takes much less to decode than all of them.
     pub(crate) fn has_vectors(&self, columns: &[(ColumnId, ValueType)]) -> bool {
         let wanted = |column: &&ColumnPages| columns.iter().any(|(id, _)| *id == column.id);
-        let Ok(own) = self.columns.decoded() else { return false };
-        let mut wanted = own.iter().filter(wanted);
+        let Ok(own) = self.pages.decoded() else { return false };
+        let mut wanted = own.columns.iter().filter(wanted);
         let is_small = |column: &ColumnPages| {
             column.values.len <= SMALL_PAGE_BYTES && column.text_bytes <= SMALL_TEXT_BYTES
         };
@@ -211,7 +201,7 @@ impl RowGroup {
 
     /// Returns every column the group has.
     pub(crate) fn column_types(&self) -> impl Iterator<Item = (ColumnId, ValueType)> {
-        self.columns.types()
+        self.pages.types()
     }
 }
 
@@ -298,10 +288,11 @@ fn extremes_of_doubles(values: impl Iterator<Item = f64> + Clone) -> Option<Extr
 /// Returns the version of a map: the oldest that can say what it has to, so that older programs read what they can.
 pub(super) fn version_of(groups: &[RowGroup], states: &[TableStates]) -> u32 {
     let is_new = |group: &RowGroup| {
-        group.keyless || group.columns.written().iter().any(|one| one.is_of_steps)
+        group.keyless || group.pages.local().columns.iter().any(|one| one.is_of_steps)
     };
-    let has_uuids = |group: &RowGroup| group.columns.written().iter().any(|one| one.is_of_uuids);
-    if groups.iter().any(|group| group.index.is_some() || has_uuids(group)) {
+    let has_uuids =
+        |group: &RowGroup| group.pages.local().columns.iter().any(|one| one.is_of_uuids);
+    if groups.iter().any(|group| group.pages.index().is_some() || has_uuids(group)) {
         return VERSION;
     }
     if !states.is_empty() || groups.iter().any(is_new) { STATES_VERSION } else { PAGES_VERSION }
@@ -320,22 +311,23 @@ pub(super) fn encode(groups: &[RowGroup], states: &[TableStates]) -> Vec<u8> {
         out.put_u32(group.series.1);
         out.put_i64(group.times.min);
         out.put_i64(group.times.max);
-        put_page(group.series_page, &mut out);
-        put_page(group.time_page, &mut out);
+        let pages = group.pages.local();
+        put_page(pages.series, &mut out);
+        put_page(pages.times, &mut out);
         let flag = |is_there: bool, flag: u8| if is_there { flag } else { 0 };
         out.put_u8(
-            flag(group.last_rows.is_some(), HAS_LAST_ROWS)
+            flag(pages.last_rows.is_some(), HAS_LAST_ROWS)
                 | flag(group.keyless, IS_KEYLESS)
-                | flag(group.index.is_some(), HAS_INDEX),
+                | flag(pages.index.is_some(), HAS_INDEX),
         );
-        if let Some(page) = group.last_rows {
+        if let Some(page) = pages.last_rows {
             put_page(page, &mut out);
         }
-        if let Some(section) = &group.index {
+        if let Some(section) = &pages.index {
             section.encode(&mut out);
         }
-        out.put_varint(group.columns.written().len() as u64);
-        for column in group.columns.written() {
+        out.put_varint(pages.columns.len() as u64);
+        for column in &pages.columns {
             out.put_u32(column.id.0);
             out.put_u8(column.value_type.code());
             out.put_u32(column.nulls);
@@ -387,31 +379,10 @@ pub(super) fn decode(
         let series_count = reader.u32()?;
         let series = (reader.u32()?, reader.u32()?);
         let times = TimeRange { min: reader.i64()?, max: reader.i64()? };
-        let series_page = take_page(&mut reader, pages_end)?;
-        let time_page = take_page(&mut reader, pages_end)?;
-        let flags = reader.u8()?;
-        if flags > HAS_LAST_ROWS | IS_KEYLESS | HAS_INDEX {
-            return malformed(format!("row group flags {flags}"));
-        }
-        let has_last_rows = flags & HAS_LAST_ROWS != 0;
-        let last_rows = if has_last_rows { Some(take_page(&mut reader, pages_end)?) } else { None };
-        let index = (flags & HAS_INDEX != 0).then(|| Section::decode(&mut reader, pages_end));
-        let index = index.transpose()?.map(Box::new);
         let start = bytes.len() - reader.remaining();
-        let columns = ColumnList::InMemory(take_columns(&mut reader, pages_end)?);
-        let mut group = RowGroup {
-            table,
-            rows,
-            series_count,
-            series,
-            times,
-            series_page,
-            time_page,
-            columns,
-            last_rows,
-            keyless: flags & IS_KEYLESS != 0,
-            index,
-        };
+        let (pages, flags) = take_pages(&mut reader, pages_end)?;
+        let (pages, keyless) = (PageList::InMemory(Box::new(pages)), flags & IS_KEYLESS != 0);
+        let mut group = RowGroup { table, rows, series_count, series, times, keyless, pages };
         if let Some(unloader) = &mut unloader {
             let encoded = bytes.get(start..bytes.len() - reader.remaining()).unwrap_or_default();
             unloader.unload(&mut group, start, encoded);
@@ -424,13 +395,23 @@ pub(super) fn decode(
     Ok((groups, states))
 }
 
-pub(super) fn take_columns(reader: &mut Reader<'_>, pages_end: u64) -> Decoded<Box<[ColumnPages]>> {
+/// Returns the pages of a row group, and its flags, which stand between them.
+pub(super) fn take_pages(reader: &mut Reader<'_>, pages_end: u64) -> Decoded<(GroupPages, u8)> {
+    let (series, times) = (take_page(reader, pages_end)?, take_page(reader, pages_end)?);
+    let flags = reader.u8()?;
+    if flags > HAS_LAST_ROWS | IS_KEYLESS | HAS_INDEX {
+        return malformed(format!("row group flags {flags}"));
+    }
+    let last_rows =
+        (flags & HAS_LAST_ROWS != 0).then(|| take_page(reader, pages_end)).transpose()?;
+    let index = (flags & HAS_INDEX != 0).then(|| Section::decode(reader, pages_end));
+    let index = index.transpose()?.map(Box::new);
     let count = reader.count(30)?;
     let mut columns = Vec::with_capacity(count);
     for _ in 0..count {
         columns.push(take_column(reader, pages_end)?);
     }
-    Ok(columns.into())
+    Ok((GroupPages { series, times, columns: columns.into(), last_rows, index }, flags))
 }
 
 fn take_column(reader: &mut Reader<'_>, pages_end: u64) -> Decoded<ColumnPages> {

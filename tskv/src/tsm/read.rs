@@ -13,13 +13,13 @@ use model::{ColumnId, TableId, ValueType};
 use runs::{PackedKeys, Run, RunColumn};
 use window_states::{FieldLayout, States};
 
-use super::column_list::{ColumnTotals, ListUnloader};
 use super::footer::{
     self, HEADER_BYTES, MAGIC, Page, RowGroup, TRAILER_BYTES, VERSION, VERSION_READ_MIN,
 };
 use super::layers::{Layer, StateGroup, TableStates};
+use super::page_list::{ListUnloader, Totals};
 use super::stub::Content;
-use super::value_index::{IndexPage, Lookup, SECTION_GROUPS, group_of};
+use super::value_index::{GROUPS_FOR_PAGE, IndexPage, Lookup, SECTION_GROUPS, group_of};
 use super::{last_rows, vector_rows};
 use crate::cold::{Bases, Check};
 use crate::decoded::FileMark;
@@ -38,7 +38,7 @@ pub(crate) struct TsmFile {
     path: PathBuf,
     pub(crate) content: Arc<Content>,
     /// Only a stub has them.
-    totals: Option<ColumnTotals>,
+    totals: Option<Totals>,
     groups: Vec<RowGroup>,
     states: Vec<TableStates>,
     mark: FileMark,
@@ -110,7 +110,7 @@ impl TsmFile {
         (id, value_type): (ColumnId, ValueType),
         (nulls, range): (usize, Option<(u64, u64)>),
     ) -> Option<(usize, Option<(u64, u64)>)> {
-        let total = self.totals.as_ref()?.get(&(table, id)).copied().unwrap_or_default();
+        let total = self.totals.as_ref()?.columns.get(&(table, id)).copied().unwrap_or_default();
         let nulls = nulls + (self.rows_of_table(table) as usize).checked_sub(total.values_count)?;
         (!total.has_nan).then(|| (nulls, footer::hull(value_type, range, total.range)))
     }
@@ -136,6 +136,16 @@ impl TsmFile {
             let groups = self.groups.get(self.groups_of(table)).unwrap_or_default();
             groups.iter().map(|group| u64::from(group.rows)).sum()
         })
+    }
+
+    /// Returns the bytes of the pages of a table's rows and states.
+    pub(crate) fn bytes_of_table(&self, table: TableId) -> u64 {
+        let groups = self.groups.get(self.groups_of(table)).unwrap_or_default();
+        let of_rows = match &self.totals {
+            Some(totals) => totals.pages_bytes.get(&table).copied().unwrap_or(0),
+            None => groups.iter().map(|group| group.pages.local().bytes()).sum(),
+        };
+        of_rows + self.layers(table).iter().map(Layer::bytes).sum::<u64>()
     }
 
     /// Returns whether it has window states only.
@@ -185,21 +195,19 @@ impl TsmFile {
         let trailer = self.content.read(&self.path, at, TRAILER_BYTES as usize, Check::ByCaller)?;
         let (footer, ..) =
             check_trailer(&trailer, at).map_err(|error| Error::corrupt(&self.path, at, error))?;
-        let last_rows = self.groups.iter().filter_map(|group| group.last_rows);
-        let sections = self.groups.iter().filter_map(|group| group.index.as_deref());
-        let indexes = sections.flat_map(|section| section.pages()).map(|one| one.page);
         let states = self.states.iter().flat_map(|states| &states.layers).flat_map(Layer::groups);
-        let keys = self.groups.iter().filter_map(|group| {
-            let keys = [group.series_page, group.time_page];
-            let bytes: u64 = keys.iter().map(|page| u64::from(page.len)).sum();
-            (bytes * STUB_KEYS_SHARE <= group.bytes()).then_some(keys)
-        });
-        let pages = last_rows
-            .chain(keys.flatten())
-            .chain(indexes)
-            .chain(states.flat_map(|group| group.pages.iter().copied()));
+        let mut pages: Vec<Page> = states.flat_map(|group| &group.pages).copied().collect();
+        for group in &self.groups {
+            let own = group.pages.decoded()?;
+            pages.extend(own.index_pages().chain(own.last_rows));
+            if (u64::from(own.series.len) + u64::from(own.times.len)) * STUB_KEYS_SHARE
+                <= own.bytes()
+            {
+                pages.extend([own.series, own.times]);
+            }
+        }
         let mut parts = vec![0..HEADER_BYTES, footer.min(end.saturating_sub(STUB_TAIL_BYTES))..end];
-        parts.extend(pages.map(|page| page.offset..page.offset + u64::from(page.len)));
+        parts.extend(pages.iter().map(|page| page.offset..page.offset + u64::from(page.len)));
         parts.sort_unstable_by_key(|part| part.start);
         parts.dedup_by(|next, last| {
             let touches = next.start <= last.end;
@@ -213,20 +221,21 @@ impl TsmFile {
 
     /// Reads the named columns of a row group; those it does not have are left out.
     pub(crate) fn read(&self, group: &RowGroup, columns: &[(ColumnId, ValueType)]) -> Result<Run> {
-        let rows = group.rows as usize;
-        let series = self.keys(group.series_page, rows)?;
+        let (rows, own) = (group.rows as usize, group.pages.decoded()?);
+        let series = self.keys(own.series, rows)?;
         let series = series.into_iter().map(|s| s as u32).collect();
-        let times = self.keys(group.time_page, rows)?.into();
+        let times = self.keys(own.times, rows)?.into();
         let columns = self.read_columns(group, columns, 0..group.vectors())?;
         Ok(Run { series, times, columns, keyless: group.keyless })
     }
 
     /// Reads the keys of a row group without a loop over its rows; `None` unless each series has evenly spaced times.
     pub(crate) fn read_even_keys(&self, group: &RowGroup) -> Result<Option<PackedKeys>> {
+        let own = group.pages.decoded()?;
         let even =
             |page| Ok::<_, Error>(encodings::even_keys(&self.page(page)?, group.rows as usize));
-        let Some(times) = even(group.time_page)? else { return Ok(None) };
-        Ok(even(group.series_page)?.and_then(|series| PackedKeys::of_stretches(&series, &times)))
+        let Some(times) = even(own.times)? else { return Ok(None) };
+        Ok(even(own.series)?.and_then(|series| PackedKeys::of_stretches(&series, &times)))
     }
 
     /// Reads some vectors of the named columns of a row group; columns it does not have are left out.
@@ -239,7 +248,7 @@ impl TsmFile {
         let rows = group.rows as usize;
         let are_all = vectors == (0..group.vectors());
         let wanted = vector_rows(vectors.start, rows).start..vector_rows(vectors.end, rows).start;
-        let (mut read, own) = (Vec::with_capacity(columns.len()), group.columns.decoded()?);
+        let (mut read, own) = (Vec::with_capacity(columns.len()), group.pages.decoded()?);
         for (id, value_type) in columns {
             let Some(pages) = own.find(*id) else {
                 continue;
@@ -275,7 +284,7 @@ impl TsmFile {
         group: &RowGroup,
         columns: &[(ColumnId, ValueType)],
     ) -> Result<Option<Run>> {
-        let Some(page) = group.last_rows else { return Ok(None) };
+        let Some(page) = group.pages.decoded()?.last_rows else { return Ok(None) };
         let bytes = self.page(page)?;
         let run = last_rows::decode_run(&bytes, columns);
         let run = run.map_err(|error| self.malformed(page, error))?;
@@ -319,7 +328,7 @@ impl TsmFile {
     /// Returns whether the rows of a table have a value index of a field.
     pub(crate) fn has_index(&self, table: TableId, column: ColumnId) -> bool {
         let section =
-            self.groups.get(self.groups_of(table).start).and_then(|first| first.index.as_ref());
+            self.groups.get(self.groups_of(table).start).and_then(|first| first.pages.index());
         section.is_some_and(|section| section.pages_of(column).is_some())
     }
 
@@ -332,35 +341,43 @@ impl TsmFile {
         let (mut found, mut rest) = (HashSet::new(), among);
         while let Some(number) = rest.first().copied() {
             let mut before = (number.saturating_sub(SECTION_GROUPS - 1)..=number).rev();
-            let section = before.find_map(|at| Some((at, self.groups.get(at)?.index.as_ref()?)));
+            let section = before.find_map(|at| Some((at, self.groups.get(at)?.pages.index()?)));
             let indexed = section.and_then(|(first, section)| {
                 let end = Some(first + usize::from(section.groups)).filter(|end| number < *end)?;
                 Some((first, end, section.pages_of(lookup.column)?))
             });
             let end = indexed.map_or(number + 1, |(_, end, _)| end);
             let (covered, later) = rest.split_at(rest.partition_point(|other| *other < end));
-            match indexed {
-                Some((first, _, pages)) => {
-                    let groups = self
-                        .entries_of(pages, lookup)?
-                        .into_iter()
-                        .map(|entry| first + group_of(entry));
-                    found.extend(groups.filter(|group| covered.binary_search(group).is_ok()));
-                }
-                None => found.extend(covered),
+            if let Some((first, _, pages)) = indexed
+                && let Some(entries) = self.entries_of(pages, lookup, covered.len())?
+            {
+                let groups = entries.into_iter().map(|entry| first + group_of(entry));
+                found.extend(groups.filter(|group| covered.binary_search(group).is_ok()));
+            } else {
+                found.extend(covered);
             }
             rest = later;
         }
         Ok(found)
     }
 
-    fn entries_of(&self, pages: &[IndexPage], lookup: &Lookup) -> Result<Vec<i64>> {
+    /// Returns the entries with the values of a lookup; `None` if so many row groups are sooner tested.
+    fn entries_of(
+        &self,
+        pages: &[IndexPage],
+        lookup: &Lookup,
+        groups_count: usize,
+    ) -> Result<Option<Vec<i64>>> {
         let mut asked: BTreeMap<usize, Vec<Range<i64>>> = BTreeMap::new();
         for wanted in lookup.hashes.iter().map(|hash| hash.entries()) {
             let from = pages.partition_point(|page| page.first <= wanted.start).saturating_sub(1);
             for at in from..pages.partition_point(|page| page.first < wanted.end) {
                 asked.entry(at).or_default().push(wanted.clone());
             }
+        }
+        let is_cheap = !lookup.integers.is_empty() && self.content.base().is_none();
+        if is_cheap && groups_count < asked.len() * GROUPS_FOR_PAGE {
+            return Ok(None);
         }
         let mut found = Vec::new();
         for (page, ranges) in
@@ -373,7 +390,7 @@ impl TsmFile {
                 found.extend(later.take_while(|entry| **entry < wanted.end));
             }
         }
-        Ok(found)
+        Ok(Some(found))
     }
 
     /// Reads and checks every page that is on disk.
@@ -385,7 +402,7 @@ impl TsmFile {
             let columns: Vec<_> = group.column_types().collect();
             self.read(group, &columns)?;
             self.read_last(group, &columns)?;
-            for page in group.index.iter().flat_map(|section| section.pages()) {
+            for page in group.pages.index().into_iter().flat_map(|section| section.pages()) {
                 self.keys(page.page, page.entries as usize)?;
             }
         }
@@ -411,8 +428,9 @@ impl TsmFile {
                 nulls: 0,
             })
         };
-        let mut pages = vec![info("series", group.series_page)?, info("time", group.time_page)?];
-        for column in group.columns.decoded()?.iter() {
+        let own = group.pages.decoded()?;
+        let mut pages = vec![info("series", own.series)?, info("time", own.times)?];
+        for column in &own.columns {
             pages.push(PageInfo {
                 column: Some(column.id),
                 value_type: Some(column.value_type),
@@ -420,7 +438,7 @@ impl TsmFile {
                 ..info("column", column.values)?
             });
         }
-        for (id, of_index) in group.index.iter().flat_map(|section| &section.fields) {
+        for (id, of_index) in own.index.iter().flat_map(|section| &section.fields) {
             for page in of_index {
                 pages.push(PageInfo { column: Some(*id), ..info("index", page.page)? });
             }

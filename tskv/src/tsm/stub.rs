@@ -11,6 +11,7 @@ use std::sync::Arc;
 use model::BaseId;
 use model::wire::{Decoded, Reader, Write, malformed};
 
+use super::stub_parts::StubParts;
 use crate::cold::{BLOCK_BYTES, BaseMap, BaseReader, Bases, CHUNK_BYTES, Check};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Context, Error, Result};
@@ -36,8 +37,7 @@ struct Stub {
     base: BaseId,
     /// `None` in a tool that reaches no store.
     reader: Option<Arc<dyn BaseReader>>,
-    /// Ascending ranges of the base, each with its offset in the stub.
-    parts: Vec<(Range<u64>, u64)>,
+    parts: StubParts,
     head_bytes: u64,
     parts_crc: u32,
 }
@@ -81,14 +81,12 @@ impl Content {
             return self.file.read_at(offset, len).context("read", path);
         };
         let end = offset.saturating_add(len as u64);
-        match stub.parts.get(stub.parts.partition_point(|(part, _)| part.end < end)) {
-            Some((part, at)) if part.start <= offset => {
-                self.file.read_at(at + (offset - part.start), len).context("read", path)
-            }
-            _ if end > self.whole_bytes => {
+        match stub.parts.find(offset..end) {
+            Some(at) => self.file.read_at(stub.head_bytes + at, len).context("read", path),
+            None if end > self.whole_bytes => {
                 Err(Error::corrupt(path, offset, "a read beyond the base"))
             }
-            _ => stub.reader()?.read(offset..end, check),
+            None => stub.reader()?.read(offset..end, check),
         }
     }
 
@@ -149,20 +147,18 @@ fn decode(head: &[u8], stub_bytes: u64) -> Decoded<(BaseMap, Stub)> {
     let mut reader = sealed::open(head, MAGIC, VERSION)?;
     let head_bytes = u64::from(reader.u32()?);
     let map = decode_map(&mut reader)?;
-    let (mut parts, mut at, mut end) = (Vec::new(), head_bytes, 0);
+    let mut parts = StubParts::default();
     for _ in 0..reader.count(2)? {
-        let (start, len) = (reader.varint()?, reader.varint()?);
-        if start < end || start.saturating_add(len) > map.bytes {
+        let start = reader.varint()?;
+        let end = start.saturating_add(reader.varint()?);
+        if end > map.bytes || parts.push(start..end).is_none() {
             return malformed("part outside the base");
         }
-        end = start + len;
-        parts.push((start..end, at));
-        at += len;
     }
     parts.shrink_to_fit();
     let stub = Stub { base: map.id, reader: None, parts, head_bytes, parts_crc: reader.u32()? };
     reader.finish()?;
-    if at != stub_bytes {
+    if head_bytes.saturating_add(stub.parts.bytes()) != stub_bytes {
         return malformed("the stub is not as long as its parts");
     }
     Ok((map, stub))

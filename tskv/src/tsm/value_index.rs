@@ -20,6 +20,8 @@ use super::footer::{Page, put_page, take_page};
 const GROUP_BITS: u32 = 7;
 /// The most row groups of a section.
 pub(super) const SECTION_GROUPS: usize = 1 << GROUP_BITS;
+/// Reading a page of the index takes as long as testing the integers of so many row groups.
+pub(super) const GROUPS_FOR_PAGE: usize = 2;
 
 /// Values of a field that a scan looks for. Rows with other values may be left out, or come incomplete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +30,8 @@ pub struct Lookup {
     pub column: ColumnId,
     /// Of the values.
     pub hashes: Vec<ValueHash>,
+    /// The values themselves, if they are integers.
+    pub integers: Vec<i64>,
 }
 
 /// What the index knows of a value.

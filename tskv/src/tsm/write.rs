@@ -14,10 +14,10 @@ use model::{ColumnId, TableId, ValueType};
 use runs::{Columns, Run, RunColumn, merge};
 use window_states::States;
 
-use super::column_list::ColumnList;
 use super::footer::{self, ColumnPages, HEADER_BYTES, MAGIC, PAGES_VERSION, Page, RowGroup};
 use super::last_rows;
 use super::layers::{StateGroup, TableStates};
+use super::page_list::{GroupPages, PageList};
 use super::value_index::{IndexPage, OpenSection, SECTION_GROUPS, Section};
 use crate::disk::{Disk, DiskFile, parent};
 use crate::error::{Context, Result};
@@ -197,12 +197,14 @@ impl TsmWriter {
             series_count: stretches.len() as u32,
             series: (run.series[0], run.series[run.rows() - 1]),
             times,
-            series_page,
-            time_page,
-            columns: ColumnList::InMemory(columns.into()),
-            last_rows,
             keyless: run.keyless,
-            index: None,
+            pages: PageList::InMemory(Box::new(GroupPages {
+                series: series_page,
+                times: time_page,
+                columns: columns.into(),
+                last_rows,
+                index: None,
+            })),
         });
         if !self.section.fields.is_empty() {
             self.section.add(run);
@@ -232,7 +234,9 @@ impl TsmWriter {
             section.fields.push((id, pages));
         }
         let first = self.groups.len() - usize::from(groups);
-        self.groups[first].index = Some(Box::new(section));
+        if let PageList::InMemory(pages) = &mut self.groups[first].pages {
+            pages.index = Some(Box::new(section));
+        }
         Ok(())
     }
 
