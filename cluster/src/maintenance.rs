@@ -10,6 +10,7 @@
 //! - `quarantine`: vnodes that the catalog lost, put aside
 //! - `stopped_log`: the log of a stopped node, and what can be saved of a damaged one
 //! - `own_files`: small files of a node, replaced whole
+//! - `priority`: long work that gives way to writes and queries
 //! - `metrics`: metrics of this node's data
 //! - `health`: what the probes of a node measure
 //! - `stopping`: the hand-over of leads before a stop
@@ -22,6 +23,7 @@ pub(crate) mod expiry;
 pub(crate) mod health;
 pub(crate) mod metrics;
 pub(crate) mod own_files;
+pub(crate) mod priority;
 pub(crate) mod quarantine;
 pub(crate) mod retention_clock;
 pub(crate) mod stopped_log;

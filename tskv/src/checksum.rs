@@ -10,7 +10,7 @@ mod states;
 use std::collections::HashMap;
 
 use arrow::array::{Array, ArrayRef, AsArray};
-use arrow::datatypes::{Decimal128Type, Float64Type, Int64Type, UInt64Type};
+use arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int64Type, UInt64Type};
 use model::series_key::hash_bytes;
 use model::{ColumnId, TableId, ValueType};
 use rowstore::{CONTROL_TABLE, KeyRange, KeySpace, Snapshot};
@@ -23,7 +23,13 @@ use crate::index::{SeriesFilter, SeriesIndex};
 use crate::reader::{RowReader, RowRequest};
 use crate::schemas::TableStatus;
 use crate::snapshot::Sources;
+use crate::tsm::VECTOR_ROWS;
 use crate::vnode::{State, Vnode};
+
+/// What is hashed of a number: table, hash of the series, time, column and value. All versions must agree.
+type Record = [u8; 32];
+const COLUMN_AT: usize = 20;
+const VALUE_AT: usize = 24;
 
 /// The checksum of a vnode's rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,28 +114,62 @@ fn add_run(
     run: &Run,
     (series, index): (&[u32], &SeriesIndex),
 ) -> Result<()> {
-    let places: Vec<u32> = run.series_rows().map(|(place, _, _)| place).collect();
-    let ids: Vec<u32> = places.iter().map(|place| series[*place as usize]).collect();
+    let ids: Vec<u32> = run.series_rows().map(|(place, ..)| series[place as usize]).collect();
     let hashes = index.keys(&ids)?.into_iter().map(|key| hash_bytes(&key));
-    let keys: HashMap<u32, u64> = places.into_iter().zip(hashes).collect();
-    let mut bytes = Vec::new();
-    for row in 0..run.rows() {
-        bytes.clear();
-        bytes.extend_from_slice(&table.0.to_le_bytes());
-        bytes.extend_from_slice(&keys[&run.series[row]].to_le_bytes());
-        bytes.extend_from_slice(&run.times[row].to_le_bytes());
-        let row_bytes = bytes.len();
-        sum.rows += 1;
-        sum.hash = sum.hash.wrapping_add(hash_bytes(&bytes));
+    let mut records = Vec::with_capacity(run.rows());
+    for ((_, start, end), key) in run.series_rows().zip(hashes) {
+        records.extend(run.times[start..end].iter().map(|time| {
+            let mut record: Record = Default::default();
+            record[..4].copy_from_slice(&table.0.to_le_bytes());
+            record[4..12].copy_from_slice(&key.to_le_bytes());
+            record[12..COLUMN_AT].copy_from_slice(&time.to_le_bytes());
+            record
+        }));
+    }
+    sum.rows += records.len() as u64;
+    for (number, records) in records.chunks_mut(VECTOR_ROWS).enumerate() {
+        let of_rows = records.iter().map(|record| hash_bytes(&record[..COLUMN_AT]));
+        sum.hash = of_rows.fold(sum.hash, u64::wrapping_add);
         for column in &run.columns {
-            bytes.truncate(row_bytes);
-            bytes.extend_from_slice(&column.id.0.to_le_bytes());
-            if put_value(&column.values, row, &mut bytes) {
-                sum.hash = sum.hash.wrapping_add(hash_bytes(&bytes));
-            }
+            let values = column.values.slice(number * VECTOR_ROWS, records.len());
+            sum.hash = sum.hash.wrapping_add(hash_column(column.id, &values, records));
         }
     }
     Ok(())
+}
+
+/// Returns the sum of the hashes of the values that are not NULL.
+fn hash_column(id: ColumnId, values: &ArrayRef, records: &mut [Record]) -> u64 {
+    let id = id.0.to_le_bytes();
+    let Some(numbers) = bits_of(values) else {
+        let mut bytes = Vec::new();
+        let hashes = records.iter().enumerate().filter_map(|(row, record)| {
+            bytes.clear();
+            bytes.extend_from_slice(&record[..COLUMN_AT]);
+            bytes.extend_from_slice(&id);
+            put_value(values, row, &mut bytes).then(|| hash_bytes(&bytes))
+        });
+        return hashes.fold(0, u64::wrapping_add);
+    };
+    // In a pass of its own, because a read of bytes that were just written in pieces stalls.
+    for (record, bits) in records.iter_mut().zip(numbers) {
+        record[COLUMN_AT..VALUE_AT].copy_from_slice(&id);
+        record[VALUE_AT..].copy_from_slice(&bits.to_le_bytes());
+    }
+    let nulls = values.nulls();
+    let valid =
+        records.iter().enumerate().filter(|(row, _)| nulls.is_none_or(|it| it.is_valid(*row)));
+    valid.map(|(_, record)| hash_bytes(record)).fold(0, u64::wrapping_add)
+}
+
+fn bits_of(values: &ArrayRef) -> Option<&[u64]> {
+    let buffer = match values.data_type() {
+        DataType::Float64 => values.as_primitive::<Float64Type>().values().inner(),
+        DataType::Int64 => values.as_primitive::<Int64Type>().values().inner(),
+        DataType::UInt64 => values.as_primitive::<UInt64Type>().values().inner(),
+        _ => return None,
+    };
+    Some(buffer.typed_data())
 }
 
 /// Appends a value's bytes. Returns false where it is NULL.

@@ -19,6 +19,7 @@ use tskv::{VnodeChecksum, encode_checksum};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::maintenance::disk_space::space;
+use crate::maintenance::priority::at_low_priority;
 use crate::replicas::balance::target;
 use crate::replicas::copies::{Copies, CopyLimits, sender};
 use crate::replicas::vnodes::HostedVnode;
@@ -504,8 +505,9 @@ impl Cluster {
         let hosted = self.vnode_by_id(vnode).await?;
         hosted.group.wait_for_applied(index, TIMEOUT).await?;
         let vnode = Arc::clone(&hosted.replica.vnode);
-        let summed = tokio::task::spawn_blocking(move || vnode.checksum()).await;
-        let summed = summed.map_err(Error::internal)??;
+        let summed =
+            tokio::task::spawn_blocking(move || at_low_priority(|| vnode.checksum())).await;
+        let summed = summed.map_err(Error::internal)?.map_err(Error::internal)??;
         summed.ok_or_else(|| Error::internal("another checksum was asked for meanwhile"))
     }
 }
