@@ -70,6 +70,12 @@ class Bench:
         self.bucket.requests.clear()
         return timed(partial(self.db.execute, sql.format(table))), len(self.bucket.requests)
 
+    def first_scan(self) -> tuple[float, float]:
+        """Returns the seconds with empty caches, and those of the copy on disk plus a download."""
+        self.restart()
+        (plain, _), (cold, _) = self.first_run(ONE_FIELD, "plain.m"), self.first_run(ONE_FIELD, "d.m")
+        return cold, plain + self.download()
+
     def warm_ratio(self, sql: str) -> float:
         """Takes turns with the copy on disk, so that both meet the same machine."""
         cold, plain = (partial(self.db.execute, sql.format(table)) for table in ("d.m", "plain.m"))
@@ -115,12 +121,17 @@ def run(bench: Bench, series: int) -> None:
     bench.db.execute("BACKUP DATABASE d TO 'backups'; RESTORE DATABASE d AS plain FROM 'backups'")
     copy = "COPY INTO STORE 'lake' FROM d.m FILE_FORMAT = (type = 'ICEBERG')"
     report("seconds for the Iceberg copy", timed(partial(bench.db.execute, copy)))
-    wait = partial(threading.Event().wait, 3)
-    rate = bench.ingest(wait)
+    wait = partial(threading.Event().wait, 1)
+    bench.ingest(wait)
+    usual, away = [bench.ingest(wait) for _ in range(3)], []
     move = "ALTER DATABASE d SET COLD_STORE 'archive'; ALTER DATABASE d SET COLD_AFTER '1d'; COMPACT DATABASE d"
-    report("ingest during the move / before", bench.ingest(partial(bench.db.execute, move)) / rate, "at least 0.8")
-    with bench.bucket.intercepted(lambda *_: 503):
-        report("ingest while the store is away / before", bench.ingest(wait) / rate, "1")
+    moving = bench.ingest(partial(bench.db.execute, move))
+    for _ in range(3):
+        usual.append(bench.ingest(wait))
+        with bench.bucket.intercepted(lambda *_: 503):
+            away.append(bench.ingest(wait) / usual[-1])
+    report("ingest during the move / before and after", moving / statistics.median(usual), "at least 0.8")
+    report("ingest while the store is away / before", statistics.median(away), "1")
     bench.db.execute("DROP DATABASE hot")
     report("MB of one replica", plain_bytes / 1e6)
     report("store / one replica", sum(bench.bucket.sizes("archive/").values()) / plain_bytes, "at most 1.05")
@@ -131,10 +142,10 @@ def run(bench: Bench, series: int) -> None:
     for name, sql, most, ratio in [*small, ("one series", ONE_SERIES, 4, 1.5)]:
         report(f"{name}: requests", bench.first_run(sql, "d.m")[1], f"at most {most}")
         report(f"{name}: time / plain", bench.warm_ratio(sql), f"at most {ratio}")
-    (plain, _), (cold, _) = bench.first_run(ONE_FIELD, "plain.m"), bench.first_run(ONE_FIELD, "d.m")
+    cold, allowed = map(statistics.median, zip(*(bench.first_scan() for _ in range(5)), strict=True))
     assert bench.answers() == answers
     report("one field, empty cache: seconds", cold)
-    report("  / (plain + download)", cold / (plain + bench.download()), "at most 1.5")
+    report("  / (plain + download)", cold / allowed, "at most 1.5")
     duckdb, scan = buckets.duckdb_at(bench.bucket.endpoint), "iceberg_scan('s3://bucket/lake/cnosdb/d/m')"
     report("  / DuckDB on the copy", cold / timed(partial(duckdb.execute, ONE_FIELD.format(scan))), "at most 1.5")
     assert duckdb.fetchall() == answers[3]

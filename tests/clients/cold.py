@@ -121,6 +121,17 @@ class OneNode(Twins):
         self.assertRaises(errors.DataCorrupted, self.compact)
         self.db.execute("DROP TABLE cold.m; COMPACT DATABASE cold; BACKUP DATABASE cold TO 'backups'")
 
+    def test_a_long_scan_fetches_several_blocks_in_a_request(self):
+        self.db.execute("CREATE TABLE cold.texts (s STRING CODEC(NULL), TAGS(k))")
+        rows = "SELECT to_timestamp(n), repeat(md5(n::text), 10) FROM generate_series(1, 60000) AS g(n)"
+        self.db.execute(f"INSERT INTO cold.texts (time, s) {rows}")
+        scan = "SELECT sum(ascii(s)), max(s) FROM cold.texts"
+        expected = self.db.execute(scan).fetchall()
+        blocks = int(self.compact()[0]["cold_bytes"]) >> 20
+        self.bucket.requests.clear()
+        self.assertEqual(self.db.execute(scan).fetchall(), expected)
+        self.assertLess(sum("/00000" in path for _, path in self.bucket.requests), blocks)
+
     def test_a_hanging_store_holds_up_neither_inserts_nor_a_cancel(self):
         self.db.execute("CREATE TABLE cold.h (time timestamptz, k text, v bigint, PRIMARY KEY (k, time))")
         self.db.execute("SELECT create_hypertable('cold.h', 'time')")

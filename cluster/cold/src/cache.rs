@@ -15,15 +15,18 @@ use futures::future::{BoxFuture, FutureExt, Shared};
 use model::BaseId;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tskv::cold::BaseMap;
+use tskv::cold::{BLOCK_BYTES, BaseMap, CHUNK_BYTES};
 use tskv::disk::{Disk, DiskFile};
 
 use crate::blocking;
-use crate::store::{StoreError, Stores, get_block};
+use crate::store::{StoreError, Stores, get_blocks};
 
 const DIRECTORY: &str = "cold-cache";
-/// Nothing is fetched ahead while so many requests are under way.
+/// Nothing is fetched ahead while so many blocks are under way.
 const FETCHES_MAX: usize = 32;
+/// Blocks that are fetched ahead share a request, up to a multiple of this.
+pub(crate) const REQUEST_BLOCKS: u64 = 4;
+const _: () = assert!(CHUNK_BYTES.is_multiple_of(REQUEST_BLOCKS * BLOCK_BYTES));
 /// The most blocks in memory that the disk has not taken.
 const UNWRITTEN_MAX: usize = 48;
 /// The files of so many blocks stay open, because a scan reads many pages of each.
@@ -163,36 +166,61 @@ impl BlockCache {
     /// Fetches a block, or joins the request that does.
     pub(crate) fn fetch(self: &Arc<Self>, map: &Arc<BaseMap>, block: u64) -> Fetch {
         let (mut state, key) = (self.state.lock(), (map.id, block));
-        if let Some(fetch) = state.fetches.get(&key) {
-            return fetch.clone();
+        if !state.fetches.contains_key(&key) {
+            self.request(&mut state, map, block..block + 1);
         }
-        let (this, map, store) = (Arc::clone(self), Arc::clone(map), map.store.clone());
-        let task = self.runtime.spawn(async move {
-            let fetched = get_block(&*this.stores, &map, block).await;
-            if let (Ok(bytes), cache) = (fetched.clone(), Arc::clone(&this))
-                && let Err(error) = tokio::task::spawn_blocking(move || cache.put(key, bytes)).await
-            {
-                tracing::debug!(%error, "a cold block is not cached");
-            }
-            this.state.lock().fetches.remove(&key);
-            fetched
-        });
-        let fetch = task.map(move |ended| {
-            ended.unwrap_or_else(|error| Err(StoreError::unavailable(&store, error)))
-        });
-        state.totals.requests += 1;
-        state.fetches.entry(key).or_insert(fetch.boxed().shared()).clone()
+        state.fetches[&key].clone()
     }
 
-    /// Starts to fetch a block that will probably be read, unless the node is busy enough.
-    pub(crate) fn prefetch(self: &Arc<Self>, map: &Arc<BaseMap>, block: u64) {
-        let (state, key) = (self.state.lock(), (map.id, block));
-        let is_here = state.blocks.contains_key(&key)
-            || state.unwritten.iter().any(|(other, _)| *other == key);
-        if !is_here && state.fetches.len() < FETCHES_MAX {
-            drop(state);
-            drop(self.fetch(map, block));
+    /// Starts to fetch blocks that will probably be read, unless the node is busy enough.
+    pub(crate) fn prefetch(self: &Arc<Self>, map: &Arc<BaseMap>, blocks: Range<u64>) {
+        let mut state = self.state.lock();
+        let missing: Vec<u64> = blocks.filter(|block| state.lacks((map.id, *block))).collect();
+        for span in
+            missing.chunk_by(|one, next| one + 1 == *next && !next.is_multiple_of(REQUEST_BLOCKS))
+        {
+            if state.fetches.len() + span.len() > FETCHES_MAX {
+                break;
+            }
+            self.request(&mut state, map, span[0]..span[0] + span.len() as u64);
         }
+    }
+
+    fn request(self: &Arc<Self>, state: &mut State, map: &Arc<BaseMap>, blocks: Range<u64>) {
+        let task = self.runtime.spawn(Arc::clone(self).download(Arc::clone(map), blocks.clone()));
+        let store = map.store.clone();
+        let all = task
+            .map(move |ended| {
+                ended.unwrap_or_else(|error| Err(StoreError::unavailable(&store, error)))
+            })
+            .shared();
+        state.totals.requests += 1;
+        for (at, block) in blocks.enumerate() {
+            let fetch = all.clone().map(move |all| all.and_then(|mut all| all.swap_remove(at)));
+            state.fetches.insert((map.id, block), fetch.boxed().shared());
+        }
+    }
+
+    async fn download(
+        self: Arc<Self>,
+        map: Arc<BaseMap>,
+        blocks: Range<u64>,
+    ) -> Result<Vec<Result<Bytes, StoreError>>, StoreError> {
+        let fetched = get_blocks(&*self.stores, &map, blocks.clone()).await;
+        let (cache, base, numbered) =
+            (Arc::clone(&self), map.id, blocks.clone().zip(fetched.clone().unwrap_or_default()));
+        let put = move || {
+            for (block, bytes) in numbered {
+                if let Ok(bytes) = bytes {
+                    cache.put((base, block), &bytes);
+                }
+            }
+        };
+        if let Err(error) = tokio::task::spawn_blocking(put).await {
+            tracing::debug!(%error, "a cold block is not cached");
+        }
+        self.state.lock().fetches.retain(|key, _| key.0 != base || !blocks.contains(&key.1));
+        fetched
     }
 
     /// Sets the size, and removes the blocks of unwanted bases. Blocks on the disk.
@@ -210,13 +238,12 @@ impl BlockCache {
         drop(state);
     }
 
-    fn put(&self, key: Key, bytes: Bytes) {
+    fn put(&self, key: Key, bytes: &[u8]) {
         // A smaller cache would evict blocks that were fetched ahead before they are read.
-        let has_room =
-            self.state.lock().bytes_max >= UNWRITTEN_MAX as u64 * tskv::cold::BLOCK_BYTES;
+        let has_room = self.state.lock().bytes_max >= UNWRITTEN_MAX as u64 * BLOCK_BYTES;
         let file = has_room.then(|| self.create_file().ok()).flatten();
         let file =
-            file.filter(|file| file.open().is_ok_and(|open| open.write_at(0, &bytes).is_ok()));
+            file.filter(|file| file.open().is_ok_and(|open| open.write_at(0, bytes).is_ok()));
         let (mut state, len) = (self.state.lock(), bytes.len() as u64);
         let _replaced = state.remove(key);
         state.totals.fetched_bytes += len;
@@ -227,7 +254,7 @@ impl BlockCache {
             state.totals.cached_bytes += len;
         } else {
             state.unwritten.truncate(UNWRITTEN_MAX - 1);
-            state.unwritten.push_front((key, bytes));
+            state.unwritten.push_front((key, Bytes::copy_from_slice(bytes)));
         }
         let _evicted = state.evict();
         drop(state);
@@ -248,6 +275,12 @@ impl BlockCache {
 }
 
 impl State {
+    fn lacks(&self, key: Key) -> bool {
+        !self.blocks.contains_key(&key)
+            && !self.fetches.contains_key(&key)
+            && self.unwritten.iter().all(|(other, _)| *other != key)
+    }
+
     fn remove(&mut self, key: Key) -> Option<Block> {
         let block = self.blocks.remove(&key)?;
         self.open.retain(|(other, _)| *other != key);

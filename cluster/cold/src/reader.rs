@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tskv::cold::{BLOCK_BYTES, BaseMap, BaseReader, BaseSource, Check};
 use tskv::disk::Disk;
 
-use crate::cache::BlockCache;
+use crate::cache::{BlockCache, REQUEST_BLOCKS};
 use crate::store::{StoreError, Stores};
 
 /// Misses with shorter pauses between them count as those of one scan.
@@ -24,7 +24,7 @@ const STREAK_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// How many blocks are fetched ahead at each miss of a streak. One series costs few requests.
 const BLOCKS_AHEAD: [u64; 3] = [0, 2, 16];
 /// A long streak fetches further blocks each time it has passed so many, so it need not miss again.
-const BLOCKS_PER_REFILL: u64 = 4;
+const BLOCKS_PER_REFILL: u64 = REQUEST_BLOCKS;
 /// Only reads at the start of such a block do that.
 const REFILL_ZONE_BYTES: u64 = BLOCK_BYTES / 8;
 
@@ -139,10 +139,12 @@ impl Reader {
     }
 
     fn fetch_ahead(&self, block: u64, misses: usize) {
-        let end = block + 1 + BLOCKS_AHEAD[misses.min(BLOCKS_AHEAD.len() - 1)];
-        for next in block + 1..end.min(self.map.blocks.len() as u64) {
-            self.bases.cache.prefetch(&self.map, next);
+        let ahead = BLOCKS_AHEAD[misses.min(BLOCKS_AHEAD.len() - 1)];
+        let mut end = block + 1 + ahead;
+        if ahead > REQUEST_BLOCKS {
+            end -= end % REQUEST_BLOCKS;
         }
+        self.bases.cache.prefetch(&self.map, block + 1..end.min(self.map.blocks.len() as u64));
     }
 
     fn fetch(&self, block: u64) -> Result<Bytes, StoreError> {

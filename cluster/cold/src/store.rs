@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,6 +12,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::{ObjectStoreExt, PutMode};
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 use tskv::cold::{BLOCK_BYTES, BaseMap, CHUNK_BYTES};
 
@@ -44,7 +46,14 @@ pub trait Stores: Debug + Send + Sync {
 pub struct NamedStores {
     stores: BTreeMap<String, NamedStore>,
     block_timeout: Duration,
-    clients: Mutex<BTreeMap<String, (Instant, Location)>>,
+    clients: Mutex<BTreeMap<String, Client>>,
+}
+
+/// Requests that start together share the making of it, which reads all the system's certificates.
+#[derive(Debug)]
+struct Client {
+    since: Instant,
+    location: Arc<OnceCell<Location>>,
 }
 
 impl StoreError {
@@ -110,13 +119,13 @@ impl NamedStores {
     }
 
     async fn client(&self, store: &str) -> blob_store::Result<Location> {
-        let known = self.clients.lock().get(store).cloned();
-        if let Some((_, location)) = known.filter(|(since, _)| since.elapsed() < CLIENT_AGE_MAX) {
-            return Ok(location);
-        }
-        let location = self.stores[store].locate().await?;
-        self.clients.lock().insert(store.to_owned(), (Instant::now(), location.clone()));
-        Ok(location)
+        let location = {
+            let mut clients = self.clients.lock();
+            clients.retain(|_, client| client.since.elapsed() < CLIENT_AGE_MAX);
+            let new = || Client { since: Instant::now(), location: Arc::default() };
+            Arc::clone(&clients.entry(store.to_owned()).or_insert_with(new).location)
+        };
+        location.get_or_try_init(|| self.stores[store].locate()).await.cloned()
     }
 }
 
@@ -201,13 +210,17 @@ pub(crate) async fn check_marker(stores: &dyn Stores, store: &str, prefix: &str)
     Ok(())
 }
 
-/// Fetches a block of a base, and checks it.
-pub(crate) async fn get_block(stores: &dyn Stores, map: &BaseMap, block: u64) -> Result<Bytes> {
-    let offset = block * BLOCK_BYTES;
+/// Fetches some blocks of one chunk in one request, and checks each.
+pub(crate) async fn get_blocks(
+    stores: &dyn Stores,
+    map: &BaseMap,
+    blocks: Range<u64>,
+) -> Result<Vec<Result<Bytes>>> {
+    let offset = blocks.start * BLOCK_BYTES;
     let (chunk, start) = (offset / CHUNK_BYTES, offset % CHUNK_BYTES);
     let (name, len) = (
         chunk_name(&map.prefix, chunk, &map.chunks[chunk as usize]),
-        BLOCK_BYTES.min(map.bytes - offset),
+        map.bytes.min(blocks.end * BLOCK_BYTES) - offset,
     );
     let bytes = stores.get(&map.store, &name, start..start + len).await;
     if bytes
@@ -216,9 +229,17 @@ pub(crate) async fn get_block(stores: &dyn Stores, map: &BaseMap, block: u64) ->
     {
         check_marker(stores, &map.store, &map.prefix).await?;
     }
-    let bytes = bytes?;
-    if bytes.len() as u64 != len || crc32fast::hash(&bytes) != map.blocks[block as usize] {
-        return Err(StoreError::damaged(&map.store, format_args!("{name} has another checksum")));
-    }
-    Ok(bytes)
+    let mut rest = bytes?;
+    let checked = blocks.map(|block| {
+        let len = BLOCK_BYTES.min(map.bytes - block * BLOCK_BYTES) as usize;
+        let bytes = rest.split_to(len.min(rest.len()));
+        if bytes.len() != len || crc32fast::hash(&bytes) != map.blocks[block as usize] {
+            return Err(StoreError::damaged(
+                &map.store,
+                format_args!("{name} has another checksum"),
+            ));
+        }
+        Ok(bytes)
+    });
+    Ok(checked.collect())
 }

@@ -3,6 +3,7 @@
 //! object_store's own retries cannot tell a wrong address from an outage. They stay short, and
 //! this layer below them waits for minutes, but only for a store that has shown that it exists.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -27,16 +28,23 @@ pub(crate) struct Connector {
 
 #[derive(Debug)]
 struct Transport {
-    client: HttpClient,
+    options: ClientOptions,
+    /// Made at the first request, because that reads all the system's certificates. Most are never needed.
+    client: OnceLock<Result<HttpClient, String>>,
     retry_time: Duration,
     has_answered: AtomicBool,
 }
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let client = ReqwestConnector::default().connect(options)?;
+        let (options, client) = (options.clone(), OnceLock::new());
         let has_answered = AtomicBool::new(false);
-        Ok(HttpClient::new(Transport { client, retry_time: self.retry_time, has_answered }))
+        Ok(HttpClient::new(Transport {
+            options,
+            client,
+            retry_time: self.retry_time,
+            has_answered,
+        }))
     }
 }
 
@@ -47,9 +55,10 @@ impl HttpService for Transport {
         if request.headers().get("authorization").is_some_and(|value| value == "Bearer ") {
             request.headers_mut().remove("authorization");
         }
+        let client = self.client()?;
         let (start, mut pause) = (Instant::now(), FIRST_PAUSE);
         loop {
-            let outcome = self.client.execute(request.clone()).await;
+            let outcome = client.execute(request.clone()).await;
             if !self.is_transient(&outcome) || start.elapsed() >= self.retry_time {
                 return outcome;
             }
@@ -61,6 +70,16 @@ impl HttpService for Transport {
 }
 
 impl Transport {
+    fn client(&self) -> Result<&HttpClient, HttpError> {
+        let connect = || {
+            ReqwestConnector::default().connect(&self.options).map_err(|error| error.to_string())
+        };
+        let failure = |reason: &String| {
+            HttpError::new(HttpErrorKind::Unknown, std::io::Error::other(reason.clone()))
+        };
+        self.client.get_or_init(connect).as_ref().map_err(failure)
+    }
+
     fn is_transient(&self, outcome: &Result<HttpResponse, HttpError>) -> bool {
         let may_pass = match outcome.as_ref().map(|response| response.status().as_u16()) {
             Ok(429 | 503) => return true,
