@@ -11,12 +11,14 @@ import sys
 import threading
 import unittest
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import brokers
 import clusters
 import confluent_kafka
 import pulsar
 import scripted_kafka
+import scripted_pulsar
 from brokers import connection
 from psycopg import errors
 
@@ -44,11 +46,13 @@ class Sources(unittest.TestCase):
         cls.kafka, cls.mqtt = brokers.Kafka(stack), brokers.Mosquitto(stack, PASSWORD)
         cls.pulsar, cls.keys = brokers.Pulsar(stack, partitions=2), folder / "keys"
         cls.scripted = scripted_kafka.ScriptedKafka(stack, (cls.mqtt.certificate, cls.mqtt.key), PASSWORD)
+        cls.proxied = scripted_pulsar.ScriptedPulsar(stack, (cls.mqtt.certificate, cls.mqtt.key), PASSWORD)
         secure = {"keys_file": cls.keys, "ca_file": cls.mqtt.certificate}
         settings = [connection(name, getattr(cls, name).url) for name in ("kafka", "mqtt", "pulsar")]
         settings += [connection(name, f"kafka://{cls.scripted.address}", sasl=it, **secure) for name, it in MECHANISMS.items()]
         settings += [
             connection("mqtts", cls.mqtt.secure_url, cert_file=cls.mqtt.certificate, key_file=cls.mqtt.key, **secure),
+            connection("proxied", cls.proxied.url, **secure),
             connection("untrusted", cls.mqtt.secure_url),
             f'[connections.closed]\nurl = "{cls.kafka.url}"\n[stores.backups]\nurl = "{folder}/backups"\n',
         ]
@@ -63,7 +67,7 @@ class Sources(unittest.TestCase):
         return node.connect(options="-c search_path=d", **options)
 
     def set_password(self, password):
-        self.keys.with_suffix(".new").write_text(f'user = "reader"\npassword = "{password}"')
+        self.keys.with_suffix(".new").write_text(f'user = "reader"\npassword = "{password}"\ntoken = "{password}"')
         self.keys.with_suffix(".new").replace(self.keys)
 
     def query(self, sql):
@@ -86,7 +90,7 @@ class Sources(unittest.TestCase):
         return sorted(self.query(f"SELECT {columns} FROM s_rejects"))
 
     def numbers(self, table="t"):
-        return [n for (n,) in self.query(f"SELECT n FROM {table} ORDER BY n")]
+        return sorted(n for (n,) in self.query(f"SELECT n FROM {table}"))
 
     def read(self, topic, messages, into, options=""):
         """Creates a topic of Kafka and the source `s`, and waits for the messages."""
@@ -116,13 +120,13 @@ class OneNode(Sources):
         )
         messages = [
             r'{"ID": 1.0, "at": 1700000000.5, "price": 12345678901234567890.12, "note": "a\t\\.\n", "doc": {"a": 1}}',
-            '[{"id": 2, "ts": 1700000000000, "note": null, "skip": 1}, {"id": 3, "more": {"list": [1, null]}}]',
+            '[{"id": 2, "ts": 1700000000000, "note": null, "skip": 1, "doc": "1"}, {"id": 3, "more": {"list": [1, null]}}]',
             *['{"id": 4} {"id": 1}', '{"id": 5, "price": -1}', '{"id": 6, "other": 1}', '{"id": "id"}', '{"id": 7', "{}"],
         ]
         self.read("json", messages, "t", "names = 'ts=at, skip='")
         expected = [
             (1, "2023-11-14 22:13:20.5+00", "12345678901234567890.12", "a\t\\.\n", {"a": 1}, None),
-            (2, "2023-11-14 22:13:20+00", None, None, None, None),
+            (2, "2023-11-14 22:13:20+00", None, None, "1", None),
             (3, None, None, "none", None, [1, None]),
         ]
         self.assertEqual(self.query("SELECT id, at::text, price::text, note, doc, list FROM t ORDER BY id"), expected)
@@ -137,13 +141,35 @@ class OneNode(Sources):
         self.wait(state="running", messages=3)
         self.assertEqual(self.query("SELECT n, note FROM t ORDER BY n"), [(1, None), (2, "a;b"), (3, None)])
 
+    def test_csv_may_quote_its_nulls_and_a_small_number_is_no_time(self):
+        self.db.execute("CREATE TABLE t (at timestamptz, n int, note text) USING heap")
+        messages = [' at , n , note\n"1700000000","",""', "at\n45366.4375", "at\n20240315", "at\n20240315103000"]
+        self.read("typed", messages, "t", "format = csv, header")
+        self.assertEqual(self.query("SELECT at::date::text, n, note FROM t"), [("2023-11-14", None, "")])
+        self.assertEqual(self.rejects("sqlstate"), [("22007",)] * 3)
+
     def test_rows_without_a_time_get_different_ones(self):
         self.db.execute("CREATE TABLE t (time timestamptz, k text DEFAULT 'a', n bigint, PRIMARY KEY (k, time))")
         self.db.execute("SELECT create_hypertable('t', 'time')")
         self.read("timeless", ["n\n" + "\n".join(map(str, range(1500))), "n\n1500"], "t", "format = csv, header")
-        self.kafka.send("timeless", ["n\n1501", "1502"], timestamp=1_700_000_000_001)
+        self.db.execute("ALTER SOURCE s DISABLE")
+        self.db.execute("ALTER SOURCE s ENABLE")
+        self.kafka.send("timeless", ["n,time\n1501,", "1502"], timestamp=1_700_000_000_001)
         self.wait(messages=4)
         self.assertEqual((self.numbers(), self.rejects()), (list(range(1502)), [("0:3", "22P04")]))
+
+    def test_a_partition_that_lags_replaces_no_row_of_the_same_millisecond(self):
+        self.kafka.create("lagging", 2)
+        producer = confluent_kafka.Producer({"bootstrap.servers": self.kafka.addresses, "linger.ms": 1000})
+        self.db.execute("CREATE SOURCE s FROM 'kafka' INTO DATABASE d WITH (topic = lagging)")
+        for partition in 1, 0:
+            for n in range(100):
+                producer.produce("lagging", f"t n={2 * n + partition}i", partition=partition, timestamp=1_000 + n)
+            producer.flush(60)
+            self.wait(messages=200 - 100 * partition)
+            self.db.execute("ALTER SOURCE s DISABLE")
+            self.db.execute("ALTER SOURCE s ENABLE")
+        self.assertEqual(self.numbers(), list(range(200)))
 
     def test_events_of_debezium_change_rows_in_their_order(self):
         self.db.execute(
@@ -174,6 +200,24 @@ class OneNode(Sources):
         expected = [(1, "-123.45", "1969-12-31", "1970-01-01 00:00:00.000005", "it's 3"), (2, None, None, None, "it's 5")]
         self.assertEqual(self.query("SELECT id, price::text, day::text, at::text, doc FROM t ORDER BY id"), expected)
         self.assertEqual(self.numbers("m"), [2])
+        self.kafka.send("changes", [event("c", "m", time=86_400_000_000, k="a", n=7)])
+        self.wait(error='unit of "time"')
+        self.db.execute("ALTER SOURCE s SET (precision = us)")
+        until(lambda: self.query("SELECT n FROM m WHERE time = '1970-01-02'") == [(7,)])
+
+    def test_debezium_finds_keys_as_they_are_stored_and_leaves_generated_columns_alone(self):
+        self.db.execute(
+            "CREATE TYPE mood AS ENUM ('ok'); CREATE TABLE t (a char(4), b timestamptz(0), c numeric(4, 1), d real, "
+            "e timestamp, f uuid, g mood, h bytea, i bool, j date, n int, "
+            "id int GENERATED ALWAYS AS IDENTITY, twice int GENERATED ALWAYS AS (2 * n) STORED, "
+            "PRIMARY KEY (a, b, c, d, e, f, g, h, i, j))"
+        )
+        rest = {"b": "2024-01-01T00:00:00.7Z", "c": "1.26", "d": 0.1, "e": "2024-01-01T00:00:00.123456789", "twice": 0}
+        rest |= {"f": "A" * 32, "g": "ok", "h": "AP8=", "i": True, "j": 19000}
+        changes = enumerate([("c", "x   ", 5), ("c", "y   ", 6), ("u", "y   ", 7), ("u", "y   ", 7), ("d", "x   ", 5)])
+        events = [{"op": op, "before" if op == "d" else "after": {"a": a, "id": id, "n": n} | rest} for n, (op, a, id) in changes]
+        self.read("keys", list(map(json.dumps, events)), "t", "format = debezium")
+        self.assertEqual((self.rejects("error"), self.query("SELECT id, n, twice FROM t")), ([], [(7, 3, 6)]))
 
     def test_kafka_is_read_in_each_codec_while_leaders_move_and_fail(self):
         self.kafka.create("codecs", 2)
@@ -255,6 +299,56 @@ class OneNode(Sources):
         self.assertRegex(str(self.rejects("error")), "lost the session.*more than 16 MiB")
         self.assertEqual(self.db.warnings, [])
 
+    def test_a_further_filter_of_mqtt_brings_only_its_own_retained_messages(self):
+        self.db.execute("CREATE TABLE t (n int) USING heap")
+        for n in 1, 2:
+            self.mqtt.send(f"kept/{n}", [str(n)], retain=True)
+        self.db.execute("CREATE SOURCE s FROM 'mqtt' INTO t WITH (topic = 'kept/1', format = csv, mqtt_version = '3.1.1')")
+        self.wait(messages=1)
+        # Once a later message is stored, the first has been acknowledged.
+        self.mqtt.send("kept/1", [""])
+        self.wait(messages=2)
+        self.db.execute("ALTER SOURCE s SET (topic = 'kept/1, kept/2')")
+        until(lambda: 2 in self.numbers())
+        self.assertEqual(self.numbers(), [1, 2])
+
+    def test_pulsar_behind_tls_goes_on_within_an_entry_and_between_chunks_in_little_memory(self):
+        broker = self.proxied
+        broker.append_batch([b"0"])
+        broker.append_batch([b"%d" % n for n in range(1, 6_000)])
+        for index in range(4):
+            broker.append_chunk(b"7000", index)
+            broker.append_chunk(b"7111", index)
+        judge = pulsar.Client(
+            broker.url,
+            pulsar.AuthenticationToken(PASSWORD),
+            tls_trust_certs_file_path=str(self.mqtt.certificate),
+            logger=pulsar.ConsoleLogger(pulsar.LoggerLevel.Error),
+        )
+        consumer = judge.subscribe("t", "judge")
+        expected = [int(consumer.receive(60_000).data()) for _ in range(6_002)]
+        judge.close()
+        last_chunk = broker.entries.pop()
+
+        self.db.execute("CREATE TENANT small; ALTER TENANT small SET object_config max_query_memory = '2MiB'")
+        self.addCleanup(self.db.execute, "DROP TENANT small")
+        self.db = self.nodes[0].connect(dbname="small")
+        self.db.execute("CREATE TABLE t (n int CONSTRAINT halt CHECK (n <> 5000)) USING heap")
+        self.set_password(PASSWORD + "?")
+        self.db.execute("CREATE SOURCE s FROM 'proxied' INTO t WITH (topic = t, format = csv, on_error = stop)")
+        self.wait(error="28000")
+        self.set_password(PASSWORD)
+        self.wait(error="message 7:1:4999")
+        self.assertGreater(len(self.numbers()), 1)
+        self.db.execute("ALTER TABLE t DROP CONSTRAINT halt")
+        self.wait(messages=6_001)
+        until(lambda: broker.acknowledged == 3)
+        self.db.execute("ALTER SOURCE s DISABLE")
+        broker.entries.append(last_chunk)
+        self.db.execute("ALTER SOURCE s ENABLE")
+        until(lambda: broker.acknowledged == len(broker.entries))
+        self.assertEqual(self.numbers(), expected)
+
     def test_pulsar_is_read_in_each_codec_in_batches_and_in_chunks(self):
         self.db.execute(KEYLESS.format("t"))
         self.pulsar.send("codecs", numbered([0]) + ["bad"])
@@ -272,7 +366,7 @@ class OneNode(Sources):
         self.assertEqual(self.numbers(), list(range(253)))
         # To the source, this looks like a broker that numbers its ledgers anew.
         self.db.execute("ALTER SOURCE s DISABLE")
-        ahead = {topic: [999, 0, 1] for topic in json.loads(self.shown("s")["position"])}
+        ahead = {topic: {"ledger": 999, "entry": 0, "latest_ms": 1} for topic in json.loads(self.shown("s")["position"])["@broker"]}
         self.db.execute("UPDATE cnosdb_sources SET position = %s", [json.dumps(ahead)])
         self.db.execute("ALTER SOURCE s ENABLE")
         until(lambda: "before the position" in self.shown("s")["last_error"] or self.pulsar.nudge("codecs"))
@@ -357,17 +451,16 @@ class Kills(Sources):
                     getattr(self, name).send("kills", numbered(range(count, count + 10)))
                 count += 10
 
-        producer = threading.Thread(target=produce, daemon=True)
-        producer.start()
+        producer = self.enterContext(ThreadPoolExecutor(1)).submit(produce)
         self.addCleanup(done.set)
         for step in range(kills):
             name = draw.choice(names)
             before = self.shown(name)["messages"]
-            until(lambda name=name, before=before: self.shown(name)["messages"] not in (before, ""))
+            until(lambda name=name, before=before: self.shown(name)["messages"] not in (before, "") or producer.done())
             done.wait(draw.random() / 4)
             self.strike(step)
         done.set()
-        producer.join()
+        producer.result()
         for name in names:
             self.catch_up(name, count)
             print(f"{name}: {count} messages, {len(self.numbers(name)) - count} repeated after {kills} kills")

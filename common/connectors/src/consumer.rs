@@ -15,8 +15,6 @@ use crate::mqtt::MqttConsumer;
 use crate::pulsar::PulsarConsumer;
 use crate::{Address, Connection, Error, Result, System};
 
-/// A batch ends once it takes this much memory.
-pub(crate) const BATCH_BYTES: usize = 4 << 20;
 /// A larger message is rejected.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// How long the first message of a batch waits for others.
@@ -69,18 +67,21 @@ pub struct Batch {
     pub messages: Vec<Message>,
     /// The memory that they take.
     pub bytes: usize,
+    /// The memory that the consumer keeps for later batches: decompressed messages, and chunks.
+    pub held_bytes: usize,
     /// The position after them. It can move without any message.
     pub position: String,
     /// How much waits at the broker, if it says so.
     pub lag: Option<u64>,
     /// Why some partitions cannot be read, while the others go on.
     pub trouble: Option<Error>,
+    pub(crate) bytes_max: usize,
 }
 
 /// An open reading of a broker.
 pub trait Consumer: Send {
-    /// Returns the next messages, or none after about a second.
-    fn poll(&mut self) -> BoxFuture<'_, Result<Batch>>;
+    /// Returns the next messages, or none after about a second. The batch ends once it takes `bytes_max`.
+    fn poll(&mut self, bytes_max: usize) -> BoxFuture<'_, Result<Batch>>;
     /// Tells the broker that all polled messages are stored.
     fn acknowledge(&mut self) -> BoxFuture<'_, Result<()>>;
     /// Returns whether the next batch may be polled before the last one is stored.
@@ -141,6 +142,10 @@ impl Message {
 }
 
 impl Batch {
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        Self { bytes_max, ..Self::default() }
+    }
+
     pub(crate) fn push(&mut self, mut message: Message) {
         if message.payload.len() > MESSAGE_BYTES_MAX {
             message.fault.get_or_insert_with(too_large);
@@ -150,7 +155,7 @@ impl Batch {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.bytes >= BATCH_BYTES
+        self.bytes >= self.bytes_max
     }
 }
 

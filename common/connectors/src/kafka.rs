@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 
 use self::broker::{Broker, Edge, refusal};
 use self::records::Fetched;
-use crate::consumer::{BATCH_BYTES, DISCOVER_EVERY, LINGER, first_answer};
+use crate::consumer::{DISCOVER_EVERY, LINGER, first_answer};
 use crate::{Address, Batch, Connection, Consumer, Error, Message, MessageId, Result, Topics};
 
 /// Fewer failed rounds in a row are an election, and are not reported.
@@ -65,9 +65,9 @@ pub(crate) struct KafkaConsumer {
 }
 
 impl Consumer for KafkaConsumer {
-    fn poll(&mut self) -> BoxFuture<'_, Result<Batch>> {
+    fn poll(&mut self, bytes_max: usize) -> BoxFuture<'_, Result<Batch>> {
         Box::pin(async move {
-            let (mut batch, start) = (Batch::default(), Instant::now());
+            let (mut batch, start) = (Batch::new(bytes_max), Instant::now());
             loop {
                 if self.fetched.is_empty() {
                     self.round(&mut batch).await?;
@@ -80,7 +80,8 @@ impl Consumer for KafkaConsumer {
             let trouble = self.trouble.clone().filter(|_| self.failures >= QUIET_FAILURES);
             let position = serde_json::json!(self.position).to_string();
             let lag = self.leaders.keys().all(|it| self.ends.contains_key(it)).then(|| self.lag());
-            Ok(Batch { position, lag, trouble, ..batch })
+            let held_bytes = self.fetched.front().map_or(0, Fetched::unpacked_bytes);
+            Ok(Batch { held_bytes, position, lag, trouble, ..batch })
         })
     }
 
@@ -161,7 +162,7 @@ impl KafkaConsumer {
         {
             self.discover(batch).boxed().await?;
         }
-        for (partition, data) in self.fetch().await {
+        for (partition, data) in self.fetch(batch.bytes_max).await {
             self.receive(partition, data, batch).boxed().await?;
         }
         self.failures = if self.trouble.is_some() { self.failures.saturating_add(1) } else { 0 };
@@ -280,7 +281,7 @@ impl KafkaConsumer {
         })
     }
 
-    async fn fetch(&mut self) -> Vec<(Partition, PartitionData)> {
+    async fn fetch(&mut self, bytes_max: usize) -> Vec<(Partition, PartitionData)> {
         let mut wanted: BTreeMap<Address, Vec<(Partition, i64)>> = BTreeMap::new();
         for (partition, leader) in &self.leaders {
             if let Some(offset) = self.offset(partition) {
@@ -290,7 +291,7 @@ impl KafkaConsumer {
         self.brokers.retain(|address, _| wanted.contains_key(address));
         self.rounds += 1;
         let wait = if self.lag() == 0 { LINGER } else { Default::default() };
-        let (bytes_max, mut requests) = (BATCH_BYTES / wanted.len().max(1), Vec::new());
+        let (bytes_max, mut requests) = (bytes_max / wanted.len().max(1), Vec::new());
         for (leader, mut offsets) in wanted {
             // A broker serves the partitions in this order until its answer is full.
             let first = self.rounds % offsets.len();

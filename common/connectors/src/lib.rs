@@ -22,4 +22,5 @@ pub use connection::{
 };
 pub use consumer::{Batch, Consumer, Message, MessageId, Topics};
 pub use error::{Error, Result};
+pub use mqtt::wildcard_values;
 pub use source::Source;

@@ -30,6 +30,8 @@ pub(crate) struct MqttConsumer {
     /// The filters that the broker has confirmed.
     // FORMAT: docs/formats/sources.md, v1
     subscribed: Vec<String>,
+    /// The filters whose retained messages were read before. MQTT 3.1.1 sends them at each subscription.
+    repeating: Vec<String>,
     /// The report that the broker has forgotten the session.
     gap: Option<Message>,
     unacknowledged: Vec<NonZeroU16>,
@@ -44,6 +46,27 @@ struct Link {
     ping_every: Duration,
 }
 
+/// Returns what the wildcards of a filter of MQTT stand for, if the topic matches it.
+pub fn wildcard_values<'a>(filter: &str, topic: &'a str) -> Option<Vec<&'a str>> {
+    let shared = filter.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));
+    let (mut values, mut rest) = (Vec::new(), Some(topic));
+    for wanted in shared.map_or(filter, |(_, filter)| filter).split('/') {
+        if wanted == "#" {
+            values.push(rest.unwrap_or_default());
+            return Some(values);
+        }
+        let level;
+        (level, rest) =
+            rest?.split_once('/').map_or((rest?, None), |(level, rest)| (level, Some(rest)));
+        match wanted {
+            "+" => values.push(level),
+            _ if wanted == level => {}
+            _ => return None,
+        }
+    }
+    rest.is_none().then_some(values)
+}
+
 /// Has the broker forget a source's session.
 pub(crate) async fn end_session(connection: &Connection, topics: &Topics) -> Result<()> {
     let is_lasting = false;
@@ -52,9 +75,9 @@ pub(crate) async fn end_session(connection: &Connection, topics: &Topics) -> Res
 }
 
 impl Consumer for MqttConsumer {
-    fn poll(&mut self) -> BoxFuture<'_, Result<Batch>> {
+    fn poll(&mut self, bytes_max: usize) -> BoxFuture<'_, Result<Batch>> {
         Box::pin(async move {
-            let (mut batch, mut first_at) = (Batch::default(), None::<Instant>);
+            let (mut batch, mut first_at) = (Batch::new(bytes_max), None::<Instant>);
             batch.messages.extend(self.gap.take());
             if !self.is_answer_due && self.pinged_at.elapsed() >= self.link.ping_every {
                 self.link.send(vec![Outgoing::Ping]).await?;
@@ -109,15 +132,12 @@ impl MqttConsumer {
         }
         // Always, because a session may have been made anew by a run that ended before it subscribed.
         link.send(vec![Outgoing::Subscribe(topics.names.clone())]).await?;
-        // That makes the broker repeat its retained messages.
-        let topics = Topics {
-            starts_at_end: topics.starts_at_end || subscribed == topics.names,
-            ..topics.clone()
-        };
+        let repeating = if topics.is_mqtt_3 { subscribed.clone() } else { Vec::new() };
         Ok(Self {
             link,
-            topics,
+            topics: topics.clone(),
             subscribed,
+            repeating,
             gap,
             unacknowledged: Vec::new(),
             pinged_at: Instant::now(),
@@ -125,12 +145,17 @@ impl MqttConsumer {
         })
     }
 
+    fn skips_retained(&self, topic: &str) -> bool {
+        self.topics.starts_at_end
+            || self.repeating.iter().any(|filter| wildcard_values(filter, topic).is_some())
+    }
+
     fn take(&mut self, packet: Incoming, batch: &mut Batch) -> Result<()> {
         match packet {
             Incoming::Publish { publish, is_cut } => {
                 self.unacknowledged.extend(publish.packet_id);
                 // A duplicate was sent before and never acknowledged.
-                if !(publish.retain && !publish.dup && self.topics.starts_at_end) {
+                if !(publish.retain && !publish.dup && self.skips_retained(&publish.topic)) {
                     batch.bytes += publish.topic.len();
                     let (topic, fault) = ((*publish.topic).into(), is_cut.then(too_large));
                     batch.push(Message {

@@ -1,8 +1,10 @@
 //! Reads topics of Pulsar through an exclusive, durable subscription.
 //!
 //! Entries are acknowledged after their commit. Those that come again after a crash between the two
-//! are at or before the position, and are left out. A batch never ends within an entry.
+//! are at or before the position, and are left out. A batch may end within an entry, or between the
+//! chunks of a message. Neither is acknowledged before it is stored whole, so both come again.
 
+mod chunks;
 mod entries;
 mod link;
 mod wire;
@@ -15,16 +17,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, poll_fn};
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
-use self::entries::{Chunks, Entry};
+use self::chunks::{Assembly, Chunks};
+use self::entries::{Entry, OpenEntry};
 use self::link::Link;
 use self::wire::{
     Acknowledge, BacklogRequest, Command, ConsumerRequest, Delivery, Empty, EntryId, Flow,
     Subscribe,
 };
 use crate::consumer::{
-    BATCH_BYTES, DISCOVER_EVERY, IDLE_WAIT, LINGER, MESSAGE_BYTES_MAX, REQUEST_TIMEOUT, silent,
+    DISCOVER_EVERY, IDLE_WAIT, LINGER, MESSAGE_BYTES_MAX, REQUEST_TIMEOUT, silent,
 };
 use crate::{Batch, Connection, Consumer, Error, Result, Topics};
 
@@ -33,12 +37,23 @@ const EXCLUSIVE: i32 = 0;
 const PERMITS: u32 = 10_000;
 /// How often the brokers are pinged and asked for the backlog.
 const PROBE_EVERY: Duration = Duration::from_secs(5);
-/// A batch grows up to this size while it waits for chunks.
-const CHUNKED_BATCH_BYTES_MAX: usize = BATCH_BYTES + 2 * MESSAGE_BYTES_MAX;
+/// The most memory for chunks of all partitions.
+const CHUNKS_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
 
-/// The ledger and the number of the last entry of each partition, and the latest time of publication.
+type Position = BTreeMap<String, PartitionPosition>;
+
+/// The last entry that was read of a partition.
 // FORMAT: docs/formats/sources.md, v1
-type Position = BTreeMap<String, (u64, u64, u64)>;
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct PartitionPosition {
+    ledger: u64,
+    entry: u64,
+    /// The latest time of publication up to it.
+    latest_ms: u64,
+    /// How many of its messages were read, unless all were.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    messages: Option<u32>,
+}
 
 pub(crate) struct PulsarConsumer {
     connection: Arc<Connection>,
@@ -51,6 +66,8 @@ pub(crate) struct PulsarConsumer {
     probed_at: Instant,
     /// The link that is read first, in turn.
     turn: usize,
+    /// The entry within which the last batch has ended, after the index of its partition.
+    open: Option<(usize, OpenEntry)>,
 }
 
 struct Partition {
@@ -58,44 +75,52 @@ struct Partition {
     link: usize,
     /// The permits that the broker has to get back.
     used_permits: u32,
-    unacknowledged: Option<EntryId>,
+    chunks: Chunks,
+    /// The last entry that is read whole, until it is acknowledged.
+    last_read: Option<EntryId>,
     backlog: Option<u64>,
 }
 
 impl Consumer for PulsarConsumer {
-    fn poll(&mut self) -> BoxFuture<'_, Result<Batch>> {
+    fn poll(&mut self, bytes_max: usize) -> BoxFuture<'_, Result<Batch>> {
         Box::pin(async move {
             if self.discovered_at.is_none_or(|at| at.elapsed() >= DISCOVER_EVERY) {
                 Box::pin(self.subscribe()).await?;
             }
             self.probe().await?;
-            let (mut batch, mut chunks, mut end) =
-                (Batch::default(), Chunks::default(), Instant::now() + IDLE_WAIT);
-            while batch.bytes
-                < if chunks.is_empty() { BATCH_BYTES } else { CHUNKED_BATCH_BYTES_MAX }
-            {
-                let deadline = if chunks.is_empty() { end } else { end + REQUEST_TIMEOUT };
-                let Some((delivery, bytes)) = self.receive(deadline).await? else {
+            let (mut batch, mut end) = (Batch::new(bytes_max), Instant::now() + IDLE_WAIT);
+            while !batch.is_full() {
+                if let Some((index, open)) = self.open.take() {
+                    self.read_on(index, open, &mut batch);
+                } else if let Some((delivery, bytes)) = self.receive(end).await? {
+                    self.take(delivery, bytes, &mut batch)?;
+                } else {
                     self.check_heard()?;
+                    self.partitions
+                        .iter_mut()
+                        .for_each(|partition| partition.chunks.expire(&mut batch));
                     break;
-                };
-                if let Some(entry) = self.take(delivery, bytes)? {
-                    chunks.add(entry, &mut batch);
                 }
                 end = end.min(Instant::now() + LINGER);
             }
             self.give_permits().await?;
-            chunks.give_up(&mut batch);
             let lag =
                 self.partitions.iter().try_fold(0_u64, |sum, it| sum.checked_add(it.backlog?));
-            Ok(Batch { position: serde_json::json!(self.position).to_string(), lag, ..batch })
+            let held_bytes =
+                self.chunks_bytes() + self.open.as_ref().map_or(0, |(_, open)| open.bytes);
+            Ok(Batch {
+                held_bytes,
+                position: serde_json::json!(self.position).to_string(),
+                lag,
+                ..batch
+            })
         })
     }
 
     fn acknowledge(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             for (consumer, partition) in (0..).zip(&mut self.partitions) {
-                if let Some(id) = partition.unacknowledged.take() {
+                if let Some(id) = partition.chunks.take_finished(&mut partition.last_read) {
                     self.links[partition.link]
                         .send(Command::Acknowledge(Acknowledge {
                             consumer,
@@ -125,6 +150,7 @@ impl PulsarConsumer {
             discovered_at: None,
             probed_at: Instant::now(),
             turn: 0,
+            open: None,
         }
     }
 
@@ -172,7 +198,8 @@ impl PulsarConsumer {
                     name: name.into(),
                     link,
                     used_permits: PERMITS,
-                    unacknowledged: None,
+                    chunks: Chunks::default(),
+                    last_read: None,
                     backlog: None,
                 });
             }
@@ -253,34 +280,90 @@ impl PulsarConsumer {
         }
     }
 
-    /// Moves the position to an entry. Returns it unless it was read before.
-    fn take(&mut self, Delivery { consumer, id }: Delivery, bytes: Bytes) -> Result<Option<Entry>> {
-        let partition = self
-            .partitions
-            .get_mut(consumer as usize)
-            .ok_or_else(|| self.links[self.turn].unexpected())?;
-        let (entry, place) =
-            (Entry::read(&partition.name, id.clone(), bytes)?, (id.ledger, id.entry));
+    /// Adds those messages of an entry to a batch that were not read before, as far as they fit.
+    fn take(
+        &mut self,
+        Delivery { consumer, id }: Delivery,
+        bytes: Bytes,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let index = consumer as usize;
+        let partition =
+            self.partitions.get_mut(index).ok_or_else(|| self.links[self.turn].unexpected())?;
+        let entry = Entry::read(&partition.name, id.clone(), bytes)?;
         partition.used_permits = partition.used_permits.saturating_add(entry.permits());
-        partition.unacknowledged = Some(id);
-        let last = self.position.get(&*partition.name).copied();
-        let is_new = last.is_none_or(|(ledger, number, _)| (ledger, number) < place);
-        let latest_ms = last.map_or(0, |(.., latest_ms)| latest_ms);
-        if is_new {
-            self.position.insert(
-                partition.name.to_string(),
-                (place.0, place.1, latest_ms.max(entry.publish_ms())),
-            );
-        } else if entry.publish_ms() > latest_ms {
-            // It cannot be a repeat, so the broker numbers its ledgers anew.
-            let message = format!(
-                "\"{}\" has new messages before the position: drop the source and create it again",
-                partition.name
-            );
-            return Err(Error::new(model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        let stored_count = advance(&mut self.position, &entry)?;
+        // Repeats too, because the last chunk of their message may be new.
+        match (partition.chunks.add(entry, &mut partition.last_read), stored_count) {
+            (Assembly::Whole(entry), Some(stored_count)) => {
+                if let Some(open) = entry.open(stored_count, batch) {
+                    self.read_on(index, open, batch);
+                    return Ok(());
+                }
+            }
+            (Assembly::Orphan(chunk), Some(_)) => {
+                chunk.reject("the earlier chunks of the message are missing", batch)
+            }
+            (Assembly::Incomplete, _) => self.limit_chunks(batch),
+            (_, None) => {}
         }
-        Ok(is_new.then_some(entry))
+        self.partitions[index].last_read = Some(id);
+        Ok(())
     }
+
+    fn read_on(&mut self, index: usize, mut open: OpenEntry, batch: &mut Batch) {
+        let read_count = open.fill(batch);
+        if let Some(last) = self.position.get_mut(&*open.entry.topic) {
+            last.messages = read_count;
+        }
+        match read_count {
+            Some(_) => self.open = Some((index, open)),
+            None => self.partitions[index].last_read = Some(open.entry.id),
+        }
+    }
+
+    fn chunks_bytes(&self) -> usize {
+        self.partitions.iter().map(|partition| partition.chunks.bytes()).sum()
+    }
+
+    fn limit_chunks(&mut self, batch: &mut Batch) {
+        while self.chunks_bytes() > CHUNKS_BYTES_MAX {
+            let waiting = self
+                .partitions
+                .iter_mut()
+                .map(|it| &mut it.chunks)
+                .filter(|it| it.oldest_grown_at().is_some());
+            let Some(chunks) = waiting.min_by_key(|it| it.oldest_grown_at()) else { break };
+            let fault =
+                format!("the chunks of incomplete messages exceed {} MiB", CHUNKS_BYTES_MAX >> 20);
+            chunks.reject_oldest(&fault, batch);
+        }
+    }
+}
+
+/// Moves the position past an entry. Returns how many of its messages were read before, unless all were.
+fn advance(position: &mut Position, entry: &Entry) -> Result<Option<u32>> {
+    let EntryId { ledger, entry: number, .. } = entry.id;
+    let next =
+        PartitionPosition { ledger, entry: number, latest_ms: entry.publish_ms(), messages: None };
+    let Some(last) = position.get_mut(&*entry.topic) else {
+        position.insert(entry.topic.to_string(), next);
+        return Ok(Some(0));
+    };
+    let order = (ledger, number).cmp(&(last.ledger, last.entry));
+    if order.is_gt() {
+        *last = PartitionPosition { latest_ms: next.latest_ms.max(last.latest_ms), ..next };
+        return Ok(Some(0));
+    }
+    if next.latest_ms > last.latest_ms {
+        // It cannot be a repeat, so the broker numbers its ledgers anew.
+        let message = format!(
+            "\"{}\" has new messages before the position: drop the source and create it again",
+            entry.topic
+        );
+        return Err(Error::new(model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    Ok(if order.is_eq() { last.messages.take() } else { None })
 }
 
 fn full_name(topic: &str) -> String {

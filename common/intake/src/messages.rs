@@ -13,8 +13,10 @@ use crate::records::{Dialect, Records, Syntax};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     Null,
-    /// A string, a number or a boolean.
+    /// A number, a boolean, or a field of CSV.
     Scalar(String),
+    /// A string of JSON.
+    Text(String),
     /// An object or an array of JSON.
     Nested(String),
 }
@@ -35,6 +37,7 @@ pub fn json_objects(message: &[u8]) -> Result<impl Iterator<Item = Result<Object
         let members = records.members.iter().map(|member| {
             let value = match value(records.cell(member))? {
                 Value::Scalar(json) if member.kind == Kind::Nested => Value::Nested(json),
+                Value::Scalar(text) if member.kind == Kind::Text => Value::Text(text),
                 other => other,
             };
             Ok((records.text[member.key.clone()].to_owned(), value))

@@ -64,6 +64,32 @@ pub struct Parsed {
     pub good_count: usize,
 }
 
+/// Reads messages into common batches, up to the first with a bad line. No string runs on into the next
+/// message. `time_of` is called with the index of each message that has lines without a time.
+pub fn parse_messages<'a>(
+    messages: impl Iterator<Item = &'a [u8]>,
+    precision: Precision,
+    mut time_of: impl FnMut(usize) -> i64,
+) -> Result<Vec<RowBatch>, BadLine> {
+    let (mut reading, mut parsed, mut number) = (Reading::default(), Parsed::default(), 1);
+    for (index, rest) in messages.enumerate() {
+        let (mut lines, mut time) = (Lines { rest, number, texts_end: true }, None);
+        reading.lines(
+            &mut lines,
+            precision,
+            &mut || *time.get_or_insert_with(|| time_of(index)),
+            &mut parsed,
+        );
+        if let Some(bad) = parsed.bad.first() {
+            return Err(BadLine { number: bad.number + 1 - number, reason: bad.reason.clone() });
+        }
+        number = lines.number;
+    }
+    parsed.batches = reading.finish();
+    order::let_last_lines_win(&mut parsed);
+    Ok(parsed.batches.into_iter().map(|(batch, _)| batch).collect())
+}
+
 /// Reads some of a body's lines.
 fn parse_piece(
     piece: Piece<'_>,
@@ -74,32 +100,12 @@ fn parse_piece(
     let mut reading = Reading { backslashes, ..Reading::default() };
     let mut parsed = Parsed::default();
     let Piece { bytes, number, texts_end } = piece;
-    for (number, line) in (Lines { rest: bytes, number, texts_end }) {
-        let line = line.trim_ascii();
-        if line.is_empty() || line.starts_with(b"#") {
-            continue;
-        }
-        let mut read = |split| reading.line(line, split, (precision, now_ns), number);
-        let split: Split = match backslashes {
-            Backslashes::Escaped => split_unescaped,
-            Backslashes::Kept => split_as_influx1,
-        };
-        let taken = read(split).or_else(|reason| match memmem::find(line, br"\\") {
-            Some(_) if backslashes == Backslashes::Escaped => {
-                read(split_as_influx1).map_err(|_| reason)
-            }
-            _ => Err(reason),
-        });
-        match taken {
-            Ok(()) => parsed.good_count += 1,
-            Err(reason) => {
-                parsed.bad_count += 1;
-                if parsed.bad.len() < REPORTED_MAX {
-                    parsed.bad.push(BadLine { number, reason });
-                }
-            }
-        }
-    }
+    reading.lines(
+        &mut Lines { rest: bytes, number, texts_end },
+        precision,
+        &mut || now_ns,
+        &mut parsed,
+    );
     parsed.batches = reading.finish();
     order::let_last_lines_win(&mut parsed);
     parsed
@@ -228,11 +234,47 @@ enum Column {
 }
 
 impl<'a> Reading<'a> {
+    fn lines(
+        &mut self,
+        lines: &mut Lines<'a>,
+        precision: Precision,
+        now_ns: &mut dyn FnMut() -> i64,
+        parsed: &mut Parsed,
+    ) {
+        let backslashes = self.backslashes;
+        for (number, line) in lines {
+            let line = line.trim_ascii();
+            if line.is_empty() || line.starts_with(b"#") {
+                continue;
+            }
+            let mut read = |split| self.line(line, split, (precision, &mut *now_ns), number);
+            let split: Split = match backslashes {
+                Backslashes::Escaped => split_unescaped,
+                Backslashes::Kept => split_as_influx1,
+            };
+            let taken = read(split).or_else(|reason| match memmem::find(line, br"\\") {
+                Some(_) if backslashes == Backslashes::Escaped => {
+                    read(split_as_influx1).map_err(|_| reason)
+                }
+                _ => Err(reason),
+            });
+            match taken {
+                Ok(()) => parsed.good_count += 1,
+                Err(reason) => {
+                    parsed.bad_count += 1;
+                    if parsed.bad.len() < REPORTED_MAX {
+                        parsed.bad.push(BadLine { number, reason });
+                    }
+                }
+            }
+        }
+    }
+
     fn line(
         &mut self,
         line: &'a [u8],
         split: Split,
-        (precision, now_ns): (Precision, i64),
+        (precision, now_ns): (Precision, &mut dyn FnMut() -> i64),
         number: usize,
     ) -> Result<(), String> {
         let (written, rest) = split(line, b' ').ok_or("no fields")?;
@@ -248,7 +290,7 @@ impl<'a> Reading<'a> {
         let last = self.last.take();
         let (rest, are_alike) = parse_fields(rest.trim_ascii_start(), &mut self.fields)?;
         let rest = rest.trim_ascii();
-        let time = if rest.is_empty() { now_ns } else { parse_time(rest, precision)? };
+        let time = if rest.is_empty() { now_ns() } else { parse_time(rest, precision)? };
         let group = self.group(head, last.filter(|_| are_alike))?;
         self.last = Some(group);
         let group = self.groups.get_mut(group).ok_or("no group")?;

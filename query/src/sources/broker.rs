@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use connectors::{Batch, Message};
-use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit};
 use futures::FutureExt;
 use meta::Schedule;
 use model::sqlstate;
@@ -28,6 +28,9 @@ use crate::schedules::tasks::owner_session;
 const SAVEPOINT: &str = "messages";
 /// Into how many parts the messages are split after a refusal.
 const PARTS: usize = 16;
+/// A batch ends once it takes so much memory, or this part of a small pool.
+const BATCH_BYTES_MAX: usize = 4 << 20;
+const POOL_SHARE: usize = 16;
 /// A batch is in memory about so many times: fetched, decoded, and the same for the next one.
 const MEMORY_FACTOR: usize = 4;
 /// The most that a reject keeps of its message, and of its error.
@@ -41,7 +44,7 @@ struct Writer<'a> {
     options: &'a BrokerOptions,
     /// Creates tables and columns at once, outside of the transaction.
     definer: Arc<Session>,
-    /// The last that was committed.
+    /// The last that was committed, with the broker's part of the position.
     advance: Advance,
     clock: RowClock,
 }
@@ -49,37 +52,40 @@ struct Writer<'a> {
 pub(super) async fn read(run: &SourceRun, record: &Schedule) -> Result<()> {
     let options = BrokerOptions::read(&run.name, &run.source, run.connection.system)?;
     let definer = Arc::new(owner_session(run.session.database(), &record.definition)?);
-    let mut writer = Writer {
-        run,
-        options: &options,
-        definer,
-        advance: Advance::default(),
-        clock: RowClock::new(),
-    };
-    let mut consumer = options.topics.open(&run.connection, &run.position).await.map_err(error)?;
-    let mut polled = consumer.poll().await;
+    let (clock, position) = RowClock::resume(&run.position);
+    let mut writer = Writer { run, options: &options, definer, advance: Advance::default(), clock };
+    let mut consumer = options.topics.open(&run.connection, &position).await.map_err(error)?;
+    let mut polled = consumer.poll(batch_bytes(run)).await;
     loop {
         let store = writer.store(polled.map_err(error)?).boxed();
         if consumer.reads_ahead() {
-            ((), polled) = futures::future::try_join(store, consumer.poll().map(Ok)).await?;
+            ((), polled) =
+                futures::future::try_join(store, consumer.poll(batch_bytes(run)).map(Ok)).await?;
         } else {
             store.await?;
             consumer.acknowledge().await.map_err(error)?;
-            polled = consumer.poll().await;
+            polled = consumer.poll(batch_bytes(run)).await;
         }
+    }
+}
+
+fn batch_bytes(run: &SourceRun) -> usize {
+    match run.session.runtime().memory_pool.memory_limit() {
+        MemoryLimit::Finite(bytes) => (bytes / POOL_SHARE).clamp(1, BATCH_BYTES_MAX),
+        MemoryLimit::Infinite | MemoryLimit::Unknown => BATCH_BYTES_MAX,
     }
 }
 
 impl Writer<'_> {
     async fn store(&mut self, batch: Batch) -> Result<()> {
-        let Batch { messages, bytes, position, lag, trouble } = batch;
+        let Batch { messages, bytes, held_bytes, position, lag, trouble, .. } = batch;
         let (run, trouble) = (self.run, trouble.map(error));
         if messages.is_empty() && position == self.advance.position && lag == self.advance.lag {
             run.note_trouble(trouble.as_ref()).await;
             return Ok(());
         }
         let memory = MemoryConsumer::new("source").register(&run.session.runtime().memory_pool);
-        memory.try_grow(bytes * MEMORY_FACTOR)?;
+        memory.try_grow(bytes * MEMORY_FACTOR + held_bytes)?;
         self.clock.arrival_ns = run.session.now_ns();
         self.check_columns().await?;
         run.begin().await?;
@@ -89,7 +95,8 @@ impl Writer<'_> {
         let rejects = self.hold_or_reject(&messages).boxed().await?;
         self.advance = Advance { position, messages: messages.len() as u64, rejects, lag };
         drop(messages);
-        run.commit_despite(self.advance.clone(), trouble.as_ref()).await
+        let position = self.clock.position(&self.advance.position);
+        run.commit_despite(Advance { position, ..self.advance }, trouble.as_ref()).await
     }
 
     /// Fails if a column of the options was dropped, which is the fault of no message.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use connectors::Message;
 use intake::messages::{Object, Value, json_objects};
+use model::ordinary::{ColumnDefault, OrdinaryColumn};
 use model::sqlstate;
 use session::Session;
 use sql::fragment::Fragment;
@@ -109,7 +110,14 @@ impl Changes<'_> {
     async fn apply(&mut self, event: Event, types: &Types, topic: &str) -> Result<()> {
         let is_partial =
             event.after.iter().flatten().any(|(_, value)| types::is_unavailable(value));
-        let row = |object| self.maker().row(types.decode(object, &self.target)?, topic);
+        let row = |object| -> Result<Row> {
+            let mut row = self.maker().row(types.decode(object, self.maker())?, topic)?;
+            row.retain(|column, _| {
+                self.key.contains(column)
+                    || self.target.definition(*column).and_then(OrdinaryColumn::generated).is_none()
+            });
+            Ok(row)
+        };
         let (before, after) =
             (event.before.map(row).transpose()?, event.after.map(row).transpose()?);
         match (event.operation.as_str(), before, after) {
@@ -124,6 +132,12 @@ impl Changes<'_> {
                     before.and_then(|row| self.key_of(&row).ok()).filter(|old| *old != key)
                 {
                     self.delete(&old).await?;
+                }
+                if let Some(same) = self.same_identities(&after) {
+                    self.flush().await?;
+                    let parts = [&self.target.name, &self.condition(&after)?, &same];
+                    self.run(Fragment::fill("DELETE FROM {0} WHERE {1} AND NOT ({2})", &parts))
+                        .await?;
                 }
                 self.upsert(key, after).await
             }
@@ -154,18 +168,22 @@ impl Changes<'_> {
     async fn update(&mut self, before: &Row, after: &Row) -> Result<()> {
         self.flush().await?;
         let is_new = |(column, value): &(&usize, &Option<String>)| {
-            !self.key.contains(column) || before.get(column) != Some(value)
+            if self.key.contains(column) {
+                before.get(column) != Some(value)
+            } else {
+                !self.is_fixed(**column)
+            }
         };
-        let assignments: Vec<_> = after
-            .iter()
-            .filter(is_new)
-            .map(|(column, value)| self.pair("{0} = {1}", *column, value))
-            .collect();
+        let assignments: Vec<_> =
+            after.iter().filter(is_new).map(|(column, value)| self.pair(*column, value)).collect();
         if assignments.is_empty() {
             return Ok(());
         }
-        let parts =
-            [&self.target.name, &Fragment::join(", ", assignments), &self.condition(before)?];
+        let condition = Fragment::join(
+            " AND ",
+            [self.condition(before)?].into_iter().chain(self.same_identities(after)),
+        );
+        let parts = [&self.target.name, &Fragment::join(", ", assignments), &condition];
         match self.run(Fragment::fill("UPDATE {0} SET {1} WHERE {2}", &parts)).await? {
             0 => Err(lacks("the unchanged values of a row that is not here")),
             _ => Ok(()),
@@ -195,12 +213,14 @@ impl Changes<'_> {
             .upserts
             .iter()
             .map(|row| Fragment::join(", ", row.values().map(literal)).clause("({0})"));
-        let others = columns.iter().filter(|column| !self.key.contains(column));
+        let others =
+            columns.iter().filter(|column| !self.key.contains(column) && !self.is_fixed(**column));
+        let has_others = others.clone().next().is_some();
         let assignments =
             Fragment::join(", ", others.map(|it| maker.names(&[*it]).clause("{0} = excluded.{0}")));
         let template = match self.target.table.definition() {
             None => "INSERT INTO {0} ({1}) VALUES {2}",
-            Some(_) if columns.len() == self.key.len() => {
+            Some(_) if !has_others => {
                 "INSERT INTO {0} ({1}) OVERRIDING SYSTEM VALUE VALUES {2} ON CONFLICT ({3}) DO NOTHING"
             }
             Some(_) => {
@@ -221,23 +241,39 @@ impl Changes<'_> {
         let value = |column: &usize| {
             let field = self.target.columns.field(*column);
             let value = row.get(column).filter(|value| value.is_some() || field.is_nullable());
-            Ok((
-                *column,
-                value.ok_or_else(|| lacks(&format!("\"{}\" of the key", field.name())))?.clone(),
-            ))
+            let value = value.ok_or_else(|| lacks(&format!("\"{}\" of the key", field.name())))?;
+            let stored = value
+                .as_deref()
+                .map(|text| self.target.stored_text(*column, text, &self.session.zone()));
+            Ok((*column, stored.transpose()?))
         };
         self.key.iter().map(value).collect()
     }
 
     fn condition(&self, row: &Row) -> Result<Fragment> {
-        let test = |(column, value): (usize, Option<String>)| {
-            self.pair(if value.is_some() { "{0} = {1}" } else { "{0} IS {1}" }, column, &value)
+        let test = |(column, value): (usize, Option<String>)| match value {
+            Some(_) => self.pair(column, &value),
+            None => self.maker().names(&[column]).clause("{0} IS NULL"),
         };
         Ok(Fragment::join(" AND ", self.key_of(row)?.into_iter().map(test)))
     }
 
-    fn pair(&self, template: &'static str, column: usize, value: &Option<String>) -> Fragment {
-        Fragment::fill(template, &[&self.maker().names(&[column]), &literal(value)])
+    /// Returns whether a column is an identity outside of the key that no UPDATE may set.
+    fn is_fixed(&self, column: usize) -> bool {
+        let default = self.target.definition(column).and_then(|it| it.default.as_ref());
+        !self.key.contains(&column)
+            && matches!(default, Some(ColumnDefault::Identity { is_always: true, .. }))
+    }
+
+    /// Returns the condition that such columns have the values of a row, if there are any.
+    fn same_identities(&self, row: &Row) -> Option<Fragment> {
+        let fixed = row.iter().filter(|(column, _)| self.is_fixed(**column));
+        let tests: Vec<_> = fixed.map(|(column, value)| self.pair(*column, value)).collect();
+        (!tests.is_empty()).then(|| Fragment::join(" AND ", tests))
+    }
+
+    fn pair(&self, column: usize, value: &Option<String>) -> Fragment {
+        Fragment::fill("{0} = {1}", &[&self.maker().names(&[column]), &literal(value)])
     }
 
     fn maker(&self) -> RowMaker<'_> {

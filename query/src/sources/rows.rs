@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use connectors::Message;
+use connectors::{Message, wildcard_values};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::temporal_conversions::timestamp_ns_to_datetime;
 use intake::messages::{Object, Value, csv_records, json_objects};
 use intake::objects::array_literal;
+use model::ordinary::ColumnType;
 use model::sqlstate;
 use protocols::lines::Precision;
 use session::Session;
@@ -25,6 +26,10 @@ use super::clock::RowClock;
 const DEPTH_MAX: usize = 8;
 /// The rows of one COPY take about this much.
 const COPY_BYTES: usize = 1 << 20;
+
+/// The start of 1980. The unit of an earlier number is not guessed: it may be an uptime, a date such as
+/// 20240315, or a spreadsheet's count of days.
+const GUESSED_NS_MIN: i64 = 3_652 * model::time::DAY_NS;
 
 /// The text or NULL of each column that a message gives, by the column's index.
 pub(super) type Row = BTreeMap<usize, Option<String>>;
@@ -56,8 +61,8 @@ pub(super) async fn hold(
     for message in messages {
         for object in maker.objects(&message.payload)? {
             let mut row = maker.row(object?, &message.topic)?;
-            if let Some(time) = time {
-                row.entry(time).or_insert_with(|| time_text(clock.next_ns(message)));
+            if let Some(time @ None) = time.map(|column| row.entry(column).or_default()) {
+                *time = time_text(clock.next_ns(message));
             }
             if !row.keys().eq(&columns) || text.0.len() >= COPY_BYTES {
                 text.store(session, &target.name, &maker.names(&columns)).await?;
@@ -120,9 +125,10 @@ impl RowMaker<'_> {
         }
         let names: Vec<String> = match header {
             _ if !options.columns.is_empty() => options.columns.clone(),
-            Some(header) => {
-                header.into_iter().map(|name| text_of(name).unwrap_or_default()).collect()
-            }
+            Some(header) => header
+                .into_iter()
+                .map(|name| text_of(name).unwrap_or_default().trim().to_owned())
+                .collect(),
             None => {
                 let all = self.target.columns.fields().iter().map(|field| field.name());
                 all.filter(|name| !options.topic_columns.contains(name)).cloned().collect()
@@ -153,7 +159,7 @@ impl RowMaker<'_> {
             };
             match (column, value) {
                 (Some(column), value) => {
-                    if row.insert(column, self.text(column, value)).is_some() {
+                    if row.insert(column, self.text(column, value)?).is_some() {
                         let message = format!(
                             "two keys mean column \"{}\"",
                             self.target.columns.field(column).name()
@@ -173,10 +179,32 @@ impl RowMaker<'_> {
         Ok(())
     }
 
-    fn text(&self, column: usize, value: Value) -> Option<String> {
+    fn text(&self, column: usize, value: Value) -> Result<Option<String>> {
+        let is_json = self
+            .target
+            .definition(column)
+            .is_some_and(|it| matches!(it.column_type, ColumnType::Json | ColumnType::Jsonb));
+        let value = match value {
+            // Only Debezium writes documents as strings.
+            Value::Text(text) if is_json && self.options.format == Format::Json => {
+                return Ok(Some(serde_json::Value::String(text).to_string()));
+            }
+            Value::Text(text) => Value::Scalar(text),
+            other => other,
+        };
         let converted = match (self.target.columns.field(column).data_type(), &value) {
-            (DataType::Timestamp(..), Value::Scalar(number)) => {
-                epoch_ns(number, self.options.precision).and_then(time_text)
+            // Some writers of CSV quote every field.
+            (other, Value::Scalar(text))
+                if text.is_empty()
+                    && self.options.format == Format::Csv
+                    && (other.is_primitive() || *other == DataType::Boolean) =>
+            {
+                return Ok(None);
+            }
+            (DataType::Timestamp(..), Value::Scalar(number))
+                if number.trim().parse().is_ok_and(f64::is_finite) =>
+            {
+                time_text(checked_epoch_ns(number.trim(), self.options.precision)?)
             }
             (DataType::List(_), Value::Nested(list)) => array_literal(list),
             // Many languages write every number as a double.
@@ -185,7 +213,7 @@ impl RowMaker<'_> {
             }
             _ => None,
         };
-        converted.or_else(|| text_of(value))
+        Ok(converted.or_else(|| text_of(value)))
     }
 }
 
@@ -232,7 +260,7 @@ impl CopyText {
 pub(super) fn text_of(value: Value) -> Option<String> {
     match value {
         Value::Null => None,
-        Value::Scalar(text) | Value::Nested(text) => Some(text),
+        Value::Scalar(text) | Value::Text(text) | Value::Nested(text) => Some(text),
     }
 }
 
@@ -248,6 +276,15 @@ fn time_text(ns: i64) -> Option<String> {
     timestamp_ns_to_datetime(ns).map(|time| format!("{time}+00"))
 }
 
+fn checked_epoch_ns(number: &str, precision: Precision) -> Result<i64> {
+    let is_sure = |ns: &i64| *ns >= GUESSED_NS_MIN || !matches!(precision, Precision::Auto);
+    epoch_ns(number, precision).filter(is_sure).ok_or_else(|| {
+        let message =
+            format!("{number} is no likely time since 1970: set the option precision to its unit");
+        Error::new(sqlstate::INVALID_DATETIME_FORMAT, message)
+    })
+}
+
 /// Reads a time that is a number, with or without a fraction.
 fn epoch_ns(number: &str, precision: Precision) -> Option<i64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
@@ -258,25 +295,4 @@ fn epoch_ns(number: &str, precision: Precision) -> Option<i64> {
         digit_ns /= 10;
         ns.checked_add(i64::from(digit.to_digit(10)?) * digit_ns)
     })
-}
-
-/// Returns what the wildcards of a filter of MQTT stand for, if the topic matches it.
-fn wildcard_values<'a>(filter: &str, topic: &'a str) -> Option<Vec<&'a str>> {
-    let shared = filter.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));
-    let (mut values, mut rest) = (Vec::new(), Some(topic));
-    for wanted in shared.map_or(filter, |(_, filter)| filter).split('/') {
-        if wanted == "#" {
-            values.push(rest.unwrap_or_default());
-            return Some(values);
-        }
-        let level;
-        (level, rest) =
-            rest?.split_once('/').map_or((rest?, None), |(level, rest)| (level, Some(rest)));
-        match wanted {
-            "+" => values.push(level),
-            _ if wanted == level => {}
-            _ => return None,
-        }
-    }
-    rest.is_none().then_some(values)
 }

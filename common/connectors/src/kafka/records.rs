@@ -53,7 +53,8 @@ struct RecordBatch {
 struct Record {
     offset: i64,
     time_ms: i64,
-    key: Bytes,
+    /// Means something only in a control batch.
+    is_abort: bool,
     value: Bytes,
 }
 
@@ -71,6 +72,11 @@ impl Fetched {
             aborting_producers: HashSet::new(),
             open: None,
         })
+    }
+
+    /// Returns the size of the records that are decompressed and not read yet.
+    pub(super) fn unpacked_bytes(&self) -> usize {
+        self.open.as_ref().map_or(0, |open| open.records.len())
     }
 
     /// Adds messages until the batch is full or none is left.
@@ -146,7 +152,7 @@ impl Fetched {
         next.records =
             codec.ok_or_else(|| io::Error::other("unknown compression"))?.unpack(&next.records)?;
         if is_control {
-            if next.next_record()?.key.get(2..4) == Some(&ABORT) {
+            if next.next_record()?.is_abort {
                 self.aborting_producers.remove(&next.producer);
             }
             next.records.clear();
@@ -186,32 +192,33 @@ impl Fetched {
 
 impl RecordBatch {
     fn next_record(&mut self) -> io::Result<Record> {
-        let mut record = take_bytes(&mut self.records)?;
+        let mut rest = &self.records[..];
+        let mut record = take_bytes(&mut rest)?;
         let _attributes = record.try_get_u8()?;
         let created_ms = self.first_ms.saturating_add(take_varint(&mut record)?);
-        Ok(Record {
+        let read = Record {
             time_ms: if self.attributes & HAS_APPEND_TIME == 0 {
                 created_ms
             } else {
                 self.latest_ms
             },
             offset: self.first_offset.saturating_add(take_varint(&mut record)?),
-            key: take_bytes(&mut record)?,
-            value: take_bytes(&mut record)?,
-        })
+            is_abort: take_bytes(&mut record)?.get(2..4) == Some(&ABORT),
+            value: self.records.slice_ref(take_bytes(&mut record)?),
+        };
+        let len = self.records.len() - rest.len();
+        self.records.advance(len);
+        Ok(read)
     }
 }
 
-fn take_varint(bytes: &mut Bytes) -> io::Result<i64> {
+fn take_varint(bytes: &mut &[u8]) -> io::Result<i64> {
     let zigzag = prost::encoding::decode_varint(bytes)?;
     Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
 }
 
 /// Takes bytes that follow their length. A null has none.
-fn take_bytes(bytes: &mut Bytes) -> io::Result<Bytes> {
+fn take_bytes<'a>(bytes: &mut &'a [u8]) -> io::Result<&'a [u8]> {
     let len = usize::try_from(take_varint(bytes)?).unwrap_or(0);
-    if len > bytes.len() {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    Ok(bytes.split_to(len))
+    Ok(bytes.split_off(..len).ok_or(io::ErrorKind::UnexpectedEof)?)
 }

@@ -1,6 +1,6 @@
-//! Turns Pulsar's entries into messages. An entry has one message, several, or a chunk of one.
+//! Turns Pulsar's entries into messages, a few at a time.
+//! An entry has one message, several, or a chunk of one.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -9,21 +9,27 @@ use bytes::{Buf, Bytes};
 use super::link::take_sized;
 use super::wire::{BatchedHeader, EntryHeader, EntryId};
 use crate::compression::Codec;
-use crate::consumer::{time_of, too_large};
+use crate::consumer::time_of;
 use crate::{Batch, Error, Message, MessageId, Result};
 
 const CHECKSUM_MAGIC: [u8; 2] = [0x0e, 0x01];
 
 pub(super) struct Entry {
-    topic: Arc<str>,
-    id: EntryId,
-    header: EntryHeader,
-    payload: Bytes,
+    pub(super) topic: Arc<str>,
+    pub(super) id: EntryId,
+    pub(super) header: EntryHeader,
+    pub(super) payload: Bytes,
 }
 
-/// The chunks of the messages that are not whole yet.
-#[derive(Default)]
-pub(super) struct Chunks(BTreeMap<(Arc<str>, String), Vec<Entry>>);
+/// An entry that is decompressed, and partly read.
+pub(super) struct OpenEntry {
+    pub(super) entry: Entry,
+    /// The size after decompression.
+    pub(super) bytes: usize,
+    rest: Bytes,
+    next_index: u32,
+    stored_count: u32,
+}
 
 impl Entry {
     pub(super) fn read(topic: &Arc<str>, id: EntryId, mut bytes: Bytes) -> Result<Self> {
@@ -53,11 +59,28 @@ impl Entry {
         MessageId::Pulsar { ledger: self.id.ledger, entry: self.id.entry, index }
     }
 
-    fn reject(&self, fault: impl ToString, batch: &mut Batch) {
+    pub(super) fn reject(&self, fault: impl ToString, batch: &mut Batch) {
         batch.push(Message::faulty(&self.topic, self.message_id(0), self.payload.clone(), fault));
     }
 
-    fn messages(&self) -> io::Result<Vec<Message>> {
+    /// Decompresses it. Its first `stored_count` messages will be left out.
+    pub(super) fn open(self, stored_count: u32, batch: &mut Batch) -> Option<OpenEntry> {
+        match self.unpack() {
+            Ok(rest) => Some(OpenEntry {
+                bytes: rest.len(),
+                entry: self,
+                rest,
+                next_index: 0,
+                stored_count,
+            }),
+            Err(error) => {
+                self.reject(format!("the entry cannot be read: {error}"), batch);
+                None
+            }
+        }
+    }
+
+    fn unpack(&self) -> io::Result<Bytes> {
         let header = &self.header;
         if !header.encryption_keys.is_empty() {
             return Err(io::Error::other("it is encrypted"));
@@ -67,68 +90,54 @@ impl Entry {
         let codec = codecs
             .get(header.compression as usize)
             .ok_or_else(|| io::Error::other("unknown compression"))?;
-        let mut rest = codec.unpack(&self.payload)?;
-        let message = |index, event_ms: u64, payload| Message {
-            topic: Arc::clone(&self.topic),
-            id: self.message_id(index),
-            time_ns: time_of(event_ms as i64).or(time_of(header.publish_ms as i64)),
-            payload,
-            fault: None,
-        };
-        if header.batch_count.is_none() {
-            return Ok(vec![message(0, header.event_ms, rest)]);
-        }
-        let mut messages = Vec::new();
-        for index in 0..self.permits() {
-            let one = take_sized::<BatchedHeader>(&mut rest)
-                .filter(|one| one.payload_bytes as usize <= rest.len());
-            let one = one.ok_or(io::ErrorKind::UnexpectedEof)?;
-            let payload = rest.split_to(one.payload_bytes as usize);
-            messages.extend((!one.is_compacted_out).then(|| message(index, one.event_ms, payload)));
-        }
-        Ok(messages)
+        codec.unpack(&self.payload)
     }
 }
 
-impl Chunks {
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+impl OpenEntry {
+    /// Adds messages until the batch is full. Returns how many are read, unless that is all.
+    pub(super) fn fill(&mut self, batch: &mut Batch) -> Option<u32> {
+        while self.next_index < self.entry.permits() {
+            if batch.is_full() {
+                return Some(self.next_index.max(self.stored_count));
+            }
+            let (id, before) = (self.entry.message_id(self.next_index), self.rest.len());
+            let Some((header, payload)) = self.take_message() else {
+                let fault = "the entry cannot be read from this message on";
+                batch.push(Message::faulty(
+                    &self.entry.topic,
+                    id,
+                    std::mem::take(&mut self.rest),
+                    fault,
+                ));
+                break;
+            };
+            if self.next_index >= self.stored_count && !header.is_compacted_out {
+                // The payload shares its memory with the header.
+                batch.bytes += before - self.rest.len() - payload.len();
+                let time_ns =
+                    time_of(header.event_ms as i64).or(time_of(self.entry.publish_ms() as i64));
+                batch.push(Message {
+                    topic: Arc::clone(&self.entry.topic),
+                    id,
+                    time_ns,
+                    payload,
+                    fault: None,
+                });
+            }
+            self.next_index += 1;
+        }
+        None
     }
 
-    /// Adds the messages of an entry to a batch, once they are whole.
-    pub(super) fn add(&mut self, mut entry: Entry, batch: &mut Batch) {
-        if entry.header.chunks_count > 1 {
-            let key = (Arc::clone(&entry.topic), entry.header.chunked_id.clone());
-            let mut earlier = self.0.remove(&key).unwrap_or_default();
-            let index = entry.header.chunk_index as usize;
-            if index > earlier.len() {
-                return entry.reject("the earlier chunks of the message are missing", batch);
-            }
-            // A producer that reconnects sends chunks again.
-            earlier.truncate(index);
-            if index + 1 < entry.header.chunks_count as usize {
-                batch.bytes += size_of::<Entry>() + entry.payload.len();
-                earlier.push(entry);
-                self.0.insert(key, earlier);
-                return;
-            }
-            let parts: Vec<&[u8]> =
-                earlier.iter().chain([&entry]).map(|one| &one.payload[..]).collect();
-            entry.payload = parts.concat().into();
+    fn take_message(&mut self) -> Option<(BatchedHeader, Bytes)> {
+        if self.entry.header.batch_count.is_none() {
+            let header =
+                BatchedHeader { event_ms: self.entry.header.event_ms, ..Default::default() };
+            return Some((header, std::mem::take(&mut self.rest)));
         }
-        match entry.messages() {
-            Ok(messages) => messages.into_iter().for_each(|message| batch.push(message)),
-            Err(error) => entry.reject(format!("the entry cannot be read: {error}"), batch),
-        }
-    }
-
-    /// Rejects the messages that are not whole.
-    pub(super) fn give_up(self, batch: &mut Batch) {
-        for first in self.0.values().filter_map(|chunks| chunks.first()) {
-            first.reject(
-                format!("its last chunks have not come in time, or {}", too_large()),
-                batch,
-            );
-        }
+        let header: BatchedHeader = take_sized(&mut self.rest)?;
+        let len = header.payload_bytes as usize;
+        (len <= self.rest.len()).then(|| (header, self.rest.split_to(len)))
     }
 }

@@ -15,11 +15,11 @@ use datafusion::arrow::temporal_conversions::{
 use intake::messages::{Object, Value};
 use model::sqlstate;
 use model::time::{DAY_NS, MICROSECOND_NS, MILLISECOND_NS};
+use protocols::lines::Precision;
 use serde_json::Value as Json;
-use statements::sources::options::Target;
 use values::error::{Error, Result};
 
-use crate::sources::rows::bytea_text;
+use crate::sources::rows::{RowMaker, bytea_text};
 
 /// Stands for a large value of PostgreSQL that an update has not changed: as text, as bytes and as an array.
 const UNAVAILABLE: [&str; 3] = [
@@ -49,7 +49,7 @@ enum Encoding {
 }
 
 pub(super) fn is_unavailable(value: &Value) -> bool {
-    matches!(value, Value::Scalar(text) | Value::Nested(text) if UNAVAILABLE.contains(&text.as_str()))
+    matches!(value, Value::Scalar(text) | Value::Text(text) | Value::Nested(text) if UNAVAILABLE.contains(&text.as_str()))
 }
 
 impl Types {
@@ -70,13 +70,14 @@ impl Types {
     }
 
     /// Decodes the values of a row, and leaves out those that are unavailable.
-    pub(super) fn decode(&self, mut row: Object, target: &Target) -> Result<Object> {
+    pub(super) fn decode(&self, mut row: Object, maker: RowMaker<'_>) -> Result<Object> {
         row.retain(|(_, value)| !is_unavailable(value));
         for (name, value) in &mut row {
-            let (Value::Scalar(text) | Value::Nested(text)) = value else { continue };
-            let column = target.index_of(name).filter(|_| self.schema.is_none());
-            let implied = column
-                .and_then(|index| Encoding::implied(target.columns.field(index).data_type(), text));
+            let (Value::Scalar(text) | Value::Text(text) | Value::Nested(text)) = value else {
+                continue;
+            };
+            let implied =
+                if self.schema.is_none() { Encoding::implied(maker, name, text)? } else { None };
             if let Some(encoding) = self.encodings.get(name).or(implied.as_ref()) {
                 *text = encoding.decode(text).ok_or_else(|| invalid(name))?;
             }
@@ -107,14 +108,26 @@ impl Encoding {
         })
     }
 
-    fn implied(column: &DataType, text: &str) -> Option<Self> {
-        match (column, text.parse::<i64>()) {
+    fn implied(
+        RowMaker { target, options }: RowMaker<'_>,
+        key: &str,
+        text: &str,
+    ) -> Result<Option<Self>> {
+        let renamed = options.text.names.iter().find(|(from, _)| from == key);
+        let Some(column) = target.index_of(renamed.map_or(key, |(_, to)| to)) else {
+            return Ok(None);
+        };
+        Ok(match (target.columns.field(column).data_type(), text.parse::<i64>()) {
+            // Its size tells no unit: a table has birthdays as well as recent times.
+            (DataType::Timestamp(..), Ok(_)) if matches!(options.precision, Precision::Auto) => {
+                return Err(unknown_unit(key));
+            }
             (DataType::Date32, Ok(_)) => Some(Self::Days),
             (DataType::Time64(_), Ok(_)) => Some(Self::Time { unit_ns: MICROSECOND_NS }),
             (DataType::Interval(_), Ok(_)) => Some(Self::Microseconds),
             (DataType::Binary, _) => Some(Self::Base64),
             _ => None,
-        }
+        })
     }
 
     fn decode(&self, text: &str) -> Option<String> {
@@ -162,6 +175,12 @@ impl Encoding {
 
 fn fields(schema: &Json) -> impl Iterator<Item = &Json> {
     schema["fields"].as_array().into_iter().flatten()
+}
+
+fn unknown_unit(name: &str) -> Error {
+    let message = format!("an event without a schema does not tell the unit of \"{name}\"");
+    Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .hint("have the schemas sent, or set the option precision if all timestamps have one unit")
 }
 
 fn invalid(name: &str) -> Error {

@@ -4,12 +4,17 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use connectors::{Source, System, Topics};
+use datafusion::arrow::array::{ArrayRef, StringArray};
 use datafusion::arrow::datatypes::SchemaRef;
+use model::ordinary::OrdinaryColumn;
 use model::{ColumnKind, TableSchema, sqlstate};
+use ordinary_tables::write::hypertable::assigned;
+use ordinary_tables::write::texts;
 use protocols::lines::Precision;
 use session::Session;
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
+use values::time_zone::Zone;
 
 use crate::columns::relation_columns;
 
@@ -186,6 +191,18 @@ impl Target {
                 format!("table \"{}\" has no column \"{name}\"", self.table.name),
             )
         })
+    }
+
+    /// Returns how a column of an ordinary table or a hypertable is defined.
+    pub fn definition(&self, index: usize) -> Option<&OrdinaryColumn> {
+        self.table.definition()?.columns.get(index)
+    }
+
+    /// Returns a value as its column stores it, such as rounded or without its padding.
+    pub fn stored_text(&self, index: usize, text: &str, zone: &Zone) -> Result<String> {
+        let Some(column) = self.definition(index) else { return Ok(text.to_owned()) };
+        let given: ArrayRef = Arc::new(StringArray::from(vec![text]));
+        Ok(texts(&assigned(&given, column, zone)?, zone)?.value(0).to_owned())
     }
 
     /// Returns the indexes of the columns that identify a row.
