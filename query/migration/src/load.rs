@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use model::sqlstate::FEATURE_NOT_SUPPORTED;
 use sql::fragment::Fragment;
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use values::error::{Error, Result};
 
@@ -32,7 +33,8 @@ struct Destination {
     target: Arc<dyn Target>,
     table: String,
     columns: Vec<String>,
-    attempt: String,
+    /// Locked while a part commits: each changes the same row of the ledger.
+    attempt: Arc<Mutex<String>>,
 }
 
 impl Load {
@@ -52,7 +54,7 @@ impl Load {
         target.run("BEGIN", &[]).await?;
         let definition = table.definition();
         target.define(&definition).await.map_err(|error| error.detail(&definition))?;
-        let attempt = ledger.begin(table, follows).await?;
+        let attempt = Arc::new(Mutex::new(ledger.begin(table, follows).await?));
         target.run("COMMIT", &[]).await?;
         let columns = table.columns.iter().map(|column| column.name.clone()).collect();
         let destination =
@@ -128,8 +130,10 @@ impl Destination {
                 "keep the column's values as strings with as_text = '{table}.COLUMN'"
             ))
         })?;
-        Ledger(target.as_ref()).add_rows(table, attempt, count, state).await?;
+        let attempt = attempt.lock().await;
+        Ledger(target.as_ref()).add_rows(table, &attempt, count, state).await?;
         target.run("COMMIT", &[]).await?;
+        drop(attempt);
         Ok((self, count))
     }
 }
