@@ -141,7 +141,9 @@ impl ExtendedQueryHandler for Connection {
         let located = |error| wire_error(query::located(error, &message.query));
         let prepared = Arc::new(prepared.map_err(located)?);
         if let Some(name) = &message.name {
-            session.keep_prepared(name, &prepared).map_err(wire_error)?;
+            session
+                .keep_prepared(name, &prepared, query::PreparedBy::Protocol(&message.query))
+                .map_err(wire_error)?;
             self.note_statement(client, name)?;
         }
         put_statement(client, message.name.as_deref(), prepared, &declared);

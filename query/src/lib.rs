@@ -46,6 +46,7 @@ pub use runtime::files::rows::{RowFormat, RowWriter};
 pub use schedules::Scheduler;
 pub use session::state::notice::Notice;
 pub use session::state::prepared::Prepared;
+pub use session::state::prepared::PreparedBy;
 pub use session::state::transaction::TransactionState;
 pub use session::state::{CancelHandle, Session};
 pub use session::write::copy::{CopyFormat, CopyIn, CopyOut};

@@ -1,7 +1,9 @@
-"""Compares random typed expressions with PostgreSQL: the same type and value, or the same SQLSTATE.
+"""Compares random typed expressions with PostgreSQL: the same type and value, or an error.
 
 Each expression stands in SELECT, WHERE, GROUP BY, VALUES, UNION and a view. Names and modifiers are not compared.
-SQLSTATE 0A000 is counted, and is no difference.
+SQLSTATE 0A000 is counted, and is no difference. What PostgreSQL refuses may succeed only if the released binary takes
+the expression, or the operator, function or cast that PostgreSQL names. Where both refuse with different SQLSTATEs,
+that is printed and counted, but does not fail the run: an expression can have several faults.
 
 With --as-released the judge is a released binary: what it answers keeps its answer, or now has PostgreSQL's values.
 """
@@ -9,6 +11,7 @@ With --as-released the judge is a released binary: what it answers keeps its ans
 import argparse
 import collections
 import contextlib
+import ctypes
 import dataclasses
 import itertools
 import random
@@ -16,9 +19,10 @@ import re
 import sys
 
 import report
-from wire import Answer, Server
+from wire import LOST, Answer, Server
 
 PACK_SIZE = 12
+FLOAT4 = 700
 # For each type: its column of the table o, and quoted literals.
 LEAVES = {
     "int2": ("i2", "'0' '3' '-2' '32767'"),
@@ -87,10 +91,54 @@ RELEASED_QUERIES = [
 ]
 
 
+# PostgreSQL's refusals of types, and an expression that has only that fault.
+REFUSALS = [
+    (r"operator does not exist: (?P<a>.+?)? ?(?P<name>[-+*/%^&|#<>=~@?!]+) (?P<b>.+)", "{a} {name} {b}"),
+    (r"function (?:pg_catalog\.)?extract\(unknown, (?P<a>.+)\) does not exist", "extract(day FROM {a})"),
+    (r"function (?:pg_catalog\.)?(?P<name>\w+)\((?P<a>.+)\) does not exist", "{name}({a})"),
+    (r"cannot cast type (?P<a>.+) to (?P<name>.+)", "CAST({a} AS {name})"),
+    (r"cannot subscript type (?P<a>.+) because .*", "({a})[1]"),
+    (r"argument of CASE/WHEN must be type boolean, not type (?P<a>.+)", "CASE WHEN {a} THEN 1 END"),
+    (r"CASE types (?P<a>.+) and (?P<b>.+) cannot be matched", "CASE WHEN bo THEN {a} ELSE {b} END"),
+    (r"ARRAY types (?P<a>.+) and (?P<b>.+) cannot be matched", "ARRAY[{a}, {b}]"),
+    (r"(?P<name>\w+) types (?P<a>.+) and (?P<b>.+) cannot be matched", "{name}({a}, {b})"),
+]
+SHORT_NAMES = {
+    "smallint": "int2",
+    "integer": "int4",
+    "bigint": "int8",
+    "real": "float4",
+    "double precision": "float8",
+    "boolean": "bool",
+    "character varying": "varchar",
+    "time without time zone": "time",
+    "timestamp without time zone": "timestamp",
+    "timestamp with time zone": "timestamptz",
+    "integer[]": "int4[]",
+}
+
+
+def operand_of(name: str) -> str:
+    name = SHORT_NAMES.get(name, name)
+    return LEAVES[name][0] if name in LEAVES else "NULL" if name == "unknown" else f"NULL::{name}"
+
+
+def refused_part(message: str) -> str | None:
+    """Returns a query of the operator, function or cast that an error names, on the row of NULLs."""
+    for pattern, form in REFUSALS:
+        if found := re.fullmatch(pattern, message):
+            parts = found.groupdict("")
+            operands = {key: ", ".join(map(operand_of, parts[key].split(", "))) for key in "ab" if parts.get(key)}
+            return f"SELECT {form.format(**parts | operands)} FROM o WHERE id = 3"
+    return None
+
+
 class Generator:
     def __init__(self, seed, without):
         self.random, self.without = random.Random(seed), set(without)
         self.types = [name for name in LEAVES if name not in without]
+        # The operands of each expression, and of those that SQL may compute in any order.
+        self.parts, self.eager = {}, {}
 
     def expression(self, name, depth):
         forms = [OF_ALL, FORMS[name], FORMS[name]] if name in FORMS else [OF_ALL]
@@ -98,10 +146,17 @@ class Generator:
         forms = [form for form in "; ".join(forms).split("; ") if not self.without & set(re.findall(r"<([\w\[\]]+)>", form))]
         same = self.random.choice(self.types)
 
-        def fill(hole):
-            return self.operand({"T": name, "A": same, "X": self.random.choice(self.types)}.get(hole[1], hole[1]), depth - 1)
+        operands = []
 
-        return re.sub(r"<([\w\[\]]+)>", fill, self.random.choice(forms).replace("TYPE", name))
+        def fill(hole):
+            operands.append(self.operand({"T": name, "A": same, "X": self.random.choice(self.types)}.get(hole[1], hole[1]), depth - 1))
+            return operands[-1]
+
+        text = re.sub(r"<([\w\[\]]+)>", fill, self.random.choice(forms).replace("TYPE", name))
+        self.parts[text] = operands
+        if not text.startswith(("CASE", "coalesce")):
+            self.eager[text] = operands
+        return text
 
     def operand(self, name, depth):
         """Returns mostly a value of the type, sometimes one of a narrower type, and rarely one of any type."""
@@ -121,7 +176,10 @@ class Generator:
 
     def expressions(self, count, depth):
         results = self.types + [name for name in ["bool"] * 4 + ["text", "int4", "float8"] * 2 if name in self.types]
-        return list(dict.fromkeys(self.expression(self.random.choice(results), self.random.randint(1, depth)) for _ in range(count)))
+        distinct = {}
+        while len(distinct) < count:
+            distinct[self.expression(self.random.choice(results), self.random.randint(1, depth))] = None
+        return list(distinct)
 
 
 def without_columns(expression):
@@ -163,6 +221,10 @@ def ask(server, steps):
     answer = next((answer for answer in answers[:2] if answer.sqlstate), answers[:2][-1])
     if answer.sqlstate:
         return answer
+    # A real may have two shortest spellings: 3e+10 and 3.0000001e+10.
+    for at in [at for at, column in enumerate(answer.sent) if column[1] == FLOAT4]:
+        for row in answer.rows:
+            row[at] = row[at] and repr(ctypes.c_float(float(row[at])).value)
     # The OIDs from 16384 on are those of enums, which each server numbers by itself.
     return Answer(sent=[["", min(oid, 16384), -1] for _, oid, _ in answer.sent], rows=sorted(answer.rows, key=repr))
 
@@ -172,9 +234,25 @@ class Comparison:
     ours: Server
     postgres: Server
     released: Server | None
+    parts: dict[str, list[str]]
+    eager: dict[str, list[str]]
     conditions: dict = dataclasses.field(default_factory=dict)
     counts: collections.Counter = dataclasses.field(default_factory=collections.Counter)
     differences: report.Report = dataclasses.field(default_factory=report.Report)
+    other_errors: report.Report = dataclasses.field(default_factory=report.Report)
+
+    def operands(self, position: str, expression: str, parts: dict[str, list[str]]) -> list[Answer]:
+        """Returns PostgreSQL's answers for an expression and for its parts."""
+        own = ask(self.postgres, statements("VALUES" if position == "VALUES" else "SELECT", [expression], {}))
+        return [own, *(answer for part in parts.get(expression, []) for answer in self.operands(position, part, parts))]
+
+    def is_far(self, position: str, expression: str) -> bool:
+        values = (row[1] or "" for answer in self.operands(position, expression, self.parts) for row in answer.rows or [])
+        return any((year := re.match(r"(\d+)-\d\d-\d\d", value)) and ("BC" in value or not 1677 < int(year[1]) < 2262) for value in values)
+
+    def is_released(self, steps: list[str], refusal: Answer) -> bool:
+        part = refused_part(refusal.message)
+        return bool(self.released) and any(not ask(self.released, one).sqlstate for one in ([[part], steps] if part else [steps]))
 
     def cause(self, want, got):
         if not want.sqlstate:
@@ -183,10 +261,10 @@ class Comparison:
             return f"succeeds instead of {want.sqlstate} {report.blanked(want.message)}"
         return None if got.sqlstate == want.sqlstate else f"{got.sqlstate} instead of {want.sqlstate} {report.blanked(want.message)}"
 
-    def compare(self, position, pack):
+    def compare(self, position, pack, want=None):
         """Returns the expressions that are answered alike, and notes the others."""
         steps = statements(position, pack, self.conditions)
-        want = ask(self.postgres, steps)
+        want = want or ask(self.postgres, steps)
         if len(pack) > 1 and (want.sqlstate or self.cause(want, ask(self.ours, steps))):
             size = -(-len(pack) // 3)
             return [equal for at in range(0, len(pack), size) for equal in self.compare(position, pack[at : at + size])]
@@ -194,8 +272,15 @@ class Comparison:
             return pack
         if got.sqlstate == "0A000":
             self.counts["not supported"] += 1
-        elif want.sqlstate and not got.sqlstate and self.released and not ask(self.released, steps).sqlstate:
+        elif not want.sqlstate and got.message == "timestamp out of range" and self.is_far(position, pack[0]):
+            self.counts["beyond the years 1677 to 2262"] += 1
+        elif not want.sqlstate and got.sqlstate and any(one.sqlstate == got.sqlstate for one in self.operands(position, pack[0], self.eager)):
+            self.counts["failed in an operand that PostgreSQL skips"] += 1
+        elif want.sqlstate and self.is_released(steps, want):
             self.counts["accepted as released"] += 1
+        elif want.sqlstate and got.sqlstate not in (None, "XX000", LOST):
+            self.counts["refused with another SQLSTATE"] += 1
+            self.other_errors.add(cause, steps[0], report.show(want), report.show(got))
         else:
             self.differences.add(cause + ("" if position == "SELECT" else f", only in {position}"), steps[0], report.show(want), report.show(got))
         return []
@@ -205,7 +290,7 @@ class Comparison:
         for expression in expressions:
             answer = ask(self.postgres, statements("SELECT", [expression], {}))
             if answer.sqlstate:
-                self.counts["refused alike"] += len(self.compare("SELECT", [expression]))
+                self.counts["refused alike"] += len(self.compare("SELECT", [expression], answer))
             else:
                 self.conditions[expression] = condition(expression, answer)
                 valid.append(expression)
@@ -243,13 +328,15 @@ def main():
     options = parser.parse_args()
     if options.as_released and not options.released:
         parser.error("--as-released needs --released")
-    expressions = Generator(options.seed, options.without).expressions(options.count, options.depth)
+    generator = Generator(options.seed, options.without)
+    expressions = generator.expressions(options.count, options.depth)
     settings = [] if options.no_dialect or options.as_released else ["SET cnosdb.dialect = 'postgresql'"]
     released = Server(options.released) if options.released else contextlib.nullcontext()
     with Server(options.binary, settings) as ours, Server() as postgres, released as earlier:
-        comparison = Comparison(ours, postgres, earlier)
+        comparison = Comparison(ours, postgres, earlier, generator.parts, generator.eager)
         run = comparison.run_as_released if options.as_released else comparison.run
         run([expression for expression in expressions if re.search(options.only, expression)])
+    comparison.other_errors.print(1, options.groups)
     comparison.differences.print(options.examples, options.groups)
     print(*(f"{count} {name}," for name, count in sorted(comparison.counts.items())), len(comparison.differences), "different")
     sys.exit(bool(comparison.differences))

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::execution::SessionState;
-use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::{Expr, ScalarUDF};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use model::sqlstate::STATEMENT_TOO_COMPLEX;
 use typing::{Dialect, SqlType};
@@ -79,6 +79,8 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) reads_hypertable: bool,
     /// Whether such columns have their names in lower case.
     pub(crate) folds_files: bool,
+    /// The keys of GROUP BY that are compared by a function of their values.
+    pub(crate) key_functions: HashMap<Expr, Arc<ScalarUDF>>,
     names: UniqueNames,
     depths: [usize; 4],
     copied_nodes: usize,
@@ -147,6 +149,7 @@ impl<'a> Analyzer<'a> {
             reads_files: false,
             reads_hypertable: false,
             folds_files: false,
+            key_functions: HashMap::new(),
             names: UniqueNames::default(),
             depths: [0; 4],
             copied_nodes: 0,

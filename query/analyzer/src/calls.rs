@@ -4,6 +4,7 @@ mod aggregates;
 mod definitions;
 mod derived;
 mod documents;
+mod frames;
 mod implementations;
 mod named_arguments;
 mod numerics;
@@ -12,6 +13,7 @@ mod postgresql;
 mod routines;
 pub(crate) mod sets;
 mod times;
+mod variadic;
 mod windows;
 
 use datafusion::logical_expr::Expr;
@@ -133,6 +135,15 @@ impl Analyzer<'_> {
             }
             ast::FunctionArguments::List(list) => Self::list_clauses(list, &mut clauses)?,
         };
+        let is_plain = order.is_empty()
+            && within_group.is_empty()
+            && filter.is_none()
+            && over.is_none()
+            && !clauses.is_distinct
+            && clauses.nulls.is_none();
+        if is_plain && let Some(value) = self.variadic_call(&called, list)? {
+            return Ok(value);
+        }
         // Within an aggregate, a name is never an alias of the select list.
         let is_aggregate = self.is_aggregate(&called, list.len());
         let prefers_aliases = self.level()?.prefers_aliases;

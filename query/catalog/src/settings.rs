@@ -178,6 +178,13 @@ impl Settings {
             // Drivers send this. It says nothing about day and month.
             return Ok(self.changed.get(DATE_STYLE).cloned());
         }
+        if known.name == TIME_ZONE
+            && self.dialect() == Some(Dialect::Postgresql)
+            && value.parse::<f64>().is_ok()
+            && let Some(zone) = Zone::named(value)
+        {
+            return Ok(Some(zone.posix_name()));
+        }
         if [SESSION_USER, "role"].contains(&known.name) {
             if value == self.value(known)
                 || self.facts.get(SESSION_USER).is_some_and(|own| own == value)
@@ -215,6 +222,13 @@ impl Settings {
             self.changed.clone_from(&saved.changed);
         }
         self.block.clone_from(&saved.block);
+    }
+
+    /// Ends a READ ONLY that was set since a savepoint, as its RELEASE does.
+    pub fn restore_access(&mut self, saved: &SavedSettings) {
+        if let Some(value) = saved.changed.get(READ_ONLY) {
+            self.changed.insert(READ_ONLY.into(), value.clone());
+        }
     }
 
     /// Changes a setting until the block ends.
@@ -283,6 +297,7 @@ impl Settings {
     pub fn zone(&self) -> Zone {
         let zone = self.changed.get(TIME_ZONE).and_then(|name| Zone::named(name));
         let zone = zone.unwrap_or_default().with_date_order(self.date_order());
+        let zone = if self.dialect() == Some(Dialect::Postgresql) { zone.strict() } else { zone };
         zone.with_interval_style(self.interval_style().unwrap_or_default())
     }
 

@@ -42,9 +42,6 @@
 //! | `objects`         | `regclass` and the like: OIDs of objects by their names                  |
 //! | `postgres`        | functions of PostgreSQL that DataFusion lacks                            |
 //! | `format`          | `format`                                                                 |
-//! | `number_format`   | numbers written by the patterns of `to_char`                             |
-//! | `datetime_format` | times and intervals written by them                                      |
-//! | `datetime_parse`  | instants and numbers read by patterns                                    |
 //! | `geometry`        | shapes in the plane: `ST_Distance`, `ST_Contains` and the like           |
 //! | `asof_match`      | the marker around what MATCH_CONDITION of an ASOF JOIN says              |
 //! | `array_of`        | the marker around the subquery of `ARRAY(SELECT …)`                      |
@@ -65,8 +62,6 @@ mod candlestick;
 mod counters;
 mod date_part;
 mod date_trunc;
-mod datetime_format;
-mod datetime_parse;
 mod degrees;
 pub mod distinct;
 pub mod domains;
@@ -85,7 +80,6 @@ pub mod intervals;
 pub mod json;
 mod made_times;
 pub mod moving;
-mod number_format;
 pub mod objects;
 mod of_texts;
 pub mod percentiles;
@@ -157,6 +151,7 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(made_times::scalar());
     all.extend(percentiles::scalar());
     all.push(Arc::new(arrays::without()));
+    all.push(by_row::function(&arrays::RECTANGULAR));
     all.extend(array_search::scalar());
     all.push(Arc::new(date_part::function()));
     all.push(Arc::new(date_trunc::function()));

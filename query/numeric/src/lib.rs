@@ -5,6 +5,7 @@
 //! | `arithmetic` | the operators, rounding and divisors                    |
 //! | `powers`     | roots, powers and logarithms                            |
 //! | `floats`     | products of floats that fail on overflow                |
+//! | `scaled`     | integers times a constant of the fixed form             |
 //! | `scalars`    | those as functions of a plan, with casts and keys       |
 //! | `lists`      | series, and arrays whose equal elements differ in scale |
 //! | `moments`    | `sum`, `avg`, variances and standard deviations         |
@@ -17,6 +18,7 @@ mod lists;
 mod moments;
 mod powers;
 mod scalars;
+mod scaled;
 
 pub use moments::{aggregate_name, aggregates};
 pub use scalars::{Kernel, function, scalars};

@@ -15,7 +15,7 @@ use values::numeric::Numeric;
 use values::numeric::arrays::{self, free_form, is_free, replace_free};
 
 use crate::arithmetic::{self, integer, round};
-use crate::{floats, lists, powers};
+use crate::{floats, lists, powers, scaled};
 
 /// A function of a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -40,6 +40,8 @@ pub enum Kernel {
     Summary,
     /// Multiplies two floats of one form.
     FloatProduct,
+    /// Multiplies integers by a constant that has the fixed form of the result.
+    Scaled,
 }
 
 enum Compute {
@@ -98,6 +100,7 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
         Align, Cast, FloatProduct, FromBytes, Key, Listed, Series, Summary, ToBytes, Unique,
     };
     let all = (0..LISTED.len()).map(Listed).chain([
+        Kernel::Scaled,
         FloatProduct,
         Cast,
         Key,
@@ -217,7 +220,7 @@ impl ScalarUDFImpl for Function {
             (Kernel::Series | Kernel::Align | Kernel::Unique, _) => {
                 DataType::new_list(free_form(), true)
             }
-            (Kernel::Cast | Kernel::FloatProduct, [_, like]) => like.clone(),
+            (Kernel::Cast | Kernel::FloatProduct | Kernel::Scaled, [_, like]) => like.clone(),
             (Kernel::Key, [form]) => replace_free(form, &DataType::Binary),
             (Kernel::ToBytes, [form]) if is_free(form) => DataType::Binary,
             _ => return Err(unfit().into()),
@@ -228,7 +231,12 @@ impl ScalarUDFImpl for Function {
         &self,
         args: ScalarFunctionArgs,
     ) -> datafusion::common::Result<ColumnarValue> {
-        let result = self.kernel.compute(&ColumnarValue::values_to_arrays(&args.args)?)?;
+        let result = match (self.kernel, args.args.as_slice()) {
+            (Kernel::Scaled, [integers, ColumnarValue::Scalar(factor)]) => {
+                scaled::multiply(&integers.to_array(1)?, factor)?
+            }
+            (kernel, all) => kernel.compute(&ColumnarValue::values_to_arrays(all)?)?,
+        };
         if args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) {
             return ScalarValue::try_from_array(&result, 0).map(ColumnarValue::Scalar);
         }

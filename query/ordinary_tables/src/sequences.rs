@@ -30,6 +30,7 @@ pub struct Sequences(Mutex<HashMap<TableId, Arc<tokio::sync::Mutex<Block>>>>);
 struct Block {
     /// The definition that it was taken under.
     version: u32,
+    name: String,
     next: i64,
     left: usize,
     /// The number that was handed out last.
@@ -54,6 +55,10 @@ impl Sequences {
     ) -> Result<Vec<i64>> {
         let increment = definition(sequence)?.increment;
         let mut block = self.block(sequence.id).lock_owned().await;
+        // RENAME takes two versions, and leaves the numbers as they are.
+        if block.version + 2 == sequence.version && block.name != sequence.name {
+            (block.version, block.name) = (sequence.version, sequence.name.clone());
+        }
         let mut numbers = Vec::with_capacity(count);
         while numbers.len() < count {
             if block.left == 0 || block.version != sequence.version {
@@ -134,7 +139,16 @@ async fn take_block(
             return Err(Error::new("2200H", message));
         };
         match store(cluster, sequence, vec![unchanged], (end, true)).await {
-            Ok(()) => return Ok(Block { version: sequence.version, next, left, given: next, end }),
+            Ok(()) => {
+                return Ok(Block {
+                    version: sequence.version,
+                    name: sequence.name.clone(),
+                    next,
+                    left,
+                    given: next,
+                    end,
+                });
+            }
             // A block that may have been taken is only a gap.
             Err(
                 cluster::Error::ConditionFailed

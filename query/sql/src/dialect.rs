@@ -42,6 +42,36 @@ fn interval_with_precision(parser: &mut Parser<'_>) -> Result<Expr, ParserError>
     Ok(literal)
 }
 
+/// Returns whether a token after VARIADIC begins its array. Otherwise that word names a column.
+fn begins_array(token: &Token) -> bool {
+    match token {
+        Token::Word(word) => matches!(
+            word.keyword,
+            Keyword::NoKeyword | Keyword::ARRAY | Keyword::CAST | Keyword::NULL | Keyword::PATH
+        ),
+        other => {
+            matches!(other, Token::SingleQuotedString(_) | Token::Placeholder(_) | Token::LParen)
+        }
+    }
+}
+
+/// Returns a prefix operator that binds more loosely than `+`: `@ a - b` is a distance.
+fn prefix_operator(token: &Token) -> Option<UnaryOperator> {
+    match token {
+        Token::AtSign => Some(UnaryOperator::PGAbs),
+        Token::PGSquareRoot => Some(UnaryOperator::PGSquareRoot),
+        Token::PGCubeRoot => Some(UnaryOperator::PGCubeRoot),
+        Token::Tilde => Some(UnaryOperator::BitwiseNot),
+        _ => None,
+    }
+}
+
+/// The parser would take `ISNULL` for an alias.
+fn is_before_isnull(parser: &Parser<'_>) -> bool {
+    let Token::Word(word) = &parser.peek_token_ref().token else { return false };
+    word.quote_style.is_none() && word.value.eq_ignore_ascii_case("isnull")
+}
+
 impl Dialect for Postgres {
     /// The parser asks some things of the type alone.
     fn dialect(&self) -> TypeId {
@@ -70,6 +100,21 @@ impl Dialect for Postgres {
         {
             return Some(interval_with_precision(parser));
         }
+        if matches!(token(0), Token::Word(word) if word.keyword == Keyword::VARIADIC)
+            && matches!(parser.get_current_token().token, Token::LParen | Token::Comma)
+            && begins_array(token(1))
+        {
+            parser.advance_token();
+            return Some(parser.parse_expr().map(|array| Expr::Prefixed {
+                prefix: "VARIADIC".into(),
+                value: Box::new(array),
+            }));
+        }
+        if let Some(op) = prefix_operator(token(0)) {
+            parser.advance_token();
+            let operand = parser.parse_subexpr(self.prec_value(Precedence::PgOther));
+            return Some(operand.map(|operand| Expr::UnaryOp { op, expr: Box::new(operand) }));
+        }
         let opens = *token(0) == Token::LParen;
         let at = usize::from(opens);
         let is_values = matches!(token(at), Token::Word(word) if word.keyword == Keyword::VALUES)
@@ -95,6 +140,10 @@ impl Dialect for Postgres {
         expr: &Expr,
         _: u8,
     ) -> Option<Result<Expr, ParserError>> {
+        if is_before_isnull(parser) {
+            parser.advance_token();
+            return Some(Ok(Expr::IsNull(Box::new(expr.clone()))));
+        }
         let is = |at: usize, keyword: Keyword| matches!(&parser.peek_nth_token_ref(at).token, Token::Word(word) if word.keyword == keyword);
         let not = usize::from(is(1, Keyword::NOT));
         if is(0, Keyword::IS) && is(not + 1, Keyword::DISTINCT) && is(not + 2, Keyword::FROM) {
@@ -151,6 +200,9 @@ impl Dialect for Postgres {
     }
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
+        if is_before_isnull(parser) {
+            return Some(Ok(self.prec_value(Precedence::Is)));
+        }
         Base {}.get_next_precedence(parser)
     }
 

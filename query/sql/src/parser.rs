@@ -81,6 +81,7 @@ pub fn parse_tokens(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<Statem
             return Err(Failure::from(error).into_error(text));
         }
     }
+    prepared::add_text(&mut statements, text);
     Ok(statements)
 }
 
@@ -515,7 +516,8 @@ fn standard(statement: ast::Statement) -> Parsed<Statement> {
         Sql::Update(update) => Statement::Update(Box::new(update)),
         Sql::Truncate(truncate) => Statement::Truncate(Box::new(truncate)),
         Sql::Prepare { name, data_types, statement } => {
-            Statement::Prepare(fold(&name), data_types, Box::new(prepared::prepared(*statement)?))
+            let statement = Box::new(prepared::prepared(*statement)?);
+            Statement::Prepare(fold(&name), data_types, statement, "".into())
         }
         Sql::Set(set) => setting(set)?,
         Sql::StartTransaction { begin, modes, .. } => {

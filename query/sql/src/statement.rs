@@ -98,8 +98,8 @@ pub enum Statement {
     Rollback,
     /// SAVEPOINT, RELEASE SAVEPOINT, ROLLBACK TO SAVEPOINT.
     Savepoint(Savepoint),
-    /// Keeps a statement: its name, the types of its parameters, and what it is.
-    Prepare(String, Vec<ast::DataType>, Box<Statement>),
+    /// Keeps a statement: its name, the types of its parameters, what it is, and the text that it came in.
+    Prepare(String, Vec<ast::DataType>, Box<Statement>, std::sync::Arc<str>),
     /// Runs a kept statement with arguments.
     Execute(String, Vec<ast::Expr>),
     /// Forgets a kept statement, or all.

@@ -250,17 +250,14 @@ async fn run_by_kind(
         Statement::Kill(id, Some(node)) => Box::pin(running::kill_on(session, *id, *node)).await,
         Statement::Nodes(statement) => Box::pin(nodes::change(session, statement)).await,
         Statement::Show(shown) => Box::pin(show::show(session, shown)).await,
-        Statement::Prepare(name, types, statement) => {
-            prepared::prepare(session, name, types, statement).await
+        Statement::Prepare(name, types, statement, text) => {
+            prepared::prepare(session, name, types, statement, text).await
         }
         Statement::Execute(name, arguments) => {
             let (statement, params) = prepared::to_execute(session, name, arguments).await?;
             Box::pin(run(session, &statement, &params)).await
         }
-        Statement::Deallocate(name) => {
-            session.kept.deallocate(name.as_deref())?;
-            Ok(Output::Done(if name.is_some() { "DEALLOCATE" } else { "DEALLOCATE ALL" }))
-        }
+        Statement::Deallocate(name) => prepared::deallocate(session, name.as_deref()),
         Statement::Declare(..)
         | Statement::Fetch(..)
         | Statement::Move(..)
@@ -291,7 +288,7 @@ fn discard(session: &Session, tag: &'static str) -> Output {
 
 fn discard_all(session: &Session) -> Result<Output> {
     session.kept.close(None)?;
-    session.kept.deallocate(None)?;
+    prepared::deallocate(session, None)?;
     session.settings.lock().reset();
     session.temporary.clear();
     session.sequences.discard();

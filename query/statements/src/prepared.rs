@@ -23,7 +23,7 @@ use crate::prepare;
 use model::time::SECOND_NS;
 use session::Session;
 use session::planning;
-use session::state::prepared::{CURSORS_MAX, Cursor, CursorRows, taken};
+use session::state::prepared::{CURSORS_MAX, Cursor, CursorRows, PreparedBy, taken};
 use session::write::points::WriteContext;
 
 /// Keeps a statement under a name.
@@ -32,6 +32,7 @@ pub(crate) async fn prepare(
     name: &str,
     types: &[ast::DataType],
     statement: &Statement,
+    text: &Arc<str>,
 ) -> Result<Output> {
     if session.kept.prepared.lock().contains_key(name) {
         return Err(taken(name));
@@ -40,8 +41,14 @@ pub(crate) async fn prepare(
     let declared = declared.collect::<Result<Vec<_>>>()?;
     let prepared = prepare::prepare_statement(session, statement.clone(), &declared).await?;
     let prepared = planning::integers::described(prepared);
-    session.keep_prepared(name, &Arc::new(prepared))?;
+    session.keep_prepared(name, &Arc::new(prepared), PreparedBy::Sql(text))?;
     Ok(Output::Done("PREPARE"))
+}
+
+/// Forgets a statement, or all.
+pub(crate) fn deallocate(session: &Session, name: Option<&str>) -> Result<Output> {
+    session.deallocate(name)?;
+    Ok(Output::Done(if name.is_some() { "DEALLOCATE" } else { "DEALLOCATE ALL" }))
 }
 
 /// Returns a kept statement, and its arguments.

@@ -30,6 +30,10 @@ pub fn common_type(types: &[i32]) -> Result<i32, [i32; 2]> {
     }
 }
 
+/// Returns whether two types are of one category, as all numbers or all arrays are.
+pub fn have_one_category([one, other]: [i32; 2]) -> bool {
+    SIGNATURES.category(one) == SIGNATURES.category(other)
+}
 #[cfg(test)]
 mod tests {
     use values::pg_type::{

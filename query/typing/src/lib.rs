@@ -18,7 +18,7 @@ mod released;
 mod signatures;
 mod types;
 
-pub use common::common_type;
+pub use common::{common_type, have_one_category};
 pub use meta::Dialect;
 pub use overloads::{Resolved, Unresolved, has_function, resolve_function, resolve_operator};
 pub use released::Reach;

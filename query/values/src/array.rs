@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 /// The most elements of an array that is read.
 pub const ELEMENTS_MAX: usize = 100_000;
 /// The most dimensions, as in PostgreSQL.
-const DIMENSIONS_MAX: usize = 6;
+pub const DIMENSIONS_MAX: usize = 6;
 
 /// An array of any number of dimensions.
 #[derive(Debug)]
@@ -29,10 +29,23 @@ pub fn parse_array(text: &str) -> Option<Vec<Option<String>>> {
 /// # Errors
 /// 22P02, also where the arrays within differ in length.
 pub fn parse_nested(text: &str) -> Result<ArrayText> {
-    let (mut rest, mut elements) = (text.trim().chars().peekable(), Vec::new());
+    let (bounds, body) = text
+        .trim_start()
+        .split_once('=')
+        .filter(|(bounds, _)| bounds.starts_with('['))
+        .unwrap_or(("", text));
+    let (mut rest, mut elements) = (body.trim().chars().peekable(), Vec::new());
     let lengths = braces(&mut rest, &mut elements, 1).filter(|_| rest.next().is_none());
     let malformed = || Error::new("22P02", format!("malformed array literal: \"{text}\""));
     let lengths = lengths.ok_or_else(malformed)?;
+    let usual = || lengths.iter().map(|length| format!("[{length}]")).collect::<String>();
+    let bounds = bounds.trim().replace("[1:", "[");
+    if bounds.contains(':') {
+        return Err(Error::unsupported("an array whose lower bound is not 1"));
+    }
+    if !bounds.is_empty() && bounds != usual() {
+        return Err(malformed());
+    }
     Ok(ArrayText { lengths: if elements.is_empty() { vec![0] } else { lengths }, elements })
 }
 

@@ -25,6 +25,13 @@ pub fn repeats_unit(text: &str) -> bool {
     read(text).is_some_and(|sum| sum.has_repeat)
 }
 
+/// Returns whether a text that is no interval has the form of one, with a part that is too large.
+pub fn overflows(text: &str) -> bool {
+    // PostgreSQL reads the start of a date as years and months.
+    let numbers: Vec<_> = text.splitn(3, '-').take(2).map(str::parse::<u32>).collect();
+    read(text).is_some() || matches!(numbers[..], [Ok(_), Ok(12..)])
+}
+
 fn read(text: &str) -> Option<Sum> {
     let text = text.trim();
     let mut sum = Sum::default();
@@ -49,7 +56,7 @@ fn read(text: &str) -> Option<Sum> {
             sum = Sum { months: -sum.months, days: -sum.days, ns: -sum.ns, ..sum };
             break;
         }
-        let is_between = |c: char| c.is_whitespace() || c == ',';
+        let is_between = |c: char| c.is_whitespace() || matches!(c, ',' | '@');
         rest = sum.add_next(rest)?.trim_start_matches(is_between);
     }
     Some(sum)
@@ -228,22 +235,36 @@ impl Sum {
         if date.is_empty() && time.is_empty() {
             return None;
         }
-        let mut parts = date.split('-');
-        if let (Some(years), Some(months), Some(days), None) =
-            (parts.next(), parts.next(), parts.next(), parts.next())
-            && !date.contains(|c: char| c.is_ascii_alphabetic())
-        {
-            for (digits, unit) in [(years, "y"), (months, "mon"), (days, "d")] {
-                self.add(&Number::parse(digits, false)?, unit)?;
-            }
-        } else {
+        let has_units =
+            |part: &str| part.is_empty() || part.contains(|c: char| c.is_ascii_alphabetic());
+        if has_units(date) {
             self.add_designated(date, &[('Y', "y"), ('M', "mon"), ('W', "w"), ('D', "d")])?;
+        } else {
+            self.add_positional(date, 4, ["y", "mon", "d"])?;
         }
         if time.contains(':') {
             self.ns += clock_ns(time, false)?;
             return Some(());
         }
-        self.add_designated(time, &[('H', "h"), ('M', "m"), ('S', "s")])
+        if has_units(time) {
+            self.add_designated(time, &[('H', "h"), ('M', "m"), ('S', "s")])
+        } else {
+            self.add_positional(time, 2, ["h", "m", "s"])
+        }
+    }
+
+    /// Adds numbers whose places tell their units: `0002-10-15`, `0002-10`, `00021015`, `103020`.
+    fn add_positional(&mut self, text: &str, first_width: usize, units: [&str; 3]) -> Option<()> {
+        let parts = if text.bytes().take_while(u8::is_ascii_digit).count() == first_width + 4 {
+            let (first, rest) = text.split_at(first_width);
+            vec![first, &rest[..2], &rest[2..]]
+        } else {
+            text.splitn(if units[0] == "y" { 3 } else { 1 }, '-').collect()
+        };
+        parts
+            .into_iter()
+            .zip(units)
+            .try_for_each(|(digits, unit)| self.add(&Number::parse(digits, false)?, unit))
     }
 
     /// Adds numbers that a letter follows.

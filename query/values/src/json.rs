@@ -3,9 +3,14 @@
 //! `jsonb` sorts keys by length, then by bytes, keeps the last of equal keys, and writes numbers as `numeric` does. So two
 //! documents are equal where their texts as `jsonb` are.
 
+mod order;
+
 use std::borrow::Cow;
 
 use crate::error::{Error, Result};
+use crate::patterns::datetime_parse::DateTimeParts;
+
+pub use order::order_key;
 
 /// The most bytes of JSON that a function makes of one row.
 pub const BYTES_MAX: usize = 16 << 20;
@@ -27,6 +32,8 @@ pub enum Json<'a> {
     Number(Cow<'a, str>),
     /// A text without its escapes.
     Text(Cow<'a, str>),
+    /// What `.datetime()` of a path gives. It is written as a string.
+    DateTime(DateTimeParts),
     /// The elements of an array.
     Array(Vec<Part<'a>>),
     /// The fields of an object, in their order.
@@ -164,6 +171,7 @@ impl<'a> Json<'a> {
             Self::Bool(_) => "boolean",
             Self::Number(_) => "number",
             Self::Text(_) => "string",
+            Self::DateTime(time) => time.type_name(),
             Self::Array(_) => "array",
             Self::Object(_) => "object",
         }
@@ -277,6 +285,7 @@ fn put(value: &Json<'_>, style: Style, out: &mut String) {
         Json::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
         Json::Number(number) => out.push_str(number),
         Json::Text(text) => put_text(text, out),
+        Json::DateTime(time) => put_text(&time.to_string(), out),
         Json::Array(elements) => {
             out.push('[');
             for (at, element) in elements.iter().enumerate() {

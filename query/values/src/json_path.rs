@@ -5,6 +5,7 @@
 
 mod evaluate;
 mod numbers;
+mod times;
 
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
@@ -13,6 +14,7 @@ use model::sqlstate;
 
 use crate::error::{Error, Result};
 use crate::json::{Json, sorted};
+use crate::time_zone::Zone;
 
 /// The most operands, steps and conditions of a path: it is read and followed by recursion.
 const PARTS_MAX: usize = 256;
@@ -66,6 +68,8 @@ enum Step {
     /// `.**{1 to 2}`: the value and all below it, at these depths. [`DEEPEST`] alone means the values without parts.
     Descendants(RangeInclusive<usize>),
     Method(Method),
+    /// `.datetime()`, with its pattern.
+    DateTime(Option<String>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -94,17 +98,16 @@ impl Node {
     }
 }
 
-/// Matches a text with a regular expression and its flags.
-pub type Matches = fn(&str, &str, &str) -> Result<bool>;
-
 /// What a path is followed through.
 pub struct Walk<'a> {
     /// The document, in the form of `jsonb`.
     pub root: &'a Json<'a>,
     /// An object of variables. `null` makes every variable `null`, as the operators `@?` and `@@` do.
     pub variables: &'a Json<'a>,
-    /// How `like_regex` matches.
-    pub matches: Matches,
+    /// What stands before each pattern of `like_regex`: [`crate::regex::STRICT`], or nothing.
+    pub regex_prefix: &'a str,
+    /// The zone of times without an offset, and the present time. Only the functions with `_tz` have them.
+    pub local: Option<(Zone, i64)>,
 }
 
 /// Returns whether an error says that a document does not fit a path, rather than that the path is faulty.
@@ -324,6 +327,15 @@ impl<'a> Reader<'a> {
             } else if self.sign(".") {
                 self.skip_blanks();
                 match self.name() {
+                    Some(name) if name == "datetime" && self.sign("(") => {
+                        self.skip_blanks();
+                        let pattern = self.text[self.at..]
+                            .starts_with('"')
+                            .then(|| self.quoted())
+                            .transpose()?;
+                        self.expect(")")?;
+                        Step::DateTime(pattern)
+                    }
                     Some(name) if self.sign("(") => {
                         self.expect(")")?;
                         Step::Method(self.method(&name)?)
@@ -375,7 +387,7 @@ impl<'a> Reader<'a> {
             "abs" => Method::Abs,
             "ceiling" => Method::Ceiling,
             "floor" => Method::Floor,
-            "datetime" | "keyvalue" => {
+            "keyvalue" => {
                 return Err(Error::unsupported(format!("jsonpath method .{name}()")));
             }
             _ => return Err(self.invalid()),

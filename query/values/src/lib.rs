@@ -7,6 +7,8 @@
 //! | `column_types`, `declared`                         | the Arrow types of the columns of tables         |
 //! | `text`, `array`, `bytes`, `quoting`                | values as text                                   |
 //! | `numeric`                                          | numerics with any number of digits               |
+//! | `patterns`                                         | times and numbers by the patterns of `to_char`   |
+//! | `strict`                                           | literals that the dialect `postgresql` refuses   |
 //! | `floats`                                           | one NaN for all that is stored                   |
 //! | `date_time`, `interval`, `time_zone`, `zone_rules` | times                                            |
 //! | `date_style`, `interval_style`, `infinity`         | a session's styles; times beyond the range       |
@@ -33,10 +35,12 @@ pub mod json_path;
 pub mod named;
 pub mod numeric;
 pub mod parameter;
+pub mod patterns;
 pub mod pg_type;
 pub mod quoting;
 pub mod regex;
 mod session_option;
+pub mod strict;
 pub mod text;
 pub mod time_zone;
 pub mod types;

@@ -6,32 +6,31 @@
 //! | `\m`, `\M`, `\y`, `\Y`, `\Z`                    | `\b{start}`, `\b{end}`, `\b`, `\B`, `\z` |
 //! | the first quantifier decides for all            | all are lazy where the first one is     |
 //! | `[a&&b]`, `a{`, `***=a.b`                       | the letters themselves                  |
-//! | back references, lookahead, lookbehind          | 0A000                                   |
+//! | back references, lookahead, lookbehind          | not translated: `Matcher` has them      |
+
+mod matcher;
+mod search;
+mod tree;
 
 use crate::error::{Error, Result};
+
+pub use matcher::{Groups, Matcher};
+
+/// Before a pattern, it asks for PostgreSQL's meaning where released versions have another: `\b` is a backspace, and
+/// the longest alternative matches. The dialect `postgresql` puts it before each.
+pub const STRICT: &str = "***!";
 
 /// Returns the expression that the library reads, its flags within.
 ///
 /// # Errors
 /// 22023 for an unknown flag, 0A000 for what the library does not match.
 pub fn translated(pattern: &str, flags: &str) -> Result<String> {
-    let mut options = Options::default();
-    flags.chars().try_for_each(|flag| options.set(flag))?;
-    let mut pattern = pattern;
-    if let Some(literal) = pattern.strip_prefix("***=") {
-        (pattern, options.is_literal) = (literal, true);
-    } else if let Some(rest) = pattern.strip_prefix("***:") {
-        pattern = rest;
-    }
-    if !options.is_literal
-        && let Some((letters, rest)) = pattern.strip_prefix("(?").and_then(|it| it.split_once(')'))
-        && !letters.is_empty()
-        && letters.bytes().all(|letter| letter.is_ascii_lowercase())
-    {
-        letters.chars().try_for_each(|flag| options.set(flag))?;
-        pattern = rest;
-    }
-    let body = if options.is_literal { escaped(pattern) } else { Reader::new(pattern).read()? };
+    let (options, pattern) = Options::read(pattern, flags)?;
+    let body = if options.is_literal {
+        escaped(pattern)
+    } else {
+        Reader::new(pattern, &options).read()?
+    };
     let dot = !options.dot_stops && pattern.contains('.') && !options.is_literal;
     let flags = [
         (options.ignores_case, 'i'),
@@ -52,9 +51,40 @@ struct Options {
     has_lines: bool,
     is_expanded: bool,
     is_literal: bool,
+    is_strict: bool,
+}
+
+fn invalid(reason: &str) -> Error {
+    Error::new("2201B", format!("invalid regular expression: {reason}"))
+}
+
+fn compiled(translated: &str) -> Result<regex::Regex> {
+    regex::Regex::new(translated).map_err(|error| {
+        invalid(error.to_string().rsplit("error: ").next().unwrap_or_default().trim())
+    })
 }
 
 impl Options {
+    /// Returns the options of the flags and of the start of a pattern, and the rest of the pattern.
+    fn read<'a>(pattern: &'a str, flags: &str) -> Result<(Self, &'a str)> {
+        let mut options = Self { is_strict: pattern.starts_with(STRICT), ..Self::default() };
+        flags.chars().try_for_each(|flag| options.set(flag))?;
+        let mut pattern = pattern.trim_start_matches(STRICT).trim_start_matches("***:");
+        if let Some(literal) = pattern.strip_prefix("***=") {
+            (pattern, options.is_literal) = (literal, true);
+        }
+        if !options.is_literal
+            && let Some((letters, rest)) =
+                pattern.strip_prefix("(?").and_then(|it| it.split_once(')'))
+            && !letters.is_empty()
+            && letters.bytes().all(|letter| letter.is_ascii_lowercase())
+        {
+            letters.chars().try_for_each(|flag| options.set(flag))?;
+            pattern = rest;
+        }
+        Ok((options, pattern))
+    }
+
     fn set(&mut self, flag: char) -> Result<()> {
         match flag {
             'i' => self.ignores_case = true,
@@ -96,15 +126,17 @@ struct Reader<'a> {
     greedy: Vec<usize>,
     /// Whether the first quantifier takes as little as it can.
     is_lazy: Option<bool>,
+    is_strict: bool,
 }
 
 impl<'a> Reader<'a> {
-    fn new(pattern: &'a str) -> Self {
+    fn new(pattern: &'a str, options: &Options) -> Self {
         Self {
             rest: pattern.chars().peekable(),
             made: String::new(),
             greedy: Vec::new(),
             is_lazy: None,
+            is_strict: options.is_strict,
         }
     }
 
@@ -194,12 +226,24 @@ impl<'a> Reader<'a> {
 
     fn escape(&mut self) -> Result<()> {
         let Some(letter) = self.rest.next() else {
-            return Err(Error::new(
-                "2201B",
-                "invalid regular expression: invalid escape \\ sequence",
-            ));
+            return Err(invalid("invalid escape \\ sequence"));
         };
         match letter {
+            'b' if self.is_strict => self.made.push_str("\\x08"),
+            'B' if self.is_strict => self.made.push_str("\\\\"),
+            'x' | 'u' | 'U' if self.rest.peek() != Some(&'{') => {
+                let width = match letter {
+                    'u' => 4,
+                    'U' => 8,
+                    _ if self.is_strict => usize::MAX,
+                    _ => 2,
+                };
+                let digits: String =
+                    std::iter::from_fn(|| self.rest.next_if(char::is_ascii_hexdigit))
+                        .take(width)
+                        .collect();
+                self.made.push_str(&format!("\\x{{{digits}}}"));
+            }
             'm' => self.made.push_str("\\b{start}"),
             'M' => self.made.push_str("\\b{end}"),
             'y' => self.made.push_str("\\b"),

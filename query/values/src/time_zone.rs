@@ -86,6 +86,7 @@ pub struct Zone {
     rules: Option<Rules>,
     order: DateOrder,
     interval_style: IntervalStyle,
+    is_strict: bool,
 }
 
 impl Default for Zone {
@@ -96,6 +97,7 @@ impl Default for Zone {
             rules: None,
             order: DateOrder::MonthFirst,
             interval_style: IntervalStyle::Postgres,
+            is_strict: false,
         }
     }
 }
@@ -143,6 +145,17 @@ impl Zone {
         Self { interval_style, ..self }
     }
 
+    /// Returns the zone of a session in the dialect `postgresql`.
+    #[must_use]
+    pub fn strict(self) -> Self {
+        Self { is_strict: true, ..self }
+    }
+
+    /// Returns whether what is assigned to columns must pass [`crate::strict`].
+    pub fn is_strict(&self) -> bool {
+        self.is_strict
+    }
+
     /// Returns the style in which intervals are written.
     pub fn interval_style(&self) -> IntervalStyle {
         self.interval_style
@@ -161,8 +174,13 @@ impl Zone {
 
     /// Reads a zone as POSIX writes it, whose offsets are west of UTC: `GMT-03:00` is three hours ahead of it.
     fn posix(name: &str) -> Option<Self> {
-        let (letters, hours) = name.split_at_checked(name.find(['+', '-'])?)?;
-        if letters.len() < 3 || !letters.bytes().all(|byte| byte.is_ascii_alphabetic()) {
+        let bracket = name.find('>').filter(|_| name.starts_with('<'));
+        let (letters, hours) =
+            name.split_at_checked(bracket.map(|at| at + 1).or_else(|| name.find(['+', '-']))?)?;
+        let is_letter = |byte: u8| {
+            byte.is_ascii_alphabetic() || (bracket.is_some() && b"<>+-:0123456789".contains(&byte))
+        };
+        if letters.len() < 3 || !letters.bytes().all(is_letter) {
             return None;
         }
         let west = offset(hours)?.local_minus_utc();
@@ -198,6 +216,14 @@ impl Zone {
     /// Returns the name.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Returns a fixed offset as PostgreSQL names it: `<+02>-02`.
+    pub fn posix_name(&self) -> String {
+        let seconds = self.offset_at(0);
+        let size = format!("{:02}:{:02}", seconds.abs() / 3_600, seconds.abs() / 60 % 60);
+        let size = size.trim_end_matches(":00");
+        if seconds < 0 { format!("<-{size}>+{size}") } else { format!("<+{size}>-{size}") }
     }
 
     /// Returns whether it is UTC.
@@ -261,7 +287,10 @@ pub fn parse_zoned_timestamp(text: &str, zone: &Zone, now_ns: i64) -> Option<i64
         (_, Some(offset)) => at_offset(&wall, offset),
         (name, None) => named_after(name)?.instant(&wall),
     };
-    wall_time(text).and_then(at).or_else(|| written_otherwise(text, zone.order).and_then(at))
+    wall_time(text)
+        .and_then(at)
+        .or_else(|| written_otherwise(text, zone.order).and_then(at))
+        .or_else(|| written_otherwise(&with_date(text, zone, now_ns)?, zone.order).and_then(at))
 }
 
 /// Reads a wall time that is not in the form of ISO 8601, and returns the zone that is given with it.
@@ -290,6 +319,9 @@ pub fn parse_date(text: &str, zone: &Zone, now_ns: i64) -> Result<i32, Fault> {
 /// # Errors
 /// Why the text is none.
 pub fn parse_time_of_day(text: &str, zone: &Zone, now_ns: i64) -> Result<i64, Fault> {
+    if text.trim().eq_ignore_ascii_case("allballs") {
+        return Ok(0);
+    }
     if text.trim().eq_ignore_ascii_case("now") {
         let offset = i64::from(zone.offset_at(now_ns)) * 1_000_000_000;
         return Ok(now_ns.saturating_add(offset).rem_euclid(DAY_NS));
@@ -352,8 +384,22 @@ pub fn parse_wall(text: &str, zone: &Zone, now_ns: i64) -> Option<i64> {
     }
     let known = |(_, place): &(NaiveDateTime, &str)| is_place(place);
     let usual = wall_time(text).filter(known);
-    let (wall, _) = usual.or_else(|| written_otherwise(text, zone.order).filter(known))?;
+    let other = |text: &str| Some(written_otherwise(text, zone.order).filter(known)?.0);
+    let wall = usual
+        .map(|(wall, _)| wall)
+        .or_else(|| other(text))
+        .or_else(|| other(&with_date(text, zone, now_ns)?))?;
     wall.and_utc().timestamp_nanos_opt()
+}
+
+/// Writes out the date of `today 10:30` and its like.
+fn with_date(text: &str, zone: &Zone, now_ns: i64) -> Option<String> {
+    let is_day = |word: &&str| {
+        ["today", "tomorrow", "yesterday"].iter().any(|day| word.eq_ignore_ascii_case(day))
+    };
+    let word = text.split_whitespace().find(is_day)?;
+    let date = DateTime::from_timestamp_nanos(special_wall(word, zone, now_ns)?).date_naive();
+    Some(format!("{date} {}", text.replacen(word, "", 1)))
 }
 
 /// Reads `now`, `epoch`, `today`, `tomorrow`, `yesterday`.
@@ -392,7 +438,8 @@ fn offset(text: &str) -> Option<FixedOffset> {
         b'-' => (-1, text.get(1..)?),
         _ => return None,
     };
-    let digits: String = digits.chars().filter(|c| *c != ':').collect();
+    let padding = (digits.find(':') == Some(1)).then_some('0');
+    let digits: String = padding.into_iter().chain(digits.chars().filter(|c| *c != ':')).collect();
     if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }

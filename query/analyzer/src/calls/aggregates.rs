@@ -55,6 +55,17 @@ fn without_nulls(clauses: &Clauses, value: &Typed) -> Clauses {
     Clauses { filter, within_group: Vec::new(), ..clauses.clone() }
 }
 
+/// Returns what `count` needs of its arguments.
+fn counted(arguments: Vec<Typed>, clauses: &Clauses) -> Vec<Typed> {
+    let is_row = |row: &Typed| matches!(&row.expr, Expr::ScalarFunction(call) if call.name() == "named_struct");
+    match arguments.as_slice() {
+        [] => vec![Typed::literal(1_i64)],
+        // Counting a row needs none of its columns, unless an outer join may have found none.
+        [row] if !clauses.is_distinct && is_row(row) => vec![Typed::literal(1_i64)],
+        _ => arguments,
+    }
+}
+
 /// Refuses what may not stand within an aggregate.
 fn check_within(call: &Expr) -> Result<()> {
     call.apply_children(|argument| {
@@ -109,14 +120,7 @@ impl Analyzer<'_> {
         }
         let is_window = clauses.window.is_some();
         match (name, arguments.as_slice()) {
-            ("count", []) => arguments.push(Typed::literal(1_i64)),
-            // Counting a row needs none of its columns, unless an outer join may have found none.
-            ("count", [row])
-                if !clauses.is_distinct
-                    && matches!(&row.expr, Expr::ScalarFunction(call) if call.name() == "named_struct") =>
-            {
-                arguments[0] = Typed::literal(1_i64);
-            }
+            ("count", _) => arguments = counted(arguments, clauses),
             ("bool_and" | "bool_or", [value]) if is_window && value.ty.oid() == pg::BOOL => {
                 return self.truth_of_frame(name, arguments, clauses);
             }

@@ -2,7 +2,8 @@
 
 use bigdecimal::{RoundingMode, ToPrimitive};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::logical_expr::cast;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::{Expr, cast};
 use expressions::functions::arrays::WITHOUT;
 use expressions::functions::postgres::DATE_BY_PATTERN;
 use expressions::functions::texts::ESCAPED;
@@ -90,6 +91,8 @@ const PASSING_ON: [&str; 10] = [
     WITHOUT,
 ];
 
+/// The largest array of several dimensions that `array_fill` makes.
+const FILLED_BYTES_MAX: usize = 8 << 20;
 /// The most digits to which a literal is rounded exactly.
 const ROUNDED_DIGITS_MAX: u64 = 80;
 
@@ -102,19 +105,25 @@ impl Analyzer<'_> {
     /// Computes a function of arguments that have their types.
     pub(super) fn defined(
         &mut self,
-        written: &str,
-        arguments: Vec<Typed>,
+        mut written: &str,
+        mut arguments: Vec<Typed>,
         clauses: &Clauses,
     ) -> Result<Typed> {
+        if written.starts_with("jsonb_path_") {
+            self.add_path_options(written, &mut arguments)?;
+            written = written.strip_suffix("_tz").unwrap_or(written);
+        }
         let name = renamed(written, arguments.len());
         if self.is_postgresql() {
             check_constants(name, &arguments)?;
+            self.read_strictly(name, &mut arguments)?;
         }
         if !clauses.within_group.is_empty() && super::derived::HYPOTHETICAL.contains(&name) {
             return self.hypothetical(name, &arguments, clauses);
         }
         if clauses.window.is_some() || self.is_aggregate(written, arguments.len()) {
-            return self.aggregate(name, arguments, clauses);
+            let value = self.aggregate(name, arguments, clauses)?;
+            return if name == "array_agg" { self.rectangular(value) } else { Ok(value) };
         }
         if self.state.window_functions().contains_key(name)
             && !self.state.scalar_functions().contains_key(name)
@@ -221,18 +230,13 @@ impl Analyzer<'_> {
                 rest
             }
             ("pg_typeof", [value]) => self.type_of(value)?,
-            ("substring", [_, pattern])
+            ("substring", [text, pattern])
                 if pattern.ty.form.is_string() && !pattern.is_parameter() =>
             {
-                self.expand("(regexp_match($1, $2))[1]", all())?
+                let both = vec![text.clone(), self.in_dialect(pattern.clone())?];
+                self.expand("(regexp_match($1, $2))[1]", both)?
             }
-            ("array_fill", [value, lengths]) => match Self::items(lengths).as_deref() {
-                Some([length]) => Self::inherit(
-                    self.implementation("array_repeat", vec![value.clone(), length.clone()])?,
-                    &value.ty,
-                ),
-                _ => return Err(unfit(name)),
-            },
+            ("array_fill", [value, lengths]) => self.filled(value, lengths)?,
             ("encode" | "decode", [value, format]) => return self.coded(name, value, format),
             ("round", [number]) if number.ty.base != pg::NUMERIC && is_half(&number.expr) => {
                 let double = cast(number.expr.clone(), number.ty.form.clone());
@@ -250,6 +254,38 @@ impl Analyzer<'_> {
             }
         };
         Ok(Some(value))
+    }
+
+    /// `array_fill`.
+    fn filled(&mut self, value: &Typed, lengths: &Typed) -> Result<Typed> {
+        let mut lengths = Self::items(lengths).ok_or_else(|| unfit("array_fill"))?;
+        // The size of nested arrays is bounded here: `array_repeat` measures only one dimension.
+        if lengths.len() != 1 {
+            let length = |one: &Typed| {
+                usize::try_from(
+                    i64::try_from(one.expr.as_literal()?.cast_to(&DataType::Int64).ok()?).ok()?,
+                )
+                .ok()
+            };
+            match lengths.iter().try_fold(usize::from(!lengths.is_empty()), |all, one| {
+                all.checked_mul(length(one)?)
+            }) {
+                Some(0) => lengths = vec![Typed::literal(0_i64)],
+                Some(count)
+                    if lengths.len() <= values::array::DIMENSIONS_MAX
+                        && value.is_constant()
+                        && !value.ty.form.is_nested()
+                        && count.saturating_mul(
+                            value.expr.as_literal().map_or(0, |one| one.size()),
+                        ) <= FILLED_BYTES_MAX =>
+                {
+                    self.is_specific = true
+                }
+                _ => return Err(unfit("array_fill")),
+            }
+        }
+        let repeat = |inner, length| self.implementation("array_repeat", vec![inner, length]);
+        Ok(Self::inherit(lengths.into_iter().try_rfold(value.clone(), repeat)?, &value.ty))
     }
 
     /// Computes `encode` and `decode` for the formats that their implementations lack or write otherwise.
@@ -293,6 +329,11 @@ impl Analyzer<'_> {
 
     /// `coalesce` and the other functions that return one of their arguments.
     fn chosen(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
+        if let ("nullif", [value, other], true) = (name, arguments.as_slice(), self.is_postgresql())
+            && let Some(value) = self.null_if_mixed(value, other)?
+        {
+            return Ok(value);
+        }
         let first = arguments[0].ty.clone();
         let construct = name.to_uppercase();
         let (arguments, mut ty) = self.unify(arguments, Choice::List(&construct))?;
@@ -310,7 +351,7 @@ impl Analyzer<'_> {
         {
             return free_call(name, arguments);
         }
-        if let Some(value) = self.chosen_span(name, &arguments)? {
+        if let Some(value) = self.chosen_by_key(name, &arguments)? {
             return Ok(value);
         }
         let arguments =
@@ -326,23 +367,65 @@ impl Analyzer<'_> {
         Ok(if value.ty.form == ty.form { value.with_type(ty) } else { value })
     }
 
-    /// Computes `greatest`, `least` and `nullif` of intervals, which are compared by their lengths.
-    fn chosen_span(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
-        let text = match (name, arguments[0].ty.oid()) {
-            ("greatest", pg::INTERVAL) => "CASE WHEN $1 IS NULL OR $2 > $1 THEN $2 ELSE $1 END",
-            ("least", pg::INTERVAL) => "CASE WHEN $1 IS NULL OR $2 < $1 THEN $2 ELSE $1 END",
-            ("nullif", pg::INTERVAL) if arguments.len() == 2 => {
-                "CASE WHEN $1 = $2 THEN NULL ELSE $1 END"
+    /// `nullif` of two types, whose common type would round the value or does not exist.
+    fn null_if_mixed(&mut self, value: &Typed, other: &Typed) -> Result<Option<Typed>> {
+        let oids = [value.ty.oid(), other.ty.oid()];
+        let is_mixed = oids[0] != oids[1]
+            && !oids.contains(&typing::UNKNOWN)
+            && (oids.contains(&pg::FLOAT4) || oids.contains(&pg::TIME));
+        let Some(Ok(equals)) = is_mixed.then(|| typing::resolve_operator("=", &oids)) else {
+            return Ok(None);
+        };
+        let value = self.as_declared(value.clone(), equals.arguments[0], &[])?;
+        self.expand("CASE WHEN $1 = $2 THEN NULL ELSE $1 END", vec![value, other.clone()]).map(Some)
+    }
+
+    /// Computes `greatest`, `least` and `nullif` of intervals and documents, which are compared by keys.
+    fn chosen_by_key(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
+        let (first, second) = match &arguments[0] {
+            span if span.ty.oid() == pg::INTERVAL => ("$1", "$2"),
+            document if self.has_document_order(document) => ("__jsonb_key($1)", "__jsonb_key($2)"),
+            _ => return Ok(None),
+        };
+        let text = match name {
+            "greatest" => format!("CASE WHEN $1 IS NULL OR {second} > {first} THEN $2 ELSE $1 END"),
+            "least" => format!("CASE WHEN $1 IS NULL OR {second} < {first} THEN $2 ELSE $1 END"),
+            "nullif" if arguments.len() == 2 => {
+                format!("CASE WHEN {first} = {second} THEN NULL ELSE $1 END")
             }
             _ => return Ok(None),
         };
-        let choose = |best, next: &Typed| self.expand(text, vec![best, next.clone()]);
+        let choose = |best, next: &Typed| self.expand(&text, vec![best, next.clone()]);
         arguments[1..].iter().try_fold(arguments[0].clone(), choose).map(Some)
     }
 
     /// Joins a volatile argument of `coalesce` with the columns and constants behind it. As a CASE, `coalesce` would
     /// compute it once to test it, and again for the result.
     fn tested_once(&mut self, mut arguments: Vec<Typed>, ty: &SqlType) -> Result<Vec<Typed>> {
+        // The optimizer would compute constants that are never reached, and fail on them.
+        let is_known = |argument: &Typed| {
+            matches!(argument.expr, Expr::Literal(..))
+                && !argument.is_null()
+                && !argument.is_parameter()
+        };
+        if let Some(at) = arguments.iter().position(is_known).filter(|_| self.is_postgresql()) {
+            let is_constant = |one: &Typed| {
+                one.expr
+                    .exists(|part| {
+                        Ok(!matches!(
+                            part,
+                            Expr::Literal(..)
+                                | Expr::Cast(_)
+                                | Expr::BinaryExpr(_)
+                                | Expr::ScalarFunction(_)
+                        ))
+                    })
+                    .is_ok_and(|has_other| !has_other)
+            };
+            if arguments[at..].iter().all(is_constant) {
+                arguments.truncate(at + 1);
+            }
+        }
         let is_plain =
             |argument: &Typed| argument.is_constant() || argument.expr.try_as_col().is_some();
         let last = arguments.iter().rposition(|argument| !is_plain(argument));

@@ -1,7 +1,7 @@
 //! Functions of PostgreSQL that are written with others, by the types of their arguments.
 
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, cast};
 use values::error::{Error, Result};
 use values::pg_type as pg;
 use values::time_zone::{Zone, abbreviated};
@@ -60,6 +60,26 @@ impl Analyzer<'_> {
                 "(regexp_match($1, __regex_of_part($2, $3)))[1]"
             }
             ("timezone", [_, _]) => return self.at_abbreviation(&arguments[0], &arguments[1]),
+            ("timestamp", [pg::DATE, pg::TIME]) => "$1 + $2",
+            // Released versions take months from a column that the optimizer finds to be constant.
+            ("date_bin", [pg::INTERVAL, _, _])
+                if self.is_postgresql()
+                    && [0, 2].iter().any(|at| arguments[*at].expr.any_column_refs()) =>
+            {
+                let time = &arguments[1].ty;
+                let ty = self.usual(if time.base == pg::TIMESTAMP {
+                    pg::TIMESTAMP
+                } else {
+                    pg::TIMESTAMPTZ
+                });
+                let all = vec![
+                    self.convert(arguments[0].clone(), &self.usual(pg::INTERVAL))?,
+                    self.convert(arguments[1].clone(), &ty)?,
+                    self.convert(arguments[2].clone(), &ty)?,
+                ];
+                let ns = self.expand("__bin_start($1, $2::bigint, $3::bigint)", all)?;
+                return Ok(Some(Typed::new(cast(ns.expr, ty.form.clone()), ty)));
+            }
             ("timestamptz", [pg::DATE, pg::TIME]) => "($1 + $2)::timestamptz",
             ("to_timestamp", [_, _])
                 if arguments[1]

@@ -40,6 +40,20 @@ impl Analyzer<'_> {
         self.whole_row(name)
     }
 
+    /// Adds to the arguments of a function of a JSON path what it needs of the dialect and of the session.
+    pub(crate) fn add_path_options(&self, name: &str, arguments: &mut Vec<Typed>) -> Result<()> {
+        if !(2..=4).contains(&arguments.len()) {
+            return Err(unfit(name));
+        }
+        let zone = name.ends_with("_tz").then(|| Typed::literal(self.zone.name()));
+        if self.is_postgresql() || zone.is_some() {
+            let prefix = if self.is_postgresql() { values::regex::STRICT } else { "" };
+            let usual = [Typed::literal("{}"), Typed::literal(false), Typed::literal(prefix)];
+            arguments.extend(usual.into_iter().skip(arguments.len() - 2).chain(zone));
+        }
+        Ok(())
+    }
+
     /// Marks the documents among the arguments of a function that makes JSON.
     pub(super) fn with_documents(
         &mut self,

@@ -35,7 +35,7 @@ const DECLARED: [(&str, &str); 11] = [
 
 /// Returns the name of each argument of a function of [`DECLARED`], and its default.
 fn declared(called: &str) -> Option<Vec<(String, Option<&'static str>)>> {
-    let (_, list) = DECLARED.iter().find(|(name, _)| *name == called)?;
+    let (_, list) = DECLARED.iter().find(|(name, _)| *name == called.trim_end_matches("_tz"))?;
     let argument = |text: &'static str| match text.split_once(" = ") {
         Some((name, default)) => (name.to_owned(), Some(default)),
         None => (text.to_owned(), None),

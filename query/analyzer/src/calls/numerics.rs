@@ -11,7 +11,7 @@ use values::pg_type as pg;
 
 use super::Clauses;
 use crate::analyzer::Analyzer;
-use crate::expr::numerics::{digits, fixed, free_call, freed, is_exact, keyed};
+use crate::expr::numerics::{digits, fixed, free_call, freed, is_exact};
 use crate::expr::plain_cast;
 use crate::typed::Typed;
 
@@ -128,8 +128,9 @@ impl Analyzer<'_> {
         clauses: &Clauses,
     ) -> Result<Option<Typed>> {
         let [value] = arguments else { return Ok(None) };
-        if name == "count" && clauses.is_distinct && has_free(&value.ty.form) {
-            return self.aggregate(name, vec![keyed(value.clone())], clauses).map(Some);
+        if name == "count" && clauses.is_distinct {
+            let key = self.equality_key(value.clone())?;
+            return self.library_aggregate(name, vec![key], clauses).map(Some);
         }
         if !(value.ty.is_free()
             || (self.is_postgresql() && value.ty.is_number() && is_exact(&value.ty)))

@@ -1,7 +1,7 @@
 //! Functions whose results differ between the dialects, as `postgresql` has them.
 
 use datafusion::common::ScalarValue;
-use model::sqlstate::INVALID_PARAMETER_VALUE;
+use model::sqlstate::{DATATYPE_MISMATCH, INVALID_PARAMETER_VALUE};
 
 use values::error::{Error, Result};
 use values::pg_type as pg;
@@ -20,6 +20,9 @@ const OF_ONE_MATCH: [(&str, usize); 7] = [
     ("regexp_substr", 4),
 ];
 
+const EXISTING_SCHEMA: &str = "CASE WHEN to_regnamespace(quote_ident(current_schema())) IS NOT NULL
+    THEN current_schema() END";
+
 /// Refuses the constant arguments that PostgreSQL refuses, and released versions take.
 pub(super) fn check_constants(name: &str, arguments: &[Typed]) -> Result<()> {
     let constant = |at: usize| arguments.get(at).and_then(|value| value.expr.as_literal());
@@ -30,6 +33,16 @@ pub(super) fn check_constants(name: &str, arguments: &[Typed]) -> Result<()> {
         return Err(Error::new(INVALID_PARAMETER_VALUE, message));
     }
     match (name, constant(0), constant(1)) {
+        ("array_to_string", ..)
+            if arguments
+                .first()
+                .is_some_and(|array| array.ty.is_unknown() && !array.is_parameter()) =>
+        {
+            Err(Error::new(
+                DATATYPE_MISMATCH,
+                "could not determine polymorphic type because input has type unknown",
+            ))
+        }
         ("nth_value", _, Some(ScalarValue::Int32(Some(..1)))) => {
             Err(Error::new("22016", "argument of nth_value must be greater than zero"))
         }
@@ -43,6 +56,32 @@ pub(super) fn check_constants(name: &str, arguments: &[Typed]) -> Result<()> {
 }
 
 impl Analyzer<'_> {
+    /// Has patterns, and what they read, checked as PostgreSQL does.
+    pub(super) fn read_strictly(&mut self, name: &str, arguments: &mut [Typed]) -> Result<()> {
+        match arguments {
+            [_, pattern, ..] if name.starts_with("regexp_") => {
+                *pattern = self.in_dialect(pattern.clone())?
+            }
+            [text, pattern]
+                if name == "to_timestamp"
+                    && pattern.text().is_none_or(|pattern| pattern.contains("FF")) =>
+            {
+                *text =
+                    self.implementation("__in_microseconds", vec![text.clone(), pattern.clone()])?
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Checks the result of `array_agg`, if it is of arrays.
+    pub(super) fn rectangular(&mut self, array: Typed) -> Result<Typed> {
+        if !self.is_postgresql() || array.ty.dimensions() < 2 {
+            return Ok(array);
+        }
+        self.expand("CASE WHEN __is_rectangular($1) THEN $1 END", vec![array])
+    }
+
     /// Computes such a function; `None` for any other.
     pub(super) fn as_postgresql(
         &mut self,
@@ -53,6 +92,14 @@ impl Analyzer<'_> {
         let value = match (name, arguments) {
             ("signum", [number]) if number.ty.form.is_floating() => {
                 self.expand("nanvl(own.signum($1), 0.0)", all)?
+            }
+            ("to_char", [number, _]) if number.ty.form.is_floating() => {
+                all.push(Typed::literal(number.ty.base == pg::FLOAT4));
+                self.implementation("__float_by_pattern", all)?
+            }
+            ("current_schema", []) => self.expand(EXISTING_SCHEMA, all)?,
+            ("substr", [number, ..]) if number.ty.is_number() => {
+                return Err(super::implementations::unfit(name));
             }
             ("log" | "pow" | "power", _) => {
                 for number in all.iter_mut().filter(|one| one.ty.form.is_numeric()) {
@@ -82,7 +129,11 @@ impl Analyzer<'_> {
                 let message = "key value must be scalar, not array, composite, or json";
                 return Err(Error::new(INVALID_PARAMETER_VALUE, message));
             }
-            ("date_bin", [_, time, origin]) if origin.is_null() => Typed::null_of(time.ty.clone())?,
+            ("date_bin", [_, time, origin])
+                if self.constant(&origin.expr)?.is_some_and(|origin| origin.is_null()) =>
+            {
+                Typed::null_of(time.ty.clone())?
+            }
             _ => return Ok(None),
         };
         Ok(Some(value))

@@ -25,12 +25,14 @@ use values::error::{Error, Result};
 use values::pg_type as pg;
 
 use super::Clauses;
+use super::frames::frame_between;
 use super::implementations::{fit, refusal, unfit};
 use super::sets::has_set;
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, refuse, wrong_argument};
 use crate::expr::numerics::keyed;
 use crate::expr::{Choice, plain_cast};
+use crate::query::order::SortKey;
 use crate::typed::{Origin, Typed};
 
 /// The form of the length of an interval, by which intervals are ordered.
@@ -130,6 +132,26 @@ fn check_bounds(start: &ast::WindowFrameBound, end: &ast::WindowFrameBound) -> R
     }))
 }
 
+fn usual_frame(keys: &[SortKey]) -> ast::WindowFrame {
+    ast::WindowFrame {
+        units: if keys.is_empty() {
+            ast::WindowFrameUnits::Rows
+        } else {
+            ast::WindowFrameUnits::Range
+        },
+        start_bound: ast::WindowFrameBound::Preceding(None),
+        end_bound: keys.is_empty().then_some(ast::WindowFrameBound::Following(None)),
+    }
+}
+
+fn float(value: &ScalarValue) -> Option<f64> {
+    match value {
+        ScalarValue::Float32(value) => value.map(f64::from),
+        ScalarValue::Float64(value) => *value,
+        _ => None,
+    }
+}
+
 fn has_offset(bound: &ast::WindowFrameBound) -> bool {
     matches!(
         bound,
@@ -156,27 +178,26 @@ impl Analyzer<'_> {
     fn written_window(&mut self, window: &ast::WindowSpec) -> Result<Window> {
         let ast::WindowSpec { window_name: _resolved, partition_by, order_by, window_frame } =
             window;
-        let partitions = self.exprs(partition_by)?.into_iter().filter(|key| !key.is_constant());
-        let partitions: Vec<Expr> = partitions.map(|key| keyed(key).expr).collect();
+        let mut partitions = Vec::new();
+        for key in self.exprs(partition_by)?.into_iter().filter(|key| !key.is_constant()) {
+            partitions.push(self.equality_key(key)?.expr);
+        }
         let mut keys = self.sort_keys(order_by)?;
         if partitions.iter().chain(keys.iter().map(|key| &key.value.expr)).any(has_window) {
             return Err(invalid("window functions are not allowed in window definitions"));
         }
-        let usual = ast::WindowFrame {
-            units: if keys.is_empty() {
-                ast::WindowFrameUnits::Rows
-            } else {
-                ast::WindowFrameUnits::Range
-            },
-            start_bound: ast::WindowFrameBound::Preceding(None),
-            end_bound: keys.is_empty().then_some(ast::WindowFrameBound::Following(None)),
-        };
+        let usual = usual_frame(&keys);
         let ast::WindowFrame { units, start_bound, end_bound } =
             window_frame.as_ref().unwrap_or(&usual);
         let end_bound = end_bound.as_ref().unwrap_or(&ast::WindowFrameBound::CurrentRow);
         check_bounds(start_bound, end_bound)?;
         let (units, has_offset) =
             (WindowFrameUnits::from(*units), has_offset(start_bound) || has_offset(end_bound));
+        if let ([key], WindowFrameUnits::Range) = (keys.as_mut_slice(), units) {
+            key.value = [start_bound, end_bound]
+                .into_iter()
+                .try_fold(key.value.clone(), |key, bound| self.widened_key(key, bound))?;
+        }
         let key = keys.first().map(|key| key.value.ty.clone());
         let offsets = match (units, &key) {
             (WindowFrameUnits::Groups, None) => {
@@ -201,6 +222,8 @@ impl Analyzer<'_> {
             }
             _ => SqlType::of_form(DataType::UInt64),
         };
+        let has_even_days =
+            self.zone.is_utc() || key.as_ref().is_none_or(|key| key.base != pg::TIMESTAMPTZ);
         let by_length =
             units == WindowFrameUnits::Range && key.is_some_and(|key| key.oid() == pg::INTERVAL);
         if by_length {
@@ -208,12 +231,41 @@ impl Analyzer<'_> {
             keys[0].value = Typed::of_form(length_of(span), LENGTH);
         }
         let mut bound = |bound| self.bound(bound, units, &offsets, by_length);
-        let frame = WindowFrame::new_bounds(units, bound(start_bound)?, bound(end_bound)?);
+        let frame = frame_between(units, [bound(start_bound)?, bound(end_bound)?], has_even_days)?;
         let mut order = self.sorts(keys)?;
         if units == WindowFrameUnits::Range && order.is_empty() {
             order.push(lit(1_u64).sort(true, false));
         }
         Ok(Window { partitions, order, frame })
+    }
+
+    /// Gives the key of a RANGE a form in which a bound neither wraps around nor is rounded.
+    fn widened_key(&mut self, key: Typed, bound: &ast::WindowFrameBound) -> Result<Typed> {
+        use ast::WindowFrameBound::{Following, Preceding};
+        let (Preceding(Some(tree)) | Following(Some(tree))) = bound else { return Ok(key) };
+        let mut offset = |oid| {
+            let ty = self.usual(oid);
+            self.offset(tree, WindowFrameUnits::Range, &ty).at(tree.as_ref())
+        };
+        let form = match key.ty.form {
+            DataType::Time64(_) => return self.convert(key, &self.usual(pg::INTERVAL)),
+            DataType::Int8 | DataType::Int16 | DataType::Int32 => DataType::Int64,
+            DataType::Float32 => DataType::Float64,
+            DataType::Date32 => match offset(pg::INTERVAL)? {
+                ScalarValue::IntervalMonthDayNano(Some(span)) if span.nanoseconds != 0 => {
+                    self.usual(pg::TIMESTAMP).form
+                }
+                _ => return Ok(key),
+            },
+            DataType::Decimal128(_, scale) => {
+                let text = offset(pg::FLOAT8)?.to_string();
+                let needed =
+                    text.split_once('.').map_or(0, |(_, fraction)| fraction.len().min(38) as i8);
+                DataType::Decimal128(38, scale.max(needed))
+            }
+            _ => return Ok(key),
+        };
+        Ok(Typed::of_form(plain_cast(key, &form), form))
     }
 
     fn bound(
@@ -265,7 +317,10 @@ impl Analyzer<'_> {
             return Err(wrong_argument(&units.to_string(), &read_as.name(), &value.ty));
         }
         refuse(&[(
-            units == WindowFrameUnits::Range && ty.form.is_integer() && value.ty.form.is_floating(),
+            units == WindowFrameUnits::Range
+                && ty.form.is_integer()
+                && (value.ty.form.is_floating()
+                    || (self.is_postgresql() && value.ty.base == pg::NUMERIC)),
             "a fraction as the offset of a frame of integers",
         )])?;
         let value = self.convert(value, &read_as)?;
@@ -285,7 +340,10 @@ impl Analyzer<'_> {
             offset if offset.is_null() => {
                 Err(Error::new(NULL_VALUE_NOT_ALLOWED, "frame offset must not be null"))
             }
-            offset if offset < zero => Err(Error::new(
+            offset if self.is_postgresql() && float(&offset) == Some(f64::INFINITY) => {
+                Err(Error::unsupported("an infinite offset of a frame").hint("write UNBOUNDED"))
+            }
+            offset if offset < zero || float(&offset).is_some_and(f64::is_nan) => Err(Error::new(
                 INVALID_PRECEDING_OR_FOLLOWING_SIZE,
                 "invalid preceding or following size in window function",
             )),

@@ -337,6 +337,7 @@ impl Analyzer<'_> {
             // Arrow would sort a NaN with a sign below all numbers.
             _ if is_nan(&value.expr) => Ok(value),
             _ if value.ty.oid() == pg::INTERVAL => self.expand("interval '0' - $1", vec![value]),
+            _ if value.ty.oid() == pg::TIME => self.negated(self.since_midnight(value)),
             _ if form.is_unsigned_integer() => {
                 let value = self.convert(value, &SqlType::of_form(WHOLE))?;
                 self.negated(value)

@@ -101,7 +101,7 @@ impl Analyzer<'_> {
     }
 
     /// Returns the elements of such an array through all its dimensions.
-    fn elements(array: &Typed) -> Option<Vec<Typed>> {
+    pub(crate) fn elements(array: &Typed) -> Option<Vec<Typed>> {
         let items = Self::items(array)?;
         if array.ty.dimensions() == 1 {
             return Some(items);
@@ -354,7 +354,7 @@ impl Analyzer<'_> {
             return Ok(Ok(vec![Typed::null()]));
         }
         if let Some(text) = array.text() {
-            return Ok(Ok(Self::array_text(text)?.0));
+            return Ok(Ok(self.array_text(text)?.0));
         }
         if let Some(mut elements) = Self::elements(&array) {
             // The texts of a parameter are read as the type of the value.
@@ -423,6 +423,18 @@ impl Analyzer<'_> {
         }
         while array.ty.dimensions() > 1 && !value.ty.is_array() {
             array = self.implementation("flatten", vec![array])?;
+        }
+        if self.is_postgresql()
+            && value.ty.is_number()
+            && let Ok(operator) = typing::resolve_operator(symbol, &[value.ty.oid(), element.oid()])
+            && (value.ty.base == pg::NUMERIC || value.ty.base != element.base)
+        {
+            // Both get the form in which the operator compares them.
+            let mut wide = [pg::FLOAT8, pg::FLOAT4, pg::NUMERIC].into_iter();
+            if let Some(oid) = wide.find(|oid| operator.arguments.contains(oid)) {
+                let ty = self.usual(if oid == pg::NUMERIC { oid } else { pg::FLOAT8 });
+                (value, array) = (self.convert(value, &ty)?, self.convert(array, &ty.array())?);
+            }
         }
         let mut both = self.numeric_keys(vec![value, array])?;
         let (value, array) = (both.remove(0), both.remove(0));

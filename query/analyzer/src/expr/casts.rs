@@ -157,7 +157,7 @@ impl Analyzer<'_> {
         if let Some(text) =
             value.text().filter(|_| value.ty.form.is_string() && !value.is_parameter())
         {
-            let (quoted, lengths) = Self::array_text(text)?;
+            let (quoted, lengths) = self.array_text(text)?;
             let elements =
                 quoted.into_iter().map(|one| self.cast_to(one, &element)).collect::<Result<_>>()?;
             return self.shaped(elements, &lengths, &element.ty);
@@ -262,13 +262,14 @@ impl Analyzer<'_> {
             ),
             Modifier::Length(most) => {
                 let most = Typed::literal(i64::try_from(most).unwrap_or(i64::MAX));
-                let cut = self.implementation("left", vec![value, most])?;
+                let mut cut = self.implementation("left", vec![value, most])?;
+                if ty.base == typing::BPCHAR && self.is_postgresql() {
+                    cut = self.implementation("rtrim", vec![cut])?;
+                }
                 Ok(Typed::new(super::plain_cast(cut, &ty.form), ty))
             }
             Modifier::Precision(digits) => self.round_seconds(value, digits),
-            Modifier::Interval(..) => {
-                Err(Error::unsupported("a cast of a computed value to an interval with fields"))
-            }
+            Modifier::Interval(fields, digits) => self.cut_to_fields(value, fields, digits),
         }
     }
 

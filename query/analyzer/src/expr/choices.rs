@@ -7,7 +7,7 @@ use datafusion::logical_expr::binary::{
 };
 use datafusion::logical_expr::{Case, Expr, lit};
 use datafusion::sql::sqlparser::ast;
-use model::sqlstate::DATATYPE_MISMATCH;
+use model::sqlstate::{CANNOT_COERCE, DATATYPE_MISMATCH};
 use typing::{Reach, SqlType, common_type};
 use values::error::{Error, Result};
 use values::named::is_reg;
@@ -69,6 +69,12 @@ impl Choice<'_> {
             return no_operator(Some(first), "=", second);
         }
         let (first, second) = (first.name(), second.name());
+        if common_type(&oids).is_err_and(typing::have_one_category) {
+            return Error::new(
+                CANNOT_COERCE,
+                format!("{name} could not convert type {second} to {first}"),
+            );
+        }
         Error::new(
             DATATYPE_MISMATCH,
             format!("{name} types {first} and {second} cannot be matched"),
@@ -156,6 +162,7 @@ impl Analyzer<'_> {
         // Only a column of the catalog may be a text here and have another type in PostgreSQL.
         let is_strict = self.is_postgresql()
             && (!oids.contains(&pg::TEXT)
+                || oids.iter().any(|oid| matches!(*oid, pg::BOOL | pg::BYTEA | pg::TIME))
                 || matches!(choice, Choice::List("NULLIF" | "GREATEST" | "LEAST")))
             && !types
                 .iter()
@@ -316,6 +323,7 @@ impl Analyzer<'_> {
                         return Err(no_operator(Some(&compared[0].ty), "=", &other.ty));
                     }
                 }
+                self.type_by_first(&mut compared)?;
                 self.leave_texts(&mut compared);
                 self.leave_unreadable(&mut compared);
                 self.by_length(compared, "=").at(operand)?

@@ -8,7 +8,7 @@ use datafusion::logical_expr::binary::comparison_coercion;
 use datafusion::logical_expr::{Between, Expr, Operator, binary_expr, lit};
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::array_search::order_key;
-use expressions::functions::enums;
+use expressions::functions::{enums, json};
 use expressions::rules::checked_arithmetic::length_of;
 use typing::{Reach, SqlType};
 use values::error::{Error, Result};
@@ -167,7 +167,13 @@ impl Analyzer<'_> {
                 .map(|value| self.sort_key(value.with_type(labelled.clone())))
                 .collect();
         }
-        values = self.numeric_keys(values)?;
+        if self.is_postgresql()
+            && values.iter().any(|value| value.ty.oid() == pg::DATE)
+            && values.iter().any(|value| value.ty.is_number())
+        {
+            return Err(mismatch(&values));
+        }
+        values = self.compared_values(values, is_equality)?;
         let form = compared_form(&values).ok_or_else(|| mismatch(&values))?;
         let common = SqlType::of_form(form);
         for value in &mut values {
@@ -186,11 +192,115 @@ impl Analyzer<'_> {
         Ok(if has_keys { compared.map(order_key).collect() } else { compared.collect() })
     }
 
+    /// Replaces values whose forms do not compare as their types do.
+    fn compared_values(&mut self, values: Vec<Typed>, is_equality: bool) -> Result<Vec<Typed>> {
+        if values.iter().any(|value| value.ty.oid() == pg::INTERVAL) {
+            let span = |value: Typed| {
+                if value.ty.oid() == pg::TIME { self.since_midnight(value) } else { value }
+            };
+            return Ok(values.into_iter().map(span).collect());
+        }
+        // Blanks at the end of a `char` do not count, and columns store none.
+        let is_stored =
+            |value: &Typed| value.ty.reach == Reach::Stored && value.expr.try_as_col().is_some();
+        if values.iter().all(|value| value.ty.oid() == typing::BPCHAR)
+            && (self.is_postgresql() || values.iter().any(is_stored))
+        {
+            let trimmed = |value: Typed| match value.text() {
+                Some(text) => Ok(Typed::literal(text.trim_end_matches(' '))),
+                None if is_stored(&value) => Ok(value),
+                None => self.expand("rtrim($1)::text", vec![value]),
+            };
+            return values.into_iter().map(trimmed).collect();
+        }
+        // Only numbers have several texts. Without them, an index can find the document.
+        let is_plain = |value: &Typed| {
+            value.text().is_some_and(|text| !text.contains(|c: char| c.is_ascii_digit()))
+        };
+        if values.iter().all(|value| self.has_document_order(value))
+            && !(is_equality && values[1..].iter().all(is_plain))
+        {
+            return values
+                .into_iter()
+                .map(|value| self.implementation(json::ORDER_KEY, vec![value]))
+                .collect();
+        }
+        self.numeric_keys(values)
+    }
+
+    /// Released versions compare documents as texts.
+    pub(crate) fn has_document_order(&self, value: &Typed) -> bool {
+        self.is_postgresql() && value.ty.oid() == pg::JSONB
+    }
+
+    /// Reads quoted literals as the type of the first value, because PostgreSQL compares it with each by itself.
+    pub(super) fn type_by_first(&mut self, values: &mut [Typed]) -> Result<()> {
+        if self.is_postgresql() && !values[0].ty.is_unknown() {
+            let beside = self.type_beside(&values[..1]);
+            for value in values.iter_mut().filter(|value| value.origin == Origin::Quoted) {
+                *value = self.type_operand(value.clone(), &beside)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// IN of values of several types. As in PostgreSQL, the constants get one type, and each other item its own.
+    fn among_mixed(&mut self, value: &Typed, list: Vec<Typed>) -> Result<Expr> {
+        let (mut apart, constants): (Vec<_>, Vec<_>) =
+            list.into_iter().partition(|item| item.expr.any_column_refs());
+        let oids: Vec<i32> =
+            std::iter::once(value).chain(&constants).map(|one| one.ty.oid()).collect();
+        let mut terms = Vec::new();
+        match typing::common_type(&oids) {
+            Ok(common) if constants.len() > 1 && !value.ty.is_array() => {
+                let typed = constants
+                    .into_iter()
+                    .map(|item| self.as_declared(item, common, &[&value.ty]))
+                    .collect::<Result<_>>()?;
+                terms.push(self.among(value.clone(), typed, false)?.expr);
+            }
+            _ => apart.extend(constants),
+        }
+        for item in apart {
+            let value = self.copy(value)?;
+            terms.push(self.compare(value, Operator::Eq, item)?);
+        }
+        Ok(balanced(terms, Expr::or).unwrap_or_else(|| lit(false)))
+    }
+
+    /// PostgreSQL reads an untyped literal anew for each value that it is compared with.
+    fn is_read_twice(&self, value: &Typed) -> bool {
+        self.is_postgresql() && value.ty.is_unknown() && !value.is_parameter()
+    }
+
+    /// Returns whether some values would be read or rounded otherwise if all got one type.
+    fn are_mixed(&self, values: &[Typed]) -> bool {
+        let mut known =
+            values.iter().filter(|value| !value.ty.is_unknown()).map(|value| value.ty.oid());
+        self.is_postgresql()
+            && known.next().is_some_and(|first| known.any(|other| other != first))
+            && values.iter().any(|value| value.ty.is_unknown() || value.ty.form.is_floating())
+            && !values.iter().any(|value| value.is_parameter() || value.ty.is_object())
+    }
+
     /// Does [`Self::comparable`] where no later rule compares intervals by their lengths.
     pub(super) fn by_length(&mut self, values: Vec<Typed>, symbol: &str) -> Result<Vec<Expr>> {
-        let are_spans = matches!(self.type_beside(&values).form, DataType::Interval(_));
+        let are_spans = values.iter().any(|value| matches!(value.ty.form, DataType::Interval(_)));
         let compared = self.comparable(values, symbol)?;
         Ok(if are_spans { compared.into_iter().map(length_of).collect() } else { compared })
+    }
+
+    /// Returns a value whose bytes are equal where the given ones are equal.
+    pub(crate) fn equality_key(&self, value: Typed) -> Result<Typed> {
+        match value.ty.form {
+            DataType::Interval(_) => {
+                Ok(Typed::of_form(length_of(value.expr), DataType::Decimal128(38, 0)))
+            }
+            _ if self.has_document_order(&value) => {
+                self.implementation(json::ORDER_KEY, vec![value])
+            }
+            _ => Ok(super::numerics::keyed(value)),
+        }
     }
 
     /// Returns what a value is sorted by. That of an enum is the place of its label.
@@ -199,6 +309,9 @@ impl Analyzer<'_> {
             Some(definition) => Ok(self
                 .implementation(enums::RANK, vec![value, Typed::literal(&*definition)])?
                 .expr),
+            None if self.has_document_order(&value) => {
+                Ok(self.implementation(json::ORDER_KEY, vec![value])?.expr)
+            }
             None => Ok(super::numerics::keyed(value).expr),
         }
     }
@@ -250,6 +363,14 @@ impl Analyzer<'_> {
             ));
         }
         let mut values = self.exprs([tree, low, high])?;
+        if let ([value, low, high], true) =
+            (values.as_slice(), self.are_mixed(&values) || self.is_read_twice(&values[0]))
+        {
+            let copy = self.copy(value)?;
+            let from = self.compare(copy, Operator::GtEq, low.clone()).after(tree)?;
+            let to = self.compare(value.clone(), Operator::LtEq, high.clone()).after(tree)?;
+            return Ok(negated_if(negated, from.and(to)));
+        }
         if values[0].is_parameter() && values[0].ty.is_unknown() {
             self.leave_texts(&mut values);
         }
@@ -274,6 +395,14 @@ impl Analyzer<'_> {
         }
         if values[0].ty.is_unknown() {
             self.leave_unreadable(&mut values);
+        }
+        if self.are_mixed(&values)
+            || (self.is_read_twice(&values[0]) && !values.iter().any(Typed::is_parameter))
+        {
+            return Ok(negated_if(
+                negated,
+                self.among_mixed(&values.remove(0), values).after(tree)?,
+            ));
         }
         self.among(values.remove(0), values, negated).after(tree)
     }

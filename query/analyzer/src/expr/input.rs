@@ -9,7 +9,6 @@ use expressions::functions::{json, text_input};
 use model::sqlstate::{INVALID_TEXT_REPRESENTATION, NUMERIC_VALUE_OUT_OF_RANGE};
 use typing::{ENUM, SqlType};
 use values::array::parse_nested;
-use values::date_time::Fault;
 use values::error::{Error, Result};
 use values::infinity::bound;
 use values::numeric::Numeric;
@@ -24,19 +23,6 @@ fn invalid(text: &str, ty: &SqlType) -> Error {
         INVALID_TEXT_REPRESENTATION,
         format!("invalid input syntax for type {}: \"{text}\"", ty.name()),
     )
-}
-
-/// Refuses the literals that only released versions read.
-fn check_strictly(text: &str, ty: &SqlType) -> Result<()> {
-    let is_all = |part: &str, test: fn(char) -> bool| !part.is_empty() && part.chars().all(test);
-    let is_refused = match ty.oid() {
-        pg::INTERVAL => values::interval::repeats_unit(text),
-        pg::DATE => {
-            matches!(text.split('-').collect::<Vec<_>>()[..], [_, day, month] if is_all(day, char::is_numeric) && is_all(month, char::is_alphabetic))
-        }
-        _ => false,
-    };
-    if is_refused { Err(Fault::Syntax.error(text, &ty.name())) } else { Ok(()) }
 }
 
 fn boolean(text: &str) -> Option<bool> {
@@ -99,7 +85,8 @@ impl Analyzer<'_> {
     /// Reads a text as a value of a type. Digits of a `numeric` and dimensions of an array are those of the text.
     pub(crate) fn input(&mut self, text: &str, ty: &SqlType) -> Result<Typed> {
         if self.is_postgresql() {
-            check_strictly(text, ty)?;
+            values::strict::check(text, ty.oid())?;
+            values::strict::check_rounding(text, ty.oid())?;
         }
         let of_type = |value: ScalarValue| Ok(Typed::new(Expr::Literal(value, None), ty.clone()));
         match &ty.form {
@@ -165,7 +152,10 @@ impl Analyzer<'_> {
     }
 
     /// Returns the elements of the text of an array as quoted literals, and the lengths of its dimensions.
-    pub(super) fn array_text(text: &str) -> Result<(Vec<Typed>, Vec<usize>)> {
+    pub(super) fn array_text(&self, text: &str) -> Result<(Vec<Typed>, Vec<usize>)> {
+        if self.is_postgresql() {
+            values::strict::check_array(text)?;
+        }
         let read = parse_nested(text)?;
         let element =
             |element: &Option<String>| element.as_deref().map_or_else(Typed::null, Typed::quoted);
@@ -173,7 +163,7 @@ impl Analyzer<'_> {
     }
 
     fn array_input(&mut self, text: &str, ty: &SqlType) -> Result<Typed> {
-        let (element, (quoted, lengths)) = (ty.element(), Self::array_text(text)?);
+        let (element, (quoted, lengths)) = (ty.element(), self.array_text(text)?);
         let elements =
             quoted.into_iter().map(|one| self.convert(one, &element)).collect::<Result<_>>()?;
         self.shaped(elements, &lengths, &element)

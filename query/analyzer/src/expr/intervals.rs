@@ -143,6 +143,24 @@ impl Analyzer<'_> {
         })
     }
 
+    /// Drops what is smaller than some fields from a computed interval, and rounds its seconds.
+    pub(super) fn cut_to_fields(
+        &mut self,
+        span: Typed,
+        fields: Option<IntervalFields>,
+        digits: Option<u64>,
+    ) -> Result<Typed> {
+        const ROUNDED: &str = "date_trunc('minute', $1)
+        + make_interval(secs => round(extract(second FROM $1)::numeric, $2)::float8)";
+        match (last_unit(fields), digits) {
+            ("second", None) => Ok(span),
+            ("second", Some(digits)) => {
+                self.expand(ROUNDED, vec![span, Typed::literal(digits.min(9) as i32)])
+            }
+            (unit, _) => self.function("date_trunc", vec![Typed::literal(unit), span]),
+        }
+    }
+
     /// Reads an interval, drops what is smaller than its fields, and rounds it to some digits of a second.
     pub(super) fn interval_with_fields(
         &mut self,

@@ -132,6 +132,27 @@ pub(super) fn common_form(one: &DataType, other: &DataType) -> Option<DataType> 
     }
 }
 
+/// Returns the product of a computed integer and a written fraction, if the fixed form holds it.
+pub(super) fn scaled(integer: &Typed, factor: &Typed) -> Option<Typed> {
+    let (Origin::Number(_), Some(&ScalarValue::Decimal128(value @ Some(_), ..))) =
+        (&factor.origin, factor.expr.as_literal())
+    else {
+        return None;
+    };
+    if !matches!(integer.ty.oid(), pg::INT2 | pg::INT4 | pg::INT8)
+        || !integer.expr.any_column_refs()
+        || !integer.ty.form.is_signed_integer()
+    {
+        return None;
+    }
+    let (left, right) = digits(&integer.ty.form).zip(digits(&factor.ty.form))?;
+    let form @ DataType::Decimal128(all, scale) = fixed(left.0 + right.0 + 1, right.1)? else {
+        return None;
+    };
+    let factor = lit(ScalarValue::Decimal128(value, all, scale));
+    Some(Typed::of_form(Kernel::Scaled.call(vec![integer.expr.clone(), factor]), form))
+}
+
 /// Returns whether the fixed form holds every result of an operator.
 fn stays_fixed(left: &DataType, symbol: &str, right: &DataType) -> bool {
     let form = digits(left).zip(digits(right)).and_then(|(left, right)| match symbol {

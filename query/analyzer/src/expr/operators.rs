@@ -13,6 +13,7 @@ use values::error::{Error, Result};
 use values::pg_type as pg;
 
 use super::comparisons::comparison;
+use super::numerics::scaled;
 use super::patterns::pattern_operator;
 use super::rows::{is_row, row_operands};
 use crate::analyzer::Analyzer;
@@ -103,6 +104,12 @@ impl Analyzer<'_> {
         }
         if let Some(pattern) = pattern_operator(symbol) {
             return self.matches(left, pattern, right);
+        }
+        if symbol == "*"
+            && self.is_postgresql()
+            && let Some(product) = scaled(&left, &right).or_else(|| scaled(&right, &left))
+        {
+            return Ok(product);
         }
         let written = [left.ty.clone(), right.ty.clone()];
         let resolved = resolve_operator(symbol, &[left.ty.oid(), right.ty.oid()]);
@@ -236,7 +243,16 @@ impl Analyzer<'_> {
         right: Typed,
     ) -> Result<Option<Typed>> {
         let like = part_of(&left.ty);
-        let value = fitting(self.implementation(function, vec![left, right]))?;
+        let takes_scalar = matches!(function, json::GET | json::GET_TEXT)
+            && right.ty.form.is_integer()
+            && self.has_document_order(&left);
+        let left =
+            if takes_scalar { self.implementation(json::AS_ARRAY, vec![left])? } else { left };
+        let mut arguments = vec![left, right];
+        if matches!(function, json::IS_AT_PATH | json::HOLDS_AT_PATH) {
+            self.add_path_options(function, &mut arguments)?;
+        }
+        let value = fitting(self.implementation(function, arguments))?;
         Ok(value.map(|value| if gives_document { value.with_type(like) } else { value }))
     }
 
@@ -257,7 +273,14 @@ impl Analyzer<'_> {
         let pair = |side| row_operands(side).filter(|fields| fields.len() == 2);
         let wrong = || Error::syntax("wrong number of parameters on a side of OVERLAPS expression");
         let (left, right) = pair(left).zip(pair(right)).ok_or_else(wrong)?;
-        let ends = self.row_fields(&[left, right].concat())?;
+        let mut ends = self.row_fields(&[left, right].concat())?;
+        for period in ends.chunks_mut(2) {
+            if let [start, end] = period
+                && (start.ty.oid(), end.ty.oid()) == (pg::TIME, pg::INTERVAL)
+            {
+                *end = self.operator(start.clone(), "+", end.clone())?;
+            }
+        }
         self.implementation(OVERLAPS, ends)
     }
 

@@ -5,9 +5,10 @@ use datafusion::logical_expr::{Expr, Like, Operator, binary_expr};
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::texts::{LIKE_OF, REGEX_OF, REGEX_OF_SIMILAR};
 use values::error::{Error, Result};
-use values::regex::{of_like, of_similar, translated};
+use values::pg_type as pg;
+use values::regex::{STRICT, of_like, of_similar, translated};
 
-use super::plain_cast;
+use super::{negated_if, plain_cast};
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, no_operator};
 use crate::typed::Typed;
@@ -85,6 +86,17 @@ impl Analyzer<'_> {
         self.matches_as_written(value, operator, pattern).after(tree)
     }
 
+    /// Marks a regular expression of the dialect `postgresql` as such.
+    pub(crate) fn in_dialect(&mut self, pattern: Typed) -> Result<Typed> {
+        if !self.is_postgresql() || !pattern.ty.form.is_string() {
+            return Ok(pattern);
+        }
+        match pattern.text() {
+            Some(text) => Ok(Typed::literal(format!("{STRICT}{text}"))),
+            None => self.operator(Typed::literal(STRICT), "||", pattern),
+        }
+    }
+
     /// Matches a pattern as PostgreSQL writes it.
     pub(super) fn matches(
         &mut self,
@@ -93,8 +105,21 @@ impl Analyzer<'_> {
         mut pattern: Typed,
     ) -> Result<Typed> {
         if matches!(operator.1, Pattern::Regex | Pattern::IRegex) {
+            pattern = self.in_dialect(pattern)?;
             pattern = match pattern.text().and_then(|text| translated(text, "").ok()) {
                 Some(text) => Typed::quoted(&text),
+                // Arrow has neither back references nor look-around.
+                None if value.ty.form.is_string()
+                    && (pattern.text().is_some() || pattern.expr.any_column_refs()) =>
+                {
+                    let flags =
+                        Typed::literal(if operator.1 == Pattern::IRegex { "i" } else { "" });
+                    let arguments = vec![self.text_of(value)?, pattern, flags];
+                    return Ok(negated_if(
+                        operator.2,
+                        self.implementation("regexp_like", arguments)?.expr,
+                    ));
+                }
                 None => self.implementation(REGEX_OF, vec![pattern])?,
             };
         }
@@ -108,8 +133,14 @@ impl Analyzer<'_> {
         (symbol, kind, negated): Matching,
         pattern: Typed,
     ) -> Result<Typed> {
-        let mut text =
-            |value: Typed| if value.ty.is_unknown() { self.text_of(value) } else { Ok(value) };
+        let is_of_bytes = kind == Pattern::Like
+            && value.ty.oid() == pg::BYTEA
+            && (pattern.ty.oid() == pg::BYTEA || (pattern.ty.is_unknown() && self.is_postgresql()));
+        let mut text = |value: Typed| match value.ty.is_unknown() {
+            _ if is_of_bytes => self.expand("__bytes_as_letters($1::bytea)", vec![value]),
+            true => self.text_of(value),
+            false => Ok(value),
+        };
         let types = [value.ty.clone(), pattern.ty.clone()];
         let (value, pattern) = (text(value)?, text(pattern)?);
         let is_like = matches!(kind, Pattern::Like | Pattern::ILike);
@@ -120,6 +151,10 @@ impl Analyzer<'_> {
         };
         let coercion = if is_like { like_coercion } else { regex_coercion };
         let form = coercion(&value.ty.form, &pattern.ty.form)
+            .filter(|_| {
+                !self.is_postgresql()
+                    || (value.ty.base != pg::BYTEA && pattern.ty.base != pg::BYTEA)
+            })
             .ok_or_else(|| no_operator(Some(&types[0]), symbol, &types[1]))?;
         let (value, pattern) = (plain_cast(value, &form), plain_cast(pattern, &form));
         let op = match (kind, negated) {

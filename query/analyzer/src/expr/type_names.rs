@@ -14,7 +14,7 @@ use values::types::short_name;
 use crate::analyzer::Analyzer;
 
 /// Types of PostgreSQL's catalog that are plain texts here.
-const TEXTS: [&str; 5] = ["aclitem", "cidr", "inet", "pg_lsn", "pg_node_tree"];
+const TEXTS: [&str; 6] = ["aclitem", "cidr", "inet", "jsonpath", "pg_lsn", "pg_node_tree"];
 
 /// A type as it is written.
 pub(super) struct Target {

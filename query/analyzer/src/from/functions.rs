@@ -252,7 +252,7 @@ impl Analyzer<'_> {
         for (name, written) in defined {
             let reader = match written {
                 ast::DataType::JSON | ast::DataType::JSONB => json::RECORD_JSON,
-                ast::DataType::Array(_) => json::RECORD_ARRAY,
+                _ if self.cast(Typed::null(), written)?.ty.is_array() => json::RECORD_ARRAY,
                 _ => json::RECORD_TEXT,
             };
             let text =

@@ -1,48 +1,86 @@
-//! Groups and distinct rows whose equal values may differ in their bytes, as the numerics 1.0 and 1.00 do.
+//! Groups and distinct rows whose equal values may differ in their bytes, as the numerics 1.0 and 1.00 do, or
+//! one day and 24 hours.
 //!
 //! They are grouped by their keys, and one of the values stands for its group.
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::{DataType, IntervalUnit};
 use datafusion::common::{Column, DFSchema};
 use datafusion::functions_aggregate::expr_fn::first_value;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, Expr, ExprSchemable, LogicalPlan, Projection, ident,
+    Aggregate, Distinct, Expr, ExprSchemable, LogicalPlan, Projection, ScalarUDF, ident,
 };
+use expressions::functions::json::ORDER_KEY;
+use expressions::rules::checked_arithmetic::length_of;
 use numeric::Kernel;
+use typing::SqlType;
 use values::error::Result;
 use values::numeric::arrays::has_free;
+use values::pg_type::JSONB;
+
+use crate::analyzer::Analyzer;
+
+/// For each of the first columns, the function of its key, if its type needs one that its form does not tell.
+pub(super) type KeyFunctions = [Option<Arc<ScalarUDF>>];
+
+impl Analyzer<'_> {
+    pub(super) fn key_function(&self, ty: &SqlType) -> Option<Arc<ScalarUDF>> {
+        let is_document = self.is_postgresql() && ty.oid() == JSONB;
+        is_document.then(|| self.state.scalar_functions().get(ORDER_KEY).cloned())?
+    }
+}
+
+/// Returns the key of the column at a place, if it needs one.
+pub(super) fn key_at(
+    at: usize,
+    expr: &Expr,
+    schema: &DFSchema,
+    functions: &KeyFunctions,
+) -> Option<Expr> {
+    match functions.get(at) {
+        Some(Some(function)) => Some(function.call(vec![expr.clone().unalias()])),
+        _ => key_of(expr, schema),
+    }
+}
 
 /// Returns the key of an expression that needs one.
 pub(super) fn key_of(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
-    expr.get_type(schema)
-        .is_ok_and(|form| has_free(&form))
-        .then(|| Kernel::Key.call(vec![expr.clone().unalias()]))
+    let form = expr.get_type(schema).ok().filter(needs_key)?;
+    let value = expr.clone().unalias();
+    Some(if has_free(&form) { Kernel::Key.call(vec![value]) } else { length_of(value) })
 }
 
-pub(super) fn distinct(plan: LogicalPlan) -> Result<LogicalPlan> {
-    if !plan.schema().fields().iter().any(|field| has_free(field.data_type())) {
+fn needs_key(form: &DataType) -> bool {
+    has_free(form) || *form == DataType::Interval(IntervalUnit::MonthDayNano)
+}
+
+pub(super) fn distinct(plan: LogicalPlan, functions: &KeyFunctions) -> Result<LogicalPlan> {
+    if functions.iter().all(Option::is_none)
+        && !plan.schema().fields().iter().any(|field| needs_key(field.data_type()))
+    {
         return Ok(LogicalPlan::Distinct(Distinct::All(Arc::new(plan))));
     }
     let columns = plan.schema().columns().into_iter().map(Expr::Column).collect();
-    grouped(Aggregate::try_new(Arc::new(plan), columns, Vec::new())?)
+    grouped(Aggregate::try_new(Arc::new(plan), columns, Vec::new())?, functions)
 }
 
 /// Returns a plan with the columns of an aggregation that has no grouping sets.
-pub(super) fn grouped(node: Aggregate) -> Result<LogicalPlan> {
-    if !node
-        .schema
-        .fields()
-        .iter()
-        .take(node.group_expr.len())
-        .any(|field| has_free(field.data_type()))
+pub(super) fn grouped(node: Aggregate, functions: &KeyFunctions) -> Result<LogicalPlan> {
+    if functions.iter().all(Option::is_none)
+        && !node
+            .schema
+            .fields()
+            .iter()
+            .take(node.group_expr.len())
+            .any(|field| needs_key(field.data_type()))
     {
         return Ok(LogicalPlan::Aggregate(node));
     }
     let Aggregate { input, mut group_expr, mut aggr_expr, schema, .. } = node;
     let mut columns: Vec<Expr> = schema.columns().into_iter().map(Expr::Column).collect();
     for (at, group) in group_expr.iter_mut().enumerate() {
-        let Some(key) = key_of(group, input.schema()) else { continue };
+        let Some(key) = key_at(at, group, input.schema(), functions) else { continue };
         let (own, name) = (Column::from(schema.qualified_field(at)), format!("?value {at}?"));
         let value = std::mem::replace(group, key.alias(format!("?key {at}?")));
         aggr_expr.push(first_value(value.unalias(), Vec::new()).alias(&name));

@@ -357,6 +357,7 @@ impl Analyzer<'_> {
         items: &[Item<'_>],
         keys: &mut Vec<Expr>,
     ) -> Result<Vec<usize>> {
+        let tree = if self.is_postgresql() { bare(tree) } else { tree };
         let is_listed = written_item(items, tree, "GROUP BY").at(tree)?;
         if let (ast::Expr::Tuple(fields), None) = (bare(tree), is_listed) {
             return Ok(fields
@@ -373,10 +374,13 @@ impl Analyzer<'_> {
         // Where several columns have the name, released versions take the item of that name.
         let is_column = count == 1 || (count > 1 && self.is_postgresql());
         let named = if is_column { None } else { named_item(items, tree, "GROUP BY").at(tree)? };
-        let key = match named.or(is_listed) {
-            Some(at) => items[at].value.expr.clone(),
-            None => self.expr(tree)?.expr,
+        let crate::typed::Typed { expr: key, ty, origin: _ } = match named.or(is_listed) {
+            Some(at) => items[at].value.clone(),
+            None => self.expr(tree)?,
         };
+        if let Some(function) = self.key_function(&ty) {
+            self.key_functions.insert(key.clone(), function);
+        }
         Ok(vec![Self::place_of(keys, key).at(tree)?])
     }
 
@@ -429,6 +433,8 @@ impl Analyzer<'_> {
         }
         let Groups { mut keys, sets } = groups.unwrap_or_default();
         let count_of_keys = keys.len();
+        let functions: Vec<_> =
+            keys.iter().map(|key| self.key_functions.get(key).cloned()).collect();
         let mut input = set_returning::expand_some(
             self,
             plan,
@@ -474,7 +480,7 @@ impl Analyzer<'_> {
         if has_sets {
             without_set_number(LogicalPlan::Aggregate(node))
         } else {
-            equal_rows::grouped(node)
+            equal_rows::grouped(node, &functions)
         }
     }
 }

@@ -63,6 +63,9 @@ fn refuse_options(options: &ast::WildcardAdditionalOptions) -> Result<()> {
 fn postgresql_name(tree: &ast::Expr) -> Option<String> {
     Some(match bare(tree) {
         ast::Expr::Tuple(_) => "row".to_owned(),
+        ast::Expr::BinaryOp { left: _, op: ast::BinaryOperator::Overlaps, right: _ } => {
+            "overlaps".to_owned()
+        }
         ast::Expr::Collate { expr, collation: _ } => {
             postgresql_name(expr).unwrap_or_else(|| column_name(expr))
         }

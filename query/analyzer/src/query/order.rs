@@ -125,6 +125,10 @@ impl Analyzer<'_> {
         tree: &ast::Expr,
         clause: &str,
     ) -> Result<(Typed, Option<usize>)> {
+        // Released versions take an alias in parentheses as they take it within any expression.
+        let inner = bare(tree);
+        let is_position = matches!(inner, ast::Expr::Value(value) if matches!(value.value, ast::Value::Number(..)));
+        let tree = if is_position || self.is_postgresql() { inner } else { tree };
         let named = match tree {
             // Released versions take the first item that has kept its name.
             ast::Expr::Identifier(name) if !self.is_postgresql() => {
@@ -245,6 +249,8 @@ impl Analyzer<'_> {
         is_distinct: bool,
     ) -> Result<LogicalPlan> {
         let width = block.items.len();
+        let functions: Vec<_> =
+            block.items.iter().map(|item| self.key_function(&item.value.ty)).collect();
         let mut list: Vec<(String, Expr)> =
             block.items.into_iter().map(|item| (item.name, item.value.expr)).collect();
         let mut keys = Vec::new();
@@ -278,7 +284,7 @@ impl Analyzer<'_> {
         let mut plan = project(plan, names.iter().map(String::as_str).zip(exprs))?;
         let columns = plan.schema().columns();
         if is_distinct {
-            plan = super::equal_rows::distinct(plan)?;
+            plan = super::equal_rows::distinct(plan, &functions)?;
         }
         if !keys.is_empty() {
             let of_column = |(at, key): (usize, SortKey)| SortKey {

@@ -11,7 +11,7 @@ use datafusion::logical_expr::{
 use datafusion::sql::sqlparser::ast::{SetOperator, SetQuantifier};
 use values::error::{Error, Result};
 
-use super::equal_rows::{distinct, key_of};
+use super::equal_rows::{KeyFunctions, distinct, key_at};
 use super::{Output, Rows, extended};
 use crate::analyzer::Analyzer;
 use crate::errors::refuse;
@@ -130,9 +130,11 @@ impl Analyzer<'_> {
             _ => self.plan_names(&columns),
         };
         let [mut first, second] = sides;
+        let functions: Vec<_> =
+            columns.iter().map(|column| self.key_function(&column.ty)).collect();
         let right = renamed(right.plan, second, &own)?;
         if op == SetOperator::Union {
-            let plan = union([renamed(left.plan, first, &own)?, right], is_all)?;
+            let plan = union([renamed(left.plan, first, &own)?, right], is_all, &functions)?;
             return Ok(Rows { plan, columns });
         }
         let (mut own, mut places): (_, Vec<usize>) = (own, (0..columns.len()).collect());
@@ -141,7 +143,13 @@ impl Analyzer<'_> {
             own.push(format!("{}_kept", own[at]));
             first.push(value);
         }
-        let plan = self.compared([renamed(left.plan, first, &own)?, right], op, is_all, &places)?;
+        let plan = self.compared(
+            [renamed(left.plan, first, &own)?, right],
+            op,
+            is_all,
+            &places,
+            &functions,
+        )?;
         Ok(Rows { plan, columns })
     }
 
@@ -163,11 +171,12 @@ impl Analyzer<'_> {
         op: SetOperator,
         is_all: bool,
         places: &[usize],
+        functions: &KeyFunctions,
     ) -> Result<LogicalPlan> {
         let mut side = |mut plan: LogicalPlan| -> Result<_> {
             let mut keys: Vec<usize> = (0..places.len()).collect();
             for (at, column) in keys.iter_mut().zip(plan.schema().columns()) {
-                if let Some(key) = key_of(&Expr::Column(column), plan.schema()) {
+                if let Some(key) = key_at(*at, &Expr::Column(column), plan.schema(), functions) {
                     *at = plan.schema().fields().len();
                     plan = extended(plan, [key.alias(format!("key_{at}"))])?;
                 }
@@ -191,7 +200,7 @@ impl Analyzer<'_> {
         let ((left, left_keys), (right, right_keys)) = (side(left)?, side(right)?);
         let kind =
             if op == SetOperator::Intersect { JoinType::LeftSemi } else { JoinType::LeftAnti };
-        let plan = LogicalPlanBuilder::from(if is_all { left } else { distinct(left)? })
+        let plan = LogicalPlanBuilder::from(if is_all { left } else { distinct(left, functions)? })
             .join_detailed(
                 right,
                 kind,
@@ -206,7 +215,11 @@ impl Analyzer<'_> {
     }
 }
 
-fn union([left, right]: [LogicalPlan; 2], is_all: bool) -> Result<LogicalPlan> {
+fn union(
+    [left, right]: [LogicalPlan; 2],
+    is_all: bool,
+    functions: &KeyFunctions,
+) -> Result<LogicalPlan> {
     let pairs = left.schema().fields().iter().zip(right.schema().fields());
     let fields = pairs.map(|(one, other)| {
         Field::new(one.name(), one.data_type().clone(), one.is_nullable() || other.is_nullable())
@@ -218,5 +231,5 @@ fn union([left, right]: [LogicalPlan; 2], is_all: bool) -> Result<LogicalPlan> {
     };
     inputs.push(Arc::new(right));
     let all = LogicalPlan::Union(Union { inputs, schema });
-    if is_all { Ok(all) } else { distinct(all) }
+    if is_all { Ok(all) } else { distinct(all, functions) }
 }

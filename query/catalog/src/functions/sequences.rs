@@ -39,7 +39,8 @@ pub struct SessionSequences {
 #[derive(Debug, Default)]
 struct Given {
     of_each: HashMap<TableId, i64>,
-    last: Option<i64>,
+    /// The sequence that gave a number last.
+    last: Option<TableId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -67,7 +68,7 @@ impl SessionSequences {
         if let Some(last) = numbers.last() {
             let mut given = self.given.lock();
             given.of_each.insert(sequence.id, *last);
-            given.last = Some(*last);
+            given.last = Some(sequence.id);
         }
         Ok(numbers)
     }
@@ -176,7 +177,9 @@ impl ScalarUDFImpl for Function {
         if self.action != Action::Last {
             return Err(Error::unsupported(format!("{} at this place", self.name)).into());
         }
-        let last = self.sequences.given.lock().last;
+        let given = self.sequences.given.lock();
+        let last = given.last.and_then(|sequence| given.of_each.get(&sequence).copied());
+        drop(given);
         let last =
             last.ok_or_else(|| Error::new("55000", "lastval is not yet defined in this session"))?;
         Ok(ColumnarValue::Scalar(last.into()))

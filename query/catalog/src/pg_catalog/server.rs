@@ -29,6 +29,7 @@ pub(super) fn add(
 ) -> bool {
     match name {
         "pg_settings" => settings(rows, system, exported),
+        "pg_prepared_statements" => system.prepared.add_to(rows, exported),
         "pg_database" => databases(rows, system),
         "pg_roles" | "pg_authid" => roles(rows, name, system),
         "pg_user" | "pg_shadow" => users(rows, name, system),
@@ -202,7 +203,7 @@ fn copies(rows: &mut Rows<'_>, system: &SystemCatalog) {
     }
 }
 
-fn instant(ns: i64) -> String {
+pub(super) fn instant(ns: i64) -> String {
     let micros = ns.div_euclid(1_000);
     let time = chrono::DateTime::from_timestamp_micros(micros).unwrap_or_default();
     time.format("%Y-%m-%dT%H:%M:%S%.6fZ").to_string()

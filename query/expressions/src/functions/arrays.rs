@@ -11,11 +11,40 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use values::error::Error;
 
+use crate::functions::by_row::{Definition, Make, Row, Takes};
 use crate::functions::{no_such_call, scalar_if};
 
 /// `array_remove(a, x)`.
 pub const WITHOUT: &str = "__array_without";
+
+/// Fails unless the arrays that `array_agg` has collected make one of a further dimension.
+pub(super) static RECTANGULAR: Definition = Definition {
+    name: "__is_rectangular",
+    takes: Takes::Any(1, 1),
+    make: Make::Bool(is_rectangular),
+};
+
+fn is_rectangular(row: &Row<'_>) -> values::error::Result<Option<bool>> {
+    let all =
+        row.arrays[0].as_list_opt::<i32>().filter(|_| row.has(0)).map(|all| all.value(row.row));
+    let Some(arrays) = all.as_ref().and_then(|all| all.as_list_opt::<i32>()) else {
+        return Ok(None);
+    };
+    for at in 0..arrays.len() {
+        let (sqlstate, what) = match arrays.value_length(at) {
+            _ if arrays.is_null(at) => ("22004", "null arrays"),
+            length if length != arrays.value_length(0) => {
+                ("2202E", "arrays of different dimensionality")
+            }
+            0 => ("2202E", "empty arrays"),
+            _ => continue,
+        };
+        return Err(Error::new(sqlstate, format!("cannot accumulate {what}")));
+    }
+    Ok(Some(true))
+}
 
 pub(super) fn without() -> ScalarUDF {
     ScalarUDF::from(Without(Signature::user_defined(Volatility::Immutable)))

@@ -9,12 +9,14 @@ use std::sync::Arc;
 use chrono::DateTime;
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, IntervalMonthDayNanoArray, PrimitiveArray, TimestampNanosecondArray,
+    new_null_array,
 };
+use datafusion::arrow::compute::{concat, partition};
 use datafusion::arrow::datatypes::{
     DataType, Field, FieldRef, IntervalMonthDayNano, IntervalMonthDayNanoType, TimeUnit,
     TimestampNanosecondType,
 };
-use datafusion::common::Result;
+use datafusion::common::{Result, ScalarValue};
 use datafusion::functions::datetime::date_trunc::DateTruncFunc;
 use datafusion::logical_expr::sort_properties::{ExprProperties, SortProperties};
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
@@ -88,7 +90,9 @@ impl ScalarUDFImpl for DateTrunc {
         {
             return Ok(Arc::new(Field::new(self.name(), span.data_type().clone(), true)));
         }
-        self.one_by_one.return_field_from_args(args)
+        let is_nullable = args.arg_fields.iter().any(|field| field.is_nullable());
+        let field = self.one_by_one.return_field_from_args(args)?;
+        Ok(Arc::new(field.as_ref().clone().with_nullable(is_nullable || field.is_nullable())))
     }
 
     fn output_ordering(&self, inputs: &[ExprProperties]) -> Result<SortProperties> {
@@ -102,6 +106,11 @@ impl ScalarUDFImpl for DateTrunc {
     fn invoke_with_args(&self, mut args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         if matches!(args.args.get(1).map(ColumnarValue::data_type), Some(DataType::Interval(_))) {
             return cut_intervals(&args.args);
+        }
+        if let [ColumnarValue::Array(units), times] = args.args.as_slice() {
+            return self
+                .cut_by_units(&args, units, &times.to_array(units.len())?)
+                .map(ColumnarValue::Array);
         }
         if let Some(DataType::Timestamp(TimeUnit::Nanosecond, Some(name))) =
             args.args.get(1).map(ColumnarValue::data_type)
@@ -215,6 +224,36 @@ fn is_within_days(unit: &ColumnarValue) -> bool {
 }
 
 impl DateTrunc {
+    /// Cuts each run of rows that have the same unit.
+    fn cut_by_units(
+        &self,
+        call: &ScalarFunctionArgs,
+        units: &ArrayRef,
+        times: &ArrayRef,
+    ) -> Result<ArrayRef> {
+        let mut runs = vec![new_null_array(call.return_type(), 0)];
+        for run in partition(&[Arc::clone(units)])?.ranges() {
+            let unit = ScalarValue::try_from_array(units, run.start)?;
+            let Some(unit) = unit.try_as_str().flatten() else {
+                runs.push(new_null_array(call.return_type(), run.len()));
+                continue;
+            };
+            let args = vec![
+                ScalarValue::from(unit.trim_end_matches(['s', 'S'])).into(),
+                times.slice(run.start, run.len()).into(),
+            ];
+            runs.push(
+                self.invoke_with_args(ScalarFunctionArgs {
+                    args,
+                    number_rows: run.len(),
+                    ..call.clone()
+                })?
+                .into_array(run.len())?,
+            );
+        }
+        Ok(concat(&runs.iter().map(AsRef::as_ref).collect::<Vec<_>>())?)
+    }
+
     /// Cuts what the clocks of a zone show, where Arrow has other rules for it.
     fn cut_walls(
         &self,

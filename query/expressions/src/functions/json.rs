@@ -65,6 +65,10 @@ pub const PATH_ROWS: &str = "__jsonb_path_rows";
 pub const IS_AT_PATH: &str = "__jsonb_is_at_path";
 pub const HOLDS_AT_PATH: &str = "__jsonb_holds_at_path";
 
+/// What a `jsonb` is compared by.
+pub const ORDER_KEY: &str = "__jsonb_key";
+/// Makes an array of one element of a scalar, as `jsonb -> 0` sees it.
+pub const AS_ARRAY: &str = "__jsonb_as_array";
 /// `a @> b` is a call of this.
 pub const CONTAINS: &str = "__json_contains";
 

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::array::AsArray;
+use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNanoType, IntervalUnit};
 use datafusion::logical_expr::ScalarUDF;
 
 use crate::functions::by_row::{Definition, Make, Row, Takes, function};
@@ -13,7 +14,12 @@ use values::error::{Error, Result};
 const WHOLE: DataType = DataType::Int64;
 const SECONDS: DataType = DataType::Float64;
 
-static ALL: [Definition; 3] = [
+static ALL: [Definition; 4] = [
+    Definition {
+        name: "__bin_start",
+        takes: Takes::Types(&[DataType::Interval(IntervalUnit::MonthDayNano), WHOLE, WHOLE], 3),
+        make: Make::BigInt(bin_start),
+    },
     Definition {
         name: "make_date",
         takes: Takes::Types(&[WHOLE, WHOLE, WHOLE], 3),
@@ -82,4 +88,20 @@ fn time_of_day(row: &Row<'_>, from: usize) -> Result<i64> {
     // Microseconds, as PostgreSQL's: a double has no more digits.
     let ns = (hour * 3_600 + minute * 60) * 1_000_000_000 + (second * 1e6).round() as i64 * 1_000;
     if ns <= DAY_NS { Ok(ns) } else { Err(no_time(row, from)) }
+}
+
+/// `date_bin` with a stride or an origin of each row. Times are nanoseconds.
+fn bin_start(row: &Row<'_>) -> Result<Option<i64>> {
+    let stride = row.arrays[0].as_primitive::<IntervalMonthDayNanoType>().value(row.row);
+    if stride.months != 0 {
+        return Err(Error::unsupported("a computed stride of months or years"));
+    }
+    let width = i128::from(stride.days) * i128::from(DAY_NS) + i128::from(stride.nanoseconds);
+    if width <= 0 {
+        return Err(Error::new("22008", "stride must be greater than zero"));
+    }
+    let [time, origin] = [1, 2].map(|at| i128::from(row.whole(at).unwrap_or_default()));
+    i64::try_from(time - (time - origin).rem_euclid(width))
+        .map(Some)
+        .map_err(|_| Error::new("22008", "timestamp out of range"))
 }

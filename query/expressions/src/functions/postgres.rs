@@ -19,14 +19,15 @@ use datafusion::logical_expr::{
 };
 use values::numeric::arrays::{self as numerics, is_free};
 
-use crate::functions::datetime_format::{Shown, by_pattern};
 use crate::functions::format::formatted;
-use crate::functions::number_format::{self, Number};
 use crate::functions::time_ordered::interval_type;
-use crate::functions::{as_number, as_time, datetime_parse, no_such_call, objects, scalar_if};
+use crate::functions::{as_number, as_time, no_such_call, objects, scalar_if};
 use model::time::DAY_NS;
 use model::time::MINUTE_NS;
 use values::error::Error;
+use values::patterns::datetime_format::{Shown, by_pattern};
+use values::patterns::datetime_parse;
+use values::patterns::number_format::{self, Number};
 use values::quoting;
 use values::time_zone::Zone;
 

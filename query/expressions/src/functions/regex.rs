@@ -1,5 +1,6 @@
 //! Functions of regular expressions, which are PostgreSQL's: `regexp_match`, `regexp_replace` and the like.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
@@ -10,16 +11,17 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use regex::{Captures, Regex};
 
 use crate::functions::{no_such_call, scalar_if};
 use values::error::{self, Error};
-use values::regex::translated;
+use values::regex::{Groups, Matcher};
 
 /// Returns all matches, of which `regexp_matches` makes rows.
 pub const ALL_MATCHES: &str = "__regexp_all_matches";
 /// The most parts one text is split into, and the most matches.
 const PARTS_MAX: usize = 100_000;
+/// The most compiled patterns that are kept for the rows of a batch.
+const PATTERNS_MAX: usize = 256;
 /// The longest text that is made, and all of one batch.
 const TEXT_BYTES_MAX: usize = 64 << 20;
 const BATCH_BYTES_MAX: usize = 512 << 20;
@@ -140,7 +142,7 @@ impl ScalarUDFImpl for Matches {
         let fourth_is_number = arrays.get(3).is_some_and(|array| array.data_type().is_integer());
         let roles = self.kind.roles(fourth_is_number);
         let mut made = Made::new(self.kind);
-        let mut last: Option<(String, Regex)> = None;
+        let mut known = HashMap::new();
         for row in 0..arrays[0].len() {
             if arrays.iter().any(|array| array.is_null(row)) {
                 made.append_null();
@@ -148,14 +150,17 @@ impl ScalarUDFImpl for Matches {
             }
             let call = Call { arrays: &arrays, roles, row };
             let flags = call.text(Role::Flags).unwrap_or_default();
-            let key = format!("{flags}/{}", arrays[1].as_string::<i32>().value(row));
-            if last.as_ref().is_none_or(|(known, _)| *known != key) {
-                let regex = compiled(arrays[1].as_string::<i32>().value(row), flags)?;
-                last = Some((key, regex));
-            }
-            if let Some((_, regex)) = &last {
+            let key = (arrays[1].as_string::<i32>().value(row), flags);
+            if let Some(regex) = known.get(&key) {
                 made.append(&call, regex)?;
+                continue;
             }
+            let regex = Matcher::new(key.0, flags)?;
+            made.append(&call, &regex)?;
+            if known.len() == PATTERNS_MAX {
+                known.clear();
+            }
+            known.insert(key, regex);
         }
         scalar_if(&args.args, made.finish())
     }
@@ -198,29 +203,19 @@ impl<'a> Call<'a> {
     }
 
     /// Returns the matches from where the search begins, at most so many.
-    fn matches(&self, regex: &Regex, most: usize) -> error::Result<Vec<Captures<'a>>> {
+    fn matches(&self, regex: &Matcher, most: usize) -> error::Result<Vec<Groups>> {
         let text = self.subject();
         let start = self.number(Role::Start, 1, 1)?;
-        let Some(mut at) = byte_of(text, start - 1) else { return Ok(Vec::new()) };
-        let mut found = Vec::new();
-        while found.len() < most && at <= text.len() {
-            let Some(captures) = regex.captures_at(text, at) else { break };
-            let Some(whole) = captures.get(0) else { break };
-            let next = text[whole.end()..].chars().next().map_or(1, char::len_utf8);
-            at = if whole.is_empty() { whole.end() + next } else { whole.end() };
-            if found.len() == PARTS_MAX {
-                return Err(Error::new(
-                    "54000",
-                    format!("a text with more than {PARTS_MAX} matches"),
-                ));
-            }
-            found.push(captures);
+        let Some(at) = byte_of(text, start - 1) else { return Ok(Vec::new()) };
+        let found = regex.matches(text, at, most.min(PARTS_MAX + 1))?;
+        if found.len() > PARTS_MAX {
+            return Err(Error::new("54000", format!("a text with more than {PARTS_MAX} matches")));
         }
         Ok(found)
     }
 
     /// Returns the match that is meant.
-    fn nth(&self, regex: &Regex) -> error::Result<Option<Captures<'a>>> {
+    fn nth(&self, regex: &Matcher) -> error::Result<Option<Groups>> {
         let nth = self.number(Role::Nth, 1, 1)?;
         Ok(self.matches(regex, nth)?.into_iter().nth(nth - 1))
     }
@@ -273,10 +268,10 @@ impl Made {
         }
     }
 
-    fn append(&mut self, call: &Call<'_>, regex: &Regex) -> error::Result<()> {
+    fn append(&mut self, call: &Call<'_>, regex: &Matcher) -> error::Result<()> {
         let is_global = || call.text(Role::Flags).is_some_and(|flags| flags.contains('g'));
         match self {
-            Self::Bools(made) => made.append_value(regex.is_match(call.subject())),
+            Self::Bools(made) => made.append_value(regex.is_match(call.subject())?),
             Self::Numbers(made) if call.roles.contains(&Role::Nth) => {
                 made.append_value(place(call, regex)?);
             }
@@ -294,18 +289,18 @@ impl Made {
             Self::Texts(made, _) => {
                 let found = call.nth(regex)?;
                 let group = call.number(Role::Group, 0, 0)?;
-                made.append_option(found.and_then(|it| it.get(group)).map(|group| group.as_str()));
+                made.append_option(found.and_then(|found| part(call.subject(), &found, group)));
             }
             Self::Nested(made) => {
                 let most = if is_global() { usize::MAX } else { 1 };
                 for captures in call.matches(regex, most)? {
-                    made.values().append_value(groups(&captures));
+                    made.values().append_value(groups(call.subject(), &captures));
                 }
                 made.append(true);
             }
             Self::Groups(made) => {
-                let found = regex.captures(call.subject());
-                made.append_option(found.map(|captures| groups(&captures)));
+                let found = call.nth(regex)?;
+                made.append_option(found.map(|captures| groups(call.subject(), &captures)));
             }
             Self::Parts(made) => {
                 made.append_value(split(regex, call.subject())?.into_iter().map(Some));
@@ -320,27 +315,30 @@ fn too_long() -> Error {
 }
 
 /// Returns the groups of a match, or the match where there are none.
-fn groups<'a>(captures: &Captures<'a>) -> Vec<Option<&'a str>> {
-    let from = usize::from(captures.len() > 1);
-    (from..captures.len()).map(|at| captures.get(at).map(|group| group.as_str())).collect()
+fn groups<'a>(text: &'a str, captures: &Groups) -> Vec<Option<&'a str>> {
+    (usize::from(captures.len() > 1)..captures.len()).map(|at| part(text, captures, at)).collect()
+}
+
+fn part<'a>(text: &'a str, captures: &Groups, group: usize) -> Option<&'a str> {
+    Some(&text[captures.get(group)?.clone()?])
 }
 
 /// Returns the letter, from 1, at which a match begins, or the one behind it; 0 where there is none.
-fn place(call: &Call<'_>, regex: &Regex) -> error::Result<i32> {
+fn place(call: &Call<'_>, regex: &Matcher) -> error::Result<i32> {
     let end = call.number(Role::End, 0, 0)?;
     if end > 1 {
         let message = format!("invalid value for parameter \"endoption\": {end}");
         return Err(Error::new("22023", message));
     }
     let group = call.number(Role::Group, 0, 0)?;
-    let found = call.nth(regex)?.and_then(|captures| captures.get(group));
+    let found = call.nth(regex)?.and_then(|captures| captures.get(group)?.clone());
     Ok(found.map_or(0, |found| {
-        let byte = if end == 1 { found.end() } else { found.start() };
+        let byte = if end == 1 { found.end } else { found.start };
         call.subject()[..byte].chars().count() as i32 + 1
     }))
 }
 
-fn replaced(call: &Call<'_>, regex: &Regex, is_global: bool) -> error::Result<String> {
+fn replaced(call: &Call<'_>, regex: &Matcher, is_global: bool) -> error::Result<String> {
     let (text, with) = (call.subject(), call.text(Role::Replacement).unwrap_or_default());
     let has_nth = call.array(Role::Nth).is_some();
     // The first, or that which is meant; 0 are all.
@@ -349,10 +347,10 @@ fn replaced(call: &Call<'_>, regex: &Regex, is_global: bool) -> error::Result<St
     let meant = if nth == 0 { &found[..] } else { found.get(nth - 1..).unwrap_or_default() };
     let (mut made, mut from) = (String::with_capacity(text.len()), 0);
     for captures in meant {
-        let Some(whole) = captures.get(0) else { continue };
-        made.push_str(&text[from..whole.start()]);
-        put_replacement(with, captures, &mut made);
-        from = whole.end();
+        let Some(whole) = &captures[0] else { continue };
+        made.push_str(&text[from..whole.start]);
+        put_replacement(with, |group| part(text, captures, group), &mut made);
+        from = whole.end;
         if made.len() > TEXT_BYTES_MAX {
             return Err(too_long());
         }
@@ -362,7 +360,7 @@ fn replaced(call: &Call<'_>, regex: &Regex, is_global: bool) -> error::Result<St
 }
 
 /// Writes a replacement: `\1` to `\9` are groups, `\&` is the match, `\\` a backslash.
-fn put_replacement(with: &str, captures: &Captures<'_>, out: &mut String) {
+fn put_replacement<'a>(with: &str, group: impl Fn(usize) -> Option<&'a str>, out: &mut String) {
     let mut rest = with.chars();
     while let Some(c) = rest.next() {
         if c != '\\' {
@@ -370,11 +368,8 @@ fn put_replacement(with: &str, captures: &Captures<'_>, out: &mut String) {
             continue;
         }
         match rest.next() {
-            Some(digit @ '1'..='9') => {
-                let group = digit.to_digit(10).and_then(|digit| captures.get(digit as usize));
-                out.push_str(group.map_or("", |group| group.as_str()));
-            }
-            Some('&') => out.push_str(captures.get(0).map_or("", |whole| whole.as_str())),
+            Some(digit @ '1'..='9') => out.extend(group(digit as usize - '0' as usize)),
+            Some('&') => out.extend(group(0)),
             Some('\\') | None => out.push('\\'),
             Some(other) => {
                 out.push('\\');
@@ -386,36 +381,21 @@ fn put_replacement(with: &str, captures: &Captures<'_>, out: &mut String) {
 
 /// Splits where a pattern matches. A match of nothing counts between two letters only, not at an end of the
 /// text or right behind a match, as PostgreSQL has it.
-fn split<'a>(regex: &Regex, text: &'a str) -> error::Result<Vec<&'a str>> {
+fn split<'a>(regex: &Matcher, text: &'a str) -> error::Result<Vec<&'a str>> {
     let (mut parts, mut from) = (Vec::new(), 0);
-    for found in regex.find_iter(text) {
+    // At most each second match is passed over.
+    let all = regex.matches(text, 0, 2 * PARTS_MAX + 4)?;
+    for found in all.iter().filter_map(|groups| groups[0].as_ref()) {
         let of_nothing = found.is_empty();
-        if of_nothing && (found.start() == from || found.start() == text.len()) {
+        if of_nothing && (found.start == from || found.start == text.len()) {
             continue;
         }
-        parts.push(&text[from..found.start()]);
-        from = found.end();
+        parts.push(&text[from..found.start]);
+        from = found.end;
         if parts.len() > PARTS_MAX {
             return Err(Error::new("54000", format!("a text of more than {PARTS_MAX} parts")));
         }
     }
     parts.push(&text[from..]);
     Ok(parts)
-}
-
-/// Returns whether a text has a match.
-///
-/// # Errors
-/// What is no regular expression.
-pub(super) fn is_match(text: &str, pattern: &str, flags: &str) -> error::Result<bool> {
-    Ok(compiled(pattern, flags)?.is_match(text))
-}
-
-fn compiled(pattern: &str, flags: &str) -> error::Result<Regex> {
-    let invalid = |error: regex::Error| {
-        let text = error.to_string();
-        let reason = text.rsplit("error: ").next().unwrap_or_default().trim();
-        Error::new("2201B", format!("invalid regular expression: {reason}"))
-    };
-    Regex::new(&translated(pattern, flags)?).map_err(invalid)
 }

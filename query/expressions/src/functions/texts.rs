@@ -8,6 +8,8 @@ use datafusion::logical_expr::ScalarUDF;
 use crate::functions::by_row::{Definition, Make, Row, Takes, function};
 use values::bytes::with_escapes;
 use values::error::{Error, Result};
+use values::patterns::datetime_parse;
+use values::patterns::number_format::{self, Number};
 use values::regex::{of_like, of_similar, of_similar_part, translated};
 
 /// A regular expression as the library reads it.
@@ -22,15 +24,31 @@ pub const ESCAPED: &str = "__escaped";
 const BYTES: DataType = DataType::Binary;
 const WHOLE: DataType = DataType::Int64;
 
-static ALL: [Definition; 16] = [
-    of_texts("__regex_of_part", (2, 2), |row| of_similar_part(row.text(0), row.text(1)).map(Some)),
-    of_texts("__number_by_pattern", (2, 2), |row| {
-        super::number_format::read(row.text(0), row.text(1))
+static ALL: [Definition; 19] = [
+    of_texts("__in_microseconds", (2, 2), |row| {
+        datetime_parse::check_microseconds(row.text(0), row.text(1))
+            .map(|()| Some(row.text(0).to_owned()))
     }),
+    Definition {
+        name: "__float_by_pattern",
+        takes: Takes::Types(&[DataType::Float64, DataType::Utf8, DataType::Boolean], 3),
+        make: Make::Text(|row| {
+            let (value, is_real) = (row.number(0), row.flag(2, false));
+            let number = if is_real { Number::Real(value as f32) } else { Number::Double(value) };
+            number_format::by_pattern(&number, row.text(1)).map(Some)
+        }),
+    },
+    Definition {
+        name: "__bytes_as_letters",
+        takes: Takes::Types(&[BYTES], 1),
+        make: Make::Text(|row| Ok(Some(row.bytes(0).iter().copied().map(char::from).collect()))),
+    },
+    of_texts("__regex_of_part", (2, 2), |row| of_similar_part(row.text(0), row.text(1)).map(Some)),
+    of_texts("__number_by_pattern", (2, 2), |row| number_format::read(row.text(0), row.text(1))),
     Definition {
         name: "__offset_by_pattern",
         takes: Takes::Texts(2, 2),
-        make: Make::Integer(|row| super::datetime_parse::offset_minutes(row.text(0), row.text(1))),
+        make: Make::Integer(|row| datetime_parse::offset_minutes(row.text(0), row.text(1))),
     },
     Definition {
         name: "__kept_elements",

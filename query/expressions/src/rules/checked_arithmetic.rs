@@ -592,12 +592,19 @@ fn divide(left: &dyn Datum, right: &dyn Datum) -> Computed {
         _ => divisors.as_primitive::<Float64Type>().value(row) == 0.0,
     };
     let zeros = (0..divisors.len()).filter(|row| divisors.is_valid(*row) && zero(*row));
+    // NULL by zero is NULL, and NaN by zero is NaN.
+    let is_number = |row: usize| {
+        dividends.is_valid(row)
+            && match dividends.data_type() {
+                DataType::Float32 => !dividends.as_primitive::<Float32Type>().value(row).is_nan(),
+                _ => !dividends.as_primitive::<Float64Type>().value(row).is_nan(),
+            }
+    };
     for row in zeros {
-        // NULL by zero is NULL.
         let any_divided = if is_scalar || dividends.len() != divisors.len() {
-            dividends.null_count() < dividends.len()
+            (0..dividends.len()).any(is_number)
         } else {
-            dividends.is_valid(row)
+            is_number(row)
         };
         if any_divided {
             return Err(ArrowError::DivideByZero);

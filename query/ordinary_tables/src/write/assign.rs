@@ -199,6 +199,11 @@ fn convert(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<Arr
 
 /// Reads texts as the input function of a type does.
 fn read(texts: &StringArray, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
+    if zone.is_strict() && matches!(to, ColumnType::Uuid | ColumnType::Time) {
+        let oid =
+            if *to == ColumnType::Uuid { values::pg_type::UUID } else { values::pg_type::TIME };
+        texts.iter().flatten().try_for_each(|text| values::strict::check(text, oid))?;
+    }
     match to {
         ColumnType::Text | ColumnType::Varchar(None) => Ok(Arc::new(texts.clone())),
         ColumnType::Varchar(Some(length)) => {

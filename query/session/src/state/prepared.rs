@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use catalog::pg_catalog::prepared::PreparedText;
+use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::SendableRecordBatchStream;
 use parking_lot::Mutex as SyncMutex;
@@ -38,6 +39,13 @@ pub struct CursorRows {
     pub rest: Option<RecordBatch>,
 }
 
+/// The text that a statement was prepared with.
+#[derive(Clone, Copy)]
+pub enum PreparedBy<'a> {
+    Sql(&'a Arc<str>),
+    Protocol(&'a str),
+}
+
 /// The cursors that were open at one moment.
 #[derive(Clone, Debug)]
 pub(crate) struct SavedCursors(Vec<Weak<Mutex<CursorRows>>>);
@@ -67,18 +75,6 @@ impl PreparedStatements {
     pub fn cursor(&self, name: &str) -> Result<Cursor> {
         let found = self.cursors.lock().get(name).cloned();
         found.ok_or_else(|| Error::new("34000", format!("cursor \"{name}\" does not exist")))
-    }
-
-    /// Forgets a prepared statement, or all.
-    pub fn deallocate(&self, name: Option<&str>) -> Result<()> {
-        match name {
-            None => self.prepared.lock().clear(),
-            Some(name) => {
-                self.prepared(name)?;
-                self.prepared.lock().remove(name);
-            }
-        }
-        Ok(())
     }
 
     /// Closes a cursor, or all.
@@ -116,7 +112,12 @@ impl Session {
     ///
     /// # Errors
     /// 42P05 for a name that another one has, 53400 for too many statements.
-    pub fn keep_prepared(&self, name: &str, prepared: &Arc<Prepared>) -> Result<()> {
+    pub fn keep_prepared(
+        &self,
+        name: &str,
+        prepared: &Arc<Prepared>,
+        source: PreparedBy<'_>,
+    ) -> Result<()> {
         let mut kept = self.kept.prepared.lock();
         if kept.contains_key(name) {
             return Err(taken(name));
@@ -126,6 +127,16 @@ impl Session {
             return Err(Error::new("53400", message).hint("close or DEALLOCATE those not needed"));
         }
         kept.insert(name.to_owned(), Arc::clone(prepared));
+        let (text, is_from_sql) = match source {
+            PreparedBy::Sql(text) => (Arc::clone(text), true),
+            PreparedBy::Protocol(text) => (text.into(), false),
+        };
+        let oid = |form: &DataType| values::pg_type::type_oid(&Field::new("", form.clone(), true));
+        let (parameter_oids, prepared_ns) =
+            (prepared.parameters.iter().map(oid).collect(), self.now_ns());
+        self.system
+            .prepared
+            .insert(name, PreparedText { text, parameter_oids, is_from_sql, prepared_ns });
         Ok(())
     }
 
@@ -134,9 +145,20 @@ impl Session {
         self.kept.prepared.lock().get(name).map(Arc::clone)
     }
 
+    /// Forgets a statement that must be there, or all.
+    pub fn deallocate(&self, name: Option<&str>) -> Result<()> {
+        if let Some(name) = name {
+            return self.kept.prepared(name).map(|_| self.forget_prepared(name));
+        }
+        self.kept.prepared.lock().clear();
+        self.system.prepared.remove(None);
+        Ok(())
+    }
+
     /// Forgets a statement, if it is there.
     pub fn forget_prepared(&self, name: &str) {
         self.kept.prepared.lock().remove(name);
+        self.system.prepared.remove(Some(name));
     }
 
     /// Closes a cursor, if it is there.

@@ -319,7 +319,9 @@ impl Session {
     pub fn release_savepoint(&self, name: &str) -> Result<()> {
         let mut transaction = self.transaction.lock();
         let index = transaction.savepoint_index(name)?;
-        transaction.savepoints.truncate(index);
+        let released = transaction.savepoints.split_off(index);
+        drop(transaction);
+        self.settings.lock().restore_access(&released[0].1.scope.settings);
         Ok(())
     }
 

@@ -19,6 +19,16 @@ pub(super) fn prepared(statement: ast::Statement) -> Parsed<Statement> {
     }
 }
 
+/// Gives each PREPARE the whole text that it came in, as `pg_prepared_statements` shows it.
+pub(super) fn add_text(statements: &mut [Statement], text: &str) {
+    let mut shared = None;
+    for statement in statements {
+        if let Statement::Prepare(.., own) = statement {
+            own.clone_from(shared.get_or_insert_with(|| text.into()));
+        }
+    }
+}
+
 /// Reads `EXECUTE name [(argument, ...)]`.
 pub(super) fn execute(p: &mut Parser<'_>) -> Parsed<Statement> {
     p.advance_token();

@@ -42,11 +42,6 @@ const WORDINGS: &[(&str, &str, &str)] = &[
         "timestamp out of range",
     ),
     (r"^(\w+) does not support: %", "0A000", "unit \"$1\" not supported for type %2"),
-    (
-        r"^Granularity of `date_trunc` must",
-        "0A000",
-        "a unit of date_trunc that is no constant is not supported",
-    ),
     (r"^Encountered non UTF-8 data", "22021", "invalid byte sequence for encoding \"UTF8\""),
     (
         r"^There is only support Literal types",

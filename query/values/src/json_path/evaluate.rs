@@ -10,7 +10,10 @@ use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive};
 
 use crate::error::{Error, Result};
 use crate::json::{Json, Part};
-use crate::json_path::{DEEPEST, Method, Node, Path, Step, Value, Walk, is_mismatch, numbers};
+use crate::json_path::{
+    DEEPEST, Method, Node, Path, Step, Value, Walk, is_mismatch, numbers, times,
+};
+use crate::regex::Matcher;
 
 /// The most values that a path leads to.
 const VALUES_MAX: usize = 1_000_000;
@@ -209,34 +212,40 @@ impl<'a> Scope<'_, 'a> {
                 Some(parts) => parts.iter().map(borrowed).try_for_each(next),
                 None => next(value),
             },
-            (Step::Elements(ranges), _) => {
-                let within = Self { last: array.map_or(1, <[_]>::len) as i64 - 1, ..*self };
-                for (from, to) in ranges {
-                    let from = within.subscript(from)?;
-                    let to = to.as_ref().map_or(Ok(from), |to| within.subscript(to))?;
-                    if from < 0 || from > to || to > within.last {
-                        missing("22033", "jsonpath array subscript is out of bounds")?;
-                    }
-                    for at in from.max(0)..=to.min(within.last) {
-                        next(
-                            array.map_or_else(
-                                || value.clone(),
-                                |parts| borrowed(&parts[at as usize]),
-                            ),
-                        )?;
-                    }
-                }
-                Ok(())
-            }
+            (Step::Elements(ranges), _) => self.subscripted(&value, ranges, next),
             (Step::Filter(condition), _) => {
                 let holds = Scope { current: &value, ..*self }.holds(condition)?;
                 if holds == Some(true) { next(value) } else { Ok(()) }
+            }
+            (Step::DateTime(pattern), _) => {
+                next(Cow::Owned(Json::DateTime(times::read(&value, pattern.as_deref())?)))
             }
             (Step::Method(method), _) => next(Cow::Owned(self.called(*method, &value)?)),
             (Step::Descendants(depths), _) => {
                 Self { skips_missing: true, ..*self }.descend(value, depths, rest, found)
             }
         }
+    }
+
+    fn subscripted(
+        &self,
+        value: &Value<'a>,
+        ranges: &'a [(Node, Option<Node>)],
+        mut next: impl FnMut(Value<'a>) -> Result<()>,
+    ) -> Result<()> {
+        let array = elements(value);
+        let within = Self { last: array.map_or(1, <[_]>::len) as i64 - 1, ..*self };
+        for (from, to) in ranges {
+            let from = within.subscript(from)?;
+            let to = to.as_ref().map_or(Ok(from), |to| within.subscript(to))?;
+            if (from < 0 || from > to || to > within.last) && !self.skips_missing {
+                return Err(Error::new("22033", "jsonpath array subscript is out of bounds"));
+            }
+            for at in from.max(0)..=to.min(within.last) {
+                next(array.map_or_else(|| value.clone(), |parts| borrowed(&parts[at as usize])))?;
+            }
+        }
+        Ok(())
     }
 
     fn descend(
@@ -289,6 +298,12 @@ impl<'a> Scope<'_, 'a> {
     }
 
     fn exists(&self, node: &'a Node) -> Result<bool> {
+        if let (Node::Signed(_, inner), false) = (node, self.is_strict) {
+            return Ok(self
+                .operands(inner)?
+                .iter()
+                .any(|value| matches!(**value, Json::Number(_))));
+        }
         let mut found = Vec::new();
         match self.add(node, &mut found) {
             Err(error) if self.is_strict || found.is_empty() => Err(error),
@@ -330,8 +345,11 @@ impl<'a> Scope<'_, 'a> {
             }
             Node::LikeRegex(left, pattern, flags) => self.any(&self.operands(left)?, |value| {
                 let Json::Text(text) = value else { return Ok(None) };
-                let matches = (self.walk.matches)(text, pattern, flags);
-                matches.map(Some).map_err(|error| Error::new("2201B", error.message))
+                let matcher = Matcher::new(&format!("{}{pattern}", self.walk.regex_prefix), flags);
+                matcher
+                    .map_err(|error| Error::new("2201B", error.message))?
+                    .is_match(text)
+                    .map(Some)
             }),
             _ => Err(Error::internal("the reader of JSON paths checks conditions")),
         }
@@ -361,6 +379,12 @@ impl<'a> Scope<'_, 'a> {
             (Json::Null, _) | (_, Json::Null) => return Ok(Some(sign == "!=")),
             (Json::Bool(left), Json::Bool(right)) => left.cmp(right),
             (Json::Text(left), Json::Text(right)) => left.cmp(right),
+            (Json::DateTime(left), Json::DateTime(right)) => {
+                let Some(order) = left.compare(right, self.walk.local.as_ref())? else {
+                    return Ok(None);
+                };
+                order
+            }
             (Json::Number(_), Json::Number(_)) => self.number(left)?.cmp(&self.number(right)?),
             _ => return Ok(None),
         };

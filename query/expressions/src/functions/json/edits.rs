@@ -116,6 +116,11 @@ fn changed(row: &Row<'_>, change: &Change<'_>) -> Result<Option<String>> {
         let what = if matches!(change, Change::Delete) { "delete path" } else { "set path" };
         return Err(Error::new("22023", format!("cannot {what} in scalar")));
     }
+    if matches!(change, Change::Delete | Change::Set { create: false, .. })
+        && whole == Json::Array(Vec::new())
+    {
+        return finished(whole);
+    }
     finished(at_path(whole, &keys, 1, change)?)
 }
 
@@ -200,7 +205,7 @@ fn set_lax(row: &Row<'_>) -> Result<Option<String>> {
     if row.has(2) {
         return changed(row, &Change::Set { to: document(row, 2)?.value, create });
     }
-    match if row.has(4) { row.text(4) } else { "use_json_null" } {
+    match if row.arrays.len() > 4 { row.text(4) } else { "use_json_null" } {
         "use_json_null" => changed(row, &Change::Set { to: Json::Null, create }),
         "delete_key" => changed(row, &Change::Delete),
         "return_target" => finished(document(row, 0)?.value),

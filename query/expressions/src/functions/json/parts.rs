@@ -2,8 +2,8 @@
 
 use crate::functions::by_row::{Definition, Make, Row, Takes};
 use crate::functions::json::{
-    AS_VALUE, AT_PATH, AT_PATH_TEXT, BINARY, CHECKED, CONTAINS, ELEMENTS, ELEMENTS_TEXT, FIELDS,
-    FIELDS_TEXT, GET, GET_TEXT, HAS, HAS_ALL, HAS_ANY, KEYS, document,
+    AS_ARRAY, AS_VALUE, AT_PATH, AT_PATH_TEXT, BINARY, CHECKED, CONTAINS, ELEMENTS, ELEMENTS_TEXT,
+    FIELDS, FIELDS_TEXT, GET, GET_TEXT, HAS, HAS_ALL, HAS_ANY, KEYS, ORDER_KEY, document,
 };
 use values::error::{Error, Result};
 use values::json::{self, Json, Part, Style};
@@ -30,6 +30,18 @@ pub(super) const ALL: &[Definition] = &[
         }),
     ),
     of_one(BINARY, Make::Document(|row| json::canonical(row.text(0)).map(Some))),
+    of_one(ORDER_KEY, Make::Bytes(|row| json::order_key(row.text(0)).map(Some))),
+    of_one(
+        AS_ARRAY,
+        Make::Document(|row| {
+            let text = row.text(0);
+            Ok(Some(if text.starts_with(['[', '{']) {
+                text.to_owned()
+            } else {
+                format!("[{text}]")
+            }))
+        }),
+    ),
     of_one(AS_VALUE, Make::Marked(AS_VALUE)),
     of_one("json_array_length", Make::Integer(array_length)),
     of_one("jsonb_array_length", Make::Integer(array_length)),

@@ -2,10 +2,10 @@
 
 use crate::functions::by_row::{Definition, Make, Row, Takes};
 use crate::functions::json::{HOLDS_AT_PATH, IS_AT_PATH, PATH_ROWS, document};
-use crate::functions::regex::is_match;
 use values::error::{Error, Result};
 use values::json::{BYTES_MAX, Json, Style, sorted, too_large, written};
 use values::json_path::{Path, Value, Walk, is_mismatch, parse};
+use values::time_zone::Zone;
 
 pub(super) const ALL: &[Definition] = &[
     of_path("jsonb_path_exists", Make::Bool(|row| exists(row, Caller::Function))),
@@ -36,9 +36,10 @@ impl Caller {
     }
 }
 
-/// It takes a document, a path, an object of variables, and whether errors are silent.
+/// It takes a document, a path, an object of variables, and whether errors are silent. The analyzer may add the
+/// prefix of regular expressions, and a zone.
 const fn of_path(name: &'static str, make: Make) -> Definition {
-    Definition { name, takes: Takes::Key(2, 4), make }
+    Definition { name, takes: Takes::Key(2, 6), make }
 }
 
 /// Reads the arguments. Their errors are never silent.
@@ -54,7 +55,13 @@ fn with_path<T>(
         return Err(Error::new("22023", "\"vars\" argument is not an object"));
     }
     let variables = if caller == Caller::Operator { Json::Null } else { variables };
-    run(&parse(row.text(1))?, &Walk { root: &root, variables: &variables, matches: is_match })
+    let zone = row.has(5).then(|| Zone::named(row.text(5))).flatten();
+    let local =
+        zone.map(|zone| (zone, chrono::Utc::now().timestamp_nanos_opt().unwrap_or_default()));
+    run(
+        &parse(row.text(1))?,
+        &Walk { root: &root, variables: &variables, regex_prefix: row.text(4), local },
+    )
 }
 
 /// Calls `look` with what a path leads to; if errors are silent, with what it led to before one.

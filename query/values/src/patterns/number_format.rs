@@ -1,8 +1,8 @@
 //! Numbers written by the patterns of `to_char`, as PostgreSQL 15 documents them (functions-formatting).
 
-use crate::functions::datetime_format::unquoted;
-use values::error::{Error, Result};
-use values::numeric::Numeric;
+use crate::error::{Error, Result};
+use crate::numeric::Numeric;
+use crate::patterns::datetime_format::unquoted;
 
 /// The digits that `RN` has room for.
 const ROMAN_WIDTH: usize = 15;
@@ -11,11 +11,13 @@ const PATTERN_BYTES_MAX: usize = 1_000;
 
 /// A number that is to be written.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Number {
+pub enum Number {
     /// In decimal digits; halves are rounded away from zero.
     Exact(String),
     /// Halves are rounded to the even neighbour.
     Double(f64),
+    /// The same with six significant digits.
+    Real(f32),
 }
 
 /// A piece of a pattern.
@@ -63,7 +65,7 @@ struct Pattern {
 ///
 /// # Errors
 /// A pattern that contradicts itself.
-pub(super) fn by_pattern(number: &Number, pattern: &str) -> Result<String> {
+pub fn by_pattern(number: &Number, pattern: &str) -> Result<String> {
     let mut pattern = Pattern::parse(pattern)?;
     if let Some(case) = pattern.roman {
         return Ok(pattern.roman(number, case));
@@ -71,9 +73,10 @@ pub(super) fn by_pattern(number: &Number, pattern: &str) -> Result<String> {
     if pattern.is_scientific {
         return Ok(pattern.scientific(number));
     }
-    if let (Number::Double(value), true) = (number, number.finite()) {
-        let whole = format!("{:.0}", value.abs()).len();
-        pattern.behind = pattern.behind.min((f64::DIGITS as usize).saturating_sub(whole));
+    if !matches!(number, Number::Exact(_)) {
+        let significant = if matches!(number, Number::Real(_)) { f32::DIGITS } else { f64::DIGITS };
+        let whole = format!("{:.0}", number.value().abs()).replace("inf", "Infinity").len();
+        pattern.behind = pattern.behind.min((significant as usize).saturating_sub(whole));
     }
     let fixed = match number.finite() {
         true => number.fixed(pattern.shift, pattern.behind),
@@ -96,7 +99,7 @@ pub(super) fn by_pattern(number: &Number, pattern: &str) -> Result<String> {
 ///
 /// # Errors
 /// A pattern that contradicts itself, or that only writes.
-pub(super) fn read(text: &str, pattern: &str) -> Result<Option<String>> {
+pub fn read(text: &str, pattern: &str) -> Result<Option<String>> {
     if pattern.is_empty() {
         return Ok(None);
     }
@@ -157,7 +160,7 @@ impl Number {
     fn finite(&self) -> bool {
         match self {
             Self::Exact(text) => text.ends_with(|c: char| c.is_ascii_digit()),
-            Self::Double(value) => value.is_finite(),
+            Self::Double(_) | Self::Real(_) => self.value().is_finite(),
         }
     }
 
@@ -165,16 +168,14 @@ impl Number {
         match self {
             Self::Exact(text) => text.parse().unwrap_or(f64::NAN),
             Self::Double(value) => *value,
+            Self::Real(value) => (*value).into(),
         }
     }
 
     /// Writes the number times a power of ten with so many digits behind the point.
     fn fixed(&self, shift: usize, behind: usize) -> String {
-        let text = match self {
-            Self::Exact(text) => text,
-            Self::Double(value) => {
-                return format!("{:.behind$}", value * 10_f64.powi(shift as i32));
-            }
+        let Self::Exact(text) = self else {
+            return format!("{:.behind$}", self.value() * 10_f64.powi(shift as i32));
         };
         let (sign, digits) = text.strip_prefix('-').map_or(("", text.as_str()), |rest| ("-", rest));
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
@@ -335,7 +336,7 @@ impl Pattern {
             Number::Exact(text) => {
                 Numeric::parse(text).ok().and_then(|exact| exact.scientific(self.behind))
             }
-            Number::Double(_) => None,
+            Number::Double(_) | Number::Real(_) => None,
         };
         let text = exact.unwrap_or_else(|| format!("{value:.*e}", self.behind));
         let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
@@ -416,7 +417,7 @@ impl<'a> Writer<'a> {
                         self.text.extend(self.behind.get(place).map(|digit| char::from(*digit)));
                     }
                 }
-                Token::Point if self.pattern.behind == 0 && !self.is_full() => {}
+                Token::Point if self.behind.is_empty() && !self.is_full() => {}
                 Token::Point => {
                     self.begin();
                     self.text.push('.');

@@ -5,8 +5,10 @@ use chrono::{Datelike, NaiveDate, NaiveDateTime, Timelike};
 use datafusion::arrow::datatypes::IntervalMonthDayNano;
 use datafusion::common::Result;
 
-use crate::functions::postgres::TEXT_BYTES_MAX;
-use values::error::Error;
+use crate::error::Error;
+
+/// The longest pattern.
+const PATTERN_BYTES_MAX: usize = 1 << 16;
 
 pub(super) const MONTHS: [&str; 12] = [
     "January",
@@ -118,7 +120,7 @@ pub(super) fn tokens(pattern: &str) -> Vec<Token<'_>> {
 }
 
 /// What a pattern is filled with: what clocks show, or an interval.
-pub(super) struct Shown {
+pub struct Shown {
     year: i64,
     month: i64,
     day: i64,
@@ -133,7 +135,8 @@ pub(super) struct Shown {
 }
 
 impl Shown {
-    pub(super) fn time(time: &NaiveDateTime, zone: Option<(i32, String)>) -> Self {
+    /// Takes a wall time, and the offset and abbreviation of its zone.
+    pub fn time(time: &NaiveDateTime, zone: Option<(i32, String)>) -> Self {
         Self {
             year: time.year().into(),
             month: time.month().into(),
@@ -147,7 +150,8 @@ impl Shown {
         }
     }
 
-    pub(super) fn interval(span: IntervalMonthDayNano) -> Self {
+    /// Takes an interval.
+    pub fn interval(span: IntervalMonthDayNano) -> Self {
         let seconds = span.nanoseconds / 1_000_000_000;
         Self {
             year: (span.months / 12).into(),
@@ -164,8 +168,8 @@ impl Shown {
 }
 
 /// Writes a time or an interval by a pattern of `to_char`; what is no pattern stays as it is.
-pub(super) fn by_pattern(shown: &Shown, pattern: &str) -> Result<String> {
-    if pattern.len() > TEXT_BYTES_MAX / 16 {
+pub fn by_pattern(shown: &Shown, pattern: &str) -> Result<String> {
+    if pattern.len() > PATTERN_BYTES_MAX {
         return Err(Error::new("54000", "requested length too large").into());
     }
     let mut text = String::new();
@@ -258,6 +262,15 @@ fn part(shown: &Shown, pattern: &str) -> Result<String> {
             ));
         }
         "TZ" | "tz" | "OF" | "of" | "TZH" | "TZM" => return Ok(zone_part(shown, pattern)),
+        "RM" | "rm" if shown.date.is_none() => {
+            let month = match (shown.month, shown.year) {
+                (0, 0) => return Ok(String::new()),
+                (0, 1..) => 11,
+                (month @ 1.., _) => month - 1,
+                (month, _) => month.rem_euclid(12),
+            };
+            return Ok(format!("{:<4}", cased(ROMAN[month as usize], pattern)));
+        }
         _ => return date_part(shown, pattern),
     };
     Ok(filled(number, width))

@@ -4,16 +4,21 @@
 
 use chrono::{Datelike, Days, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, Weekday};
 
-use crate::functions::datetime_format::{MONTHS, ROMAN, Token, tokens};
-use values::error::{Error, Result};
+use crate::date_time::days_of;
+use crate::error::{Error, Result};
+use crate::patterns::datetime_format::{MONTHS, ROMAN, Token, tokens};
 
 /// Patterns by which times are written alone.
-const UNREAD: [&str; 6] = ["CC", "TZ", "tz", "OF", "of", "Y,YYY"];
+const UNREAD: [&str; 4] = ["TZ", "tz", "OF", "of"];
 
 /// What a text told of an instant.
 #[derive(Default)]
 struct Parts {
     year: Option<i32>,
+    century: Option<i32>,
+    /// Whether the year was written with its century.
+    has_full_year: bool,
+    has_nanoseconds: bool,
     iso_year: Option<i32>,
     iso_week: Option<u32>,
     iso_day: Option<u32>,
@@ -48,16 +53,71 @@ fn out_of_range(text: &str) -> Error {
 ///
 /// # Errors
 /// A text that does not follow the pattern; a date that is none.
-pub(super) fn wall_time(text: &str, pattern: &str) -> Result<NaiveDateTime> {
+pub fn wall_time(text: &str, pattern: &str) -> Result<NaiveDateTime> {
     read(text, pattern)?.instant(text)
 }
 
 /// Reads how far the clocks are ahead of UTC, if the text tells.
-pub(super) fn offset_minutes(text: &str, pattern: &str) -> Result<Option<i32>> {
-    let parts = read(text, pattern)?;
-    Ok(parts
-        .offset_minutes
-        .map(|minutes| if parts.is_west { -(minutes as i32) } else { minutes as i32 }))
+pub fn offset_minutes(text: &str, pattern: &str) -> Result<Option<i32>> {
+    Ok(read(text, pattern)?.offset())
+}
+
+/// Refuses more than six digits of a second, as PostgreSQL does.
+pub fn check_microseconds(text: &str, pattern: &str) -> Result<()> {
+    if read(text, pattern)?.has_nanoseconds { Err(out_of_range(text)) } else { Ok(()) }
+}
+
+/// What a text has of a date, a time of day and an offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DateTimeParts {
+    /// Year, month and day. The year 0 is 1 BC.
+    pub(crate) date: Option<[i32; 3]>,
+    pub(crate) time: Option<NaiveTime>,
+    /// East of UTC.
+    pub(crate) offset_minutes: Option<i32>,
+}
+
+/// Reads as the SQL standard does: separators must match, and nothing may be missing or left over.
+pub(crate) fn read_exactly(text: &str, pattern: &str) -> Result<DateTimeParts> {
+    const OF_CLOCK: [&str; 10] = ["HH", "MI", "SS", "MS", "US", "FF", "AM", "PM", "A.M", "P.M"];
+    let unmatched = || invalid(text, pattern);
+    let (tokens, mut parts, mut rest) = (tokens(pattern), Parts::default(), text);
+    let (mut has_date, mut has_time) = (false, false);
+    for (at, token) in tokens.iter().enumerate() {
+        rest = match *token {
+            Token::Part { name, .. } => {
+                let is_of_clock =
+                    OF_CLOCK.iter().any(|start| name.to_uppercase().starts_with(start));
+                has_time |= is_of_clock;
+                has_date |= !is_of_clock && !name.starts_with("TZ");
+                parts.take(name, rest.trim_start(), is_number(tokens.get(at + 1)))?
+            }
+            Token::Text(words) => rest.strip_prefix(words).ok_or_else(unmatched)?,
+            Token::Char(c) => {
+                rest.strip_prefix(c).filter(|_| "-./,':; ".contains(c)).ok_or_else(unmatched)?
+            }
+        };
+    }
+    if !rest.trim().is_empty() || (!has_time && (!has_date || parts.offset_minutes.is_some())) {
+        return Err(unmatched());
+    }
+    // Dates reach further than the library's calendar.
+    let far = || {
+        let date = [parts.year?, parts.month? as i32, parts.day? as i32];
+        days_of(date[0].into(), date[1].into(), date[2].into()).map(|_| date)
+    };
+    let date = parts.date().map(|date| [date.year(), date.month() as i32, date.day() as i32]);
+    let date = date.or_else(far).ok_or_else(|| out_of_range(text))?;
+    let time = parts.on_day(NaiveDate::default(), text)?.time();
+    Ok(DateTimeParts {
+        date: has_date.then_some(date),
+        time: has_time.then_some(time),
+        offset_minutes: parts.offset(),
+    })
+}
+
+fn is_number(token: Option<&Token<'_>>) -> bool {
+    matches!(token, Some(Token::Part { name, .. }) if !is_word(name))
 }
 
 fn read(text: &str, pattern: &str) -> Result<Parts> {
@@ -73,9 +133,7 @@ fn read(text: &str, pattern: &str) -> Result<Parts> {
                     break;
                 }
                 // Digits end where the next number begins.
-                let next_is_number =
-                    matches!(tokens.get(at + 1), Some(Token::Part { name, .. }) if !is_word(name));
-                rest = parts.take(name, rest, next_is_number)?;
+                rest = parts.take(name, rest, is_number(tokens.get(at + 1)))?;
                 if suffix.is_some() {
                     rest = rest.trim_start_matches(|c: char| c.is_ascii_alphabetic());
                 }
@@ -130,6 +188,29 @@ impl Parts {
         if is_word(name) {
             return self.take_word(name, rest);
         }
+        self.has_full_year |= name.ends_with("YYY");
+        match (name, rest.strip_prefix('-')) {
+            ("YYYY", Some(digits)) => {
+                self.is_bc ^= true;
+                self.take_number(name, digits, next_is_number)
+            }
+            ("Y,YYY", _) => {
+                let (thousands, _, rest) = number(rest, name, 3)?;
+                let (years, _, rest) =
+                    number(rest.strip_prefix(',').ok_or_else(|| invalid(rest, name))?, name, 3)?;
+                self.year = Some((thousands * 1_000 + years) as i32);
+                Ok(rest)
+            }
+            _ => self.take_number(name, rest, next_is_number),
+        }
+    }
+
+    fn take_number<'a>(
+        &mut self,
+        name: &str,
+        rest: &'a str,
+        next_is_number: bool,
+    ) -> Result<&'a str> {
         // Years and fractions may have more digits than their pattern, where no number follows.
         let open_width = |width: usize| if next_is_number { width } else { 9 };
         let width = match name {
@@ -153,6 +234,7 @@ impl Parts {
             "YYY" | "YY" | "Y" => self.year = Some(nearest_year(value, digits)),
             "IYYY" => self.iso_year = Some(value as i32),
             "IYY" | "IY" | "I" => self.iso_year = Some(nearest_year(value, digits)),
+            "CC" => self.century = Some(value as i32),
             "IW" => self.iso_week = Some(value),
             "ID" => self.iso_day = Some(value),
             "MM" => self.set_month(value)?,
@@ -175,6 +257,7 @@ impl Parts {
             // Digits after a point: 5 is 500 ms, 012 is 12 ms.
             "MS" | "US" => self.nanosecond = of_second(digits),
             _ if name.starts_with("FF") => {
+                self.has_nanoseconds = digits > 6;
                 let unit = 10_u32.pow(9 - name[2..].parse().unwrap_or(6));
                 self.nanosecond = (of_second(digits) + unit / 2) / unit * unit;
             }
@@ -218,8 +301,8 @@ impl Parts {
             "BC" | "AD" | "B.C." | "A.D." => {
                 let letters = lower.replace('.', "");
                 match letters.as_str() {
-                    "bc" => self.is_bc = true,
-                    "ad" => self.is_bc = false,
+                    "bc" => self.is_bc ^= true,
+                    "ad" => {}
                     _ => return Err(invalid(&word, name)),
                 }
                 Ok(after(word.len()))
@@ -235,9 +318,17 @@ impl Parts {
         }
     }
 
+    fn offset(&self) -> Option<i32> {
+        self.offset_minutes
+            .map(|minutes| if self.is_west { -(minutes as i32) } else { minutes as i32 })
+    }
+
     fn instant(&self, text: &str) -> Result<NaiveDateTime> {
+        self.on_day(self.date().ok_or_else(|| out_of_range(text))?, text)
+    }
+
+    fn on_day(&self, date: NaiveDate, text: &str) -> Result<NaiveDateTime> {
         let out = || out_of_range(text);
-        let date = self.date().ok_or_else(out)?;
         let hour = match (self.hour12, self.afternoon) {
             (Some(hour), _) if !(1..=12).contains(&hour) => {
                 let message = format!("hour \"{hour}\" is invalid for the 12-hour clock");
@@ -269,6 +360,10 @@ impl Parts {
             return (1..=7).contains(&day).then(|| monday + Days::new(u64::from(day - 1)));
         }
         let year = self.year.or(self.iso_year).unwrap_or(1);
+        let year = match self.century {
+            Some(century) if !self.has_full_year => (century - 1) * 100 + (year + 99) % 100 + 1,
+            _ => year,
+        };
         let year = if self.is_bc { 1 - year } else { year };
         if let Some(day) = self.day_of_year {
             return NaiveDate::from_yo_opt(year, day);
@@ -293,7 +388,7 @@ fn nearest_year(value: u32, digits: usize) -> i32 {
 ///
 /// # Errors
 /// As [`wall_time`].
-pub(super) fn days_since_epoch(text: &str, pattern: &str) -> Result<i32> {
+pub fn days_since_epoch(text: &str, pattern: &str) -> Result<i32> {
     const EPOCH_FROM_CE: i32 = 719_163;
     Ok(wall_time(text, pattern)?.date().num_days_from_ce() - EPOCH_FROM_CE)
 }
@@ -302,7 +397,7 @@ pub(super) fn days_since_epoch(text: &str, pattern: &str) -> Result<i32> {
 ///
 /// # Errors
 /// A text without a number.
-pub(super) fn to_number(text: &str, pattern: &str) -> Result<f64> {
+pub fn to_number(text: &str, pattern: &str) -> Result<f64> {
     let trimmed = text.trim();
     let is_negative = trimmed.starts_with('-')
         || trimmed.ends_with('-')
