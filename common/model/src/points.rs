@@ -12,6 +12,7 @@ use arrow::array::{
 };
 use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer, OffsetBuffer, ScalarBuffer};
 use arrow::datatypes::{Float64Type, Int64Type, UInt64Type};
+use arrow::record_batch::RecordBatch;
 use foldhash::fast::RandomState;
 
 use crate::ids::{ColumnId, TableId};
@@ -330,6 +331,11 @@ fn take_bits(reader: &mut Reader<'_>, rows: usize) -> Decoded<BooleanBuffer> {
 pub fn array_bytes(array: &ArrayRef) -> usize {
     let data: ArrayData = array.to_data();
     data.get_slice_memory_size().unwrap_or_else(|_| array.get_buffer_memory_size())
+}
+
+/// Returns the bytes of a batch's own rows, without the rest of the buffers that it shares.
+pub fn batch_bytes(batch: &RecordBatch) -> usize {
+    batch.columns().iter().map(array_bytes).sum()
 }
 
 #[cfg(test)]

@@ -2,6 +2,9 @@
 //!
 //! Each has a row in docs/errors.md.
 
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
 pub const SUCCESSFUL_COMPLETION: &str = "00000";
 pub const WARNING: &str = "01000";
 pub const CONNECTION_FAILURE: &str = "08006";
@@ -108,3 +111,17 @@ pub const IO_ERROR: &str = "58030";
 pub const UNDEFINED_FILE: &str = "58P01";
 pub const INTERNAL_ERROR: &str = "XX000";
 pub const DATA_CORRUPTED: &str = "XX001";
+
+/// The most codes that [`interned`] keeps.
+pub const INTERNED_MAX: usize = 100_000;
+
+/// Returns a code from a user or from another node as a constant, which is kept for good.
+/// `None` if too many are kept.
+pub fn interned(code: &str) -> Option<&'static str> {
+    static CODES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let mut codes = CODES.lock().unwrap_or_else(PoisonError::into_inner);
+    if !codes.contains(code) && codes.len() < INTERNED_MAX {
+        codes.insert(code.to_owned().leak());
+    }
+    codes.get(code).copied()
+}

@@ -1,8 +1,5 @@
 //! The names that RAISE and EXCEPTION have for SQLSTATEs.
 
-use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
-
 use model::sqlstate;
 use values::error::{Error, Result};
 
@@ -60,10 +57,6 @@ const NAMES: &str = "\
     undefined_parameter=42P02 undefined_table=42P01 unique_violation=23505 \
     untranslatable_character=22P05 windowing_error=42P20 wrong_object_type=42809";
 
-/// The most codes that users make up. An error has its code as a constant, so each is kept for good.
-const CODES_MAX: usize = 100_000;
-static CODES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
-
 /// Reads the name of a condition, or a code.
 pub(crate) fn sqlstate_of(written: &str) -> Result<&'static str> {
     let mut known = NAMES.split(' ').filter_map(|pair| pair.split_once('='));
@@ -79,14 +72,10 @@ pub(crate) fn sqlstate_of(written: &str) -> Result<&'static str> {
         )
         .hint("give its SQLSTATE"));
     }
-    let mut codes = CODES.lock().unwrap_or_else(PoisonError::into_inner);
-    if !codes.contains(written) && codes.len() < CODES_MAX {
-        codes.insert(written.to_owned().leak());
-    }
-    codes.get(written).copied().ok_or_else(|| {
+    sqlstate::interned(written).ok_or_else(|| {
         Error::new(
             sqlstate::PROGRAM_LIMIT_EXCEEDED,
-            format!("more than {CODES_MAX} different SQLSTATEs"),
+            format!("more than {} different SQLSTATEs", sqlstate::INTERNED_MAX),
         )
     })
 }

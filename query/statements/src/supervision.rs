@@ -4,13 +4,13 @@ use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use meta::RateGroup;
+use model::points::batch_bytes;
 use model::sqlstate;
 use runtime::database::quotas::Admission;
 use runtime::database::running::Running;
@@ -132,7 +132,7 @@ impl Supervision {
             };
             if let Ok(Some(Ok(batch))) = &next
                 && let Err(error) =
-                    this.count_output(batch.num_rows() as u64, bytes_of(batch)).await
+                    this.count_output(batch.num_rows() as u64, batch_bytes(batch) as u64).await
             {
                 return Some((Err(error.into()), None));
             }
@@ -168,12 +168,6 @@ fn rate_group(counted: Counted) -> Option<RateGroup> {
         Counted::Writes => Some(RateGroup::CoordWrites),
         _ => None,
     }
-}
-
-/// Returns the bytes of a batch's rows, without what its arrays share with others.
-fn bytes_of(batch: &RecordBatch) -> u64 {
-    let bytes = |column: &ArrayRef| column.to_data().get_slice_memory_size().unwrap_or(0);
-    batch.columns().iter().map(bytes).sum::<usize>() as u64
 }
 
 type Batch = datafusion::common::Result<RecordBatch>;

@@ -24,6 +24,7 @@ use datafusion::physical_plan::{
     InputDistributionRequirements, InputOrderMode, PlanProperties, ReplaceChildrenOptions,
 };
 use futures::{TryStreamExt, stream};
+use model::points::batch_bytes;
 use values::error::Error;
 
 use crate::Plan;
@@ -165,11 +166,6 @@ struct WindowStream {
     memory: MemoryReservation,
 }
 
-/// Returns the bytes of a batch's own rows, without the rest of the buffers that it shares.
-fn bytes_of(batch: &RecordBatch) -> usize {
-    batch.columns().iter().filter_map(|column| column.to_data().get_slice_memory_size().ok()).sum()
-}
-
 impl WindowStream {
     async fn next_batch(&mut self) -> Result<Option<RecordBatch>> {
         loop {
@@ -198,7 +194,7 @@ impl WindowStream {
         self.peers.mark(&batch, &mut marks)?;
         self.partitions.mark(&batch, &mut marks)?;
         self.kernels.iter_mut().try_for_each(|kernel| kernel.push(&batch, &marks))?;
-        self.waiting_bytes += bytes_of(&batch);
+        self.waiting_bytes += batch_bytes(&batch);
         self.waiting.push_back(batch);
         let kernels: usize = self.kernels.iter().map(|kernel| kernel.size()).sum();
         // A frame cannot spill, so the operators that can must make room for it.
@@ -208,7 +204,7 @@ impl WindowStream {
 
     fn with_results(&mut self, batch: &RecordBatch) -> Result<RecordBatch> {
         let _timer = self.metrics.elapsed_compute().timer();
-        self.waiting_bytes -= bytes_of(batch);
+        self.waiting_bytes -= batch_bytes(batch);
         let mut columns = batch.columns().to_vec();
         for kernel in &mut self.kernels {
             columns.push(kernel.take(batch.num_rows())?);

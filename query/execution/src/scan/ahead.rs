@@ -1,7 +1,6 @@
 //! Batches made by a thread of its own, ahead of who polls. They are handed over several at a time: each time
 //! costs two changes of threads.
 
-use datafusion::arrow::array::Array;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::runtime::SpawnedTask;
@@ -10,6 +9,7 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::coop::cooperative;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::stream;
+use model::points::batch_bytes;
 use tokio::sync::mpsc;
 
 /// The most batches of a hand-over: those of one run, which share its columns.
@@ -47,7 +47,7 @@ fn make(mut batches: impl Iterator<Item = Result<RecordBatch>>, sender: &mpsc::S
         let (mut some, mut bytes) = (Vec::with_capacity(most), 0);
         while some.len() < most && bytes < BYTES_ENOUGH {
             let Some(batch) = batches.next() else { break };
-            bytes += batch.as_ref().map_or(0, bytes_of);
+            bytes += batch.as_ref().map_or(0, batch_bytes);
             some.push(batch);
         }
         if some.is_empty() || sender.blocking_send(some).is_err() {
@@ -55,12 +55,6 @@ fn make(mut batches: impl Iterator<Item = Result<RecordBatch>>, sender: &mpsc::S
         }
         most = (2 * most).min(BATCHES_MAX);
     }
-}
-
-/// Returns how many bytes the rows of a batch take, of columns that it may share with others.
-fn bytes_of(batch: &RecordBatch) -> usize {
-    let columns = batch.columns().iter();
-    columns.map(|column| column.to_data().get_slice_memory_size().unwrap_or_default()).sum()
 }
 
 impl Ahead {

@@ -24,51 +24,6 @@ use values::error::Error;
 use crate::plan_nodes::{only, recomputed};
 
 const PREFIX: &str = "SQLSTATE ";
-/// The codes that scans, operators and functions raise.
-const CODES: &[&str] = &[
-    sqlstate::FEATURE_NOT_SUPPORTED,
-    sqlstate::CARDINALITY_VIOLATION,
-    sqlstate::DATA_EXCEPTION,
-    sqlstate::STRING_DATA_RIGHT_TRUNCATION,
-    sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
-    sqlstate::NULL_VALUE_NOT_ALLOWED,
-    sqlstate::INVALID_DATETIME_FORMAT,
-    sqlstate::DATETIME_FIELD_OVERFLOW,
-    sqlstate::SUBSTRING_ERROR,
-    sqlstate::DIVISION_BY_ZERO,
-    sqlstate::INVALID_PRECEDING_OR_FOLLOWING_SIZE,
-    sqlstate::INVALID_ARGUMENT_FOR_NTILE_FUNCTION,
-    sqlstate::INVALID_REGULAR_EXPRESSION,
-    sqlstate::INVALID_ARGUMENT_FOR_LOGARITHM,
-    sqlstate::INVALID_ARGUMENT_FOR_POWER_FUNCTION,
-    sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
-    sqlstate::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
-    sqlstate::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
-    sqlstate::CHARACTER_NOT_IN_REPERTOIRE,
-    sqlstate::INVALID_PARAMETER_VALUE,
-    sqlstate::INVALID_ESCAPE_SEQUENCE,
-    sqlstate::ARRAY_SUBSCRIPT_ERROR,
-    sqlstate::INVALID_SQL_JSON_SUBSCRIPT,
-    sqlstate::NON_NUMERIC_SQL_JSON_ITEM,
-    sqlstate::SINGLETON_SQL_JSON_ITEM_REQUIRED,
-    sqlstate::SQL_JSON_ARRAY_NOT_FOUND,
-    sqlstate::SQL_JSON_MEMBER_NOT_FOUND,
-    sqlstate::SQL_JSON_NUMBER_NOT_FOUND,
-    sqlstate::SQL_JSON_OBJECT_NOT_FOUND,
-    sqlstate::INVALID_TEXT_REPRESENTATION,
-    sqlstate::INVALID_BINARY_REPRESENTATION,
-    sqlstate::UNTRANSLATABLE_CHARACTER,
-    sqlstate::DISK_FULL,
-    sqlstate::OUT_OF_MEMORY,
-    sqlstate::CONFIGURATION_LIMIT_EXCEEDED,
-    sqlstate::PROGRAM_LIMIT_EXCEEDED,
-    sqlstate::QUERY_CANCELED,
-    sqlstate::CANNOT_CONNECT_NOW,
-    sqlstate::IO_ERROR,
-    sqlstate::UNDEFINED_FILE,
-    sqlstate::INTERNAL_ERROR,
-    sqlstate::DATA_CORRUPTED,
-];
 
 /// Makes the plan of a stage send the codes of its errors.
 pub(super) fn send_codes(
@@ -104,7 +59,7 @@ pub(super) fn received(error: &DataFusionError) -> Option<Error> {
         return received(inner);
     };
     let (code, hint) = sent.split_once(' ')?;
-    let error = Error::new(CODES.iter().find(|known| **known == code)?, cause.to_string());
+    let error = Error::new(sqlstate::interned(code)?, cause.to_string());
     Some(if hint.is_empty() { error } else { error.hint(hint) })
 }
 
