@@ -48,6 +48,8 @@ pub(crate) struct Shares {
     pub(crate) decoded_cache: usize,
     /// Columns of ordinary tables, decoded.
     pub(crate) column_cache: usize,
+    /// Compiled expressions of writes.
+    pub(crate) formulas: usize,
 }
 
 /// Returns the shares that the settings give, and for what they leave open those of the whole.
@@ -77,7 +79,8 @@ pub(crate) fn shares(config: &Config) -> Result<Shares, String> {
         bodies: size(percent(20).min(BODIES_BYTES_MAX)),
         series_cache: size(percent(5).min(SERIES_CACHE_BYTES_MAX)),
         decoded_cache: or(config.storage.decoded_cache_bytes, percent(3)),
-        column_cache: or(config.query.column_cache_bytes, percent(2)),
+        column_cache: or(config.query.column_cache_bytes, percent(3) / 2),
+        formulas: size(percent(1) / 2),
     })
 }
 
@@ -195,7 +198,7 @@ mod tests {
         assert_eq!(found.queries, 500 << 20);
         assert_eq!(found.memcache, 200 << 20);
         assert_eq!(found.flush, 50 << 20);
-        let caches = found.series_cache + found.decoded_cache + found.column_cache;
+        let caches = found.series_cache + found.decoded_cache + found.column_cache + found.formulas;
         assert!(found.memcache + found.queries + found.bodies + caches <= 1_000 << 20);
         config.query.memory_bytes = 7;
         assert_eq!(shares(&config).unwrap().queries, 7);

@@ -457,6 +457,7 @@ fn database_config(
     Ok(DatabaseConfig {
         memory_bytes: shares.queries,
         column_cache_bytes: shares.column_cache,
+        formula_bytes: shares.formulas,
         spill_bytes: config.query.spill_bytes,
         spill_dir: config.data_dir.join("spill"),
         files: files_config(config)?,

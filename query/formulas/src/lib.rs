@@ -20,6 +20,7 @@ use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SessionState;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use datafusion::sql::sqlparser::ast;
 use model::generations::Generations;
 use parking_lot::Mutex;
@@ -33,12 +34,22 @@ use crate::inputs::Parameterized;
 const FORMULAS_MAX: usize = 128;
 /// The longest text of one.
 const TEXT_BYTES_MAX: usize = 2 << 10;
+/// About what a formula takes of memory: itself, for each byte of its text, and for each column in its scope.
+const FORMULA_BYTES: usize = 1 << 10;
+const BYTES_FOR_TEXT: usize = 32;
+const BYTES_FOR_COLUMN: usize = 256;
 /// A statement compiles at most so many: for more, one query is faster.
 const COMPILED_AT_ONCE_MAX: usize = 16;
 
 /// The formulas of a session, and the expressions that cannot be one.
 #[derive(Debug)]
-pub struct Formulas(Mutex<Generations<Meaning, Option<Arc<Formula>>>>);
+pub struct Formulas(Mutex<Generations<Meaning, Arc<Compiled>>>);
+
+#[derive(Debug)]
+struct Compiled {
+    formula: Option<Formula>,
+    memory: MemoryReservation,
+}
 
 /// What expressions are computed over.
 pub struct Scope<'a> {
@@ -54,6 +65,8 @@ pub struct Scope<'a> {
     pub dialect: Dialect,
     /// The planner's state without the settings of a session.
     pub template: &'a SessionState,
+    /// The memory that the node has for the formulas of all sessions.
+    pub memory: &'a Arc<dyn MemoryPool>,
     /// Makes the session's state, which takes longer than most formulas take to compile.
     pub state: &'a dyn Fn() -> Option<SessionState>,
 }
@@ -89,20 +102,26 @@ impl Formulas {
             }
             let meaning = Meaning::of(&expression, scope)?;
             let known = self.0.lock().get(&meaning);
-            let formula = match known {
+            let compiled = match known {
                 Some(known) => known,
                 None if compiled_count == COMPILED_AT_ONCE_MAX => return None,
                 None => {
                     compiled_count += 1;
                     let state =
                         if expression.is_arithmetic() { scope.template } else { state.as_ref()? };
-                    let formula = Formula::compile(&expression.tree, &meaning.inputs, scope, state)
-                        .map(Arc::new);
-                    self.0.lock().put(meaning, formula.clone(), 1);
-                    formula
+                    let formula = Formula::compile(&expression.tree, &meaning.inputs, scope, state);
+                    let memory = MemoryConsumer::new("formula").register(scope.memory);
+                    let compiled = Arc::new(Compiled { formula, memory });
+                    if compiled.memory.try_grow(meaning.bytes_about()).is_ok() {
+                        self.0.lock().put(meaning, Arc::clone(&compiled), 1);
+                    } else {
+                        // What the session still needs is compiled again, and takes the place of the rest.
+                        *self.0.lock() = Self::default().0.into_inner();
+                    }
+                    compiled
                 }
             };
-            columns.push(formula?.values(expression.inputs, scope)?);
+            columns.push(compiled.formula.as_ref()?.values(expression.inputs, scope)?);
         }
         Some(columns)
     }
@@ -116,6 +135,11 @@ impl Scope<'_> {
 }
 
 impl Meaning {
+    fn bytes_about(&self) -> usize {
+        let columns: usize = self.relations.iter().map(|(_, schema)| schema.fields().len()).sum();
+        FORMULA_BYTES + self.text.len() * BYTES_FOR_TEXT + columns * BYTES_FOR_COLUMN
+    }
+
     fn of(expression: &Parameterized, scope: &Scope<'_>) -> Option<Self> {
         let text = sql::written::exact_text(&expression.tree);
         (text.len() <= TEXT_BYTES_MAX).then(|| Self {
