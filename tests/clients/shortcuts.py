@@ -9,11 +9,14 @@ import concurrent.futures
 import os
 import random
 import re
+import sys
+import unittest
 
 import psycopg
 import requests
 import servers
 from hypertables import SEED, Beside, outcome
+from node import started
 from pods import PodTest, main, start
 
 ROUNDS = int(os.environ.get("CNOSDB_SHORTCUT_ROUNDS", "3"))
@@ -160,6 +163,17 @@ class Formulas(Beside):
         self.assertEqual(plans(self.node, "hits") + plans(self.node, "misses"), before)
         self.assertEqual(db.execute("SELECT count(DISTINCT time), count(DISTINCT v), (SELECT v FROM o) FROM s").fetchone(), (3, 3, 5))
 
+    def test_formulas_keep_to_their_share_of_the_memory(self):
+        with started(sys.argv[1], f"[memory]\nbytes = {128 << 20}") as server, server.connect() as db:
+            db.execute(f"CREATE TABLE wide (id int PRIMARY KEY, {', '.join(f'c{n} int DEFAULT 1' for n in range(200))})")
+            db.execute("INSERT INTO wide (id) VALUES (1)")
+            taken = []
+            for n in range(1, 30):
+                db.execute(f"UPDATE wide SET c0 = c0 + c{n} WHERE id = 1")
+                taken.append(counted(server, 'memory_bytes{consumer="formulas"}'))
+            self.assertTrue((128 << 20) / 400 < max(taken) <= (128 << 20) / 200, taken)
+            self.assertEqual(db.execute("SELECT c0 FROM wide").fetchall(), [(30,)])
+
     def test_a_whole_row_has_no_hidden_columns_and_a_computed_now_moves_on(self):
         change = "SET j = to_jsonb(whole), s = (SELECT 'x') RETURNING j"
         self.both("CREATE TABLE whole (id int PRIMARY KEY, j jsonb, s text)", "INSERT INTO whole VALUES (1)")
@@ -229,6 +243,23 @@ class Reads(Beside):
             self.assertEqual([reader.execute(query).fetchone() for _ in range(3)], [(7,)] * 3)
             self.ours.execute("REVOKE SELECT ON above FROM readers")
             self.assertEqual(outcome(reader, query), "42501")
+
+
+class ListedKeys(unittest.TestCase):
+    def test_a_scan_gives_only_the_rows_of_listed_integers_from_a_plain_or_a_packed_cache(self):
+        for cache_bytes in 64 << 20, 4 << 20:
+            with started(sys.argv[1], f"[storage]\ndecoded_cache_bytes = {cache_bytes}") as server, server.connect() as db:
+                db.execute("CREATE TABLE e (ts timestamptz, id int, n int) WITH (tsdb.hypertable)")
+                db.execute("INSERT INTO e SELECT to_timestamp(g), nullif(g / 4 - 5000, 0), g FROM generate_series(0, 49999) g")
+                db.execute("CREATE INDEX ON e (id)")
+                chance = random.Random(SEED)
+                for count in 2, 5, 60, 60:
+                    ids = {0, -5000, *chance.sample(range(-5100, 7600), count)}
+                    query = f"SELECT n FROM e WHERE id IN {tuple(ids)}"
+                    expected = [(g,) for g in range(50_000) if g // 4 - 5000 in ids and g // 4 != 5000]
+                    self.assertEqual(sorted(db.execute(query)), expected)
+                    scanned = re.search(r"TskvScanExec.*?output_rows=(\d+),", str(db.execute(f"EXPLAIN ANALYZE {query}").fetchall()))
+                    self.assertLessEqual(int(scanned[1]), 4 * len(ids))
 
 
 def create_shop(ours, judge):

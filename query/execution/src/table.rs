@@ -525,10 +525,16 @@ impl ReadTable {
 
     /// Returns what storage answers of the keys of joins.
     fn push_keys(&self) -> Vec<PushedFilter> {
-        let listed = self.key_filters.iter().filter(|filter| self.finds_keys(filter));
-        let lists = listed.filter_map(|filter| filter.list(JOIN_KEYS_MAX));
-        let ranges = self.key_filters.iter().filter_map(KeyFilter::range).flatten();
-        lists.chain(ranges).filter_map(|filter| self.push(&filter)).collect()
+        let mut pushed = Vec::new();
+        for filter in &self.key_filters {
+            let list = self.finds_keys(filter).then(|| filter.list(JOIN_KEYS_MAX)).flatten();
+            let list = list.and_then(|list| self.push(&list));
+            if list.as_ref().is_none_or(|list| list.values.is_empty()) {
+                pushed.extend(filter.range().iter().flatten().filter_map(|end| self.push(end)));
+            }
+            pushed.extend(list);
+        }
+        pushed
     }
 
     fn push(&self, filter: &Expr) -> Option<PushedFilter> {

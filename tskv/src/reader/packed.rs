@@ -6,9 +6,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use arrow::buffer::BooleanBuffer;
 use model::{ColumnId, TimeRange, ValueType};
 use runs::{PackedColumn, PackedKeys, Run, SeriesRows, ValueTest};
 
+use super::lookups::Sought;
 use super::{FileSource, Found, RowReader};
 use crate::decoded::GroupPart;
 use crate::tsm::{TsmFile, VECTOR_ROWS};
@@ -48,7 +50,7 @@ impl RowReader {
         let mut places = keys.places(ids, times);
         places.iter_mut().for_each(|(series, ..)| *series = self.rank(*series));
         let packed = Packed { reader: self, file, group, keys };
-        if are_tested && !self.tests.is_empty() {
+        if are_tested {
             places = packed.passing(places)?;
         }
         let parts = packed.parts(&places, &self.fields)?;
@@ -59,12 +61,14 @@ impl RowReader {
 impl Packed<'_> {
     /// Narrows places to the rows that pass the tests, where that is worth it.
     fn passing(&self, places: Vec<SeriesRows>) -> Option<Vec<SeriesRows>> {
-        let tests = &self.reader.tests;
+        let RowReader { tests, sought, .. } = self.reader;
         let fields = self.reader.fields.iter().copied();
-        let tested = fields.filter(|(id, _)| tests.iter().any(|test| test.column == *id));
+        let tested = fields.filter(|(id, _)| {
+            sought.column() == Some(*id) || tests.iter().any(|test| test.column == *id)
+        });
         let mut passing = Vec::new();
         for part in self.parts(&places, &tested.collect::<Vec<_>>())? {
-            part.add_passing(tests, &mut passing);
+            part.add_passing(tests, sought, &mut passing);
         }
         let left_out = count(&places) - count(&passing);
         Some(if passing.len() * STRETCH_ROWS <= left_out { passing } else { places })
@@ -127,14 +131,22 @@ impl Packed<'_> {
 
 impl PackedRows {
     /// Adds the stretches of rows that pass all tests. None passes that of a column which the row group lacks.
-    fn add_passing(&self, tests: &[ValueTest], passing: &mut Vec<SeriesRows>) {
+    fn add_passing(&self, tests: &[ValueTest], sought: &Sought, passing: &mut Vec<SeriesRows>) {
         for &(series, start, end) in &self.places {
-            let passes = |test: &ValueTest| {
-                let (column, first) =
-                    self.columns.iter().find(|(one, _)| one.id() == test.column)?;
-                Some(column.passing(test, start - first..end - first))
+            let find = |id: ColumnId| {
+                let (column, first) = self.columns.iter().find(|(one, _)| one.id() == id)?;
+                Some((column, start - first..end - first))
             };
-            let all = tests.iter().map(passes).reduce(|all, one| Some(&all? & &one?)).flatten();
+            let passes = |test: &ValueTest| {
+                find(test.column).map(|(column, rows)| column.passing(test, rows))
+            };
+            let listed = sought.column().map(|id| {
+                let (column, rows) = find(id)?;
+                let passing = sought.passing(&column.unpack(&[rows]));
+                Some(passing.unwrap_or_else(|| BooleanBuffer::new_set(end - start)))
+            });
+            let all = tests.iter().map(passes).chain(listed);
+            let all = all.reduce(|all, one| Some(&all? & &one?)).flatten();
             let stretches = all.iter().flat_map(|all| all.set_slices());
             passing.extend(stretches.map(|(from, to)| (series, start + from, start + to)));
         }

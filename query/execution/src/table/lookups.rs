@@ -20,6 +20,7 @@ pub(super) fn lookup(table: &TableSchema, shown: &Schema, filter: &Expr) -> Opti
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
             let (mut one, other) = (lookup(table, shown, left)?, lookup(table, shown, right)?);
             one.hashes.extend(other.hashes);
+            one.integers.extend(other.integers);
             (one.column == other.column).then_some(one)
         }
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => {
@@ -45,16 +46,19 @@ fn among(table: &TableSchema, shown: &Schema, field: &Expr, values: &[Expr]) -> 
     if !hypertable.indexed_fields().contains(&column.id) || (is_widened && !shown.is_integer()) {
         return None;
     }
-    let hash = |value: &Expr| {
+    let mut lookup = Lookup { column: column.id, hashes: Vec::new(), integers: Vec::new() };
+    for value in values {
         let value = value.as_literal()?;
         match if is_widened { value.clone() } else { stored_constant(column, shown, value)? } {
-            ScalarValue::Int64(value) => Some(value.map(ValueHash::of_integer)),
-            ScalarValue::Utf8(value) if *shown == DataType::Utf8 => {
-                Some(value.as_deref().map(ValueHash::of_text))
+            ScalarValue::Int64(value) => {
+                lookup.hashes.extend(value.map(ValueHash::of_integer));
+                lookup.integers.extend(value);
             }
-            _ => None,
+            ScalarValue::Utf8(value) if *shown == DataType::Utf8 => {
+                lookup.hashes.extend(value.as_deref().map(ValueHash::of_text));
+            }
+            _ => return None,
         }
-    };
-    let hashes = values.iter().map(hash).collect::<Option<Vec<_>>>()?;
-    Some(Lookup { column: column.id, hashes: hashes.into_iter().flatten().collect() })
+    }
+    Some(lookup)
 }
