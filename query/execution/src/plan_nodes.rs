@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::{DFSchema, Result};
+use datafusion::common::{DFSchema, Result, Statistics};
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::expressions::{Column, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
@@ -12,6 +12,7 @@ use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
 use expressions::rules::timestamps::is_utc;
 use futures::future::BoxFuture;
@@ -55,6 +56,11 @@ pub(crate) fn time_of_window(key: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn Phy
     let mut variables = window.args().iter().filter(|argument| !argument.is::<Literal>());
     let time = window.args().get(1)?;
     (is_window && variables.all(|argument| Arc::ptr_eq(argument, time))).then_some(time)
+}
+
+/// Returns what is known or estimated of the rows of a plan.
+pub(crate) fn statistics(plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<Statistics>> {
+    StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new()).ok()
 }
 
 /// Returns the place of the column that an expression is.

@@ -1,7 +1,9 @@
 //! Physical rules: ours, and what stands in the place of DataFusion's where those make wrong plans.
 
+pub mod early_rows;
 pub mod false_orders;
 pub mod far_pages;
+pub mod filters_first;
 pub mod first_tag_order;
 pub mod float_keys;
 pub mod join_order;
@@ -9,3 +11,4 @@ pub mod last_rows;
 pub mod retained_batches;
 pub mod same_names;
 pub mod series_partitions;
+pub mod slot_estimates;

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
-use datafusion::common::{JoinType, NullEquality, Result, Statistics};
+use datafusion::common::{JoinType, NullEquality, Result};
 use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
@@ -18,9 +18,8 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::{HashJoinExec, HashJoinExecBuilder, PartitionMode};
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 
-use crate::plan_nodes::index_of;
+use crate::plan_nodes::{index_of, statistics};
 use crate::rules::series_partitions::{leaf_column, origin};
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -261,10 +260,6 @@ impl Graph {
         let plan = join.with_partition_mode(mode).build_exec().ok()?;
         Some(Built { plan, columns: [left.columns, right.columns].concat(), keys })
     }
-}
-
-fn statistics(plan: &Plan) -> Option<Arc<Statistics>> {
-    StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new()).ok()
 }
 
 /// Returns the rows of the largest leaf.

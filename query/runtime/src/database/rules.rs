@@ -92,6 +92,7 @@ pub(super) fn physical_rules() -> Vec<PhysicalRule> {
         // After the rules that look for DataFusion's windows.
         Arc::new(window_functions::UseWindowKernels),
         Arc::new(execution::rules::retained_batches::RetainedBatches),
+        Arc::new(execution::rules::early_rows::EarlyRows),
         Arc::new(execution::widening::Widening),
     ];
     std::iter::once(first).chain(datafusion_physical_rules()).chain(last).collect()
@@ -106,8 +107,12 @@ fn datafusion_physical_rules() -> Vec<PhysicalRule> {
     let order =
         execution::rules::join_order::JoinOrder(ordinary_tables::read::RowScanExec::is_unique);
     rules.insert(selection.unwrap_or(0), Arc::new(order));
+    rules.insert(selection.unwrap_or(0), Arc::new(execution::rules::slot_estimates::SlotEstimates));
     let last_projections = rules.iter().rposition(|rule| rule.name() == PUSHES_PROJECTIONS);
     for (place, rule) in rules.iter_mut().enumerate() {
+        if rule.name() == PUSHES_PROJECTIONS {
+            *rule = Arc::new(execution::rules::filters_first::FiltersFirst(Arc::clone(rule)));
+        }
         if rule.name().starts_with(PUSHES_FILTERS) || Some(place) == last_projections {
             *rule = Arc::new(WhereNamesDiffer(Arc::clone(rule)));
         }
