@@ -82,7 +82,6 @@ pub fn normalize(query: &DfStatement) -> Option<NormalizedQuery> {
     let parameters = numbered.0;
     let mut taking = Taking { parameters, constants: Vec::new() };
     still &= visit_mut(statement.as_mut(), &mut taking).is_continue();
-    still &= is_still(statement.as_ref());
     let (query, constants) = (DfStatement::Statement(statement), taking.constants);
     (still && parameters + constants.len() <= PARAMETERS_MAX).then_some(NormalizedQuery {
         query,
@@ -112,6 +111,11 @@ struct Taking {
 
 impl VisitorMut for Taking {
     type Break = ();
+
+    /// Sees only the values that stay: those of a SELECT are taken before they are visited.
+    fn pre_visit_value(&mut self, value: &mut ast::ValueWithSpan) -> ControlFlow<()> {
+        Still.pre_visit_value(value)
+    }
 
     fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<()> {
         for join in select.from.iter_mut().flat_map(|table| &mut table.joins) {
@@ -193,7 +197,7 @@ impl Taking {
 }
 
 fn is_column(expr: &ast::Expr) -> bool {
-    matches!(expr, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_))
+    crate::point_query::column(expr).is_some()
 }
 
 /// Returns whether a type is `timestamptz` without a precision.

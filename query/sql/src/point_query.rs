@@ -48,7 +48,7 @@ fn add_compared<'a>(condition: &'a Expr, compared: &mut Vec<&'a Ident>) -> bool 
     }
 }
 
-fn column(expr: &Expr) -> Option<&Ident> {
+pub(crate) fn column(expr: &Expr) -> Option<&Ident> {
     match expr {
         Expr::Identifier(name) => Some(name),
         Expr::CompoundIdentifier(parts) => parts.last(),
