@@ -35,6 +35,7 @@ YEAR = datetime.timedelta(days=366)
 EVENTS_OF_ORDER = 16
 ROWS_OF_COPY = 200_000
 RUNS = 5
+TABLES = ["customers", "products", "orders", "order_items", "order_events"]
 CITIES = ["Berlin", "Hamburg", "Munich", "London", "Paris", "Rome", "Zürich", "Oslo"]
 COUNTRIES = ["Switzerland", "Germany", "France", "Italy", "Norway"]
 CATEGORIES = ["Electronics", "Books", "Garden", "Toys", "Food", "Tools"]
@@ -133,15 +134,19 @@ def statements(script: pathlib.Path, pattern: str) -> list[str]:
     return [one for one in re.findall(r'-c "([^"]+)"', script.read_text()) if re.search(pattern, one)]
 
 
-def load(ours: Connection, judge: Connection, folder: pathlib.Path, shop: Shop) -> None:
-    for db in ours, judge:
-        run(db, (folder / "timescaledb/create.sql").read_text())
+def create_ours(ours: Connection, folder: pathlib.Path) -> None:
+    run(ours, (folder / "timescaledb/create.sql").read_text())
     for statement in statements(folder / "timescaledb/benchmark.sh", "EXTENSION|hypertable\\(|chunk_skipping\\(|compress"):
         run(ours, statement)
+
+
+def load(ours: Connection, judge: Connection, folder: pathlib.Path, shop: Shop) -> None:
+    create_ours(ours, folder)
+    run(judge, (folder / "timescaledb/create.sql").read_text())
     run(judge, TIME_BUCKET)
     duckdb.execute((folder / "duckdb/create.sql").read_text())
     own = other = 0.0
-    for table in "customers", "products", "orders", "order_items", "order_events":
+    for table in TABLES:
         for lines in copies(getattr(shop, table)()):
             own += seconds(copy, ours, table, lines)
             other += seconds(copy, judge, table, lines)
