@@ -118,7 +118,8 @@ pub(crate) struct CalendarFrames {
 impl CalendarFrames {
     /// Returns `None` for other frames, and for functions that ignore theirs.
     pub(crate) fn of(call: &Arc<dyn WindowExpr>, input: &Schema) -> Option<Self> {
-        let bounds = FrameBounds::of(call.as_ref(), input).filter(FrameBounds::follows_clocks)?;
+        let bounds = FrameBounds::of(call.as_ref(), input)
+            .filter(|bounds| bounds.follows_clocks() || bounds.may_be_inverted())?;
         let function = Function::of(call.as_ref(), bounds.slides()).ok()?;
         if matches!(&function, Function::Value(evaluator) if !evaluator.uses_window_frame()) {
             return None;

@@ -111,6 +111,17 @@ impl FrameBounds {
         bounds.any(|one| matches!(one, Distance::Calendar { zone, .. } if !is_utc(zone.arrow())))
     }
 
+    /// Returns whether months lie between the row and a frame, which may then end before it starts.
+    pub(crate) fn may_be_inverted(&self) -> bool {
+        let has_months = self
+            .start
+            .iter()
+            .chain([&self.end])
+            .any(|one| matches!(one, Distance::Calendar { .. }));
+        let (first, last) = self.around(0);
+        has_months && self.slides() && self.has_end() && (first > 0 || last < 0)
+    }
+
     pub(crate) fn has_end(&self) -> bool {
         !matches!(self.end, Distance::Endless)
     }

@@ -1,6 +1,6 @@
 //! Frames whose bounds lie on one side of the row, such as `BETWEEN '48 hours' PRECEDING AND '1 day' PRECEDING`.
 //!
-//! The executor needs a start that is never behind the end, and checks that by months, then days, then hours.
+//! The executor wants the start before the end, and compares them by months, then days, then hours.
 
 use datafusion::arrow::datatypes::IntervalMonthDayNano;
 use datafusion::common::ScalarValue;
@@ -66,7 +66,7 @@ fn put_in_order(
             span.nanoseconds %= DAY_NS;
         }
     }
-    if far < near || least_difference_ns(*far, *near) < 0 {
+    if far < near {
         return Err(Error::unsupported("a frame between these two intervals")
             .hint("write both in the same unit: months, days or hours"));
     }

@@ -194,9 +194,7 @@ impl Analyzer<'_> {
         let (units, has_offset) =
             (WindowFrameUnits::from(*units), has_offset(start_bound) || has_offset(end_bound));
         if let ([key], WindowFrameUnits::Range) = (keys.as_mut_slice(), units) {
-            key.value = [start_bound, end_bound]
-                .into_iter()
-                .try_fold(key.value.clone(), |key, bound| self.widened_key(key, bound))?;
+            key.value = self.range_key(key.value.clone(), [start_bound, end_bound])?;
         }
         let key = keys.first().map(|key| key.value.ty.clone());
         let offsets = match (units, &key) {
@@ -237,6 +235,29 @@ impl Analyzer<'_> {
             order.push(lit(1_u64).sort(true, false));
         }
         Ok(Window { partitions, order, frame })
+    }
+
+    fn range_key(&mut self, mut key: Typed, bounds: [&ast::WindowFrameBound; 2]) -> Result<Typed> {
+        use ast::WindowFrameBound::{Following, Preceding};
+        // A frame between months and days may end before it starts, which only one of timestamps can do.
+        if let [Preceding(Some(one)), Preceding(Some(other))]
+        | [Following(Some(one)), Following(Some(other))] = bounds
+            && key.ty.form == DataType::Date32
+        {
+            let interval = self.usual(pg::INTERVAL);
+            let one = self.offset(one, WindowFrameUnits::Range, &interval)?;
+            let other = self.offset(other, WindowFrameUnits::Range, &interval)?;
+            if let (
+                ScalarValue::IntervalMonthDayNano(Some(one)),
+                ScalarValue::IntervalMonthDayNano(Some(other)),
+            ) = (one, other)
+                && one.months != other.months
+                && one.days.abs_diff(other.days) > 28
+            {
+                key = self.convert(key, &self.usual(pg::TIMESTAMP))?;
+            }
+        }
+        bounds.into_iter().try_fold(key, |key, bound| self.widened_key(key, bound))
     }
 
     /// Gives the key of a RANGE a form in which a bound neither wraps around nor is rounded.
