@@ -27,7 +27,7 @@ def load(node: clusters.Node) -> int:
             f"FROM generate_series(1, {SERIES_ROWS}) AS g(n)"
         )
     db.execute("COMPACT DATABASE d0; BACKUP DATABASE d0 TO 'backups'")
-    return int(clusters.rows(db, "SHOW COLD STORAGE")[0]["cold_bytes"])
+    return sum(int(row["cold_bytes"]) for row in clusters.rows(db, "SHOW COLD STORAGE"))
 
 
 def resident_mb(node: clusters.Node, copies: int) -> float:
@@ -53,7 +53,7 @@ def run(cluster: clusters.Cluster, gb: float) -> None:
             db.execute(f"RESTORE DATABASE d0 AS d{copies} FROM 'backups'")
             copies += 1
         points.append((copies * copy_gb, resident_mb(node, copies)))
-        print(f"{points[-1][0]:.2f} GB in {copies} replica sets: {points[-1][1]:.0f} MB", flush=True)
+        print(f"{points[-1][0]:.2f} GB in {copies} databases: {points[-1][1]:.0f} MB", flush=True)
     (small_gb, small_mb), (large_gb, large_mb) = points
     print(f"growth from 1 to 10 GB: {9 * (large_mb - small_mb) / (large_gb - small_gb):.0f} MB (goal 100)")
 
