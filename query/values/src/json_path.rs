@@ -477,8 +477,12 @@ mod tests {
 
     fn found(document: &str, path: &str, variables: &str) -> Result<String> {
         let (document, variables) = (json::parse(document)?, json::parse(variables)?);
-        let matches = |text: &str, pattern: &str, _: &str| Ok(text.contains(pattern));
-        let walk = Walk { root: &document.value, variables: &variables.value, matches };
+        let walk = Walk {
+            root: &document.value,
+            variables: &variables.value,
+            regex_prefix: "",
+            local: None,
+        };
         let (path, mut found) = (parse(path)?, Vec::new());
         path.follow(&walk, &mut found)?;
         Ok(found.iter().map(|value| written(value, Style::Spaced)).collect::<Vec<_>>().join(" "))
