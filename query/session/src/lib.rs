@@ -9,12 +9,10 @@
 //! | `write`    | rows to points to the cluster: INSERT, COPY, UPDATE, DELETE, line protocol, files read |
 //! | `planning` | a query to its rows: the order of passes, views, the use of kept plans                 |
 //! | `state`    | who the client is, its settings and transaction, what it keeps by name; connecting     |
-//! | `promql`   | PromQL over the series tables: metrics by name, scans, `promql()` in SQL               |
 //!
 //! What sessions share is in the crate `instance`. Statements are run by `query`.
 
 pub mod planning;
-pub mod promql;
 pub mod state;
 pub mod timescale;
 pub mod view_changes;

@@ -22,9 +22,11 @@ use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::prelude::SessionConfig;
 use execution::table::BoundValues;
 use execution::table::context::ScanNotices;
+use expressions::functions::statement_time::StatementTime;
 use formulas::Formulas;
 use intake::encoding::Encoding;
 use meta::Catalog;
+use metric_scans::Scope;
 use model::TableSchema;
 use model::schema::TIME_ZONE;
 use ordinary_tables::write::Compiled;
@@ -35,7 +37,6 @@ use values::error::{Error, Result, nearest};
 use values::named::{ObjectNames, SessionObjects};
 use values::time_zone::Zone;
 
-use crate::promql::Scope;
 use crate::state::advisory::Actor;
 use crate::state::notice::Notice;
 use crate::state::prepared::PreparedStatements;
@@ -477,6 +478,7 @@ impl Session {
     /// Makes the planner's state for a statement whose parameters stand for values.
     pub(crate) fn state_with(&self, bound: &BoundValues) -> Result<SessionState> {
         let zone = self.zone();
+        let began_ns = zone.now_ns();
         let catalogs = self.catalogs(bound);
         let (template, config) = (self.database.template(), self.config());
         let (runtime, catalogs) = (self.runtime(), Arc::new(catalogs));
@@ -505,7 +507,7 @@ impl Session {
         register_functions(&mut state, &names)?;
         advisory::register(&mut state, &self.actor)?;
         self.sequences.register(&mut state)?;
-        crate::promql::register(&mut state, self.promql_scope(), zone);
+        metric_scans::register(&mut state, self.promql_scope(), zone);
         state.config_mut().set_extension(self.row_scans());
         if self.transaction.lock().keeps_order {
             state.config_mut().options_mut().optimizer.enable_round_robin_repartition = false;
@@ -515,6 +517,16 @@ impl Session {
         let now = &mut state.execution_props_mut().query_execution_start_time;
         *now = self.stopped_clock().map(DateTime::from_timestamp_nanos).or(*now);
         *now = now.and_then(|now| DateTime::from_timestamp_micros(now.timestamp_micros()));
+        if let Some(began_ns) = began_ns {
+            let own = now
+                .replace(DateTime::from_timestamp_nanos(began_ns))
+                .and_then(|own| own.timestamp_nanos_opt());
+            state
+                .config_mut()
+                .options_mut()
+                .extensions
+                .insert(StatementTime(own.unwrap_or(began_ns)));
+        }
         Ok(state)
     }
 

@@ -1,8 +1,5 @@
 //! COPY INTO, of a table, a database or a location.
 
-mod influxdb;
-mod lines;
-
 use std::sync::Arc;
 
 use blob_store::Location;
@@ -13,6 +10,7 @@ use sql::statement::{CopyInto, CopyIntoWhat, FileOptions, Statement};
 use values::error::{Error, Result};
 
 use crate::copy::refuse_value_options;
+use crate::ddl::retention::create_missing;
 use crate::output::{Output, rows};
 use crate::{moving_in, transaction};
 use runtime::access::{Need, Object};
@@ -53,12 +51,16 @@ pub(crate) async fn copy_from(
             CopyIntoWhat::Database(name) if moving_in::reads_database(&session, &copy) => {
                 moving_in::copy(&session, &copy, name).await
             }
-            CopyIntoWhat::Database(name) => Box::pin(influxdb::import(&session, &copy, name)).await,
+            CopyIntoWhat::Database(name) => {
+                let values = Box::pin(influx_files::import(&session, &copy, name, create_missing));
+                Ok(Output::Affected("COPY", values.await?))
+            }
             CopyIntoWhat::Iceberg(what) => {
                 Box::pin(crate::iceberg::copy_into(&session, &copy, what)).await
             }
             CopyIntoWhat::Lines { of, selection } => {
-                Box::pin(lines::export(&session, &copy, (of, selection.as_deref()))).await
+                let lines = influx_files::export(&session, &copy, (of, selection.as_deref()));
+                Ok(Output::Affected("COPY", Box::pin(lines).await?))
             }
         }
     };

@@ -1,9 +1,11 @@
-//! The requests of PromQL, each supervised like a statement. `session::promql` reads the data.
+//! The requests of PromQL, each supervised like a statement. `metric_scans` reads the data.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use metric_scans::Scope;
+pub use metric_scans::{Evaluated, Listed, error};
 pub use promql::{
     Answer, Labels, Matcher, NAME, Options, Sample, Series, Steps, Value, format, parse_duration,
     parse_selector,
@@ -11,8 +13,6 @@ pub use promql::{
 use promql::{Query, ValueType};
 use runtime::database::usage::Counted;
 use session::Session;
-use session::promql::Scope;
-pub use session::promql::{Evaluated, Listed, error};
 use session::state::notice::Notice;
 use values::error::{Error, Result};
 

@@ -17,7 +17,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("encodings", &["model"]),
     ("window_states", &["model", "encodings"]),
     ("runs", &["model"]),
-    ("tskv", &["model", "disk", "encodings", "runs", "window_states", "rowstore", "wal"]),
+    ("records", &["model", "disk"]),
+    (
+        "tskv",
+        &["model", "disk", "records", "encodings", "runs", "window_states", "rowstore", "wal"],
+    ),
     ("replication", &["model"]),
     ("meta", &["model", "replication"]),
     ("cluster", &["model", "rowstore", "tskv", "replication", "meta"]),
@@ -39,8 +43,21 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("sql", &["model", "meta", "values", "expressions"]),
     ("typing", &["meta", "values"]),
     ("numeric", &["model", "values"]),
-    ("analyzer", &["model", "values", "numeric", "expressions", "sql", "typing"]),
+    ("wide_times", &["model", "values", "expressions"]),
     ("window_functions", &["model", "values", "expressions"]),
+    (
+        "analyzer",
+        &[
+            "model",
+            "values",
+            "numeric",
+            "wide_times",
+            "window_functions",
+            "expressions",
+            "sql",
+            "typing",
+        ],
+    ),
     (
         "execution",
         &["model", "window_functions", "window_states", "meta", "cluster", "values", "expressions"],
@@ -59,6 +76,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "alerts",
             "window_functions",
             "numeric",
+            "wide_times",
             "model",
             "meta",
             "cluster",
@@ -88,6 +106,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "typing",
         ],
     ),
+    ("metric_scans", &["model", "meta", "cluster", "values", "execution", "runtime", "promql"]),
     (
         "session",
         &[
@@ -105,7 +124,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "catalog",
             "analyzer",
             "formulas",
-            "promql",
+            "metric_scans",
         ],
     ),
     ("migration", &["model", "connectors", "values", "sql"]),
@@ -124,8 +143,25 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "influx_files",
+        &[
+            "model",
+            "meta",
+            "values",
+            "expressions",
+            "sql",
+            "blob_store",
+            "intake",
+            "runtime",
+            "session",
+            "influxql",
+        ],
+    ),
+    (
         "statements",
         &[
+            "influx_files",
+            "metric_scans",
             "routines",
             "migration",
             "connectors",
@@ -367,10 +403,7 @@ fn folders_of_runtime_name_lower_folders_only() {
 
 #[test]
 fn folders_of_session_name_lower_folders_only() {
-    check_layers(
-        "query/session/src",
-        &["promql", "state", "planning", "write", "view_changes", "timescale"],
-    );
+    check_layers("query/session/src", &["state", "planning", "write", "view_changes", "timescale"]);
 }
 
 #[test]

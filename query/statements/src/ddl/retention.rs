@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use influxql::{PolicyOptions, Series, Statement, Value, format_go_duration};
 use meta::{Catalog, Command, Database, DatabaseChange, DatabaseOptions, FIRST_POLICY, Retention};
 use model::time::DAY_NS;
@@ -343,4 +344,32 @@ fn conflict() -> Error {
 fn policy_not_found(database: &Database, policy: Option<&str>) -> Error {
     let name = policy.filter(|name| !name.is_empty()).unwrap_or(database.retention.default_name());
     Error::new("42704", format!("retention policy not found: {name}"))
+}
+
+/// Creates a database and the policies that it lacks. Those that exist stay as they are.
+pub(crate) fn create_missing<'a>(
+    session: &'a Arc<Session>,
+    name: &'a str,
+    mut policies: Vec<PolicyOptions>,
+) -> BoxFuture<'a, Result<()>> {
+    policies.retain(|policy| !policy.name.is_empty());
+    policies.sort_by_key(|policy| !policy.default);
+    Box::pin(async move {
+        if session.user_database(name).is_err() {
+            create_database(session, name, policies.first()).await?;
+        }
+        for policy in policies {
+            let (database, catalog) = (session.user_database(name)?, session.catalog());
+            if catalog.retention_policy(&database, Some(&policy.name)).is_some() {
+                continue;
+            }
+            // Another default would hide the rows that the database has.
+            let is_unused = catalog.relations(database.id).next().is_none()
+                && database.retention.default.is_none();
+            let (default, replication) = (policy.default && is_unused, database.options.replicas);
+            let policy = PolicyOptions { default, replication: Some(replication), ..policy };
+            create_policy(session, name, &policy).await?;
+        }
+        Ok(())
+    })
 }

@@ -15,7 +15,7 @@ use model::time::{Span, exact_span};
 use promql::{Fold, Summary};
 use values::error::Result;
 
-use crate::promql::metrics::Selected;
+use crate::metrics::Selected;
 
 /// Behind its tags a state has its first time, its last time and its number of rows, and then the parts.
 const STATE_COLUMNS: usize = 3;

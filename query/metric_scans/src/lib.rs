@@ -30,18 +30,18 @@ use values::error::Error;
 
 pub use listing::Listed;
 pub use reading::Evaluated;
-pub(crate) use table_function::register;
+pub use table_function::register;
 
 /// What one request may read, and within which limits.
 #[derive(Clone, Debug)]
 pub struct Scope {
-    pub(crate) instance: Arc<QueryRuntime>,
-    pub(crate) catalog: Arc<Catalog>,
-    pub(crate) identity: Identity,
-    pub(crate) database_name: String,
-    pub(crate) from: ReadFrom,
+    pub instance: Arc<QueryRuntime>,
+    pub catalog: Arc<Catalog>,
+    pub identity: Identity,
+    pub database_name: String,
+    pub from: ReadFrom,
     /// The tenant's memory.
-    pub(crate) pool: Arc<dyn MemoryPool>,
+    pub pool: Arc<dyn MemoryPool>,
     /// What lists leave out.
     pub notices: ScanNotices,
 }

@@ -26,9 +26,9 @@ use promql::{Histogram, Labels, Options, Query, Steps, Value, ValueType, parse_d
 use values::error::{Error, Result};
 use values::time_zone::{Zone, parse_zoned_timestamp};
 
-use crate::promql::metrics::Selected;
-use crate::promql::scans::Opened;
-use crate::promql::{Scope, error};
+use crate::metrics::Selected;
+use crate::scans::Opened;
+use crate::{Scope, error};
 
 const USAGE: &str =
     "write promql('query'), promql('query', time) or promql('query', start, end, step)";
@@ -36,7 +36,7 @@ const USAGE: &str =
 const BATCH_ROWS: usize = 8_192;
 
 /// Makes the function known to the planner of one statement.
-pub(crate) fn register(state: &mut SessionState, scope: Scope, zone: Zone) {
+pub fn register(state: &mut SessionState, scope: Scope, zone: Zone) {
     state.register_udtf("promql", Arc::new(PromqlFunction { scope, zone }));
 }
 

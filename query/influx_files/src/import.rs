@@ -10,6 +10,7 @@ mod text;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use influxql::PolicyOptions;
 use intake::encoding::Encoding;
 use intake::influx::{Remarks, TableRows};
@@ -25,8 +26,6 @@ use values::error::{Error, Result};
 
 use self::backup::Backup;
 use self::folder::{Folder, Found};
-use crate::ddl::retention;
-use crate::output::Output;
 
 /// Groups of batches that may wait to be stored.
 const GROUPS_AHEAD: usize = 2;
@@ -104,8 +103,17 @@ fn stopped() -> intake::Error {
 /// What reads the files; it blocks.
 type Reader = Box<dyn FnOnce(&Outbox) -> Result<()> + Send>;
 
-/// Runs COPY INTO DATABASE.
-pub(super) async fn import(session: &Arc<Session>, copy: &CopyInto, name: &str) -> Result<Output> {
+/// Creates a database and those of its retention policies that are missing.
+pub type Define =
+    for<'a> fn(&'a Arc<Session>, &'a str, Vec<PolicyOptions>) -> BoxFuture<'a, Result<()>>;
+
+/// Runs COPY INTO DATABASE. Returns the number of stored values.
+pub async fn import(
+    session: &Arc<Session>,
+    copy: &CopyInto,
+    name: &str,
+    define: Define,
+) -> Result<u64> {
     session.check(Need::Govern)?;
     if session.is_in_block() {
         let message = "COPY INTO DATABASE cannot run inside a transaction block";
@@ -123,7 +131,7 @@ pub(super) async fn import(session: &Arc<Session>, copy: &CopyInto, name: &str) 
     };
     let (sender, mut messages) = mpsc::channel(GROUPS_AHEAD);
     let reading = tokio::task::spawn_blocking(move || reader(&Outbox(sender)));
-    let mut target = Target { session, name, progress, loads: HashMap::new() };
+    let mut target = Target { session, name, progress, define, loads: HashMap::new() };
     let stored = async {
         while let Some(message) = messages.recv().await {
             target.take(message).await?;
@@ -221,6 +229,7 @@ fn policy_named(name: &str) -> PolicyOptions {
 
 /// The database that is loaded, with its retention policies.
 struct Target<'a> {
+    define: Define,
     session: &'a Arc<Session>,
     name: &'a str,
     progress: Arc<CopyProgress>,
@@ -258,30 +267,11 @@ impl Target<'_> {
         catalog.retention_policy(database, Some(policy)).cloned()
     }
 
-    /// Creates the database and the policies that are missing. Those that exist stay as they are.
-    async fn define(&self, mut policies: Vec<PolicyOptions>) -> Result<()> {
-        let session = self.session;
-        policies.retain(|policy| !policy.name.is_empty());
-        policies.sort_by_key(|policy| !policy.default);
-        if session.user_database(self.name).is_err() {
-            retention::create_database(session, self.name, policies.first()).await?;
-        }
-        for policy in policies {
-            if self.holder(&policy.name).is_some() {
-                continue;
-            }
-            let (database, catalog) = (session.user_database(self.name)?, session.catalog());
-            // Another default would hide the rows that the database has.
-            let is_unused = catalog.relations(database.id).next().is_none()
-                && database.retention.default.is_none();
-            let (default, replication) = (policy.default && is_unused, database.options.replicas);
-            let policy = PolicyOptions { default, replication: Some(replication), ..policy };
-            retention::create_policy(session, self.name, &policy).await?;
-        }
-        Ok(())
+    async fn define(&self, policies: Vec<PolicyOptions>) -> Result<()> {
+        (self.define)(self.session, self.name, policies).await
     }
 
-    fn finish(self, read: Result<()>) -> Result<Output> {
+    fn finish(self, read: Result<()>) -> Result<u64> {
         let mut loads: Vec<_> = self.loads.into_iter().collect();
         loads.sort_by(|one, other| one.0.cmp(&other.0));
         let values: u64 = loads.iter().map(|(_, load)| load.values()).sum();
@@ -290,7 +280,7 @@ impl Target<'_> {
             outcome = outcome.and(load.finish(self.session, &database));
         }
         match outcome {
-            Ok(()) => Ok(Output::Affected("COPY", values)),
+            Ok(()) => Ok(values),
             Err(error) if values == 0 => Err(error),
             Err(error) => Err(error.detail(format!(
                 "{values} values are stored. Running the statement again does not duplicate them."

@@ -30,8 +30,6 @@ use tokio::sync::mpsc;
 use values::error::{Error, Result};
 use values::numeric::arrays::cast;
 
-use crate::output::Output;
-
 /// Pieces of the file that may wait to be sent.
 const PIECES_AHEAD: usize = 4;
 
@@ -52,12 +50,12 @@ struct Options {
     compression: Option<String>,
 }
 
-/// Runs COPY INTO a file of line protocol.
-pub(super) async fn export(
+/// Runs COPY INTO a file of line protocol. Returns the number of lines.
+pub async fn export(
     session: &Arc<Session>,
     copy: &CopyInto,
     (of, selection): (&LinesOf, Option<&ast::Expr>),
-) -> Result<Output> {
+) -> Result<u64> {
     session.check(Need::Govern)?;
     let options = Options::of(copy)?;
     let compression = compression_of(options.compression.as_deref(), &copy.url)?;
@@ -89,7 +87,7 @@ pub(super) async fn export(
     let (sent, lines) = futures::try_join!(sending, writing)?;
     let path = sent.complete().await.map_err(files_error)?;
     sync(&location, &[path]).await?;
-    Ok(Output::Affected("COPY", lines))
+    Ok(lines)
 }
 
 impl Options {

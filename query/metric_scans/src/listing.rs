@@ -11,10 +11,10 @@ use futures::{StreamExt, TryStreamExt, stream};
 use promql::{Budget, Labels, Matcher, Summary};
 use values::error::Result;
 
-use crate::promql::cursor::{Cursor, Key};
-use crate::promql::metrics::Selected;
-use crate::promql::scans::{OPENED_AT_ONCE, Opened, is_pushed};
-use crate::promql::{Scope, error};
+use crate::cursor::{Cursor, Key};
+use crate::metrics::Selected;
+use crate::scans::{OPENED_AT_ONCE, Opened, is_pushed};
+use crate::{Scope, error};
 
 /// What to list.
 #[derive(Clone, Debug)]

@@ -18,9 +18,9 @@ use model::{ColumnId, TableSchema, TimeRange, ValueType};
 use promql::{Matcher, Test};
 use values::error::Result;
 
-use crate::promql::Scope;
-use crate::promql::history::HistoryScan;
-use crate::promql::metrics::Selected;
+use crate::Scope;
+use crate::history::HistoryScan;
+use crate::metrics::Selected;
 
 /// Tables whose scans are opened at once.
 pub(super) const OPENED_AT_ONCE: usize = 16;

@@ -17,11 +17,11 @@ use parking_lot::Mutex;
 use promql::{Answer, Budget, Fold, Folder, Piece, Query, STALE, Source, Summary};
 use values::error::{Error, Result};
 
-use crate::promql::cursor::{Cursor, Key, Samples};
-use crate::promql::history::Remarks;
-use crate::promql::metrics::Selected;
-use crate::promql::scans::{OPENED_AT_ONCE, Opened};
-use crate::promql::{Scope, error};
+use crate::cursor::{Cursor, Key, Samples};
+use crate::history::Remarks;
+use crate::metrics::Selected;
+use crate::scans::{OPENED_AT_ONCE, Opened};
+use crate::{Scope, error};
 
 /// The most values of 8 bytes that a query holds at once, as in Prometheus.
 const VALUES_MAX: usize = 50_000_000;

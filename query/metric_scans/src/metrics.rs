@@ -13,7 +13,7 @@ use promql::{Matcher, NAME, Test};
 use runtime::access::{Need, Object, check};
 use values::error::{Error, Result};
 
-use crate::promql::Scope;
+use crate::Scope;
 
 /// The label that names a field.
 const FIELD: &str = "__field__";

@@ -13,10 +13,10 @@ use model::time::MILLISECOND_NS;
 use promql::{Budget, Histogram, Labels, STALE, Summary};
 use values::error::Result;
 
-use crate::promql::error;
-use crate::promql::history::as_rows;
-use crate::promql::metrics::{Metric, Selected};
-use crate::promql::scans::is_pushed;
+use crate::error;
+use crate::history::as_rows;
+use crate::metrics::{Metric, Selected};
+use crate::scans::is_pushed;
 
 /// The values of the tags of a stored series.
 pub(super) type Key = Vec<Option<Arc<str>>>;
