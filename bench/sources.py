@@ -1,7 +1,8 @@
 """A source with a backlog in Kafka, beside HTTP with the same lines: sources.py CNOSDB_BINARY [MILLIONS_OF_MESSAGES]
 
 Each message is one line. The broker is librdkafka's mock, which shares the machine. HTTP has one client, which sends
-10,000 lines a request. The memory of the source is the peak that it needs beyond that of HTTP.
+10,000 lines a request. The memory of the source is the peak that it needs beyond that of HTTP. Both have a
+memory budget: without one the allocator keeps freed memory for a while.
 """
 
 import http.client
@@ -61,7 +62,7 @@ def run(kafka: brokers.Kafka, count: int) -> None:
             assert not shown["last_error"], shown["last_error"]
             time.sleep(0.05)
 
-    settings = brokers.connection("bus", kafka.url)
+    settings = brokers.connection("bus", kafka.url) + f"\n[memory]\nbytes = {256 << 20}\n"
     plain, source = measure("HTTP", settings, count, by_http), measure("Kafka", settings, count, by_source)
     print(f"Kafka / HTTP: {plain[0] / source[0]:.2f} (goal 0.6); {source[1] - plain[1]:.0f} MB more (goal 32 MiB)")
 
