@@ -46,6 +46,7 @@ case $task in
   lint)
     tsc
     biome ci --error-on-warnings
+    (cd "$repository/tests/clients/frameworks" && biome lint --error-on-warnings)
     ;;
   format)
     biome check --write --error-on-warnings "$sources" --config-path="$sources/biome.json"

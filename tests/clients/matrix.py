@@ -72,7 +72,7 @@ def pip(*packages):
 
 def npm(*packages):
     if not all((CACHE / "node/node_modules" / package.rsplit("@", 1)[0]).exists() for package in packages):
-        install("npm", "install", "--prefix", CACHE / "node", "--no-audit", "--no-fund", *packages)
+        install("npm", "install", "--prefix", CACHE / "node", "--ignore-scripts", "--no-audit", "--no-fund", *packages)
     return "node"
 
 
@@ -178,11 +178,14 @@ def example(language, code, *urls):
         psql(url, "CREATE TABLE air (time timestamptz, station text, temperature float8, PRIMARY KEY (time, station))")
         assert "127.0.0.1:5432" in code, "an example names the address that is replaced"
         with tempfile.TemporaryDirectory() as folder:
-            done = run(*example_command(language, code.replace(":5432", f":{urlsplit(url).port}"), Path(folder)))
+            if language == "csharp":
+                done = run(sys.executable, HERE / "npgsql.py", url)
+            else:
+                done = run(*example_command(language, code.replace(":5432", f":{urlsplit(url).port}"), Path(folder)))
         if done.returncode or "21.5" not in done.stdout or psql(url, "SELECT temperature FROM air") != "21.5":
             print(done.stdout, done.stderr, file=sys.stderr)
             return ["FAILS"]
-    return ["yes"]
+    return ["its messages" if language == "csharp" else "yes"]
 
 
 def main(binary, *named):
