@@ -6,6 +6,7 @@ The class Distance takes up to two minutes, and prints its figures. CNOSDB_ROUND
 """
 
 import concurrent.futures
+import contextlib
 import os
 import statistics
 import time
@@ -131,7 +132,9 @@ class Distance(PodTest):
             pod.link.cut_off(leader)
         # At first it has no successor. Then one has acknowledged a row that it lacks.
         for value in 2, 3:
-            own.execute(insert, [1])
+            # Once it has stepped down, it takes no write either.
+            with contextlib.suppress(psycopg.errors.QueryCanceled):
+                own.execute(insert, [1])
             self.assertRaises(psycopg.OperationalError, own.execute, "SELECT max(v) FROM t")
             others[0].connect().execute(insert, [value])
 
