@@ -15,6 +15,7 @@ use datafusion::physical_plan::metrics::{
 };
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt, stream};
+use model::points::array_bytes;
 use tokio::task::yield_now;
 
 use crate::scan::ahead::ahead;
@@ -22,6 +23,8 @@ use crate::storage_error::storage_error;
 
 /// Batches that are read in place before others have their turn.
 const BATCHES_IN_TURN: usize = 16;
+/// A column whose buffers exceed its values by no more than this part is held without a copy.
+const SPARE_SHARE: usize = 8;
 
 /// What is read, and how much of it was.
 pub(super) struct Reading {
@@ -150,6 +153,10 @@ impl Iterator for Reading {
 fn copied(batch: RecordBatch) -> Result<RecordBatch> {
     let rows = batch.num_rows();
     let columns = batch.columns().iter().map(|column| {
+        let own = array_bytes(column);
+        if column.get_buffer_memory_size() <= own + own / SPARE_SHARE {
+            return Ok(Arc::clone(column));
+        }
         let data = column.to_data();
         let mut copy = MutableArrayData::new(vec![&data], false, rows);
         copy.try_extend(0, 0, rows)?;
